@@ -451,6 +451,7 @@ impl Reactor {
                         connection.state = State::Closing;
                         turn.close.push(*number);
                     }
+                    turn.submissions.clear();
                     self.free.clear();
                     // Another tree may follow, whose nodes have the same numbers.
                     self.listings = Listings::default();

@@ -91,7 +91,7 @@ impl Pipeline {
     /// Reading without a leader is over; its clients are sent away.
     pub(super) fn end_read_only(&self, state: &mut State) {
         if self.read_only.swap(false, Ordering::Relaxed) {
-            (0..self.mailboxes.len()).for_each(|reactor| self.tell(reactor as u16, Item::CloseAll));
+            self.close_all();
             self.begin(state);
         }
     }

@@ -3,7 +3,7 @@
 
 use super::limits::Admitted;
 use super::tls::Secured;
-use crate::reactor::{Delivery, Reactor};
+use crate::reactor::{Delivery, Item, Reactor};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -43,6 +43,8 @@ pub struct Mailbox {
     /// Set under shared access to the tree when the first watch is registered, read under exclusive access before changes
     /// are told: the gate orders the two.
     watching: AtomicBool,
+    /// All clients are sent away, and the reactor has not heard of it yet.
+    closes_all: AtomicBool,
     /// Connections of this reactor, for placing new ones.
     pub connections: AtomicUsize,
 }
@@ -79,9 +81,25 @@ impl Mailbox {
         self.wake.notified().await;
     }
 
+    /// Sends all clients away.
+    pub fn close_all(&self) {
+        let mut mail = self.lock();
+        mail.deliveries.push(Delivery { items: vec![Item::CloseAll], bytes: Vec::new() });
+        self.closes_all.store(true, Ordering::Relaxed);
+        drop(mail);
+        self.wake();
+    }
+
+    /// Whether they are, and the reactor does not know it yet: what it still hands on belongs to a term that has ended.
+    pub fn closes_all(&self) -> bool {
+        self.closes_all.load(Ordering::Relaxed)
+    }
+
     /// Takes the deliveries; the caller has shared access to the tree.
     pub fn deliveries(&self) -> Vec<Delivery> {
-        std::mem::take(&mut self.lock().deliveries)
+        let mut mail = self.lock();
+        self.closes_all.store(false, Ordering::Relaxed);
+        std::mem::take(&mut mail.deliveries)
     }
 
     /// Takes sockets and questions.

@@ -306,7 +306,9 @@ impl Pipeline {
         let asked_us = self.clock.now_us();
         let mut state = self.lock();
         let taken_us = self.clock.now_us();
-        if state.closed {
+        // What a client asked before it was sent away may have been lost: this must not happen without that.
+        let asker = submissions.first().and_then(|first| self.mailboxes.get(usize::from(first.connection.reactor)));
+        if state.closed || asker.is_some_and(Mailbox::closes_all) {
             submissions.clear();
             return;
         }
@@ -462,6 +464,11 @@ impl Pipeline {
         (0..self.mailboxes.len()).filter(woken).for_each(|id| self.mailboxes[id].wake());
     }
 
+    /// All clients are sent away.
+    pub(super) fn close_all(&self) {
+        self.mailboxes.iter().for_each(Mailbox::close_all);
+    }
+
     pub(super) fn tell(&self, reactor: u16, item: Item) {
         self.mailboxes[usize::from(reactor)].deliver(Delivery { items: vec![item], bytes: Vec::new() });
         self.mailboxes[usize::from(reactor)].wake();
@@ -559,7 +566,7 @@ impl Pipeline {
             matches!(state.member.role, Role::Alone | Role::Leading)
         };
         if !leads {
-            (0..self.mailboxes.len()).for_each(|reactor| self.tell(reactor as u16, Item::CloseAll));
+            self.close_all();
         }
         self.to_log.notify_all();
     }

@@ -226,6 +226,14 @@ fn xids(replies: &[Reply]) -> Vec<i32> {
     replies.iter().map(|reply| reply.xid).collect()
 }
 
+/// Appends a request, to be sent together with others.
+fn put_request(out: &mut Vec<u8>, xid: i32, op: OpCode, record: &impl Encode) {
+    let mut body = RequestHeader { xid, op: op.0 }.to_bytes();
+    record.encode(&mut body);
+    (body.len() as i32).encode(out);
+    out.extend_from_slice(&body);
+}
+
 #[test]
 fn order_1_transactions_apply_in_zxid_order_each_once() {
     let mut world = World::new();

@@ -4,7 +4,6 @@ use super::super::digests::Digests;
 use super::super::pipeline::{Pipeline, Wakes};
 use super::{Machine, Member, Role};
 use crate::proto::{OpCode, Zxid};
-use crate::reactor::Item;
 use crate::tree::Tree;
 use crate::zab::Leader;
 use std::sync::atomic::Ordering;
@@ -66,7 +65,7 @@ impl Pipeline {
         }
         self.read_only.store(false, Ordering::Relaxed);
         self.begun.store(0, Ordering::Relaxed);
-        (0..self.mailboxes.len()).for_each(|reactor| self.tell(reactor as u16, Item::CloseAll));
+        self.close_all();
     }
 
     /// Ephemeral nodes whose session nobody knows, in data of the original, go as if it ended. Every new leader of the original drops them

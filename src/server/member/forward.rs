@@ -216,7 +216,7 @@ impl Pipeline {
     /// They are sent to other members.
     pub fn let_go(&self, deaf_ms: i64, sync_ms: i64) {
         if deaf_ms >= sync_ms && self.role().learns() {
-            (0..self.mailboxes.len()).for_each(|reactor| self.tell(reactor as u16, Item::CloseAll));
+            self.close_all();
         }
     }
 

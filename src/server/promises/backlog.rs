@@ -3,14 +3,6 @@
 use super::*;
 use crate::reactor::{EVENTS_MAX, EVENTS_OF_ALL_MAX};
 
-/// Appends a request, to be sent together with others.
-fn put_request(out: &mut Vec<u8>, xid: i32, op: OpCode, record: &impl Encode) {
-    let mut body = RequestHeader { xid, op: op.0 }.to_bytes();
-    record.encode(&mut body);
-    (body.len() as i32).encode(out);
-    out.extend_from_slice(&body);
-}
-
 /// A client with its own node `/a` of this size.
 fn with_a_node_of(size: usize) -> (World, Client) {
     let mut world = World::new();

@@ -290,7 +290,7 @@ fn who_is_sent_away_reads_nothing_of_what_comes_behind() {
     world.replies(reader);
     world.set(writer, 2, "/a", b"never committed");
     // Its reactor has had no time for the news yet.
-    world.pipeline.tell(1, crate::reactor::Item::CloseAll);
+    world.pipeline.mailboxes[1].close_all();
     world.sync();
     world.get(reader, 2, "/a", false);
     assert!(world.replies(reader).is_empty());

@@ -47,3 +47,29 @@ fn watch_1_who_comes_back_after_a_restore_hears_that_everything_may_be_different
     assert_eq!(told(seen), [event::DATA_CHANGED, anyway[0], anyway[1], event::CHILDREN_CHANGED, anyway[2]]);
     assert_eq!(told(seen + 1), anyway, "who has seen the restored data is told of its changes only");
 }
+
+/// The one before may be lost with the term, and would be missing.
+#[test]
+fn order_2_what_was_read_and_not_submitted_ends_with_the_term() {
+    for hears in [false, true] {
+        let mut world = World::new();
+        let a = world.connect(0);
+        let mut request = Vec::new();
+        put_request(&mut request, 1, OpCode::CREATE, &create_request("/a", 0));
+        let mut turn = Turn { submissions: world.react(0, Some((a.number, &request))), ..Turn::default() };
+        assert_eq!(turn.submissions.len(), 1);
+        let empty = Tree::new(OwnerRules { extended_types: true, emulate_353: false }, true);
+        let tree = world.pipeline.gate.write(|tree| std::mem::replace(tree, empty));
+        std::thread::scope(|scope| {
+            scope.spawn(|| while world.pipeline.take_roll().is_none_or(|roll| roll.send(()).is_err()) {});
+            world.pipeline.restore(tree, || Ok::<_, ()>(())).unwrap();
+        });
+        if hears {
+            let (reactor, mailbox) = (&mut world.reactors[0], &world.pipeline.mailboxes[0]);
+            world.pipeline.gate.read(|tree| reactor.deliver(tree, mailbox.deliveries(), 0, 0, &mut turn));
+        }
+        world.pipeline.submit(&mut turn.submissions, None);
+        world.settle();
+        assert!(world.pipeline.gate.read(|tree| tree.get("/a").is_none()), "{hears}");
+    }
+}
