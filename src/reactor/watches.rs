@@ -151,7 +151,7 @@ impl Watches {
         if let Some(watchers) = self.data.get(path) {
             told.extend(watchers.keys());
         }
-        for (length, _) in self.recursive.range(..path.len()) {
+        for (length, _) in self.recursive.range(1..path.len().max(1)) {
             let is_above = *length == 1 || path.as_bytes()[*length] == b'/';
             if is_above && let Some(watchers) = self.data.get(&path[..*length]) {
                 told.extend(watchers.iter().filter(|(_, bits)| **bits & RECURSIVE != 0).map(|(number, _)| number));
@@ -295,6 +295,8 @@ mod tests {
         watches.add(1, "/", WatchKind::PersistentRecursive);
         watches.add(1, "/a/b", WatchKind::Data);
         watches.add(2, "/a", WatchKind::PersistentRecursive);
+        // No path, and above none.
+        watches.add(3, "", WatchKind::PersistentRecursive);
         assert_eq!(data(&mut watches, "/a/b"), [1, 2]);
         assert_eq!(data(&mut watches, "/a/b"), [1, 2]);
         assert_eq!(data(&mut watches, "/ab"), [1]);
