@@ -303,16 +303,17 @@ impl Connection {
     /// Many clients write a request to its end before they read an answer. One that is too long for the sockets' buffers is taken to its end
     /// also while nothing more is looked at, or both sides would wait; and a little is taken to see whether there is one.
     pub(super) fn await_frame(&mut self, frame_max: usize) {
-        let (mut end, mut long) = (0, 0);
+        let (mut end, mut long, mut long_end) = (0, 0, 0);
         while let Some(length) = self.input.get(end..).and_then(<[u8]>::first_chunk)
             && let Ok(length) = usize::try_from(i32::from_be_bytes(*length))
         {
             end += 4 + length;
             if length > OUTPUT_SOFT_MAX && long + length <= frame_max {
-                long += length;
+                (long, long_end) = (long + length, end);
             }
         }
-        self.awaited = long + OUTPUT_SOFT_MAX;
+        // With the length of what comes next, which may be long again.
+        self.awaited = (long_end + 4).max(long + OUTPUT_SOFT_MAX);
     }
 
     /// Reads are at the head of the lane: they wait until the client has taken the answers before.

@@ -58,6 +58,22 @@ fn long_requests_behind_an_answer_that_nobody_takes_are_read_to_their_end() {
 }
 
 #[test]
+fn a_long_request_is_read_to_its_end_also_behind_shorter_ones() {
+    let (mut world, a) = with_a_node_of(500_000);
+    world.get(a, 3, "/a", false);
+    let mut requests = Vec::new();
+    for size in [60_000, 55_000, 850_000] {
+        let data = vec![8; size];
+        let set = SetDataRequest { path: Some("/a".into()), data: Some(&data), version: -1 };
+        put_request(&mut requests, 4, OpCode::SET_DATA, &set);
+    }
+    for piece in requests.chunks(60_000) {
+        assert!(world.reactors[0].wants_input(a.number, 0));
+        world.turn(0, Some((a.number, piece)));
+    }
+}
+
+#[test]
 fn an_event_behind_large_answers_costs_neither_them_nor_the_connection() {
     let (mut world, a) = with_a_node_of(600_000);
     world.create(a, 3, "/x", 0);
