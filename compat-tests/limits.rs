@@ -227,6 +227,14 @@ fn memory_runs_out(budget_mb: u64, size: usize) {
     });
 }
 
+fn frame(body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u32).to_be_bytes()[..], body].concat()
+}
+
+fn request(xid: i32, op: OpCode, body: &[u8]) -> Vec<u8> {
+    frame(&[&xid.to_be_bytes()[..], &op.0.to_be_bytes(), body].concat())
+}
+
 /// A client of the protocol's bytes, whose socket holds little.
 struct Bare(std::net::TcpStream);
 
@@ -241,24 +249,24 @@ impl Bare {
         bare.0.set_write_timeout(Some(Duration::from_secs(10))).unwrap();
         bare.0.set_read_timeout(Some(PATIENCE)).unwrap();
         let password = [0; 16];
-        let request = ConnectRequest {
+        let connect = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
             timeout_ms: 40_000,
             session_id: 0,
             password: Some(&password),
         };
-        bare.say(&request.to_bytes());
+        bare.say(&frame(&connect.to_bytes()));
         bare.hear();
         bare
     }
 
-    fn say(&mut self, frame: &[u8]) {
-        self.0.write_all(&[&(frame.len() as u32).to_be_bytes()[..], frame].concat()).unwrap();
+    fn say(&mut self, frames: &[u8]) {
+        self.0.write_all(frames).unwrap();
     }
 
     fn ask(&mut self, xid: i32, op: OpCode, body: &[u8]) {
-        self.say(&[&xid.to_be_bytes()[..], &op.0.to_be_bytes(), body].concat());
+        self.say(&request(xid, op, body));
     }
 
     /// The xid of the next reply.
@@ -292,8 +300,9 @@ fn what_a_client_says_before_it_reads_is_heard() {
     let set = [&path("/large")[..], &(large.len() as u32).to_be_bytes(), &large, &(-1i32).to_be_bytes()].concat();
     client.ask(22, OpCode::SET_DATA, &set);
     reads.clone().chain([22]).for_each(|xid| assert_eq!(client.hear(), xid));
-    reads.for_each(|xid| client.ask(xid, OpCode::GET_DATA, &get));
-    client.ask(23, OpCode::CLOSE_SESSION, &[]);
+    // In one piece: a socket that is closed with answers unread drops what it has not sent.
+    let reads = reads.flat_map(|xid| request(xid, OpCode::GET_DATA, &get));
+    client.say(&Vec::from_iter(reads.chain(request(23, OpCode::CLOSE_SESSION, &[]))));
     drop(client);
     let begin = Instant::now();
     run(address, async |client, _| {

@@ -171,7 +171,8 @@ mod tests {
     fn of_several_moves_the_last_one_counts() {
         let config = Config { client_port: Some(0), ..Config::default() };
         let (port, _, _listeners) = ClientPort::open(&config, None).unwrap();
-        let free = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|free| free.local_addr().unwrap());
+        // At an address where no other test takes them meanwhile.
+        let free = [(); 2].map(|()| TcpListener::bind("127.0.0.77:0").unwrap()).map(|free| free.local_addr().unwrap());
         let (to, wanted) = channel();
         for address in free {
             to.send(Member::parse(1, &format!("a:1:2;{address}")).unwrap().client.unwrap()).unwrap();

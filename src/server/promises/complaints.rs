@@ -22,6 +22,8 @@ fn bounded_a_crowd_that_does_everything_wrong_gets_a_line_of_each_kind() {
     let (lines, mut world) = (Lines::default(), World::new());
     let writer = lines.clone();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
+    // Beside a single subscriber, the test that comes to a line first decides for all whether it is wanted.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
     tracing::subscriber::with_default(subscriber, || {
         for _ in 0..50 {
             let stranger = |world: &mut World| {
