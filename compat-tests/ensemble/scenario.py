@@ -12,7 +12,6 @@ import re
 import shlex
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -22,15 +21,8 @@ import traceback
 
 from zk import NO_NODE, Client, ZkError, mode, word
 
-
-def free_ports(count):
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from free_ports import free_ports  # noqa: E402
 
 
 class Skip(Exception):
@@ -534,6 +526,8 @@ SCENARIOS = [
 
 def main():
     names, passed, failed, skipped = sys.argv[3:], 0, 0, 0
+    if unknown := set(names) - {name for name, *_ in SCENARIOS}:
+        sys.exit(f"no scenario is called {', '.join(sorted(unknown))}")
     for name, run, kinds in SCENARIOS:
         if names and name not in names:
             continue

@@ -3,13 +3,8 @@ import random
 import socket
 import sys
 
-count = int(sys.argv[1])
-try:
-    with open("/proc/sys/net/ipv4/ip_local_port_range") as f:
-        end = int(f.read().split()[0])
-except OSError:
-    end = 32768
-start = 10000 if end > 12000 else 1024
+# A server may open its port long after it was told of it, and a member leaves its own when it is killed.
+GIVEN = set()
 
 
 def free(port):
@@ -22,9 +17,22 @@ def free(port):
     return True
 
 
-for _ in range(1000):
-    first = random.randrange(start, max(end, start + 2 * count) - count)
-    if all(free(first + i) for i in range(count)):
-        print(first)
-        sys.exit(0)
-sys.exit("no free ports")
+def free_ports(count):
+    """Below those that the kernel takes for outgoing connections, and none that this process has had before."""
+    try:
+        with open("/proc/sys/net/ipv4/ip_local_port_range") as f:
+            end = int(f.read().split()[0])
+    except OSError:
+        end = 32768
+    start = 10000 if end > 12000 else 1024
+    for _ in range(1000):
+        first = random.randrange(start, max(end, start + 2 * count) - count)
+        ports = list(range(first, first + count))
+        if GIVEN.isdisjoint(ports) and all(map(free, ports)):
+            GIVEN.update(ports)
+            return ports
+    sys.exit("no free ports")
+
+
+if __name__ == "__main__":
+    print(free_ports(int(sys.argv[1]))[0])

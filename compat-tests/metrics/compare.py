@@ -20,6 +20,7 @@ import load
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+from free_ports import free_ports  # noqa: E402
 
 # Values that follow from the requests alone, on every server.
 EQUAL_VALUES = """
@@ -84,15 +85,9 @@ DIFFERENT = {
 }
 
 
-def free_ports(count):
-    out = subprocess.run([sys.executable, os.path.join(HERE, "..", "lib", "free_ports.py"), str(count)],
-                         check=True, capture_output=True, text=True).stdout
-    return int(out)
-
-
 class Server:
     def __init__(self, name, command, folder):
-        self.name, self.port = name, free_ports(2)
+        self.name, self.port = name, free_ports(2)[0]
         home = os.path.join(folder, name)
         os.makedirs(os.path.join(home, "data"))
         self.log = os.path.join(home, "log")
