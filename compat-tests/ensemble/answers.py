@@ -29,7 +29,8 @@ THEIRS = re.compile("learner_handler_qp|zookeeper_write_per_namespace|built on")
 
 
 def form(text):
-    """The text without its numbers and paths."""
+    """The text without its numbers, days and paths."""
+    text = re.sub(r"\b[A-Z][a-z]{2} [A-Z][a-z]{2}(?= \d\d \d\d:)", "DAY", text)
     text = re.sub(r"/tmp/ensemble-\w+/\d", "DIR", text)
     text = re.sub(r"0x[0-9a-f]+", "#", text)
     return re.sub(r"-?\d+(\.\d+)?", "#", text)
@@ -42,6 +43,9 @@ def lines(text):
 
 def shape(value):
     if isinstance(value, dict):
+        # The original keeps a moment at which no session expires any more, until it has come.
+        if moments := value.get("expiry_time_to_session_ids"):
+            value["expiry_time_to_session_ids"] = {moment: sessions for moment, sessions in moments.items() if sessions}
         # Members have numbers for names: all forms of them, whoever leads.
         shapes = {}
         for key, each in value.items():
