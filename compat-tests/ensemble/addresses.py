@@ -163,8 +163,7 @@ def one_path_is_dead(kinds):
     ensemble = OnTwoPaths(kinds)
     try:
         ensemble.only(path=1)
-        ensemble.start()
-        ensemble.leader(patience=90)
+        ensemble.start_led_by_3(patience=90)
         took = [ensemble.whole("one")]
         load = Load(ensemble, "load")
         load.start()

@@ -10,12 +10,11 @@ Arguments and last line as of scenario.py.
 import json
 import re
 import sys
-import time
 import urllib.error
 import urllib.request
 
 import scenario
-from scenario import Ensemble, free_ports
+from scenario import Ensemble, free_ports, wait_for
 from zk import Client, mode, word
 
 WORDS = ("conf", "cons", "dirs", "dump", "gtmk", "hash", "isro", "mntr", "ruok", "srvr", "stat", "wchc", "wchp", "wchs")
@@ -65,13 +64,6 @@ def ask(port, command):
             return answer.status, shape(json.load(answer))
     except urllib.error.HTTPError as refusal:
         return refusal.code, form(refusal.read().decode())
-
-
-def wait_for(condition, patience=40):
-    end = time.time() + patience
-    while not condition():
-        assert time.time() < end, "it has not come to that"
-        time.sleep(0.1)
 
 
 def told(kind, reads_alone):

@@ -7,7 +7,6 @@ quotas, reap what is due, and agree on what a quorum is when members have groups
 Arguments and last line as of scenario.py. Scenarios of Java alone show that the steps and answers are the original's.
 """
 
-import glob
 import os
 import signal
 import socket
@@ -25,19 +24,6 @@ CREATED, DATA_CHANGED, CHILDREN_CHANGED = 1, 3, 4
 QUOTA_EXCEEDED = -125
 
 
-def start_with_leader_3(ensemble):
-    """With empty folders, the larger of the two that come first leads."""
-    ensemble.start(3, 2)
-    assert ensemble.leader() == 3, ensemble.modes()
-    ensemble.start(1)
-    return ensemble.leader()
-
-
-def in_logs(ensemble, id, path):
-    files = glob.glob(f"{ensemble.folder}/{id}/data/version-2/log.*")
-    return any(path.encode() in open(file, "rb").read() for file in files)
-
-
 def begin(client, op, body, xid):
     """A request without waiting for its answer."""
     body = struct.pack(">ii", xid, op) + body
@@ -51,7 +37,7 @@ def taken_back(kinds, after):
     for _ in range(4):
         ensemble = scenario.Ensemble(kinds)
         try:
-            start_with_leader_3(ensemble)
+            ensemble.start_led_by_3()
             client = Client(ensemble.client(3), timeout_ms=20000)
             for number in range(20):
                 client.create(f"/kept-{number}", b"x" * number)
@@ -65,7 +51,7 @@ def taken_back(kinds, after):
                 pass  # it has seen that it is alone, and hung up; what it took before is in its log
             time.sleep(0.15)
             ensemble.kill(3)
-            if not in_logs(ensemble, 3, "/cut-3"):
+            if not ensemble.has_logged(3, "/cut-3"):
                 continue  # it had seen already that it is alone, and took nothing
             ensemble.start(1, 2)
             leader = ensemble.leader()
@@ -75,7 +61,7 @@ def taken_back(kinds, after):
             ensemble.leader()
             tree = ensemble.trees()
             assert "/kept-19" in tree and tree.count("/after-") == after and "/cut-" not in tree, tree
-            assert after or not in_logs(ensemble, 3, "/cut-"), "the log still has what was cut"
+            assert after or not ensemble.has_logged(3, "/cut-"), "the log still has what was cut"
             # From its own files.
             ensemble.kill(3, signal.SIGTERM)
             ensemble.start(3)
@@ -96,7 +82,7 @@ def everything_is_copied(kinds):
     """A member was away for more than the leader keeps, and the leader may not use its log files."""
     ensemble = scenario.Ensemble(kinds, extra=["snapshotSizeFactor=-1"])
     try:
-        start_with_leader_3(ensemble)
+        ensemble.start_led_by_3()
         Client(ensemble.client(3)).create("/first")
         ensemble.trees()
         ensemble.kill(1)
@@ -130,8 +116,7 @@ def watches_move(kinds):
     """A session moves to another member, in turn to each: its ephemeral stays, what it missed is told, its watches go on."""
     ensemble = scenario.Ensemble(kinds)
     try:
-        ensemble.start()
-        ensemble.leader()
+        ensemble.start_led_by_3()
         ids = list(kinds)
         for one, other in zip(ids, ids[1:] + ids[:1]):
             writer = Client(ensemble.client(next(id for id in ids if id not in (one, other))), timeout_ms=20000)
@@ -186,7 +171,7 @@ def quotas_and_reaping(kinds):
     os.environ["JVMFLAGS"] = "-Dznode.container.checkIntervalMs=300"
     ensemble = scenario.Ensemble(kinds, extra=["extendedTypesEnabled=true", "enforceQuota=true"])
     try:
-        start_with_leader_3(ensemble)
+        ensemble.start_led_by_3()
         clients = {id: Client(ensemble.client(id), timeout_ms=20000) for id in kinds}
         for id, client in clients.items():
             client.sync()
@@ -449,7 +434,7 @@ def syncs_between_writes(kinds):
     from the leader by themselves. They keep the order of the requests, and each read shows the write in front of it."""
     ensemble = scenario.Ensemble(kinds)
     try:
-        start_with_leader_3(ensemble)
+        ensemble.start_led_by_3()
         count = 0
         for id in (1, 2):
             client = Client(ensemble.client(id), timeout_ms=20000, wait=20)
@@ -481,7 +466,7 @@ def unfit_requests(kinds):
     transaction and is none, so that nothing is committed any more; a lifetime for a node that has none ends every server."""
     ensemble = scenario.Ensemble(kinds)
     try:
-        start_with_leader_3(ensemble)
+        ensemble.start_led_by_3()
         client = Client(ensemble.client(1), timeout_ms=20000)
         part = struct.pack(">ibi", CREATE, 0, -1)
         for op, body, expected in [

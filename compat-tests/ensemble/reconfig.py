@@ -351,15 +351,20 @@ def stops_while_proposed(kinds, heard=True):
         scenario.freeze(ensemble.processes[other])
         frame = struct.pack(">ii", 7, 16) + ustring(ensemble.line(3)) + ustring(None) + ustring(None) + struct.pack(">q", -1)
         client.socket.sendall(struct.pack(">i", len(frame)) + frame)
+
+        def has_heard(id):
+            return os.path.exists(f"{ensemble.folder}/{id}/zoo.cfg.dynamic.next")
+        scenario.wait_for(lambda: has_heard(leader) and has_heard(3))
         time.sleep(0.5)
         if heard:
-            ensemble.processes[leader].send_signal(signal.SIGSTOP)
+            scenario.freeze(ensemble.processes[leader])
             ensemble.processes[other].send_signal(signal.SIGCONT)
+            scenario.wait_for(lambda: has_heard(other))
             time.sleep(0.5)
         # Member 3 runs on: one of Java's does not start again with the list that its leader gave it, for it is not on it.
         for id in (1, 2):
             ensemble.kill(id)
-        proposed = [id for id in kinds if os.path.exists(f"{ensemble.folder}/{id}/zoo.cfg.dynamic.next")]
+        proposed = [id for id in kinds if has_heard(id)]
         assert proposed == [id for id in kinds if heard or id != other], f"{proposed} have heard"
         began = time.time()
         ensemble.start(1, 2)

@@ -7,6 +7,7 @@ OXKEEPER and JAVA_SERVER are commands that take a zoo.cfg. Without JAVA_SERVER (
 The last line is 'N passed, N failed, N skipped'.
 """
 
+import glob
 import os
 import re
 import shlex
@@ -23,6 +24,13 @@ from zk import NO_NODE, Client, ZkError, mode, word
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from free_ports import free_ports  # noqa: E402
+
+
+def wait_for(condition, patience=40):
+    end = time.time() + patience
+    while not condition():
+        assert time.time() < end, "it has not come to that"
+        time.sleep(0.02)
 
 
 class Skip(Exception):
@@ -68,6 +76,17 @@ class Ensemble:
             log = open(f"{home}/log", "a")
             self.processes[id] = subprocess.Popen(self.command(id), stdout=log, stderr=log, cwd=home,
                                                   env={**os.environ, **self.environment})
+
+    def start_led_by_3(self, patience=40):
+        """With empty folders, the larger of the two that come first leads. Of three at once, Oxkeepers are there before a JVM is."""
+        self.start(3, 2)
+        assert self.leader(patience) == 3, self.modes()
+        self.start(1)
+        return self.leader(patience)
+
+    def has_logged(self, id, path):
+        files = glob.glob(f"{self.folder}/{id}/data/version-2/log.*")
+        return any(path.encode() in open(file, "rb").read() for file in files)
 
     def kill(self, id, how=signal.SIGKILL):
         process = self.processes.pop(id)
@@ -306,11 +325,10 @@ def freeze(process):
 
 def leader_stops(kinds):
     """The leader is asked to stop while a write waits for its quorum: its client gets the answer, and others lead on."""
-    ensemble = Ensemble(kinds)
+    # It waits for one tick.
+    ensemble = Ensemble(kinds, extra=["tickTime=2000"])
     try:
-        ensemble.start()
-        leader = ensemble.leader()
-        assert kinds[leader] == "ox", f"member {leader} leads"
+        leader = ensemble.start_led_by_3()
         others = [process for id, process in ensemble.processes.items() if id != leader]
         client = Client(ensemble.client(leader), timeout_ms=20000)
         session, password = client.session, client.password
@@ -320,6 +338,7 @@ def leader_stops(kinds):
         answers = []
         writer = threading.Thread(target=lambda: answers.append(client.create("/waits", b"", 1)))
         writer.start()
+        wait_for(lambda: ensemble.has_logged(leader, "/waits"))
         time.sleep(0.1)
         assert not answers, "without a quorum nothing is acknowledged"
         ensemble.processes[leader].send_signal(signal.SIGTERM)
@@ -393,8 +412,7 @@ def member_was_away(kinds):
     ensemble = Ensemble(kinds)
     ids = list(kinds)
     try:
-        ensemble.start()
-        ensemble.leader()
+        ensemble.start_led_by_3()
         # A member without any transaction gets a copy.
         Client(ensemble.client(ids[0])).create("/first", b"")
         ensemble.kill(ids[0])

@@ -92,8 +92,7 @@ def secured(tls, sasl):
                 of = keys(ensemble.folder, [f"m{id}" for id in kinds])
                 for id in kinds:
                     configure(ensemble, id, ["sslQuorum=true", *of(f"m{id}")])
-            ensemble.start()
-            ensemble.leader()
+            ensemble.start_led_by_3()
             works(ensemble, "/a")
             # Whoever leads next locks its port as well.
             leader = ensemble.leader()
@@ -180,8 +179,7 @@ def renewed(kinds):
         keys(f"{ensemble.folder}/new", ["own"])
         for id in kinds:
             configure(ensemble, id, ["sslQuorum=true", "sslQuorumReloadCertFiles=true", *of("own")])
-        ensemble.start()
-        leader = ensemble.leader()
+        leader = ensemble.start_led_by_3()
         works(ensemble, "/a")
         for name in ("ca.pem", "own.p12"):
             os.replace(f"{ensemble.folder}/new/{name}", f"{ensemble.folder}/{name}")
