@@ -262,6 +262,7 @@ public class CuratorRecipes {
 
     static void semaphoreAndMultiLock() throws Exception {
         AtomicInteger inside = new AtomicInteger(), most = new AtomicInteger();
+        CountDownLatch three = new CountDownLatch(3);
         List<Future<?>> f = new ArrayList<>();
         for (int i = 0; i < 6; i++) {
             CuratorFramework c = client();
@@ -270,6 +271,8 @@ public class CuratorRecipes {
                 for (int k = 0; k < 5; k++) {
                     Lease lease = s.acquire();
                     most.accumulateAndGet(inside.incrementAndGet(), Math::max);
+                    three.countDown();
+                    check(three.await(20, TimeUnit.SECONDS), "three leases at a time");
                     Thread.sleep(10);
                     inside.decrementAndGet();
                     s.returnLease(lease);
@@ -280,7 +283,7 @@ public class CuratorRecipes {
         for (Future<?> x : f) {
             x.get();
         }
-        check(most.get() <= 3 && most.get() >= 2, "leases at a time: " + most);
+        check(most.get() == 3, "leases at a time: " + most);
         CuratorFramework c = client();
         InterProcessMultiLock m = new InterProcessMultiLock(c, Arrays.asList("/ml1", "/ml2"));
         m.acquire();
@@ -858,11 +861,21 @@ public class CuratorRecipes {
         }
     }
 
+    /** Without the first one, CONNECTED, which Curator's thread tells whenever it comes to it. */
+    static BlockingQueue<ConnectionState> laterStates(CuratorFramework c) {
+        BlockingQueue<ConnectionState> q = new LinkedBlockingQueue<>();
+        c.getConnectionStateListenable().addListener((cl, s) -> {
+            if (s != ConnectionState.CONNECTED) {
+                q.add(s);
+            }
+        });
+        return q;
+    }
+
     static void shortCut() throws Exception {
         try (Relay proxy = new Relay(zk)) {
             CuratorFramework c = client(proxy.address() + zk.substring(zk.indexOf('/')), 15000), o = client();
-            BlockingQueue<ConnectionState> q = new LinkedBlockingQueue<>();
-            c.getConnectionStateListenable().addListener((cl, s) -> q.add(s));
+            BlockingQueue<ConnectionState> q = laterStates(c);
             c.create().withMode(CreateMode.EPHEMERAL).forPath("/cut", "1".getBytes());
             BlockingQueue<WatchedEvent> events = new LinkedBlockingQueue<>();
             c.create().forPath("/cutdata", "1".getBytes());
@@ -890,8 +903,7 @@ public class CuratorRecipes {
     static void longCut() throws Exception {
         try (Relay proxy = new Relay(zk)) {
             CuratorFramework c = client(proxy.address() + zk.substring(zk.indexOf('/')), 5000), o = client();
-            BlockingQueue<ConnectionState> q = new LinkedBlockingQueue<>();
-            c.getConnectionStateListenable().addListener((cl, s) -> q.add(s));
+            BlockingQueue<ConnectionState> q = laterStates(c);
             c.create().withMode(CreateMode.EPHEMERAL).forPath("/lcut", "1".getBytes());
             int negotiated = c.getZookeeperClient().getZooKeeper().getSessionTimeout();
             long id = c.getZookeeperClient().getZooKeeper().getSessionId();
@@ -926,8 +938,7 @@ public class CuratorRecipes {
             throw new Skipped("ZK_RESTART_CMD is not set");
         }
         CuratorFramework c = client(zk, 30000);
-        BlockingQueue<ConnectionState> q = new LinkedBlockingQueue<>();
-        c.getConnectionStateListenable().addListener((cl, s) -> q.add(s));
+        BlockingQueue<ConnectionState> q = laterStates(c);
         c.create().withMode(CreateMode.EPHEMERAL).forPath("/restart", "1".getBytes());
         c.create().forPath("/restart-p", "1".getBytes());
         List<String> seen = new CopyOnWriteArrayList<>();

@@ -136,6 +136,8 @@ final class AclStories {
                 c.zk.addAuthInfo("nonsense", Matrix.b("x"));
                 Transcript.line("C    adds an identity of an unknown scheme ---- " + c.await(KeeperState.AuthFailed));
                 c.say("exists afterwards", () -> c.zk.exists(root, false));
+                // Such a client does not end its session, whose expiry would take a zxid in the middle of a later story.
+                new Client("C", Matrix.server, 30000, c.zk.getSessionId(), c.zk.getSessionPasswd()).close();
             }
         }
     }

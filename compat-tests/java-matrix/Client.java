@@ -112,11 +112,12 @@ final class Client implements AutoCloseable {
             now = new ArrayList<>(heard);
             heard.clear();
         }
-        // The client tells the several watchers of one event in the order of their hash codes, which is no business of the server.
+        // The client tells the several watchers of one event, and the kinds of watches that one call has removed, in the order of their
+        // hash codes, which is no business of the server.
         for (int from = 0, to; from < now.size(); from = to) {
-            String event = now.get(from).replaceFirst(" \\(.*", "");
+            String occasion = occasion(now.get(from));
             to = from + 1;
-            while (to < now.size() && now.get(to).startsWith(event + " (")) {
+            while (to < now.size() && now.get(to).contains(" (") && occasion(now.get(to)).equals(occasion)) {
                 to++;
             }
             now.subList(from, to).sort(null);
@@ -127,6 +128,10 @@ final class Client implements AutoCloseable {
         for (String s : now) {
             Transcript.line(String.format("%-4s hears %s", name, s));
         }
+    }
+
+    private static String occasion(String heard) {
+        return heard.replaceFirst(" \\(.*", "").replaceFirst("\\w+WatchRemoved", "WatchRemoved");
     }
 
     @Override

@@ -42,7 +42,7 @@ converse main "$SERVER"
     one get "$BASE/missing"
     one ls -R "$BASE"
     one -waitforconnection create -e "$BASE/eph" x
-    one -client-configuration "$ZKCLI/client.properties" ls "$BASE"
+    one -waitforconnection -client-configuration "$ZKCLI/client.properties" ls "$BASE"
     one nosuch
     one -timeout 4000 delete "$BASE"
 } >"$WORK/oneshot.raw"

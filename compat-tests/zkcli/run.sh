@@ -44,7 +44,7 @@ one() {
     one get "$BASE/missing"
     one ls -R "$BASE"
     one -waitforconnection create -e "$BASE/eph" x
-    one -client-configuration "$HERE/client.properties" ls "$BASE"
+    one -waitforconnection -client-configuration "$HERE/client.properties" ls "$BASE"
     one nosuch
     one -timeout 4000 delete "$BASE"
 } >"$WORK/oneshot.raw"
