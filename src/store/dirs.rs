@@ -17,6 +17,8 @@ const VERSION: &str = "version-2";
 const INITIALIZE: &str = "initialize";
 const LOG_PREFIX: &str = "log";
 const SNAPSHOT_PREFIX: &str = "snapshot";
+/// Before the name of a snapshot that is being written. Apache's servers read it whatever stands behind its name.
+const UNFINISHED: &str = "unfinished-";
 /// Stands in a folder while its space is tested.
 pub(super) const SPACE_TEST: &str = "space.tmp";
 
@@ -193,7 +195,8 @@ impl Dirs {
     /// Snapshots that were never finished.
     pub(super) fn list_unfinished_snapshots<D: Disk>(&self, disk: &D) -> Result<Vec<LogName>, StoreError> {
         let names = list(disk, &self.snapshots)?.into_iter().filter(|name| is_temporary(name));
-        Ok(names.filter_map(|name| Some(LogName { zxid: zxid_of(&name, SNAPSHOT_PREFIX)?, name })).collect())
+        let zxid = |name: &str| zxid_of(name.strip_prefix(UNFINISHED).unwrap_or(name), SNAPSHOT_PREFIX);
+        Ok(names.filter_map(|name| Some(LogName { zxid: zxid(&name)?, name })).collect())
     }
 
     /// Where the log that starts with `zxid` stands.
@@ -204,6 +207,11 @@ impl Dirs {
     /// Where the snapshot of `zxid` stands.
     pub fn snapshot_path(&self, zxid: Zxid, compression: Compression) -> PathBuf {
         self.snapshots.join(format!("{SNAPSHOT_PREFIX}.{:x}{}", zxid.0, compression.suffix()))
+    }
+
+    /// Where it stands until it is whole.
+    pub(super) fn unfinished_snapshot_path(&self, zxid: Zxid, compression: Compression) -> PathBuf {
+        self.snapshots.join(format!("{UNFINISHED}{SNAPSHOT_PREFIX}.{:x}{}.tmp", zxid.0, compression.suffix()))
     }
 
     /// The marker that allows an empty folder to become a new database: where zkServer-initialize.sh leaves it, beside the

@@ -212,6 +212,18 @@ fn a_full_disk_leaves_no_half_snapshot() {
     assert_eq!(disk.list(&dirs().snapshots).unwrap(), ["snapshot.4"]);
 }
 
+/// Apache's servers read whatever is called `snapshot.ZXID`, with anything behind it. A copy of a later epoch kept them from starting.
+#[test]
+fn what_a_crash_leaves_of_a_snapshot_is_none_by_its_name_and_is_removed() {
+    let disk = SimDisk::new(1);
+    dirs().open(&disk, true).unwrap();
+    drop(SnapshotWriter::begin(&disk, &dirs(), Zxid(5), Compression::Gz, &[], [].into_iter()).unwrap());
+    let [left] = &disk.list(&dirs().snapshots).unwrap()[..] else { panic!("one file") };
+    assert!(!left.starts_with("snapshot"), "{left}");
+    remove_unfinished(&disk, &dirs()).unwrap();
+    assert!(disk.list(&dirs().snapshots).unwrap().is_empty());
+}
+
 #[test]
 fn purge_keeps_what_recovery_needs() {
     let disk = SimDisk::new(1);

@@ -90,9 +90,7 @@ impl<D: Disk> SnapshotWriter<D> {
         let others =
             [Compression::None, Compression::Gz, Compression::Snappy].into_iter().filter(|c| *c != compression);
         let twins = others.map(|other| dirs.snapshot_path(zxid, other)).collect();
-        let mut temporary = path.clone().into_os_string();
-        temporary.push(".tmp");
-        let temporary = PathBuf::from(temporary);
+        let temporary = dirs.unfinished_snapshot_path(zxid, compression);
         let file = disk.create(&temporary).map_err(StoreError::io(&temporary, "create the snapshot"))?;
         let target = Compress::new(Appender { file, written: 0, synced: 0 }, compression);
         let mut writer = SnapshotWriter {

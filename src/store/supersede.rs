@@ -147,8 +147,8 @@ pub fn is_incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<bool, StoreError>
     Ok(newest.is_some_and(|newest| text == format!("{:x}\n", newest.zxid.0).as_bytes()))
 }
 
-/// Removes snapshots that were never finished, while nobody writes one: they take space, and Apache's servers would read them. With
-/// them goes what a test for space has left.
+/// Removes snapshots that were never finished, while nobody writes one: they take space. With them goes what a test for space has
+/// left.
 pub fn remove_unfinished<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
     let mut tests = [&dirs.snapshots, &dirs.logs].into_iter().map(|dir| dir.join(SPACE_TEST));
     tests.try_for_each(|path| remove(disk, &path))?;

@@ -127,6 +127,8 @@ fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
                 "an unfinished snapshot: servers here do not read it, Apache's try to",
                 "Remove it, or let oxkeeper purge do it",
             )
+        } else if name.starts_with("unfinished-snapshot.") {
+            ("an unfinished snapshot: no server reads it", "Remove it, or let oxkeeper purge do it")
         } else if name.starts_with("given-up-log.") {
             (
                 "a log as it was before a start gave up records in it",

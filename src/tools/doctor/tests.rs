@@ -377,13 +377,13 @@ fn a_folder_that_a_server_holds_is_looked_at_and_said_to_be_held() {
     let (code, printed) = doctor(folder.path(), false);
     assert!(code == 0 && printed.contains("a server holds the folder"), "{printed}");
     // What it writes at this moment is no reason for a warning.
-    std::fs::write(folder.path().join("data/version-2/snapshot.ff.tmp"), b"ZKSN").unwrap();
+    std::fs::write(folder.path().join("data/version-2/unfinished-snapshot.ff.tmp"), b"ZKSN").unwrap();
     std::fs::write(folder.path().join("data/version-2/log.fff"), b"").unwrap();
     let (code, printed) = doctor(folder.path(), false);
-    assert!(code == 0 && printed.contains("note: snapshot.ff.tmp"), "{printed}");
+    assert!(code == 0 && printed.contains("note: unfinished-snapshot.ff.tmp"), "{printed}");
     drop(lock);
     let (code, printed) = doctor(folder.path(), false);
-    assert!(code == 1 && printed.contains("warning: snapshot.ff.tmp"), "{printed}");
+    assert!(code == 1 && printed.contains("warning: unfinished-snapshot.ff.tmp"), "{printed}");
     let (code, _, complaint) = text(&["doctor", "/nowhere"]);
     assert_eq!((code, complaint.as_str()), (2, "/nowhere: there is no such folder"));
 }
