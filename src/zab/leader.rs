@@ -15,6 +15,10 @@ use std::collections::{BTreeMap, VecDeque};
 /// So many numbers of an epoch are left unused: a term ends before it runs out of them.
 const ZXIDS_LEFT: u32 = 1 << 24;
 
+/// Each term that comes to nothing may take a member one epoch ahead of others. One that says it is further ahead than this is not
+/// believed: there are only 2^31 epochs, and one that was taken up is gone for good.
+const EPOCHS_AHEAD_MAX: i64 = 1 << 16;
+
 /// Who votes, and the text that says so.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
@@ -371,9 +375,17 @@ impl Leader {
 
     fn greeted(&mut self, id: LinkId, packet: &Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Violation> {
         let member = greeting(packet, self.me, self.active.version)?;
+        let accepted = packet.zxid.0 >> 32;
         // The next epoch must be one that has transactions; the original would lead on in a negative one.
-        if packet.zxid.0 >> 32 >= i64::from(i32::MAX) {
+        if accepted >= i64::from(i32::MAX) {
             return Err(Violation(format!("a member that has accepted {}: no epoch is left behind it", packet.zxid)));
+        }
+        let is_near = accepted - self.epoch <= EPOCHS_AHEAD_MAX;
+        if !is_near && self.phase == Phase::Discovery {
+            return Err(Violation(format!(
+                "member {member} says it has accepted epoch {accepted}, and this one is to be {}: is its data another ensemble's?",
+                self.epoch
+            )));
         }
         let observer = packet.kind == kind::OBSERVERINFO;
         // A member has one connection: the newest. Whatever it said by an older one counts no more. Observers say nothing that counts, and
@@ -394,14 +406,13 @@ impl Leader {
         let link = self.links.get_mut(&id).expect("the caller has it");
         (link.member, link.observer, link.step) = (member, observer, Step::Waiting);
         link.deadline_ms = now_ms + self.times.init_ms;
-        let accepted = packet.zxid.0 >> 32;
         if self.phase == Phase::Discovery {
             if !mutant::is(Mutant::EpochOfLeaderAlone) {
                 self.epoch = self.epoch.max(accepted + 1);
             }
             self.told.insert(member, !observer);
             self.settle_epoch(now_ms, out);
-        } else if accepted > self.epoch && !observer && self.active.voters.contains(member) {
+        } else if accepted > self.epoch && is_near && !observer && self.active.voters.contains(member) {
             out.push(Output::Outrun { link: id, member, accepted });
         } else {
             self.tell_epoch(id, now_ms, out);

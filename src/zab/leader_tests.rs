@@ -262,6 +262,20 @@ fn the_last_epoch_of_all_is_not_believed() {
     assert!(matches!(led.take()[..], [Output::Close { link: 7, .. }]), "and no epoch is written");
 }
 
+/// One packet of a stranger used up all epochs, for good.
+#[test]
+fn an_epoch_far_ahead_is_not_taken_up() {
+    let far = i64::from(i32::MAX) - 1;
+    let mut led = Led::new(history(&[z(1, 1)]));
+    led.greets(7, 2, far);
+    assert!(matches!(led.take()[..], [Output::Close { link: 7, .. }]), "and no epoch is written");
+    led.greets(8, 2, 1_000);
+    assert_eq!(led.leader.epoch(), Some(1_001));
+    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
+    led.greets(8, 1, far);
+    assert_eq!(led.packets(8), [(kind::LEADERINFO, z(2, 0))], "the term goes on, as the original's does");
+}
+
 #[test]
 fn an_acknowledgement_of_what_was_never_proposed_ends_the_link() {
     let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
