@@ -398,7 +398,11 @@ impl Leader {
             .map(|(id, _)| *id)
             .collect();
         for older in older {
-            self.close(older, format!("member {member} has connected again"), out);
+            self.close(
+                older,
+                format!("member {member} has connected again; if that goes on, two servers have this myid"),
+                out,
+            );
         }
         if !mutant::is(Mutant::RejoinedAcksCount) {
             self.logged.remove(&member);

@@ -243,7 +243,7 @@ fn what_a_member_acknowledged_by_an_older_connection_counts_no_more() {
     led.ack(7, z(2, 1));
     // It lost its disk, and comes again.
     led.greets(8, 2, 2);
-    assert!(led.take().contains(&Output::Close { link: 7, why: "member 2 has connected again".into() }));
+    assert!(led.take().iter().any(|output| matches!(output, Output::Close { link: 7, .. })));
     led.leader.logged(z(2, 1), &mut led.out);
     assert_eq!(led.take(), []);
     led.accepts(8, -1, z(1, 1));

@@ -48,6 +48,14 @@ impl Shared {
                 }
                 Err(error) => tracing::debug!(peer, %error, "a peer cannot be reached"),
             }
+            if greeted && shared.peers.asked_in_vain(peer) {
+                let me = shared.me;
+                tracing::warn!(
+                    peer,
+                    "this member is reached, and does not dial back: it hangs, or cannot reach the election address of its \
+                     line server.{me}, or finds another server there, whose myid is {me} as well"
+                );
+            }
             // Only now, or somebody else dials, and one of two good connections is dropped.
             let again = shared.peers.end_dial(peer, greeted);
             if let Some(conversation) = conversation {

@@ -16,6 +16,8 @@ const UNKNOWN_MAX: usize = 32;
 const DIAL_BACK: Duration = Duration::from_millis(400);
 /// This often in a minute the dialler's address must change before two servers are suspected to share an id.
 const MOVES_SUSPECT: u32 = 3;
+/// So often a larger id is greeted in vain before that is worth a line in the log.
+const GREETINGS_SUSPECT: u32 = 5;
 
 #[derive(Default)]
 struct Peer {
@@ -28,6 +30,8 @@ struct Peer {
     /// It asked to be dialled while it was being dialled already, and said where it is.
     again: Option<Vec<HostPort>>,
     greeted: Option<Instant>,
+    /// How often, since there was a connection.
+    greetings: u32,
     dialler: Option<IpAddr>,
     moves: u32,
     moved_since: Option<Instant>,
@@ -107,6 +111,14 @@ impl Peers {
         again
     }
 
+    /// A larger id was asked to dial back. Returns whether it has failed to do so too often; once, until it does.
+    pub fn asked_in_vain(&self, id: ServerId) -> bool {
+        let mut peers = locked(&self.peers);
+        let Some(peer) = peers.get_mut(&id).filter(|peer| peer.socket.is_none()) else { return false };
+        peer.greetings = peer.greetings.saturating_add(1);
+        peer.greetings == GREETINGS_SUSPECT
+    }
+
     /// A smaller id has dialled: its old connection is worth nothing.
     pub fn drop_old(&self, id: ServerId) {
         if let Some(old) = locked(&self.peers).get_mut(&id).and_then(|peer| peer.socket.take()) {
@@ -133,7 +145,7 @@ impl Peers {
     pub fn connect(&self, id: ServerId, socket: Arc<TcpStream>, known: bool) {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, known);
-        peer.greeted = None;
+        (peer.greeted, peer.greetings) = (None, 0);
         if let Some(old) = peer.socket.replace(socket) {
             let _ = old.shutdown(Shutdown::Both);
         }
@@ -252,6 +264,19 @@ mod tests {
         assert_eq!((there().len(), &there()[..2]), (UNKNOWN_MAX + 1, &[7, 101][..]));
         peers.disconnect(101, &sockets[1].0, false);
         assert_eq!(there().len(), UNKNOWN_MAX, "nothing is left of it");
+    }
+
+    #[test]
+    fn who_never_dials_back_is_spoken_of_once() {
+        let peers = Peers::default();
+        peers.offer(2, Vec::new(), true);
+        for _ in 0..2 {
+            assert_eq!((0..3 * GREETINGS_SUSPECT).filter(|_| peers.asked_in_vain(2)).count(), 1);
+            let socket = pair().0;
+            peers.connect(2, socket.clone(), true);
+            assert!((0..3 * GREETINGS_SUSPECT).all(|_| !peers.asked_in_vain(2)), "it was quicker than the count");
+            peers.disconnect(2, &socket, true);
+        }
     }
 
     #[test]
