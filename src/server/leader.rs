@@ -208,7 +208,7 @@ impl Term {
         socket.set_write_timeout(Some(init))?;
         let id = self.setup.link_id();
         let mut packets = 0;
-        let mut reader = PacketReader::new(socket.try_clone()?, self.setup.packet_max);
+        let mut reader = PacketReader::of_learner(socket.try_clone()?, self.setup.packet_max);
         let (link, outgoing) = Link::new(id, peer, socket, self.setup.queued.clone());
         let setup = self.setup.clone();
         thread("to-learner".into(), move || {

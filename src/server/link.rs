@@ -2,7 +2,7 @@
 //! socket what it takes at once; only what it does not take, and bulk work, is left to the thread of the link.
 
 use crate::proto::Zxid;
-use crate::zab::{LinkId, Packet, ServerId, kind};
+use crate::zab::{LinkId, Packet, ServerId, Violation, kind};
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read};
@@ -46,12 +46,19 @@ pub struct PacketReader {
     /// What the socket reads into.
     chunk: Box<[u8]>,
     max: usize,
+    /// Packets that have to be short yet.
+    short: usize,
 }
 
 impl PacketReader {
     /// Of packets with at most `max` bytes of data.
     pub fn new(socket: TcpStream, max: usize) -> Self {
-        PacketReader { socket, buffer: BytesMut::new(), chunk: vec![0; CHUNK].into(), max }
+        PacketReader { socket, buffer: BytesMut::new(), chunk: vec![0; CHUNK].into(), max, short: 0 }
+    }
+
+    /// Of a learner, whose first two packets are short: who it is, and that it accepts the epoch. Strangers hold no memory.
+    pub fn of_learner(socket: TcpStream, max: usize) -> Self {
+        PacketReader { short: 2, ..PacketReader::new(socket, max) }
     }
 
     /// The socket.
@@ -62,7 +69,13 @@ impl PacketReader {
     /// The next packet, if it has been read already.
     pub fn read_packet(&mut self) -> io::Result<Option<Packet>> {
         let invalid = |violation| io::Error::new(io::ErrorKind::InvalidData, violation);
-        Packet::decode(&mut self.buffer, self.max).map_err(invalid)
+        let packet = Packet::decode(&mut self.buffer, self.max).map_err(invalid)?;
+        if packet.is_some() {
+            self.short = self.short.saturating_sub(1);
+        } else if self.short > 0 && self.buffer.len() > CHUNK {
+            return Err(invalid(Violation::new("a greeting of an unreasonable length")));
+        }
+        Ok(packet)
     }
 
     /// The next packet; `None` when the socket's patience has ended without one.
@@ -390,6 +403,7 @@ impl Outgoing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proto::acl::Id;
     use std::io::Write;
     use std::net::TcpListener;
 
@@ -433,6 +447,21 @@ mod tests {
         }
         link.close();
         thread.join().unwrap();
+    }
+
+    #[test]
+    fn bounded_a_learner_sends_nothing_long_before_it_has_accepted_the_epoch() {
+        for before in 0..3 {
+            let (mut near, far) = sockets();
+            let long = Packet { ids: Some(vec![Id::new("digest", "x".repeat(3 * CHUNK))]), ..packet(1, 10) };
+            let sent = [vec![packet(0, 20).encode(); before].concat(), long.encode().to_vec()].concat();
+            let thread = std::thread::spawn(move || near.write_all(&sent));
+            let mut reader = PacketReader::of_learner(far, 1 << 20);
+            (0..before).for_each(|_| drop(reader.next_packet().unwrap()));
+            assert_eq!(reader.next_packet().ok(), (before == 2).then_some(Some(long)));
+            drop(reader);
+            let _ = thread.join().unwrap();
+        }
     }
 
     /// BOUNDED: what waits for a member that does not read has an end, and is gone with it.
