@@ -382,6 +382,33 @@ def stops_before_all_have_heard(kinds):
     return stops_while_proposed(kinds, heard=False)
 
 
+def misses_the_hand_over(kinds):
+    """The leader becomes an observer, and of the two voters that are left the one that is not to lead on is started again before it
+    hears of that. They do not wait for `initLimit`, as the original's do."""
+    ensemble = Dynamic(kinds, ["initLimit=600", "syncLimit=30"])
+    try:
+        for id in kinds:
+            ensemble.write(id, [ensemble.line(n) for n in kinds])
+        client = Client(ensemble.client(ensemble.start_led_by_3()), wait=40)
+        scenario.freeze(ensemble.processes[2])
+        frame = struct.pack(">ii", 7, 16) + ustring(ensemble.line(3, "observer")) + ustring(None) * 2 + struct.pack(">q", -1)
+        client.socket.sendall(struct.pack(">i", len(frame)) + frame)
+        scenario.wait_for(lambda: ensemble.has_logged(1, ":observer"))
+        time.sleep(0.5)
+        scenario.freeze(ensemble.processes[1])
+        ensemble.processes[2].send_signal(signal.SIGCONT)
+        time.sleep(0.5)
+        ensemble.kill(1)
+        began = time.time()
+        ensemble.start(1)
+        leader = ensemble.wait_for_roles([1, 2], [3])
+        took = time.time() - began
+        ensemble.agree(*kinds)
+        return f"{leader} leads after {took:.1f} s"
+    finally:
+        ensemble.end()
+
+
 OX3, OX5 = {id: "ox" for id in (1, 2, 3)}, {id: "ox" for id in (1, 2, 3, 4, 5)}
 JAVA_FIRST = {1: "java", 2: "ox", 3: "ox", 4: "java", 5: "ox"}
 OX_FIRST = {1: "ox", 2: "java", 3: "java", 4: "ox", 5: "java"}
@@ -433,6 +460,8 @@ scenario.SCENARIOS = [
     ("ox-ports-change", ports_change, OX3),
     ("ox-roles-change", roles_change, OX3),
     ("ox-killed-between", killed_between, OX3),
+    ("ox-misses-the-hand-over", misses_the_hand_over, OX3),
+    ("java-misses-the-hand-over", misses_the_hand_over, {1: "java", 2: "ox", 3: "ox"}),
     ("ox-joins-while-proposed", joins_while_proposed, OX5),
     ("java-joins-while-proposed", joins_while_proposed, {1: "java", 2: "java", 3: "ox", 4: "ox", 5: "ox"}),
     ("ox-stops-while-proposed", stops_while_proposed, OX3),

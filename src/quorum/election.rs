@@ -54,6 +54,8 @@ pub enum Output {
     Differs(ServerId, String),
     /// A server whose vote made this one the leader looks for a leader again (`Leader.reportLookingSid`).
     Deserted(ServerId),
+    /// A voter looks for a leader, while this server leads without an election. It follows only whom a quorum follows without it.
+    Unaware(ServerId),
 }
 
 #[derive(Debug)]
@@ -86,8 +88,8 @@ pub struct Election {
     rests: bool,
     /// What voters that look have said meanwhile. A server of the original may not say it again for a minute.
     missed: BTreeMap<ServerId, Notification>,
-    /// While leading: those whose votes made it so.
-    electors: BTreeSet<ServerId>,
+    /// While leading: those whose votes made it so; `None` where the role was handed on.
+    electors: Option<BTreeSet<ServerId>>,
     /// Servers without a vote that asked for the leader when there was none. They hear of each one from then on: their next question
     /// may be a minute away, and a term may end before.
     asking: BTreeSet<ServerId>,
@@ -115,7 +117,7 @@ impl Election {
             search: None,
             rests: false,
             missed: BTreeMap::new(),
-            electors: BTreeSet::new(),
+            electors: None,
             asking: BTreeSet::new(),
             answered: BTreeMap::new(),
             epochs: BTreeMap::new(),
@@ -144,7 +146,6 @@ impl Election {
         self.round += 1;
         self.rests = false;
         self.state = PeerState::Looking;
-        self.electors.clear();
         let initial = self.own_vote(zxid, epoch);
         self.search = Some(Search {
             initial,
@@ -219,6 +220,7 @@ impl Election {
         self.search = None;
         self.rests = false;
         self.missed.clear();
+        self.electors = None;
         self.current.leader = leader;
         self.state = self.state_under(leader);
         self.state
@@ -294,8 +296,10 @@ impl Election {
             if told.state == PeerState::Looking && self.rests {
                 self.missed.insert(from, told.clone());
             } else if told.state == PeerState::Looking {
-                if self.state == PeerState::Leading && self.electors.contains(&from) {
-                    out.push(Output::Deserted(from));
+                match &self.electors {
+                    _ if self.state != PeerState::Leading => {}
+                    Some(electors) => out.extend(electors.contains(&from).then_some(Output::Deserted(from))),
+                    None => out.push(Output::Unaware(from)),
                 }
                 if self.is_news(from, told.vote, now_ms) {
                     out.push(Output::Send(from, self.told(self.state, self.current)));
@@ -435,7 +439,7 @@ impl Election {
         self.state = self.state_under(vote.leader);
         if self.state == PeerState::Leading {
             let (voters, mine) = (self.membership.voters(), Ballot::looking(vote));
-            self.electors = voters.into_iter().filter(|id| search.ballots.agrees(*id, &mine)).collect();
+            self.electors = Some(voters.into_iter().filter(|id| search.ballots.agrees(*id, &mine)).collect());
         }
         out.push(Output::Decided(self.state, vote));
         let answer = self.told(self.state, vote);

@@ -599,6 +599,11 @@ fn a_leader_is_told_that_one_of_its_voters_looks_again() {
     assert!(!out.contains(&Output::Deserted(3)), "it never voted for this leader");
     one.receive(2, &told(PeerState::Looking, 2, 7, 2, 1), 300, &mut out);
     assert!(out.contains(&Output::Deserted(2)));
+    for (leader, expected) in [(2, false), (1, true)] {
+        one.hand_over(leader);
+        one.receive(3, &told(PeerState::Looking, 3, 7, 2, 1), 400, &mut out);
+        assert_eq!(out.contains(&Output::Unaware(3)), expected, "any voter counts for who leads without an election");
+    }
 }
 
 #[test]

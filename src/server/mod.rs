@@ -403,11 +403,8 @@ impl Server {
                 },
             );
             pipeline.set_duties(quorum::duties(dirs.clone(), known, election.settle(), election.voted()));
-            let patience_ms = i64::from(config.leader_max_time_to_wait_for_epoch_ms);
-            if patience_ms >= 0 {
-                let pipeline = pipeline.clone();
-                election.on_desertion(Box::new(move || pipeline.deserted(patience_ms)));
-            }
+            let leading = pipeline.clone();
+            election.on_desertion(Box::new(move |patience_ms| leading.deserted(patience_ms)));
             quorum::start(Arc::new(setup), election)?;
         }
         let purging = snapshotter.clone();

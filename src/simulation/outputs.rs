@@ -305,7 +305,7 @@ impl World {
             match output {
                 quorum::Output::Send(to, notification) => self.send_vote(n, to as usize - 1, notification),
                 quorum::Output::Newer(_, next) => p.inbox.push_back(Input::Newer(next)),
-                quorum::Output::Differs(..) | quorum::Output::Deserted(_) => {}
+                quorum::Output::Differs(..) | quorum::Output::Deserted(_) | quorum::Output::Unaware(_) => {}
                 quorum::Output::Decided(state, vote) => {
                     self.note(n, "decided", vote.leader, vote.zxid.0);
                     self.decided(n, p, state == PeerState::Leading, vote.leader as usize - 1);

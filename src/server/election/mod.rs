@@ -45,6 +45,10 @@ enum News {
 
 /// What the configuration file says about connections of the election.
 struct Options {
+    /// `tickTime`.
+    tick_ms: i64,
+    /// `leader.maxTimeToWaitForEpoch`.
+    epoch_patience_ms: Option<i64>,
     /// Longest wait for a connection to open (`cnxTimeout`).
     connect: Duration,
     /// Longest silence of a stranger (`quorumCnxnTimeoutMs`), and of a member that owes an acknowledgement.
@@ -76,6 +80,8 @@ impl Options {
         let detour = millis(config.multi_address_reachability_check_timeout_ms.into());
         let checks = config.multi_address_enabled && config.multi_address_reachability_check_enabled;
         Options {
+            tick_ms: i64::from(config.tick_time_ms),
+            epoch_patience_ms: Some(i64::from(config.leader_max_time_to_wait_for_epoch_ms)).filter(|ms| *ms >= 0),
             connect: millis(config.cnx_timeout_ms.into()),
             handshake: millis(silence),
             detour: checks.then_some(detour),
@@ -125,7 +131,7 @@ struct Shared {
     core: Mutex<quorum::Election>,
     news: Mutex<Sender<News>>,
     /// What to do when a voter of this leader looks for another.
-    deserted: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    deserted: OnceLock<Box<dyn Fn(i64) + Send + Sync>>,
     started: Instant,
     ended: AtomicBool,
     /// The last transaction and the epoch of the search under way, or the last one.
@@ -243,8 +249,8 @@ impl Election {
         Box::new(move |member| locked(&shared.core).epoch_of(member))
     }
 
-    /// What to do when a voter that made this server the leader looks for another; set once.
-    pub fn on_desertion(&self, act: Box<dyn Fn() + Send + Sync>) {
+    /// What to do when a voter of this leader looks for another, given how long a term may be without an epoch then, ms; set once.
+    pub fn on_desertion(&self, act: Box<dyn Fn(i64) + Send + Sync>) {
         let set = self.handle.shared.deserted.set(act);
         debug_assert!(set.is_ok(), "set once");
     }
@@ -335,7 +341,7 @@ impl Shared {
         if core.deadline_ms().is_some_and(|after| before.is_none_or(|before| after < before)) {
             self.tell(News::Sooner);
         }
-        let mut deserted = false;
+        let mut patience_ms = None;
         for output in out {
             match output {
                 Output::Send(peer, told) => self.send(peer, &told),
@@ -363,13 +369,15 @@ impl Shared {
                     "a member disagrees about who the members are: until the server lines are the same everywhere, \
                      the ensemble may have no leader, or two"
                 ),
-                Output::Deserted(_) => deserted = true,
+                Output::Deserted(_) => patience_ms = self.options.epoch_patience_ms,
+                // Who has heard of the hand-over comes at once. The original waits for the others until `initLimit` is over.
+                Output::Unaware(_) => patience_ms = Some(self.options.tick_ms),
             }
         }
         // The write path locks itself, and calls here while it does.
         drop(core);
-        if let Some(act) = self.deserted.get().filter(|_| deserted) {
-            act();
+        if let Some((act, patience_ms)) = self.deserted.get().zip(patience_ms) {
+            act(patience_ms);
         }
     }
 

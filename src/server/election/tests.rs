@@ -292,11 +292,11 @@ fn a_later_configuration_is_taken_up_with_its_voters_and_its_ports() {
 
 #[test]
 fn a_leader_hears_of_a_voter_that_looks_for_another() {
-    let Pair { mut election, port, peer, _folder } = pair_of(2, "");
+    let Pair { mut election, port, peer, _folder } = pair_of(2, "leader.maxTimeToWaitForEpoch=70");
     let (to, told) = channel();
     let to = Mutex::new(to);
-    election.on_desertion(Box::new(move || {
-        let _ = locked(&to).send(());
+    election.on_desertion(Box::new(move |patience_ms| {
+        let _ = locked(&to).send(patience_ms);
     }));
     let (decide, decision) = channel();
     std::thread::spawn(move || {
@@ -309,6 +309,6 @@ fn a_leader_hears_of_a_voter_that_looks_for_another() {
     assert_eq!(decision.recv_timeout(Duration::from_secs(20)), Ok(Decision::Lead));
     assert!(told.try_recv().is_err());
     member.write_all(&framed(&looking(vote.round + 1))).unwrap();
-    assert_eq!(told.recv_timeout(Duration::from_secs(20)), Ok(()));
+    assert_eq!(told.recv_timeout(Duration::from_secs(20)), Ok(70));
     drop(TcpStream::connect(("127.0.0.1", port)));
 }
