@@ -95,9 +95,7 @@ fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
         }
     };
     config.log_notes();
-    if std::env::var_os(oxkeeper::server::DISK_WAS_FULL).is_some() {
-        wait_for_space(&config);
-    }
+    oxkeeper::server::wait_for_space(&config);
     match Server::start(&config).and_then(|server| run(server, &ending)) {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
@@ -176,19 +174,6 @@ fn run(server: Server, ending: &Ending) -> Result<u8, ServerError> {
     ending.state().close = Some(Box::new(server.closer()));
     server.wait()?;
     Ok(ending.state().code)
-}
-
-fn wait_for_space(config: &Config) {
-    if let Err(error) = oxkeeper::server::make_room(config) {
-        tracing::warn!(%error, "no room was made");
-    }
-    loop {
-        std::thread::sleep(std::time::Duration::from_secs(1));
-        if oxkeeper::server::has_space(config) {
-            tracing::info!("there is space again");
-            return;
-        }
-    }
 }
 
 fn log_to_stdout() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A leader whose disk hangs, while those of the others do not.
+"""A leader whose disk hangs, while those of the others do not; a member whose disk has no room for the leader's copy.
 
   disks.py OXKEEPER [JAVA_SERVER] [NAME...]
 
@@ -8,9 +8,11 @@ aloud. The original's process cannot end while its disk hangs, and keeps its con
 """
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
+import time
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "faults"))
 import scenario  # noqa: E402
@@ -85,7 +87,36 @@ def leader_hangs(kinds, count=300):
         ensemble.end()
 
 
+def copy_does_not_fit(kinds):
+    """The leader is not asked for everything again and again, and the member comes as soon as there is room."""
+    ensemble = OnDisks(kinds)
+    filler = f"{ensemble.folder}/1/data/filler"
+
+    def said(text):
+        with open(f"{ensemble.folder}/1/log") as file:
+            return file.read().count(text)
+    try:
+        with open(filler, "wb") as file:
+            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(filler).free - (18 << 20))
+        ensemble.start(2, 3)
+        client = Client(ensemble.client(ensemble.leader()), timeout_ms=20000)
+        paths = [client.create(f"/large-{number}", b"x" * 1_000_000) for number in range(24)]
+        client.end()
+        ensemble.start(1)
+        scenario.wait_for(lambda: said("the disk is full"))
+        time.sleep(5)
+        copies = said("everything is copied")
+        assert copies == 1, f"{copies} copies"
+        os.remove(filler)
+        ensemble.leader()
+        assert Client(ensemble.client(1)).children("/") == sorted(path[1:] for path in [*paths, "/zookeeper"])
+        return "one copy in vain, and one when there was room"
+    finally:
+        ensemble.end()
+
+
 scenario.SCENARIOS = [
+    ("ox-copy-does-not-fit", copy_does_not_fit, OX3),
     ("ox-disk-of-the-leader-hangs", leader_hangs, OX3),
     ("mixed-disk-of-the-leader-hangs", leader_hangs, OX_LEADS),
 ]

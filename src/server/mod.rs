@@ -44,7 +44,7 @@ mod words;
 #[cfg(test)]
 mod promises;
 
-pub use give_up::{DISK_WAS_FULL, start_over};
+pub use give_up::{start_over, wait_for_space};
 
 use crate::audit::{Operation, Result as AuditResult};
 use crate::auth::Policy;
@@ -630,25 +630,4 @@ fn thread<R: Send + 'static>(
     run: impl FnOnce() -> R + Send + 'static,
 ) -> Result<std::thread::JoinHandle<R>, ServerError> {
     std::thread::Builder::new().name(name).spawn(run).map_err(|error| ServerError::System { what: "thread", error })
-}
-
-/// After a full disk: gives up what no server will read, unless another one has taken the folder meanwhile.
-pub fn make_room(config: &Config) -> Result<(), StoreError> {
-    let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-    let _lock = FolderLock::take(&dirs)?;
-    store::remove_unfinished(&RealDisk, &dirs)?;
-    budgets::forget_superseded(&dirs);
-    Ok(())
-}
-
-/// Whether there is room to go on after a full disk.
-pub fn has_space(config: &Config) -> bool {
-    Dirs::new(&config.data_dir, Some(&config.data_log_dir)).have_space(&RealDisk)
-}
-
-impl ServerError {
-    /// No room was left on the disk: nothing acknowledged is lost, and a later start goes on.
-    pub fn is_disk_full(&self) -> bool {
-        matches!(self, ServerError::Store(StoreError::DiskFull { .. }))
-    }
 }

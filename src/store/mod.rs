@@ -54,7 +54,7 @@ pub use recovery::{Fresh, RecoverOptions, Recovered, examine, initialize_done, l
 pub use restore::{NodeRefused, Restore, SnapshotNode};
 pub use sim_disk::SimDisk;
 pub use snapshot::{BadSnapshot, STREAM_END, SnapshotSummary, read_snapshot, read_stream};
-pub use snapshot_writer::{SnapshotWriter, encode_node, encode_tables};
+pub use snapshot_writer::{SnapshotWriter, WRITE_SNAPSHOT, encode_node, encode_tables};
 pub use supersede::{
     SUPERSEDED, begin_copy, end_copy, forget_outdated, forget_superseded, is_incomplete, remove_unfinished, supersede,
 };

@@ -24,6 +24,8 @@ const BUFFER: usize = 256 << 10;
 /// The file is synced each time so many bytes were written: one sync of a large file at the end would hold up the syncs
 /// of the log for seconds.
 const SYNC_EVERY: u64 = 8 << 20;
+/// What an error says was being done when a snapshot could not be written; what there was of it is gone then.
+pub const WRITE_SNAPSHOT: &str = "write the snapshot";
 
 /// Appends what stands before the nodes in a copy for another member, as in a snapshot: sessions with their timeouts, and access lists.
 pub fn encode_tables<'a>(
@@ -197,7 +199,7 @@ impl<D: Disk> SnapshotWriter<D> {
 fn give_up<D: Disk>(disk: &D, temporary: &Path, error: io::Error) -> StoreError {
     // Nobody reads the file under this name; when it cannot be removed now, the next purge does it.
     let _ = disk.remove(temporary);
-    StoreError::io(temporary, "write the snapshot")(error)
+    StoreError::io(temporary, WRITE_SNAPSHOT)(error)
 }
 
 fn count(out: &mut Vec<u8>, count: usize) {
