@@ -28,6 +28,11 @@ impl Batch {
         Batch { since_us, ..Batch::default() }
     }
 
+    /// For one request that was taken then, µs of the monotonic clock, with room for what such a body becomes as a rule.
+    pub(super) fn for_one(body: &[u8], since_us: i64) -> Self {
+        Batch { records: Vec::with_capacity(body.len() + RECORD_FRAME), ..Batch::taken_at(since_us) }
+    }
+
     /// For requests that were taken then, µs of the monotonic clock, with room for what such become as a rule.
     pub(super) fn with_room_for(submissions: &[Submission], since_us: i64) -> Self {
         let size = |submission: &Submission| match &submission.what {

@@ -331,8 +331,11 @@ impl Link {
 fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Result<usize> {
     let (socket, mut bytes) = (socket2::SockRef::from(socket), 0);
     while !packets.is_empty() {
-        let slices: Vec<_> = packets.iter().map(|packet| IoSlice::new(packet)).collect();
-        let mut sent = match socket.send_vectored_with_flags(&slices, flags) {
+        let sent = match packets.len() {
+            1 => socket.send_with_flags(&packets[0], flags),
+            _ => socket.send_vectored_with_flags(&Vec::from_iter(packets.iter().map(|one| IoSlice::new(one))), flags),
+        };
+        let mut sent = match sent {
             Ok(sent) => sent,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && flags == libc::MSG_DONTWAIT => break,

@@ -47,6 +47,9 @@ const APPLY_BATCH: usize = 64;
 /// Bytes of a record beside those of its request: header, digest, counter.
 pub(super) const RECORD_FRAME: usize = 64;
 
+/// Bytes of the reply to a write, as a rule: header, path and stat.
+const REPLY_BYTES: usize = 192;
+
 /// A record for the log, with the time it was taken, µs of the monotonic clock.
 pub type ToLog = (Zxid, Bytes, i64);
 
@@ -697,7 +700,10 @@ impl Pipeline {
                 *error = refused;
             }
             count_written(readings, &record.txn, &outcome);
-            put_write_reply(reply, write.xid, write.zxid, write.op, &outcome);
+            if write.connection.is_some() {
+                reply.reserve(REPLY_BYTES);
+                put_write_reply(reply, write.xid, write.zxid, write.op, &outcome);
+            }
         }
         engine.applied(write.zxid);
         for change in changes.into_iter().flatten() {

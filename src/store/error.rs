@@ -132,8 +132,8 @@ pub enum StoreError {
 impl StoreError {
     /// Wraps the error of a system call; to be used with `map_err`.
     pub fn io(path: &Path, doing: &'static str) -> impl FnOnce(io::Error) -> StoreError {
-        let path = path.to_owned();
         move |source| {
+            let path = path.to_owned();
             if is_full(&source) {
                 StoreError::DiskFull { path, doing, source }
             } else {

@@ -67,7 +67,8 @@ impl Packet {
 
     /// The bytes on the wire.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(20 + self.data.as_ref().map_or(0, Bytes::len));
+        let ids: usize = self.ids.iter().flatten().map(|id| 8 + id.scheme.len() + id.id.len()).sum();
+        let mut out = Vec::with_capacity(20 + self.data.as_ref().map_or(0, Bytes::len) + ids);
         self.kind.encode(&mut out);
         self.zxid.0.encode(&mut out);
         self.data.as_deref().encode(&mut out);

@@ -26,7 +26,8 @@ const HEARD_TOGETHER: usize = 10_000;
 
 /// What a learner asks the leader for.
 pub(super) fn request(session: SessionId, xid: i32, op: OpCode, body: &[u8], identities: &[Id]) -> Packet {
-    let mut data = session.to_bytes();
+    let mut data = Vec::with_capacity(16 + body.len());
+    session.encode(&mut data);
     xid.encode(&mut data);
     op.0.encode(&mut data);
     data.extend_from_slice(body);
@@ -70,7 +71,7 @@ impl Pipeline {
         if op == OpCode::RECONFIG {
             state.look_who_is_synced();
         }
-        let mut batch = Batch::taken_at(self.clock.now_us());
+        let mut batch = Batch::for_one(body, self.clock.now_us());
         self.gate.read(|tree| {
             batch.prepare(&mut state.engine, tree, &request, refused, None, identities.into(), Vec::new(), None);
         });
