@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, VecDeque};
 /// So many numbers of an epoch are left unused: a term ends before it runs out of them.
 const ZXIDS_LEFT: u32 = 1 << 24;
 
-/// Each term that comes to nothing may take a member one epoch ahead of others. One that says it is further ahead than this is not
-/// believed: there are only 2^31 epochs, and one that was taken up is gone for good.
+/// A term moves the epoch no further than this, whatever members say: there are only 2^31, and one that was taken up is gone for good.
+/// Who really is further ahead does not accept the epoch, and is reached by later terms.
 const EPOCHS_AHEAD_MAX: i64 = 1 << 16;
 
 /// Who votes, and the text that says so.
@@ -140,6 +140,8 @@ pub struct Leader {
     initial: (i64, Zxid),
     phase: Phase,
     epoch: i64,
+    /// The latest epoch of another member that this term goes behind.
+    believed_max: i64,
     /// Members that told an epoch, and whether they acknowledge transactions.
     told: BTreeMap<ServerId, bool>,
     /// Voters that accepted the epoch.
@@ -178,6 +180,7 @@ impl Leader {
         let mut leader = Leader {
             initial: (epochs.current, history.last()),
             epoch: epochs.accepted + 1,
+            believed_max: epochs.accepted + EPOCHS_AHEAD_MAX,
             phase_deadline_ms: now_ms + times.init_ms,
             next_ping_ms: now_ms,
             healthy_ms: now_ms,
@@ -213,6 +216,7 @@ impl Leader {
             history,
             phase: Phase::Discovery,
             epoch: 0,
+            believed_max: 0,
             told: BTreeMap::new(),
             accepted: BTreeMap::new(),
             logged: BTreeMap::new(),
@@ -380,13 +384,6 @@ impl Leader {
         if accepted >= i64::from(i32::MAX) {
             return Err(Violation(format!("a member that has accepted {}: no epoch is left behind it", packet.zxid)));
         }
-        let is_near = accepted - self.epoch <= EPOCHS_AHEAD_MAX;
-        if !is_near && self.phase == Phase::Discovery {
-            return Err(Violation(format!(
-                "member {member} says it has accepted epoch {accepted}, and this one is to be {}: is its data another ensemble's?",
-                self.epoch
-            )));
-        }
         let observer = packet.kind == kind::OBSERVERINFO;
         // A member has one connection: the newest. Whatever it said by an older one counts no more. Observers say nothing that counts, and
         // several may have one id, as with the original.
@@ -410,9 +407,17 @@ impl Leader {
         let link = self.links.get_mut(&id).expect("the caller has it");
         (link.member, link.observer, link.step) = (member, observer, Step::Waiting);
         link.deadline_ms = now_ms + self.times.init_ms;
+        let is_near = accepted <= self.believed_max;
+        if !is_near && accepted > self.epoch && self.active.voters.contains(member) {
+            tracing::error!(
+                member,
+                accepted,
+                "this member has accepted an epoch far ahead of the ensemble's, and stays outside: its data may be another one's"
+            );
+        }
         if self.phase == Phase::Discovery {
             if !mutant::is(Mutant::EpochOfLeaderAlone) {
-                self.epoch = self.epoch.max(accepted + 1);
+                self.epoch = self.epoch.max(accepted.min(self.believed_max) + 1);
             }
             self.told.insert(member, !observer);
             self.settle_epoch(now_ms, out);

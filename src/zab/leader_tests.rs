@@ -267,10 +267,9 @@ fn the_last_epoch_of_all_is_not_believed() {
 fn an_epoch_far_ahead_is_not_taken_up() {
     let far = i64::from(i32::MAX) - 1;
     let mut led = Led::new(history(&[z(1, 1)]));
-    led.greets(7, 2, far);
-    assert!(matches!(led.take()[..], [Output::Close { link: 7, .. }]), "and no epoch is written");
-    led.greets(8, 2, 1_000);
-    assert_eq!(led.leader.epoch(), Some(1_001));
+    (1..10).for_each(|step| led.greets(7, 9, step * 65_536));
+    led.greets(8, 2, far);
+    assert_eq!(led.leader.epoch(), Some(2 + 65_536), "nor step by step");
     let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
     led.greets(8, 1, far);
     assert_eq!(led.packets(8), [(kind::LEADERINFO, z(2, 0))], "the term goes on, as the original's does");
