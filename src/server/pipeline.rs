@@ -477,7 +477,11 @@ impl Pipeline {
         self.mailboxes[usize::from(reactor)].wake();
     }
 
-    pub(super) fn propose(&self, state: &mut State, batch: Batch, wakes: &mut Wakes) {
+    pub(super) fn propose(&self, state: &mut State, mut batch: Batch, wakes: &mut Wakes) {
+        // BOUNDED: history counts the bytes of records, and that of a long request which was refused is short.
+        if batch.records.capacity() > 2 * batch.records.len() + RECORD_FRAME {
+            batch.records.shrink_to_fit();
+        }
         let (records, now_ms) = (Bytes::from(batch.records), self.clock.now_ms());
         let mut out = Vec::new();
         for took_ms in batch.closes_ms {

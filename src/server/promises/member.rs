@@ -311,3 +311,17 @@ fn a_request_of_another_members_client_that_makes_no_sense_is_refused_by_a_trans
         assert_eq!(state.engine.zxid(), Zxid::new(1, count));
     }
 }
+
+#[test]
+fn bounded_the_record_of_a_refused_write_does_not_keep_the_room_of_its_request() {
+    let mut world = World::member(false, false);
+    world.lead();
+    let data = [&5i64.to_bytes()[..], &1i32.to_bytes(), &OpCode::DELETE_CONTAINER.0.to_bytes(), &[0; 1 << 20]].concat();
+    let request = Output::Request { link: 7, data: data.into(), ids: Vec::new() };
+    let mut state = world.pipeline.lock();
+    world.pipeline.perform(&mut state, vec![request], &mut Wakes::default());
+    let (_, record, _) = state.to_log.pop().unwrap();
+    drop(state);
+    drop(world);
+    assert!(record.try_into_mut().unwrap().capacity() < 1_000);
+}
