@@ -22,7 +22,6 @@ pub fn start_over(error: &ServerError) {
     let name = words.next().unwrap_or_default();
     tracing::error!(
         %error,
-        wanted_bytes = SPACE_TO_RESTART,
         "the disk is full: no client is served; the server starts again by itself once there is space"
     );
     let error = std::process::Command::new(program).arg0(name).args(words).env(DISK_WAS_FULL, doing).exec();
@@ -35,14 +34,18 @@ pub fn wait_for_space(config: &Config) {
     let Some(doing) = std::env::var_os(DISK_WAS_FULL) else { return };
     let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
     let free = || RealDisk.free_space(&dirs.snapshots).unwrap_or(0);
-    let (began, wanted) = (Instant::now(), if doing == WRITE_SNAPSHOT { free() + SPACE_TO_RESTART } else { 0 });
+    let given_back = if doing == WRITE_SNAPSHOT { free() } else { 0 };
+    let (began, wanted_bytes) = (Instant::now(), given_back + SPACE_TO_RESTART);
+    tracing::warn!(wanted_bytes, "waiting for free space in {dirs}");
     if let Err(error) = make_room(&dirs) {
         tracing::warn!(%error, "no room was made");
     }
     loop {
         std::thread::sleep(Duration::from_secs(1));
-        if (free() >= wanted || began.elapsed() >= SNAPSHOT_PAUSE) && dirs.have_space(&RealDisk) {
-            return tracing::info!("there is space again");
+        let is_enough = free() >= wanted_bytes;
+        if (is_enough || began.elapsed() >= SNAPSHOT_PAUSE) && dirs.have_space(&RealDisk) {
+            let said = if is_enough { "there is space again" } else { "trying again with the space that there is" };
+            return tracing::info!("{said}");
         }
     }
 }

@@ -56,7 +56,7 @@ impl PacketReader {
         PacketReader { socket, buffer: BytesMut::new(), chunk: vec![0; CHUNK].into(), max, short: 0 }
     }
 
-    /// Of a learner, whose first two packets are short: who it is, and that it accepts the epoch. Strangers hold no memory.
+    /// Of a learner, whose first two packets are short: who it is, and that it accepts the epoch. Until then it is held to that.
     pub fn of_learner(socket: TcpStream, max: usize) -> Self {
         PacketReader { short: 2, ..PacketReader::new(socket, max) }
     }

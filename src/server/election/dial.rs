@@ -52,8 +52,8 @@ impl Shared {
                 let me = shared.me;
                 tracing::warn!(
                     peer,
-                    "this member is reached, and does not dial back: it hangs, or cannot reach the election address of its \
-                     line server.{me}, or finds another server there, whose myid is {me} as well"
+                    "this member is reached, and does not dial back: it hangs, or wants TLS or SASL (see its log), or cannot \
+                     reach the election address of its line server.{me}, or finds another server there, whose myid is {me} as well"
                 );
             }
             // Only now, or somebody else dials, and one of two good connections is dropped.
