@@ -693,7 +693,7 @@ impl Pipeline {
         });
     }
 
-    /// As leader: a voter looks for another (`leader.maxTimeToWaitForEpoch`).
+    /// As leader: a voter looks for another (`leader.maxTimeToWaitForEpoch`, or a tick after a hand-over).
     pub fn deserted(&self, patience_ms: i64) {
         let quits = self.step(|machine, now_ms, out| match machine {
             Machine::Leading(leader) => leader.deserted(patience_ms, now_ms, out),

@@ -165,6 +165,12 @@ impl World {
                 p.outputs.extend(out);
             }
             Input::Newer(next) => self.take_up(n, p, *next)?,
+            Input::Unaware => {
+                if let Role::Leading(leader) = &mut p.role {
+                    leader.deserted(self.plan.times.tick_ms, now, &mut out);
+                    p.outputs.extend(out);
+                }
+            }
             Input::Chance(leader) => {
                 if matches!(p.role, Role::Looking(_)) && !self.is_calm() {
                     self.count(Fault::FalseElection);
@@ -305,7 +311,8 @@ impl World {
             match output {
                 quorum::Output::Send(to, notification) => self.send_vote(n, to as usize - 1, notification),
                 quorum::Output::Newer(_, next) => p.inbox.push_back(Input::Newer(next)),
-                quorum::Output::Differs(..) | quorum::Output::Deserted(_) | quorum::Output::Unaware(_) => {}
+                quorum::Output::Unaware(_) => p.inbox.push_back(Input::Unaware),
+                quorum::Output::Differs(..) | quorum::Output::Deserted(_) => {}
                 quorum::Output::Decided(state, vote) => {
                     self.note(n, "decided", vote.leader, vote.zxid.0);
                     self.decided(n, p, state == PeerState::Leading, vote.leader as usize - 1);

@@ -156,6 +156,8 @@ pub enum Input {
     Notification(usize, Notification),
     /// Another server has a later configuration.
     Newer(Box<Ensemble>),
+    /// A voter has not heard that this server leads without an election.
+    Unaware,
     /// Chance elects this server, whatever the votes say.
     Chance(usize),
     Connected(u64),

@@ -697,8 +697,8 @@ impl Leader {
         }
     }
 
-    /// A voter that made this server the leader looks for another: after so much time without an agreed epoch the term is
-    /// given up, for the others may have elected somebody else (`Leader.reportLookingSid`). Returns whether it is.
+    /// A voter that made this server the leader, or has not heard of a hand-over, looks for another: after so much time without an agreed
+    /// epoch the term is given up, for the others may have elected somebody else (`Leader.reportLookingSid`). Returns whether it is.
     pub fn deserted(&mut self, patience_ms: i64, now_ms: i64, out: &mut Vec<Output>) -> bool {
         let since_ms = self.phase_deadline_ms - self.times.init_ms;
         let quits = !self.ended && self.phase == Phase::Discovery && now_ms - since_ms > patience_ms;
