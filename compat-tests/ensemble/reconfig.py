@@ -197,8 +197,7 @@ def three(kinds, extra=()):
     ensemble = Dynamic(kinds, extra)
     for id in kinds:
         ensemble.write(id, [ensemble.line(n) for n in kinds])
-    ensemble.start()
-    ensemble.wait_for_roles(list(kinds))
+    ensemble.start_led_by_3()
     ensemble.agree(*kinds)
     return ensemble
 

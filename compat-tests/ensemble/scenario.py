@@ -486,8 +486,7 @@ def several_addresses(kinds):
     """Each member has two addresses. Everybody dies once, so that all connections are made again."""
     ensemble = Ensemble(kinds, hosts=("127.0.0.1", "127.0.0.2"))
     try:
-        ensemble.start()
-        leader = ensemble.leader()
+        leader = ensemble.start_led_by_3()
         load = Load(ensemble, "load")
         load.start()
         for id in kinds:

@@ -39,8 +39,7 @@ def ephemeral_multi(path):
 def local_sessions(kinds, upgrading):
     ensemble = scenario.Ensemble(kinds, extra=["localSessionsEnabled=true", f"localSessionsUpgradingEnabled={str(upgrading).lower()}"])
     try:
-        ensemble.start()
-        leader = ensemble.leader()
+        leader = ensemble.start_led_by_3()
         follower = next(id for id in kinds if id != leader)
         for id in (leader, follower):
             client = Client(ensemble.client(id), timeout_ms=8000)
