@@ -1,3 +1,6 @@
+mod discovery;
+mod oracle;
+
 use super::*;
 use crate::jute::Encode;
 use crate::store::Epochs;
@@ -91,49 +94,6 @@ impl Led {
         assert!(led.leader.serves());
         led.take();
         led
-    }
-}
-
-#[test]
-fn a_term_begins_step_by_step_and_each_epoch_is_on_disk_before_anybody_hears_of_it() {
-    let mut led = Led::new(history(&[z(1, 1), z(1, 2)]));
-    assert_eq!(led.take(), [], "one of three is no quorum");
-    led.greets(7, 2, 5);
-    let told = led.take();
-    assert_eq!(told[0], Output::WriteEpoch(EpochFile::Accepted, 6), "one more than anybody has accepted");
-    assert!(matches!(&told[..], [_, Output::Send { link: 7, .. }]), "{told:?}");
-    led.accepts(7, 1, z(1, 1));
-    let agreed = led.take();
-    assert_eq!(agreed[0], Output::WriteEpoch(EpochFile::Current, 6));
-    assert_eq!(agreed[1..], [Output::Join { link: 7, member: 2, peer: z(1, 1) }]);
-    let plan = led.leader.join(7, z(1, 1), &mut led.out);
-    assert_eq!(plan, Some(Plan::Diff { from: z(1, 1), to: z(1, 2) }));
-    assert_eq!(led.packets(7), [(2, z(1, 2)), (4, z(1, 2)), (10, z(6, 0))]);
-    assert!(!led.leader.serves());
-    led.ack(7, z(6, 0));
-    assert_eq!(led.out[0], Output::Serve { epoch: 6 });
-    assert_eq!(led.packets(7), [(kind::UPTODATE, Zxid(-1))]);
-}
-
-#[test]
-fn a_member_with_more_history_is_refused_while_history_is_decided_and_cut_afterwards() {
-    let mut led = Led::new(history(&[z(1, 1)]));
-    led.greets(7, 2, 1);
-    led.accepts(7, 1, z(1, 2));
-    assert!(matches!(led.take().last(), Some(Output::Close { link: 7, .. })));
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 2));
-    assert_eq!(led.leader.join(8, z(1, 2), &mut led.out), Some(Plan::Trunc(z(1, 1))));
-}
-
-#[test]
-fn a_server_that_accepted_the_epoch_before_or_lost_its_disk_does_not_decide() {
-    for (current, last) in [(-1, z(1, 1)), (0, Zxid(-1))] {
-        let mut led = Led::new(history(&[z(1, 1)]));
-        led.greets(7, 2, 1);
-        led.accepts(7, current, last);
-        assert!(!led.take().iter().any(|output| matches!(output, Output::Join { .. })), "{current}");
     }
 }
 
@@ -253,26 +213,6 @@ fn what_a_member_acknowledged_by_an_older_connection_counts_no_more() {
     assert_eq!(led.packets(8), [(kind::UPTODATE, Zxid(-1))], "in step, and the proposal is not on its disk yet");
     led.ack(8, z(2, 1));
     assert_eq!(led.packets(8), [(4, z(2, 1))]);
-}
-
-#[test]
-fn the_last_epoch_of_all_is_not_believed() {
-    let mut led = Led::new(history(&[z(1, 1)]));
-    led.greets(7, 2, i64::from(i32::MAX));
-    assert!(matches!(led.take()[..], [Output::Close { link: 7, .. }]), "and no epoch is written");
-}
-
-/// One packet of a stranger used up all epochs, for good.
-#[test]
-fn an_epoch_far_ahead_is_not_taken_up() {
-    let far = i64::from(i32::MAX) - 1;
-    let mut led = Led::new(history(&[z(1, 1)]));
-    (1..10).for_each(|step| led.greets(7, 9, step * 65_536));
-    led.greets(8, 2, far);
-    assert_eq!(led.leader.epoch(), Some(2 + 65_536), "nor step by step");
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.greets(8, 1, far);
-    assert_eq!(led.packets(8), [(kind::LEADERINFO, z(2, 0))], "the term goes on, as the original's does");
 }
 
 #[test]
@@ -636,85 +576,6 @@ fn alone_a_leader_commits_what_it_has_on_disk() {
     leader.logged(Zxid(6), &mut out);
     assert_eq!(out, [Output::Apply(Zxid(6))]);
     assert_eq!(leader.history().pending().len(), 1);
-}
-
-#[test]
-fn a_leader_without_an_epoch_gives_up_when_a_voter_looks_for_another_and_one_with_an_epoch_does_not() {
-    let mut led = Led::new(history(&[z(1, 1)]));
-    led.leader.deserted(300, 300, &mut led.out);
-    assert!(!led.take().iter().any(|output| matches!(output, Output::End(_))), "not yet");
-    led.leader.deserted(300, 301, &mut led.out);
-    assert!(led.take().iter().any(|output| matches!(output, Output::End(_))));
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.leader.deserted(300, 900, &mut led.out);
-    assert!(!led.take().iter().any(|output| matches!(output, Output::End(_))));
-}
-
-/// With an oracle, one of two voters goes on alone when it may, and stops when it may not; while the other follows, it is asked
-/// as ever.
-#[test]
-fn an_oracle_stands_in_for_the_other_one_of_two() {
-    let mut led = Led::of(&[2, 3], history(&[z(1, 1)]));
-    led.leader.hear_oracle(false, 0, &mut led.out);
-    assert!(!led.leader.serves());
-    led.leader.hear_oracle(true, 0, &mut led.out);
-    assert!(led.leader.serves());
-    // Its word of before is not enough.
-    led.propose(z(2, 1));
-    led.take();
-    led.leader.logged(z(2, 1), &mut led.out);
-    assert_eq!(led.take(), [Output::AskOracle]);
-    led.leader.hear_oracle(false, 0, &mut led.out);
-    assert_eq!(led.take(), []);
-    led.leader.hear_oracle(true, 0, &mut led.out);
-    assert!(led.take().contains(&Output::Apply(z(2, 1))));
-    // The other one comes, and counts once it is in step, however long that takes.
-    led.greets(7, 2, 1);
-    led.accepts(7, 1, z(1, 1));
-    led.leader.join(7, z(1, 1), &mut led.out);
-    for now_ms in [0, 200, 400] {
-        led.leader.hear_oracle(true, now_ms, &mut led.out);
-        led.leader.tick(now_ms, &mut led.out);
-    }
-    assert!(led.leader.serves() && !led.take().iter().any(|output| matches!(output, Output::End(_))));
-    led.ack(7, z(2, 0));
-    led.take();
-    led.propose(z(2, 2));
-    led.leader.logged(z(2, 2), &mut led.out);
-    led.leader.hear_oracle(true, 1, &mut led.out);
-    assert!(!led.take().contains(&Output::Apply(z(2, 2))), "it is asked");
-    // It goes: what waited for it is decided by the oracle.
-    led.leader.closed(7);
-    led.leader.hear_oracle(false, 2, &mut led.out);
-    assert!(!led.take().contains(&Output::Apply(z(2, 2))));
-    led.leader.hear_oracle(true, 3, &mut led.out);
-    assert!(led.take().contains(&Output::Apply(z(2, 2))));
-    for now_ms in [3, 200, 400] {
-        led.leader.hear_oracle(true, now_ms, &mut led.out);
-        led.leader.tick(now_ms, &mut led.out);
-    }
-    assert!(led.leader.serves() && !led.take().iter().any(|output| matches!(output, Output::End(_))));
-    led.leader.hear_oracle(false, 500, &mut led.out);
-    led.leader.tick(501, &mut led.out);
-    assert!(led.take().iter().any(|output| matches!(output, Output::End(_))), "nobody may go on without a quorum");
-}
-
-/// Each has led while the other was away, and has accepted nothing since they last met.
-#[test]
-fn two_that_an_oracle_lets_lead_one_after_the_other_have_no_epoch_in_common() {
-    let epochs = [1, 2].map(|me| {
-        [1, 2, 3].map(|accepted| {
-            let active =
-                Membership { voters: Voters::majority([1, 2]), text: Bytes::new(), version: 0, leads_on: true };
-            let (epochs, mut out) = (Epochs { accepted, current: accepted }, Vec::new());
-            let mut leader = Leader::new(me, active, Pending::Nothing, history(&[z(1, 1)]), epochs, TIMES, 0, &mut out);
-            leader.hear_oracle(true, 0, &mut out);
-            let epoch = leader.epoch().unwrap();
-            assert!(out.contains(&Output::WriteEpoch(EpochFile::Accepted, epoch)), "{out:?}");
-            epoch
-        })
-    });
-    assert_eq!(epochs, [[3, 3, 5], [2, 4, 4]]);
 }
 
 /// What is proposed while a learner gets what it lacks waits behind that, and is not late when it comes to its turn.
