@@ -135,7 +135,7 @@ fn election(bytes: &[u8]) {
                 }
                 Output::Newer(_, ensemble) => assert!(ensemble.voters().next().is_some()),
                 Output::Differs(_, why) => assert!(!why.is_empty()),
-                Output::Deserted(_) => assert_eq!(election.state(), PeerState::Leading),
+                Output::Deserted(_) | Output::Unaware(_) => assert_eq!(election.state(), PeerState::Leading),
             }
         }
     }
