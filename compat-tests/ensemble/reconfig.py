@@ -193,18 +193,23 @@ def one_three_five_three(kinds):
         ensemble.end()
 
 
-def three(kinds, extra=()):
+def voting(kinds, extra=()):
+    """All of `kinds` vote and are in step. Of three, the third leads."""
     ensemble = Dynamic(kinds, extra)
     for id in kinds:
         ensemble.write(id, [ensemble.line(n) for n in kinds])
-    ensemble.start_led_by_3()
+    if len(kinds) == 3:
+        ensemble.start_led_by_3()
+    else:
+        ensemble.start()
+        ensemble.wait_for_roles(list(kinds))
     ensemble.agree(*kinds)
     return ensemble
 
 
 def ports_change(kinds):
     """Every member moves to other ports, one after the other, the leader last; clients come along."""
-    ensemble = three(kinds)
+    ensemble = voting(kinds)
     try:
         load = Load(ensemble, "move")
         load.start()
@@ -230,7 +235,7 @@ def ports_change(kinds):
 
 def roles_change(kinds):
     """A voter becomes an observer and a voter again; whole lists; what is refused; the leader as an observer."""
-    ensemble = three(kinds)
+    ensemble = voting(kinds)
     try:
         leader = ensemble.leader()
         one, other = [id for id in kinds if id != leader]
@@ -259,7 +264,7 @@ def roles_change(kinds):
 
 def killed_between(kinds):
     """The leader dies right after it was asked: the new leader finishes what was proposed, or forgets it; never half."""
-    ensemble = three(kinds)
+    ensemble = voting(kinds)
     try:
         load = Load(ensemble, "killed")
         load.start()
@@ -301,7 +306,7 @@ def killed_between(kinds):
 
 def joins_while_proposed(kinds):
     """A member comes back while a reconfiguration that takes its vote is proposed and cannot be committed: it has its vote until then."""
-    ensemble = three(kinds, ["syncLimit=30"])
+    ensemble = voting(kinds, ["syncLimit=30"])
     try:
         leader = ensemble.leader()
         back, stopped, *others = [id for id in kinds if id != leader]
