@@ -21,7 +21,9 @@ struct Dev {
 
 impl Dev {
     fn start(data: &Path, port: u16, words: &[&str]) -> Self {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
+        // Tests that a script has put in the background ignore SIGINT, and so would it.
+        let mut process = Command::new("env")
+            .args(["--default-signal=INT", env!("CARGO_BIN_EXE_oxkeeper")])
             .args(["dev", "--data", data.to_str().unwrap(), "--port", &port.to_string()])
             .args(words)
             .stdout(Stdio::piped())
