@@ -413,10 +413,12 @@ config_keys! {
     jaas_config_file: Option<PathBuf> = Key::system("java.security.auth.login.config", Path, "", Now),
         "JAAS file with the logins of the server.";
     krb5_config_file: PathBuf = Key::system("java.security.krb5.conf", Path, "/etc/krb5.conf", Now),
-        "File with the default realm of Kerberos.";
+        "File with the default realm of Kerberos, and for members with its KDCs.";
     krb5_realm: Option<String> = Key::system("java.security.krb5.realm", Text, "", Now)
         .otherwise("default_realm of the file"),
         "The default realm of Kerberos.";
+    krb5_kdc: Option<String> = Key::system("java.security.krb5.kdc", Text, "", Now).otherwise("those of the file"),
+        "Hosts of the KDCs that a member asks for tickets, with colons between them.";
     sasl_server_config: String = Key::prop("sasl.serverconfig", Text, "Server", Now),
         "Section of the JAAS file for client connections.";
     sasl_super_password: Option<SecretText> =
@@ -428,8 +430,11 @@ config_keys! {
         "Whether the host is cut from a Kerberos name.";
     kerberos_remove_realm: bool = Key::prop("kerberos.removeRealmFromPrincipal", Truth, "false", Now),
         "Whether the realm is cut from a Kerberos name.";
-    kerberos_canonicalize_host_names: bool = Key::prop("kerberos.canonicalizeHostNames", Truth, "false", Security),
+    kerberos_canonicalize_host_names: bool = Key::prop("kerberos.canonicalizeHostNames", Truth, "false", Now),
         "Whether the hosts of members are looked up for their canonical names.";
+    kerberos_min_re_login_time_ms: i64 = Key::prop("kerberos.minReLoginTimeMs", IntOrDefault, "60000", Now)
+        .unit(Milliseconds),
+        "Pause before a member tries keys again that the KDC has not taken.";
     kerberos_auth_to_local: String = Key::prop("security.auth_to_local", Text, "DEFAULT", Now),
         "Rules that make short names of Kerberos names.";
     require_kerberos_config: bool = Key::prop("requireKerberosConfig", ExactTrue, "false", Now),
@@ -497,8 +502,8 @@ config_keys! {
         Key::cfg("quorum.auth.server.saslLoginContext", Text, "QuorumServer", Now),
         "Section of the JAAS file for a server.";
     quorum_auth_kerberos_service_principal: String =
-        Key::cfg("quorum.auth.kerberos.servicePrincipal", Text, "zkquorum/localhost", Security),
-        "Kerberos name that members use.";
+        Key::cfg("quorum.auth.kerberos.servicePrincipal", Text, "zkquorum/localhost", Now),
+        "Kerberos name for which a member gets a ticket when it dials another; _HOST is the host of that one.";
     quorum_cnxn_threads_size: i32 = Key::cfg("quorum.cnxn.threads.size", Int, "20", JvmOnly),
         "Members that are connected to at once.";
 }
@@ -699,9 +704,6 @@ config_keys! {
         "Name of the log in JMX.";
     kinit: Option<PathBuf> = Key::prop("kinit", Path, "", JvmOnly).otherwise("the system's own"),
         "Program that renews a Kerberos ticket.";
-    kerberos_min_re_login_time_ms: i64 = Key::prop("kerberos.minReLoginTimeMs", IntOrDefault, "60000", JvmOnly)
-        .unit(Milliseconds),
-        "Shortest pause between Kerberos logins.";
     sun_security_jgss_native: bool = Key::system("sun.security.jgss.native", Truth, "false", JvmOnly),
         "Whether the system's Kerberos library is used.";
     controller_port: Option<u16> = Key::prop("controllerPort", Int, "", JvmOnly),

@@ -2,19 +2,22 @@
 //! stays as it is.
 
 use super::ServerError;
-use super::logins::{self, MemberLogins};
+use super::kerberos::{Tickets, canonical};
+use super::logins::{self, Admission, Identity};
 use super::tls::Members;
 use crate::auth::digest_md5::{self, MEMBERS};
+use crate::auth::kerberos::{self, Surroundings};
 use crate::config::Config;
 use base64::Engine as _;
+use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 /// What each message of the exchange begins with.
 const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_u64.to_be_bytes();
-/// Longest token.
-const TOKEN_MAX: i32 = 4096;
+/// Longest token: a ticket of Active Directory names every group of its owner.
+const TOKEN_MAX: i32 = 65_535;
 
 /// Who dials and logs in does so directly behind its greeting.
 const MOMENT: Duration = Duration::from_secs(1);
@@ -28,7 +31,10 @@ enum Status {
 }
 
 struct Sasl {
-    logins: MemberLogins,
+    admission: Admission,
+    identity: Option<Identity>,
+    /// `kerberos.canonicalizeHostNames`.
+    canonicalizes: bool,
     /// `quorum.auth.learnerRequireSasl`: who dials says who it is.
     proves: bool,
     /// `quorum.auth.serverRequireSasl`: who does not is sent away.
@@ -42,8 +48,8 @@ pub struct Credentials {
     sasl: Option<Sasl>,
 }
 
-fn refused(why: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why.into())
+fn refused(why: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
 }
 
 impl Credentials {
@@ -51,11 +57,16 @@ impl Credentials {
     pub fn new(config: &Config) -> Result<Self, ServerError> {
         let sasl = match config.quorum_auth_enable_sasl {
             false => None,
-            true => Some(Sasl {
-                logins: logins::of_members(config)?,
-                proves: config.quorum_auth_learner_require_sasl,
-                demands: config.quorum_auth_server_require_sasl,
-            }),
+            true => {
+                let (admission, identity) = logins::of_members(config)?;
+                Some(Sasl {
+                    admission,
+                    identity,
+                    canonicalizes: config.kerberos_canonicalize_host_names,
+                    proves: config.quorum_auth_learner_require_sasl,
+                    demands: config.quorum_auth_server_require_sasl,
+                })
+            }
         };
         Ok(Credentials { tls: Members::new(config)?, sasl })
     }
@@ -76,27 +87,18 @@ impl Credentials {
         }
     }
 
-    /// Who dials says who it is, and hears whether the other one knows its password (`SaslQuorumAuthLearner`).
-    pub fn prove(&self, socket: &TcpStream, patience: Duration) -> io::Result<()> {
+    /// Who dials says who it is, and hears whether the member at `host` is who it should be (`SaslQuorumAuthLearner`).
+    pub fn prove(&self, socket: &TcpStream, host: &str, patience: Duration) -> io::Result<()> {
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.proves) else { return Ok(()) };
-        let (user, password) =
-            sasl.logins.own.as_ref().ok_or_else(|| refused("this member has no login of its own"))?;
-        within(socket, patience, || {
-            say(socket, Status::InProgress, b"")?;
-            let (_, challenge) = hear(socket)?;
-            let wrong = |error: crate::auth::sasl::Refusal| refused(error.to_string());
-            let (answer, last) = digest_md5::answer(MEMBERS, &challenge, user, password, &nonce()).map_err(wrong)?;
-            say(socket, Status::InProgress, answer.as_bytes())?;
-            match hear(socket)? {
-                (Status::Success, said) if said == last.as_bytes() => Ok(()),
-                (Status::Success, _) => Err(refused("the other member does not know this one's password")),
-                _ => Err(refused(format!("the other member does not take the login {user}"))),
-            }
+        within(socket, patience, || match &sasl.identity {
+            None => Err(refused("this member has no login of its own")),
+            Some(Identity::Password(user, password)) => say_password(socket, user, password),
+            Some(Identity::Tickets(tickets)) => show_ticket(socket, tickets, &sasl.name_of(host)),
         })
     }
 
-    /// Who was dialled judges that (`SaslQuorumAuthServer`).
-    pub fn judge(&self, socket: &TcpStream, patience: Duration) -> io::Result<()> {
+    /// Who was dialled judges that (`SaslQuorumAuthServer`); `hosts` are those of all members.
+    pub fn judge(&self, socket: &TcpStream, hosts: &[String], patience: Duration) -> io::Result<()> {
         let Some(sasl) = &self.sasl else { return Ok(()) };
         // Who need not log in may have nothing to say before it is spoken to.
         let first = if sasl.demands { patience } else { patience.min(MOMENT) };
@@ -111,20 +113,75 @@ impl Credentials {
             }
             Err(error) => return Err(error),
         }
-        within(socket, patience, || {
-            let _ = hear(socket)?;
-            let nonce = nonce();
-            say(socket, Status::InProgress, digest_md5::challenge(MEMBERS, &nonce).as_bytes())?;
-            let (_, answer) = hear(socket)?;
-            let password_of = |user: &str| sasl.logins.users.get(user).map(String::as_str);
-            match digest_md5::judge(MEMBERS, &nonce, &answer, password_of) {
-                Ok((_, last)) => say(socket, Status::Success, last.as_bytes()),
-                Err(error) => {
-                    say(socket, Status::Error, b"")?;
-                    Err(refused(format!("a member's login: {error}")))
-                }
+        let is_member = |host: &str| hosts.iter().any(|known| sasl.name_of(known).eq_ignore_ascii_case(host));
+        let judged = within(socket, patience, || match &sasl.admission {
+            Admission::Passwords(users) => ask_password(socket, users),
+            Admission::Tickets(world) => ask_ticket(socket, &**world, is_member),
+        });
+        match judged {
+            Ok(last) => say(socket, Status::Success, &last),
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                // It may be gone: the reason matters more.
+                let _ = say(socket, Status::Error, b"");
+                Err(refused(format!("a member's login: {error}")))
             }
-        })
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Sasl {
+    /// What a host of the configuration is called in principals.
+    fn name_of(&self, host: &str) -> String {
+        if self.canonicalizes { canonical(host) } else { host.to_owned() }
+    }
+}
+
+fn say_password(socket: &TcpStream, user: &str, password: &str) -> io::Result<()> {
+    let (_, challenge) = ask(socket, b"")?;
+    let (answer, last) = digest_md5::answer(MEMBERS, &challenge, user, password, &nonce()).map_err(refused)?;
+    match ask(socket, answer.as_bytes())? {
+        (Status::Success, said) if said == last.as_bytes() => Ok(()),
+        (Status::Success, _) => Err(refused("the other member does not know this one's password")),
+        _ => Err(refused(format!("the other member does not take the login {user}"))),
+    }
+}
+
+/// Returns the last token.
+fn ask_password(socket: &TcpStream, users: &HashMap<String, String>) -> io::Result<Vec<u8>> {
+    hear(socket)?;
+    let nonce = nonce();
+    let (_, answer) = ask(socket, digest_md5::challenge(MEMBERS, &nonce).as_bytes())?;
+    let password_of = |user: &str| users.get(user).map(String::as_str);
+    let (_, last) = digest_md5::judge(MEMBERS, &nonce, &answer, password_of).map_err(refused)?;
+    Ok(last.into_bytes())
+}
+
+fn show_ticket(socket: &TcpStream, tickets: &Tickets, host: &str) -> io::Result<()> {
+    let (service, own) = (tickets.service_at(host), tickets.principal());
+    let (initiator, token) = tickets.begin(&service).map_err(refused)?;
+    let (Status::InProgress, offer) = ask(socket, &token)? else {
+        tickets.refused(&service);
+        return Err(refused(format!("the other member does not take a ticket for {service}; its log says why")));
+    };
+    let choice = initiator.choose(&offer).map_err(|_| refused(format!("the other member is not {service}")))?;
+    match ask(socket, &choice)? {
+        (Status::Success, _) => Ok(()),
+        _ => {
+            Err(refused(format!("the other member does not let {own} in: its host must be one of a server line there")))
+        }
+    }
+}
+
+/// As in the original, any principal of a member's host will do (`SaslQuorumServerCallbackHandler`). The last token is empty.
+fn ask_ticket(socket: &TcpStream, world: &dyn Surroundings, is_member: impl Fn(&str) -> bool) -> io::Result<Vec<u8>> {
+    let (mut context, mut answer) = kerberos::accept(&hear(socket)?.1, world).map_err(refused)?;
+    while let Some(next) = context.receive(&ask(socket, &answer)?.1).map_err(refused)? {
+        answer = next;
+    }
+    match context.client.split(['/', '@']).collect::<Vec<_>>()[..] {
+        [_, host, _] if is_member(host) => Ok(Vec::new()),
+        _ => Err(refused(format!("{} is not name/host@REALM with the host of a server line", context.client))),
     }
 }
 
@@ -159,6 +216,12 @@ fn tries(socket: &TcpStream, patience: Duration) -> io::Result<bool> {
     Err(io::ErrorKind::TimedOut.into())
 }
 
+/// Says something that wants an answer.
+fn ask(socket: &TcpStream, token: &[u8]) -> io::Result<(Status, Vec<u8>)> {
+    say(socket, Status::InProgress, token)?;
+    hear(socket)
+}
+
 fn say(mut socket: &TcpStream, status: Status, token: &[u8]) -> io::Result<()> {
     let head = [&MAGIC[..], &(status as i32).to_be_bytes(), &(token.len() as i32).to_be_bytes()].concat();
     socket.write_all(&[&head, token].concat())
@@ -185,15 +248,15 @@ fn hear(mut socket: &TcpStream) -> io::Result<(Status, Vec<u8>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::HashMap;
     use std::net::TcpListener;
 
     const PATIENCE: Duration = Duration::from_secs(10);
 
     fn member(password: &str, proves: bool, demands: bool) -> Credentials {
         let users = HashMap::from([("zk".to_owned(), password.to_owned())]);
-        let logins = MemberLogins { users, own: Some(("zk".into(), password.into())) };
-        Credentials { tls: None, sasl: Some(Sasl { logins, proves, demands }) }
+        let (admission, identity) =
+            (Admission::Passwords(users), Some(Identity::Password("zk".into(), password.into())));
+        Credentials { tls: None, sasl: Some(Sasl { admission, identity, canonicalizes: false, proves, demands }) }
     }
 
     /// What both sides come to; the one that dials says a word behind.
@@ -202,8 +265,8 @@ mod tests {
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (far, _) = listener.accept().unwrap();
         std::thread::scope(|scope| {
-            let judged = scope.spawn(move || dialled.judge(&far, PATIENCE).is_ok());
-            let proven = dials.prove(&near, PATIENCE).is_ok();
+            let judged = scope.spawn(move || dialled.judge(&far, &[], PATIENCE).is_ok());
+            let proven = dials.prove(&near, "h", PATIENCE).is_ok();
             let _ = (&near).write_all(b"\0\0\0\x01votes");
             drop(near);
             (proven, judged.join().unwrap())
@@ -228,8 +291,8 @@ mod tests {
         let _near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (far, _) = listener.accept().unwrap();
         let patience = Duration::from_millis(50);
-        assert!(member("a", true, false).judge(&far, patience).is_ok());
-        assert!(member("a", true, true).judge(&far, patience).is_err());
+        assert!(member("a", true, false).judge(&far, &[], patience).is_ok());
+        assert!(member("a", true, true).judge(&far, &[], patience).is_err());
     }
 
     /// A part of the first word hides that nothing follows.
@@ -240,6 +303,6 @@ mod tests {
         let (far, _) = listener.accept().unwrap();
         near.write_all(&MAGIC[..1]).unwrap();
         drop(near);
-        assert!(member("a", true, true).judge(&far, Duration::from_millis(50)).is_err());
+        assert!(member("a", true, true).judge(&far, &[], Duration::from_millis(50)).is_err());
     }
 }

@@ -202,8 +202,9 @@ impl Term {
         }
         // Who waited for this server to serve was no stranger that takes its time.
         let mut place = Some(self.strangers.admit(Arc::new(socket.try_clone()?))?);
-        let socket = credentials.accepted(socket, &self.setup.known.hosts(), init)?;
-        credentials.judge(&socket, init)?;
+        let hosts = self.setup.known.hosts();
+        let socket = credentials.accepted(socket, &hosts, init)?;
+        credentials.judge(&socket, &hosts, init)?;
         // How long a learner may be silent is the machine's business: it closes the link.
         socket.set_write_timeout(Some(init))?;
         let id = self.setup.link_id();

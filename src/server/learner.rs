@@ -164,7 +164,8 @@ fn term(setup: &Arc<Setup>, leader: ServerId, epochs: Epochs) -> Result<Never, E
     let names: Vec<String> =
         members.flat_map(|member| setup.known.quorum_ports(member)).map(|(host, _)| host).collect();
     let socket = setup.credentials.dialled(socket, &names, setup.init)?;
-    setup.credentials.prove(&socket, setup.init)?;
+    let host = setup.known.quorum_ports(master).pop().map(|(host, _)| host).unwrap_or_default();
+    setup.credentials.prove(&socket, &host, setup.init)?;
     // Between packets the machine is asked whether the leader is still heard.
     socket.set_read_timeout(Some(setup.look))?;
     socket.set_write_timeout(Some(setup.init))?;

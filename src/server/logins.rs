@@ -1,8 +1,10 @@
-//! The logins of SASL, from the JAAS file that the original reads them from (`java.security.auth.login.config`): passwords, and for
-//! clients Kerberos.
+//! The logins of SASL, from the JAAS file that the original reads them from (`java.security.auth.login.config`): passwords or
+//! Kerberos.
 
-use super::{ServerError, kerberos};
+use super::ServerError;
+use super::kerberos::{self, Tickets};
 use crate::admin::environment::{Environment, NOTHING};
+use crate::auth::kerberos::Surroundings;
 use crate::auth::sasl::{Logins, Mechanism};
 use crate::config::{Config, LoginModule, Secret, jaas};
 use std::collections::HashMap;
@@ -22,29 +24,48 @@ fn users(modules: Vec<LoginModule>) -> HashMap<String, String> {
     options.filter_map(|(name, password)| Some((name.strip_prefix(USER)?.to_owned(), password))).collect()
 }
 
-/// What members prove to each other with.
-pub struct MemberLogins {
-    /// Who may come (`quorum.auth.server.saslLoginContext`).
-    pub users: HashMap<String, String>,
-    /// The own name and password (`quorum.auth.learner.saslLoginContext`).
-    pub own: Option<(String, String)>,
+/// Which members may come (`quorum.auth.server.saslLoginContext`).
+pub enum Admission {
+    /// Those with these names and passwords.
+    Passwords(HashMap<String, String>),
+    /// Those with a ticket for this server, whose names are of a host of the ensemble.
+    Tickets(Box<dyn Surroundings>),
+}
+
+/// Who this member is to others (`quorum.auth.learner.saslLoginContext`).
+pub enum Identity {
+    /// A name and its password.
+    Password(String, String),
+    /// A principal.
+    Tickets(Box<Tickets>),
 }
 
 /// The logins of members.
-pub fn of_members(config: &Config) -> Result<MemberLogins, ServerError> {
-    let missing = |name: &String| {
-        ServerError::Unsupported(format!(
-            "quorum.auth.enableSasl needs a section {name} in the JAAS file (-Djava.security.auth.login.config)"
-        ))
+pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), ServerError> {
+    let modules_of = |name: &String| {
+        section(config, name)?.ok_or_else(|| {
+            ServerError::Unsupported(format!(
+                "quorum.auth.enableSasl needs a section {name} in the JAAS file (-Djava.security.auth.login.config)"
+            ))
+        })
     };
-    let name = &config.quorum_auth_server_login_context;
-    let users = users(section(config, name, &[DIGEST])?.ok_or_else(|| missing(name))?);
-    let name = &config.quorum_auth_learner_login_context;
-    let own = section(config, name, &[DIGEST])?
-        .ok_or_else(|| missing(name))?
-        .into_iter()
-        .find_map(|module| Some((module.options.get("username")?.clone(), module.options.get("password")?.clone())));
-    Ok(MemberLogins { users, own })
+    let modules = modules_of(&config.quorum_auth_server_login_context)?;
+    let admission = match with_keytab(&modules) {
+        Some(module) => Admission::Tickets(kerberos::of_members(config, module)?),
+        None => Admission::Passwords(users(modules)),
+    };
+    let modules = modules_of(&config.quorum_auth_learner_login_context)?;
+    let identity = match with_keytab(&modules) {
+        Some(module) => Some(Identity::Tickets(Tickets::new(config, module)?.into())),
+        None => modules.iter().find_map(|module| {
+            Some(Identity::Password(module.options.get("username")?.clone(), module.options.get("password")?.clone()))
+        }),
+    };
+    Ok((admission, identity))
+}
+
+fn with_keytab(modules: &[LoginModule]) -> Option<&LoginModule> {
+    modules.iter().find(|module| module.class == KERBEROS)
 }
 
 /// The JAAS file. As in Java, a second `=` in front of it means this file alone, and it may be a URL.
@@ -55,8 +76,8 @@ fn file(config: &Config) -> Option<PathBuf> {
     Some(path.unwrap_or(place).into())
 }
 
-/// The modules of a section, which are of these classes; `None` without a file, or without the section in it.
-fn section(config: &Config, name: &str, known: &[&str]) -> Result<Option<Vec<LoginModule>>, ServerError> {
+/// The modules of a section; `None` without a file, or without the section in it.
+fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, ServerError> {
     let Some(file) = file(config) else { return Ok(None) };
     let flawed = |why: String| ServerError::Unsupported(format!("the JAAS file {}: {why}", file.display()));
     let text = std::fs::read_to_string(&file).map_err(|error| flawed(error.to_string()))?;
@@ -78,9 +99,9 @@ fn section(config: &Config, name: &str, known: &[&str]) -> Result<Option<Vec<Log
             ))
         })?;
     }
-    match modules.iter().find(|module| !known.contains(&module.class.as_str())) {
+    match modules.iter().find(|module| ![DIGEST, KERBEROS].contains(&module.class.as_str())) {
         Some(other) => {
-            Err(flawed(format!("the section {name} asks for {}; it may ask for {}", other.class, known.join(" or "))))
+            Err(flawed(format!("the section {name} asks for {}; it may ask for {DIGEST} or {KERBEROS}", other.class)))
         }
         None => Ok(Some(modules)),
     }
@@ -88,7 +109,7 @@ fn section(config: &Config, name: &str, known: &[&str]) -> Result<Option<Vec<Log
 
 /// Who may log in as a client; `None` when nobody has to.
 pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
-    let Some(modules) = section(config, &config.sasl_server_config, &[DIGEST, KERBEROS])? else {
+    let Some(modules) = section(config, &config.sasl_server_config)? else {
         if let Some(file) = file(config) {
             tracing::warn!(
                 ?file,
@@ -99,7 +120,7 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
         return Ok(None);
     };
     let tolerant = config.allow_sasl_failed_clients;
-    if let Some(module) = modules.iter().find(|module| module.class == KERBEROS) {
+    if let Some(module) = with_keytab(&modules) {
         return Ok(Some(Arc::new(Logins::new(kerberos::mechanism(config, module)?, tolerant))));
     }
     let mut users = users(modules);
@@ -149,7 +170,7 @@ mod tests {
         let users_with = |more: &[(&str, &str)]| {
             let system = [("java.security.auth.login.config", place)].into_iter().chain(more.iter().copied());
             let config = Config::embedded(&SystemProperties::of(system)).unwrap();
-            section(&config, "Server", &[DIGEST]).map(|modules| users(modules.unwrap())["bob"].clone())
+            section(&config, "Server").map(|modules| users(modules.unwrap())["bob"].clone())
         };
         assert_eq!(users_with(&[("bob.password", "hush")]).unwrap(), "hush");
         assert!(users_with(&[]).unwrap_err().to_string().contains("${bob.password}"));

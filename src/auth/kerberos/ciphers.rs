@@ -23,6 +23,9 @@ pub enum Cipher {
 }
 
 impl Cipher {
+    /// The numbers of all, in the order in which MIT's library and Java's ask for them.
+    pub const KINDS: [i64; 4] = [18, 17, 20, 19];
+
     /// By the number that Kerberos has for it.
     pub fn of(kind: i64) -> Option<Cipher> {
         match kind {
@@ -31,6 +34,16 @@ impl Cipher {
             19 => Some(Cipher::Sha2(hmac::HMAC_SHA256, 16, 16)),
             20 => Some(Cipher::Sha2(hmac::HMAC_SHA384, 32, 24)),
             _ => None,
+        }
+    }
+
+    /// The number that Kerberos has for its checksums.
+    pub fn checksum_kind(&self) -> i64 {
+        match self {
+            Cipher::Sha1(CipherSuite::Aes128CtsHmacSha196) => 15,
+            Cipher::Sha1(_) => 16,
+            Cipher::Sha2(_, 16, _) => 19,
+            Cipher::Sha2(..) => 20,
         }
     }
 

@@ -1,11 +1,18 @@
-//! SASL with Kerberos on the side that accepts it (GSSAPI: RFC 4752): a ticket and the proof of who sends it (RFC 4120), then the
-//! agreement on no security layer (RFC 4121).
+//! SASL with Kerberos (GSSAPI: RFC 4752): a ticket and the proof of who sends it (RFC 4120), then the agreement on no security
+//! layer (RFC 4121). Here is the side that accepts; `initiator` is the other one, and `kdc` how it comes by its tickets.
 
 mod ciphers;
+mod der;
+mod initiator;
+mod kdc;
+
+pub use initiator::{Fresh, Initiator, Ticket};
+pub use kdc::{Denial, Request};
 
 use super::digest_md5::same;
 use super::sasl::Refusal;
 use ciphers::Cipher;
+use der::{Fields, application, content, der, integer, message, number, octets, record};
 use picky_krb::constants::gss_api::{AP_REP_TOKEN_ID, AP_REQ_TOKEN_ID, WRAP_TOKEN_ID};
 use picky_krb::constants::key_usages::{ACCEPTOR_SEAL, AP_REP_ENC, AP_REQ_AUTHENTICATOR, INITIATOR_SEAL, TICKET_REP};
 use sha2::{Digest as _, Sha256};
@@ -17,6 +24,8 @@ use x509_parser::asn1_rs::{Any, Class, FromDer};
 pub const SKEW_S: i64 = 300;
 /// The mechanism Kerberos: 1.2.840.113554.1.2.2, as an encoded identifier.
 const MECHANISM: &[u8] = &[6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 1, 2, 2];
+/// Of Kerberos.
+const VERSION: i64 = 5;
 /// Bytes of the header of a wrapped message.
 const HEADER: usize = 16;
 /// No security layer, as a server offers it and as a client chooses it.
@@ -115,7 +124,7 @@ impl Context {
         if !self.offered {
             return if token.is_empty() { self.offer().map(Some) } else { Err(Refusal::Malformed) };
         }
-        let choice = self.unwrap(token)?;
+        let choice = self.key.unwrap(Side::Initiator, token)?;
         match choice.first_chunk::<4>() {
             // The last three bytes are the longest message that the client would take, which does not matter without a layer.
             Some([1, ..]) => Ok(None),
@@ -128,21 +137,41 @@ impl Context {
 
     fn offer(&mut self) -> Result<Vec<u8>, Refusal> {
         self.offered = true;
-        let mut header = [0; HEADER];
-        (header[..2]).copy_from_slice(&WRAP_TOKEN_ID);
-        (header[2], header[3]) = (1, 0xff);
-        header[12..].copy_from_slice(&self.sequence.to_be_bytes());
-        let signature = self.sign(&NO_LAYER, header, ACCEPTOR_SEAL)?;
-        header[5] = signature.len() as u8;
-        Ok([&header[..], &NO_LAYER, &signature].concat())
+        self.key.wrap(Side::Acceptor, self.sequence, &NO_LAYER)
+    }
+}
+
+/// Who sends a wrapped message; its flags say so.
+#[derive(Clone, Copy)]
+enum Side {
+    Initiator = 0,
+    Acceptor = 1,
+}
+
+impl Key {
+    /// `EncryptedData` of a text, for this use.
+    fn seal(&self, usage: i32, text: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let sealed = cipher_of(self.kind)?.seal(&self.bytes, usage, text).ok_or(Refusal::Malformed)?;
+        Ok(record(&[(0, &integer(self.kind)), (2, &octets(&sealed))]))
     }
 
-    fn unwrap(&self, token: &[u8]) -> Result<Vec<u8>, Refusal> {
+    /// A message that is signed, and not sealed.
+    fn wrap(&self, side: Side, sequence: u32, text: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let mut header = [0; HEADER];
+        (header[..2]).copy_from_slice(&WRAP_TOKEN_ID);
+        (header[2], header[3]) = (side as u8, 0xff);
+        header[12..].copy_from_slice(&sequence.to_be_bytes());
+        let signature = self.sign(side, text, header)?;
+        header[5] = signature.len() as u8;
+        Ok([&header[..], text, &signature].concat())
+    }
+
+    fn unwrap(&self, side: Side, token: &[u8]) -> Result<Vec<u8>, Refusal> {
         let (header, body) = token.split_first_chunk::<HEADER>().ok_or(Refusal::Malformed)?;
         let (signed, turned) = (u16::from_be_bytes([header[4], header[5]]), u16::from_be_bytes([header[6], header[7]]));
         let (mut body, signed) = (body.to_vec(), usize::from(signed));
-        // From the other side, and neither sealed nor with a key of this side's.
-        if header[..2] != WRAP_TOKEN_ID || header[2] != 0 || body.len() < signed || body.is_empty() {
+        // From that side, and neither sealed nor with a key of the acceptor's.
+        if header[..2] != WRAP_TOKEN_ID || header[2] != side as u8 || body.len() < signed || body.is_empty() {
             return Err(Refusal::Malformed);
         }
         let turned = usize::from(turned) % body.len();
@@ -150,14 +179,18 @@ impl Context {
         let signature = body.split_off(body.len() - signed);
         let mut header = *header;
         header[4..8].fill(0);
-        if !same(&self.sign(&body, header, INITIATOR_SEAL)?, &signature) {
+        if !same(&self.sign(side, &body, header)?, &signature) {
             return Err(Refusal::Unproven);
         }
         Ok(body)
     }
 
-    fn sign(&self, text: &[u8], header: [u8; HEADER], usage: i32) -> Result<Vec<u8>, Refusal> {
-        cipher_of(self.key.kind)?.sign(&self.key.bytes, usage, &[text, &header].concat()).ok_or(Refusal::Malformed)
+    fn sign(&self, side: Side, text: &[u8], header: [u8; HEADER]) -> Result<Vec<u8>, Refusal> {
+        let usage = match side {
+            Side::Initiator => INITIATOR_SEAL,
+            Side::Acceptor => ACCEPTOR_SEAL,
+        };
+        cipher_of(self.kind)?.sign(&self.bytes, usage, &[text, &header].concat()).ok_or(Refusal::Malformed)
     }
 }
 
@@ -180,33 +213,13 @@ fn cipher_of(kind: i64) -> Result<Cipher, Refusal> {
 
 /// AP-REP: only who has opened the ticket can say when the client made its proof.
 fn prove(session: &Key, at: &[u8], us: &[u8], sequence: u32) -> Result<Vec<u8>, Refusal> {
-    let integer = |number: i64| {
-        let bytes = number.to_be_bytes();
-        // As short as can be, and not negative.
-        let skipped = bytes.windows(2).take_while(|two| two[0] == 0 && two[1] < 0x80).count();
-        der(2, &bytes[skipped..])
-    };
-    let part = [der(0xa0, at), der(0xa1, us), der(0xa3, &integer(sequence.into()))].concat();
-    let part = der(0x60 + 27, &der(0x30, &part));
-    let sealed = cipher_of(session.kind)?.seal(&session.bytes, AP_REP_ENC, &part).ok_or(Refusal::Malformed)?;
-    let sealed = der(0x30, &[der(0xa0, &integer(session.kind)), der(0xa2, &der(4, &sealed))].concat());
-    let reply = [der(0xa0, &integer(5)), der(0xa1, &integer(15)), der(0xa2, &sealed)].concat();
-    Ok(der(0x60, &[MECHANISM, &AP_REP_TOKEN_ID, &der(0x60 + 15, &der(0x30, &reply))].concat()))
+    let sealed = session.seal(AP_REP_ENC, &message(27, &[(0, at), (1, us), (3, &integer(sequence.into()))]))?;
+    Ok(frame(AP_REP_TOKEN_ID, &message(15, &[(0, &integer(VERSION)), (1, &integer(15)), (2, &sealed)])))
 }
 
-fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = content.len().to_be_bytes();
-    let long = &length[length.iter().take_while(|byte| **byte == 0).count()..];
-    let mut out = vec![tag];
-    match content.len() {
-        short @ 0..0x80 => out.push(short as u8),
-        _ => {
-            out.push(0x80 | long.len() as u8);
-            out.extend_from_slice(long);
-        }
-    }
-    out.extend_from_slice(content);
-    out
+/// A token of the mechanism.
+fn frame(kind: [u8; 2], message: &[u8]) -> Vec<u8> {
+    der(0x60, &[MECHANISM, &kind, message].concat())
 }
 
 /// The message in a token of the mechanism.
@@ -214,69 +227,6 @@ fn framed(token: &[u8]) -> Option<&[u8]> {
     let (_, frame) = Any::from_der(token).ok()?;
     let is_frame = frame.class() == Class::Application && frame.tag().0 == 0;
     frame.data.strip_prefix(MECHANISM)?.strip_prefix(&AP_REQ_TOKEN_ID[..]).filter(|_| is_frame)
-}
-
-/// Fields of a SEQUENCE, by their numbers.
-struct Fields<'a>(Vec<(u32, &'a [u8])>);
-
-fn sequence(text: &[u8]) -> Option<Fields<'_>> {
-    let (_, sequence) = Any::from_der(text).ok()?;
-    let (mut rest, mut fields) = (sequence.data, Vec::new());
-    while !rest.is_empty() {
-        let (behind, field) = Any::from_der(rest).ok()?;
-        fields.push((field.tag().0, field.data));
-        rest = behind;
-    }
-    Some(Fields(fields))
-}
-
-fn application(text: &[u8], tag: u32) -> Option<Fields<'_>> {
-    let (_, message) = Any::from_der(text).ok()?;
-    if message.class() == Class::Application && message.tag().0 == tag { sequence(message.data) } else { None }
-}
-
-/// What a string of any kind holds.
-fn content(text: &[u8]) -> Option<&[u8]> {
-    Some(Any::from_der(text).ok()?.1.data)
-}
-
-fn number(text: &[u8]) -> Option<i64> {
-    let bytes = content(text).filter(|bytes| (1..=8).contains(&bytes.len()))?;
-    let sign = if bytes[0] >= 0x80 { -1 } else { 0 };
-    Some(bytes.iter().fold(sign, |number, byte| number << 8 | i64::from(*byte)))
-}
-
-impl<'a> Fields<'a> {
-    fn get(&self, number: u32) -> Option<&'a [u8]> {
-        self.0.iter().find(|(tag, _)| *tag == number).map(|(_, text)| *text)
-    }
-
-    fn within(&self, number: u32) -> Option<Fields<'a>> {
-        sequence(self.get(number)?)
-    }
-
-    fn key(&self) -> Option<Key> {
-        Some(Key { kind: number(self.get(0)?)?, bytes: content(self.get(1)?)?.to_vec() })
-    }
-
-    /// `first/second@REALM` of a realm and a name.
-    fn name(&self, realm: u32, name: u32) -> Option<String> {
-        let mut parts = self.within(name)?.get(1).and_then(content)?;
-        let mut words = Vec::new();
-        while !parts.is_empty() {
-            let (rest, part) = Any::from_der(parts).ok()?;
-            words.push(std::str::from_utf8(part.data).ok()?);
-            parts = rest;
-        }
-        Some(format!("{}@{}", words.join("/"), std::str::from_utf8(content(self.get(realm)?)?).ok()?))
-    }
-
-    /// Seconds since 1970 of `YYYYMMDDhhmmssZ`.
-    fn time(&self, number: u32) -> Option<i64> {
-        let text = std::str::from_utf8(content(self.get(number)?)?).ok()?;
-        let at = jiff::civil::DateTime::strptime("%Y%m%d%H%M%SZ", text).ok()?;
-        Some(jiff::tz::Offset::UTC.to_timestamp(at).ok()?.as_second())
-    }
 }
 
 #[cfg(test)]

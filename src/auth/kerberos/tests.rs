@@ -1,4 +1,5 @@
-//! A client with a ticket, made here; real clients and a KDC are in compat-tests/kerberos.
+//! A client with a ticket and a KDC, made here; real ones are in compat-tests/kerberos and
+//! compat-tests/ensemble/tickets.py.
 
 use super::*;
 use std::sync::Mutex;
@@ -134,6 +135,75 @@ fn what_proves_nothing_is_refused_with_the_reason() {
     let (world, token) = (World::at(NOW_S), token("bob", false));
     accept(&token, &world).unwrap();
     assert!(accept(&token, &world).unwrap_err().to_string().contains("come before"));
+}
+
+fn fresh(number: u32) -> Fresh {
+    Fresh { now_us: NOW_S * 1_000_000 + 7, number: number << 2, bytes: OWN }
+}
+
+fn key(bytes: [u8; 32]) -> Key {
+    Key { kind: 18, bytes: bytes.into() }
+}
+
+/// What a KDC answers to a request of this type and nonce: a ticket of bob's for a service of A.COM.
+fn granted(kind: u8, (key, usage): ([u8; 32], i32), nonce: u8, service: &[&str]) -> Vec<u8> {
+    let token = token("bob", false);
+    let ticket = application(framed(&token).unwrap(), 14).unwrap().get(3).unwrap();
+    let (session, realm) = (record(&[(0, &integer(18)), (1, &octets(&SESSION))]), der(27, b"A.COM"));
+    let (nonce, until) = (integer(nonce.into()), der(24, NOW.as_bytes()));
+    let part = message(26, &[(0, &session), (2, &nonce), (7, &until), (9, &realm), (10, &name(service))]);
+    message(kind + 1, &[(3, &realm), (4, &name(&["bob"])), (5, ticket), (6, &sealed(&key, usage, &part))])
+}
+
+fn login() -> Request {
+    Request::login("bob@A.COM", &[key([9; 32]), key(OWN)], None, &fresh(5)).unwrap()
+}
+
+#[test]
+fn a_login_brings_a_ticket_and_that_one_another_which_the_service_takes() {
+    let granting = login().read(&granted(10, (OWN, 3), 5, &["krbtgt", "A.COM"])).unwrap();
+    let request = Request::for_service(&granting, "zookeeper/h@A.COM", &fresh(6)).unwrap();
+    let ticket = request.read(&granted(12, (SESSION, 8), 6, &["zookeeper", "h"])).unwrap();
+    assert_eq!(ticket.until_s, NOW_S);
+    let (initiator, token) = Initiator::begin(&ticket, &fresh(7)).unwrap();
+    let (mut context, offer) = accept(&token, &World::at(NOW_S)).unwrap();
+    let choice = initiator.choose(&offer).unwrap();
+    assert_eq!((context.receive(&choice), context.client.as_str()), (Ok(None), "bob@A.COM"));
+    // Who has not opened the ticket cannot make an offer, nor use one of another exchange.
+    assert_eq!(initiator.choose(&choice), Err(Refusal::Malformed));
+    let (other, _) = Initiator::begin(&ticket, &Fresh { bytes: [4; 32], ..fresh(7) }).unwrap();
+    assert_eq!(other.choose(&offer), Err(Refusal::Unproven));
+}
+
+#[test]
+fn a_reply_counts_only_for_its_own_request() {
+    let read = |key, nonce, service| login().read(&granted(10, (key, 3), nonce, &[service, "A.COM"])).err();
+    assert_eq!(read(OWN, 4, "krbtgt"), Some(Denial::Malformed), "an old one");
+    assert_eq!(read(OWN, 5, "other"), Some(Denial::Malformed), "the request was changed on its way");
+    assert_eq!(read(SERVICE, 5, "krbtgt"), Some(Denial::Unopened));
+    let whole = granted(10, (OWN, 3), 5, &["krbtgt", "A.COM"]);
+    for at in 0..whole.len() {
+        assert!(login().read(&whole[..at]).is_err());
+        let mut reply = whole.clone();
+        reply[at] ^= 0x81;
+        let _ = login().read(&reply);
+    }
+}
+
+#[test]
+fn a_login_is_proven_with_a_key_that_the_kdc_names() {
+    let kinds = der::list([23, 17].map(|kind| record(&[(0, &integer(kind))])));
+    let methods = [(2, &[][..]), (19, &kinds)].map(|(kind, said)| record(&[(1, &integer(kind)), (2, &octets(said))]));
+    let error = message(30, &[(6, &integer(25)), (12, &octets(&der::list(methods)))]);
+    assert_eq!(login().read(&error).err(), Some(Denial::WantsProof(vec![23, 17])));
+    let with = |kinds: &[i64]| {
+        let keys: Vec<Key> = kinds.iter().map(|kind| Key { kind: *kind, bytes: vec![1; 16] }).collect();
+        Request::login("bob@A.COM", &keys, Some(&[23, 17]), &fresh(5)).err()
+    };
+    assert_eq!(with(&[23, 19, 17]), None);
+    assert_eq!(with(&[23, 19]), Some(Denial::WantsProof(vec![23, 17])));
+    assert_eq!(with(&[23]), Some(Denial::OldCipher));
+    assert!(login().read(&message(30, &[(6, &integer(24))])).is_err_and(|denial| denial.is_of_keys()));
 }
 
 /// Whoever comes may say anything.

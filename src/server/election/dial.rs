@@ -44,7 +44,7 @@ impl Shared {
                 Ok(Some(socket)) => conversation = shared.join(peer, socket),
                 Ok(None) => greeted = true,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData && shared.strangers.may_remark(None) => {
-                    tracing::warn!(peer, %error, "this member and another do not agree on TLS or SASL");
+                    tracing::warn!(peer, %error, "TLS or SASL fails between this member and another");
                 }
                 Err(error) => tracing::debug!(peer, %error, "a peer cannot be reached"),
             }
@@ -97,7 +97,8 @@ impl Shared {
         }
         // In one piece, or the original does not read it.
         socket.write_all(&Greeting { server: self.me, addresses }.encode())?;
-        self.credentials.prove(&socket, self.options.handshake)?;
+        // Of several addresses the last one names a member, as in the original.
+        self.credentials.prove(&socket, names.last().map_or("", String::as_str), self.options.handshake)?;
         Ok((peer < self.me).then_some(socket))
     }
 

@@ -170,9 +170,10 @@ impl Shared {
         self.prepare(&socket, None)?;
         let wire = Arc::new(socket.try_clone()?);
         let place = self.strangers.admit(wire.clone())?;
-        let mut socket = self.credentials.accepted(socket, &self.names(), self.options.handshake)?;
+        let names = self.names();
+        let mut socket = self.credentials.accepted(socket, &names, self.options.handshake)?;
         let greeting = read_greeting(&mut socket, self.options.handshake)?;
-        self.credentials.judge(&socket, self.options.handshake)?;
+        self.credentials.judge(&socket, &names, self.options.handshake)?;
         drop(place);
         let broken = |error: crate::jute::DecodeError| bad(error.to_string());
         let addresses = greeting.dialable().map_err(broken)?;

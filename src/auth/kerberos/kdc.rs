@@ -1,0 +1,162 @@
+//! What is said to a KDC, and what its answers mean (RFC 4120, 3.1 and 3.3): a login with the keys of a keytab brings the ticket
+//! that grants others, and that one a ticket for each service of its realm.
+
+use super::ciphers::Cipher;
+use super::der::{
+    application, content, elements, integer, list, message, no_flags, number, octets, principal, record, sequence, time,
+};
+use super::initiator::{CLIENT, Fresh, Ticket};
+use super::{Fields, Key, VERSION};
+use picky_krb::constants::key_usages::{
+    AS_REP_ENC, AS_REQ_TIMESTAMP, TGS_REP_ENC_SESSION_KEY, TGS_REQ_PA_DATA_AP_REQ_AUTHENTICATOR as PROOF,
+    TGS_REQ_PA_DATA_AP_REQ_AUTHENTICATOR_CKSUM as CHECKSUM,
+};
+
+/// The type of the name of a service (`NT-SRV-INST`).
+const SERVICE: i64 = 2;
+/// Types of messages; that of a reply is one more.
+const AS_REQ: u8 = 10;
+const TGS_REQ: u8 = 12;
+const KRB_ERROR: u32 = 30;
+/// Types of what goes before a request, or comes with an error.
+const PA_TGS_REQ: i64 = 1;
+const PA_ENC_TIMESTAMP: i64 = 2;
+const PA_ETYPE_INFO2: i64 = 19;
+const PREAUTH_REQUIRED: i64 = 25;
+
+/// Why there is no ticket.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Denial {
+    /// The login has to come again, proven with a key of one of these types.
+    #[error("the KDC wants a proof with a key of the types {0:?}, and the keytab has none for AES among them")]
+    WantsProof(Vec<i64>),
+    /// An error of RFC 4120, 7.5.9.
+    #[error("{} (error {} of Kerberos)", meaning(*.0), .0)]
+    Refused(i64),
+    /// The reply is for somebody with another key.
+    #[error("no key of the keytab opens what the KDC gives: it has newer keys than the keytab")]
+    Unopened,
+    /// A key is of no cipher that is known here.
+    #[error("the keys have an old cipher: they must be for AES")]
+    OldCipher,
+    /// Garbage, or the reply to another request.
+    #[error("what the KDC says is no answer to the request")]
+    Malformed,
+}
+
+impl Denial {
+    /// Whether the keys were tried and are wrong. A KDC may count that, and lock their owner out.
+    pub fn is_of_keys(&self) -> bool {
+        matches!(self, Denial::Unopened | Denial::Refused(24 | 31))
+    }
+
+    /// Whether this KDC is out of order, and another may know better.
+    pub fn is_of_kdc(&self) -> bool {
+        matches!(self, Denial::Malformed | Denial::Refused(29))
+    }
+}
+
+fn meaning(code: i64) -> &'static str {
+    match code {
+        1 | 18 | 23 => "the KDC has this principal as expired or locked",
+        6 => "the KDC does not know this principal",
+        7 => "the KDC does not know that service (quorum.auth.kerberos.servicePrincipal)",
+        14 => "the KDC has no keys for AES of this principal or that service",
+        24 | 31 => "the KDC has other keys than the keytab",
+        29 => "the KDC does not serve now",
+        37 => "the clocks of this machine and of the KDC differ too much",
+        68 => "the KDC is that of another realm",
+        _ => "the KDC refuses",
+    }
+}
+
+/// A request that waits for its reply.
+pub struct Request {
+    /// What is to be sent.
+    pub message: Vec<u8>,
+    kind: u8,
+    nonce: u32,
+    service: String,
+    /// One of them opens the reply.
+    keys: Vec<Key>,
+}
+
+impl Request {
+    /// The login of `name@REALM`, whose keys these are, newest first. `wanted` is what [`Denial::WantsProof`] has said.
+    pub fn login(client: &str, keys: &[Key], wanted: Option<&[i64]>, fresh: &Fresh) -> Result<Self, Denial> {
+        let key_of = |kind: &i64| keys.iter().find(|key| key.kind == *kind && Cipher::KINDS.contains(kind));
+        let kinds: Vec<i64> = Cipher::KINDS.into_iter().filter(|kind| key_of(kind).is_some()).collect();
+        if kinds.is_empty() {
+            return Err(Denial::OldCipher);
+        }
+        let mut proof = None;
+        if let Some(wanted) = wanted {
+            let key = wanted.iter().find_map(key_of).ok_or_else(|| Denial::WantsProof(wanted.to_vec()))?;
+            let (second, us) = fresh.time();
+            let sealed = key.seal(AS_REQ_TIMESTAMP, &record(&[(0, &second), (1, &us)]));
+            proof = Some((PA_ENC_TIMESTAMP, sealed.map_err(|_| Denial::OldCipher)?));
+        }
+        let realm = client.rsplit('@').next().unwrap_or_default();
+        let (service, nonce) = (format!("krbtgt/{realm}@{realm}"), fresh.small_number());
+        let body = body(&principal(CLIENT, client).1, &service, nonce, &kinds);
+        Ok(Request { message: request(AS_REQ, proof, &body), kind: AS_REQ, nonce, service, keys: keys.to_vec() })
+    }
+
+    /// For a ticket for `name/host@REALM`, by the one that the login has brought.
+    pub fn for_service(granting: &Ticket, service: &str, fresh: &Fresh) -> Result<Self, Denial> {
+        let (session, nonce) = (&granting.session, fresh.small_number());
+        let body = body(&[], service, nonce, &Cipher::KINDS);
+        let cipher = Cipher::of(session.kind).ok_or(Denial::OldCipher)?;
+        let checksum = cipher.sign(&session.bytes, CHECKSUM, &body).ok_or(Denial::Malformed)?;
+        let proof =
+            granting.show(PROOF, (cipher.checksum_kind(), &checksum), None, fresh).map_err(|_| Denial::Malformed)?;
+        let message = request(TGS_REQ, Some((PA_TGS_REQ, proof)), &body);
+        Ok(Request { message, kind: TGS_REQ, nonce, service: service.to_owned(), keys: vec![session.clone()] })
+    }
+
+    /// What the KDC has answered.
+    pub fn read(&self, reply: &[u8]) -> Result<Ticket, Denial> {
+        if let Some(error) = application(reply, KRB_ERROR) {
+            return Err(match error.get(6).and_then(number).ok_or(Denial::Malformed)? {
+                PREAUTH_REQUIRED => Denial::WantsProof(wanted(&error).unwrap_or(Cipher::KINDS.into())),
+                code => Denial::Refused(code),
+            });
+        }
+        let reply = application(reply, u32::from(self.kind) + 1).ok_or(Denial::Malformed)?;
+        let sealed = reply.within(6).and_then(|sealed| Some((number(sealed.get(0)?)?, content(sealed.get(2)?)?)));
+        let (kind, sealed) = sealed.ok_or(Denial::Malformed)?;
+        let cipher = Cipher::of(kind).ok_or(Denial::OldCipher)?;
+        let usage = if self.kind == AS_REQ { AS_REP_ENC } else { TGS_REP_ENC_SESSION_KEY };
+        let mut fitting = self.keys.iter().filter(|key| key.kind == kind);
+        let opened = fitting.find_map(|key| cipher.open(&key.bytes, usage, sealed)).ok_or(Denial::Unopened)?;
+        self.ticket(&reply, &opened).ok_or(Denial::Malformed)
+    }
+
+    fn ticket(&self, reply: &Fields<'_>, opened: &[u8]) -> Option<Ticket> {
+        // Some give both replies the second type.
+        let part = application(opened, 25).or_else(|| application(opened, 26))?;
+        let answers =
+            number(part.get(2)?)? == i64::from(self.nonce) && part.name(9, 10)?.eq_ignore_ascii_case(&self.service);
+        let (client, sealed) = (reply.name(3, 4)?, reply.get(5)?.to_vec());
+        answers.then_some(Ticket { client, sealed, session: part.within(0)?.key()?, until_s: part.time(7)? })
+    }
+}
+
+/// `KDC-REQ-BODY`, for a ticket that lasts as long as it may.
+fn body(client: &[u8], service: &str, nonce: u32, kinds: &[i64]) -> Vec<u8> {
+    let ((realm, service), kinds) = (principal(SERVICE, service), list(kinds.iter().copied().map(integer)));
+    let nonce = integer(nonce.into());
+    record(&[(0, &no_flags()), (1, client), (2, &realm), (3, &service), (5, &time(0)), (7, &nonce), (8, &kinds)])
+}
+
+fn request(kind: u8, proof: Option<(i64, Vec<u8>)>, body: &[u8]) -> Vec<u8> {
+    let proof = proof.map(|(kind, proof)| list([record(&[(1, &integer(kind)), (2, &octets(&proof))])]));
+    message(kind, &[(1, &integer(VERSION)), (2, &integer(kind.into())), (3, &proof.unwrap_or_default()), (4, body)])
+}
+
+/// The types of keys that an error names.
+fn wanted(error: &Fields<'_>) -> Option<Vec<i64>> {
+    let mut methods = elements(content(error.get(12)?)?)?.into_iter().filter_map(sequence);
+    let kinds = methods.find(|method| method.get(1).and_then(number) == Some(PA_ETYPE_INFO2))?;
+    elements(content(kinds.get(2)?)?)?.into_iter().map(|kind| number(sequence(kind)?.get(0)?)).collect()
+}

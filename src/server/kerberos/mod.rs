@@ -1,0 +1,123 @@
+//! What Kerberos needs of this machine: the keytab, the default realm, the clock, and which proofs have come before. A member
+//! that logs in to others also needs a KDC (`tickets`).
+
+mod conf;
+mod keytab;
+mod tickets;
+
+pub use tickets::Tickets;
+
+use super::ServerError;
+use super::addresses::look_up;
+use crate::auth::kerberos::{Key, SKEW_S, Surroundings};
+use crate::auth::names::NameRules;
+use crate::auth::sasl::Mechanism;
+use crate::config::{Config, LoginModule};
+use conf::Krb5Conf;
+use keytab::Keytab;
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+fn refused(why: impl std::fmt::Display) -> ServerError {
+    ServerError::Unsupported(format!("Kerberos: {why}"))
+}
+
+/// The keytab that a `Krb5LoginModule` names, and the default realm, which is empty where there is none.
+fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, String), ServerError> {
+    let file = &config.krb5_config_file;
+    let conf = Krb5Conf::read(file);
+    let realm = config.krb5_realm.as_deref().or_else(|| conf.default_of("default_realm"));
+    if realm.is_none() && config.require_kerberos_config {
+        return Err(refused(format!("{} names no default_realm (requireKerberosConfig)", file.display())));
+    }
+    let realm = realm.unwrap_or_default().to_owned();
+    let path = module.options.get("keyTab").map(String::as_str).or_else(|| conf.default_of("default_keytab_name"));
+    let path = path.ok_or_else(|| refused("the login module has no option keyTab"))?;
+    // Without one, a ticket for any other service that has a key here would do. The login of the original fails.
+    let principal = module.options.get("principal").filter(|principal| *principal != "*");
+    let unnamed = || refused("the option principal has to name the service, as zookeeper/host@REALM");
+    let principal = principal.ok_or_else(unnamed)?;
+    let principal = if principal.contains('@') { principal.clone() } else { format!("{principal}@{realm}") };
+    Ok((Keytab::open(path.trim_start_matches("FILE:").into(), principal).map_err(refused)?, realm))
+}
+
+/// The mechanism for clients that a `Krb5LoginModule` asks for.
+pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, ServerError> {
+    let (keytab, realm) = login(config, module)?;
+    let (names, removes) =
+        (&config.kerberos_auth_to_local, (config.kerberos_remove_host, config.kerberos_remove_realm));
+    let names = NameRules::new(names, realm, removes.0, removes.1)
+        .map_err(|rule| refused(format!("security.auth_to_local makes no sense from here on: {rule}")))?;
+    tracing::info!(keytab = %keytab.path.display(), keys = keytab.current().len(), "clients may log in by Kerberos");
+    Ok(Mechanism::Kerberos { world: Arc::new(World { keytab, seen: Mutex::default() }), names })
+}
+
+/// What the tickets of members are judged by.
+pub fn of_members(config: &Config, module: &LoginModule) -> Result<Box<dyn Surroundings>, ServerError> {
+    Ok(Box::new(World { keytab: login(config, module)?.0, seen: Mutex::default() }))
+}
+
+/// The name that the address of a host has, if that name has the address (`InetAddress.getCanonicalHostName`); else the host.
+pub fn canonical(host: &str) -> String {
+    let name = look_up(host, 0).first().and_then(|address| {
+        dns_lookup::lookup_addr(&address.ip()).ok().filter(|name| look_up(name, 0).contains(address))
+    });
+    name.unwrap_or_else(|| host.to_owned())
+}
+
+fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+struct World {
+    keytab: Keytab,
+    seen: Mutex<Seen>,
+}
+
+/// Proofs of this period and of the one before; a period is as long as one may count. Not by the wall clock: set back, it would end none,
+/// and set forward, all of them.
+#[derive(Default)]
+struct Seen {
+    since: Option<Instant>,
+    now: HashSet<[u8; 32]>,
+    before: HashSet<[u8; 32]>,
+}
+
+impl Surroundings for World {
+    fn keys(&self) -> Arc<[Key]> {
+        self.keytab.current()
+    }
+
+    fn now_s(&self) -> i64 {
+        since_1970().as_secs() as i64
+    }
+
+    fn is_new(&self, proof: [u8; 32]) -> bool {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner).is_new(proof, Instant::now())
+    }
+}
+
+impl Seen {
+    fn is_new(&mut self, proof: [u8; 32], now: Instant) -> bool {
+        let period = Duration::from_secs(2 * SKEW_S.unsigned_abs());
+        if self.since.is_none_or(|since| now.duration_since(since) > period) {
+            (self.since, self.before) = (Some(now), std::mem::take(&mut self.now));
+        }
+        !self.before.contains(&proof) && self.now.insert(proof)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proof_counts_once_as_long_as_it_could() {
+        let (mut seen, begin) = (Seen::default(), Instant::now());
+        assert!(seen.is_new([1; 32], begin) && !seen.is_new([1; 32], begin));
+        assert!(!seen.is_new([1; 32], begin + Duration::from_secs(601)));
+        assert!(seen.is_new([2; 32], begin + Duration::from_secs(1203)));
+        assert_eq!((seen.now.len(), seen.before.len()), (1, 0), "the first is forgotten");
+    }
+}
