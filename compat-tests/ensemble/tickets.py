@@ -6,11 +6,13 @@
 Arguments and last line as in scenario.py.
 """
 
+import contextlib
 import os
 import shutil
 import socket
 import subprocess
 import sys
+import threading
 import time
 
 import scenario
@@ -37,9 +39,9 @@ class Kerberized(scenario.Ensemble):
         # With fips-mode as it comes.
         extra = [*SASL[:3], "quorum.auth.kerberos.servicePrincipal=zkquorum/_HOST", *extra]
         super().__init__(kinds, {id: [host or f"127.0.0.{id}"] for id in kinds}, extra)
-        self.kdc, (dead, self.kdc_port) = None, free_ports(2)
+        self.kdc, (self.dead_port, self.kdc_port) = None, free_ports(2)
         self.write("krb5.conf", f"[libdefaults]\ndefault_realm = {REALM}\nudp_preference_limit = 1\n"
-                                f"[realms]\n{REALM} = {{\nkdc = 127.0.0.1:{dead}\nkdc = 127.0.0.1:{self.kdc_port}\n}}\n")
+                                f"[realms]\n{REALM} = {{\nkdc = 127.0.0.1:{self.dead_port}\nkdc = 127.0.0.1:{self.kdc_port}\n}}\n")
         self.write("kdc.conf", f"[kdcdefaults]\nkdc_listen = 127.0.0.1:{self.kdc_port}\nkdc_tcp_listen = 127.0.0.1:{self.kdc_port}\n"
                                f"[logging]\nkdc = FILE:{self.folder}/kdc.log\n"
                                f"[realms]\n{REALM} = {{\ndatabase_name = {self.folder}/principal\nkey_stash_file = {self.folder}/stash\n"
@@ -69,6 +71,10 @@ class Kerberized(scenario.Ensemble):
     def stop_kdc(self):
         self.kdc.kill()
         self.kdc.wait()
+
+    def granted(self, id, other):
+        """How many tickets one member has got for another."""
+        return self.read(f"{id}/log").count(f"has a ticket for zkquorum/127.0.0.{other}@")
 
     def keytab(self, name):
         return f"{self.folder}/{name.replace('/', '-')}.keytab"
@@ -133,21 +139,31 @@ def every_cipher(kinds):
 
 
 def kdc_is_away(kinds):
-    """Members start without it, and meet when it comes. While their tickets last they do without it."""
+    """Members start without it, and meet when it comes. They have tickets for all others, also for one that they have never reached, and
+    do without it while these last: even when one has been refused meanwhile."""
     ensemble = Kerberized(kinds)
     try:
         for id in kinds:
             ensemble.enrol(id)
         ensemble.stop_kdc()
-        ensemble.start()
-        wait_for(lambda: all("no KDC answers" in ensemble.read(f"{id}/log") for id in kinds))
+        ensemble.start(3, 1)
+        wait_for(lambda: all("no KDC answers" in ensemble.read(f"{id}/log") for id in (1, 3)))
         assert not any(ensemble.modes().values())
         ensemble.start_kdc()
         ensemble.leader()
-        wait_for(lambda: all(f"learner/127.0.0.{id}@{REALM} for zkquorum/127.0.0.{other}@" in ensemble.read("kdc.log")
-                             for id in kinds for other in kinds if other != id))
+        wait_for(lambda: ensemble.granted(1, 2))
+        ensemble.start(2)
+        ensemble.leader()
+        wait_for(lambda: ensemble.granted(2, 1))
         ensemble.stop_kdc()
-        ensemble.kill(ensemble.leader())
+        keytab = ensemble.keytab("zkquorum/127.0.0.2")
+        shutil.copy(keytab, f"{keytab}.right")
+        ensemble.admin("ktadd", "-k", f"{keytab}.wrong", "zkquorum/127.0.0.2")
+        os.replace(f"{keytab}.wrong", keytab)
+        ensemble.kill(3)
+        wait_for(lambda: "does not take a ticket" in ensemble.read("1/log"))
+        time.sleep(3)
+        os.replace(f"{keytab}.right", keytab)
         ensemble.leader()
         works(ensemble, "/a")
         return "they wait for it, and fail over without it"
@@ -155,31 +171,60 @@ def kdc_is_away(kinds):
         ensemble.end()
 
 
-def logs_in_again(change, options=()):
-    """What the members have is of no use after `change`. Those that stay are not started again."""
-    def scenario_of(kinds):
-        def logins():
-            return sum(ensemble.read(f"{id}/log").count("logged in at the KDC") for id in (1, 2))
-        ensemble = Kerberized(kinds)
-        try:
+def kdc_trickles(kinds):
+    """The first KDC begins an answer, and never ends it."""
+    def trickle(connection):
+        with connection, contextlib.suppress(OSError):
+            connection.sendall((100_000).to_bytes(4, "big"))
+            while True:
+                connection.sendall(b"x")
+                time.sleep(0.5)
+
+    def serve(listener):
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=trickle, args=[listener.accept()[0]], daemon=True).start()
+    ensemble = Kerberized(kinds)
+    try:
+        with socket.create_server(("127.0.0.1", ensemble.dead_port)) as listener:
+            threading.Thread(target=serve, args=[listener], daemon=True).start()
             for id in kinds:
-                ensemble.enrol(id, options=options)
-            ensemble.start_led_by_3()
-            before = logins()
-            change(ensemble)
-            said = ensemble.fails_over("/a")
-            assert logins() > before
-            return said
-        finally:
-            ensemble.end()
-    return scenario_of
+                ensemble.enrol(id)
+            ensemble.start()
+            return f"led by member {ensemble.leader()}"
+    finally:
+        ensemble.end()
 
 
-def replace_all_keys(ensemble):
-    for id in ensemble.kinds:
-        ensemble.new_keys(f"zkquorum/127.0.0.{id}")
-        ensemble.new_keys(f"learner/127.0.0.{id}")
-    ensemble.admin("cpw", "-randkey", f"krbtgt/{REALM}")
+def keys_change(kinds):
+    """All keys are replaced, the KDC's own too. Those that stay are not started again."""
+    ensemble = Kerberized(kinds)
+    try:
+        for id in kinds:
+            ensemble.enrol(id)
+        ensemble.start_led_by_3()
+        wait_for(lambda: ensemble.granted(1, 2) and ensemble.granted(2, 1))
+        for id in kinds:
+            ensemble.new_keys(f"zkquorum/127.0.0.{id}")
+            ensemble.new_keys(f"learner/127.0.0.{id}")
+        ensemble.admin("cpw", "-randkey", f"krbtgt/{REALM}")
+        return ensemble.fails_over("/a")
+    finally:
+        ensemble.end()
+
+
+def tickets_end(kinds):
+    """Nobody dials, and they are renewed all the same."""
+    ensemble = Kerberized(kinds)
+    try:
+        for id in kinds:
+            ensemble.enrol(id, options=["-maxlife", "5 seconds"])
+        ensemble.start_led_by_3()
+        before = ensemble.granted(1, 2)
+        wait_for(lambda: ensemble.granted(1, 2) > before + 1)
+        return ensemble.fails_over("/a")
+    finally:
+        ensemble.end()
 
 
 def strangers(kinds):
@@ -218,8 +263,9 @@ scenario.SCENARIOS = [
     ("mixed-canonical-names", led(canonical=True), {1: "ox", 2: "java", 3: "ox"}),
     ("mixed-every-cipher", every_cipher, {1: "ox", 2: "java", 3: "ox"}),
     ("ox-kdc-is-away", kdc_is_away, OX3),
-    ("ox-keys-change", logs_in_again(replace_all_keys), OX3),
-    ("ox-tickets-end", logs_in_again(lambda _: time.sleep(4), ["-maxlife", "3 seconds"]), OX3),
+    ("ox-kdc-trickles", kdc_trickles, OX3),
+    ("ox-keys-change", keys_change, OX3),
+    ("ox-tickets-end", tickets_end, OX3),
     ("ox-strangers-with-tickets", strangers, OX3),
 ]
 if __name__ == "__main__":

@@ -2,11 +2,11 @@
 //! stays as it is.
 
 use super::ServerError;
-use super::kerberos::{Tickets, canonical};
+use super::kerberos::{Tickets, canonical, fresh};
 use super::logins::{self, Admission, Identity};
 use super::tls::Members;
 use crate::auth::digest_md5::{self, MEMBERS};
-use crate::auth::kerberos::{self, Surroundings};
+use crate::auth::kerberos::{self, Initiator, Surroundings};
 use crate::config::Config;
 use base64::Engine as _;
 use std::collections::HashMap;
@@ -87,6 +87,30 @@ impl Credentials {
         }
     }
 
+    fn tickets(&self) -> Option<(&Sasl, &Tickets)> {
+        let sasl = self.sasl.as_ref()?;
+        let Some(Identity::Tickets(tickets)) = &sasl.identity else { return None };
+        Some((sasl, tickets))
+    }
+
+    /// Whether this member needs a ticket for each one that it dials.
+    pub fn has_tickets(&self) -> bool {
+        self.tickets().is_some()
+    }
+
+    /// Sees to it that the ticket for the member at `host` is there when it is needed. May wait for a KDC.
+    pub fn renew(&self, host: &str) {
+        if let Some((sasl, tickets)) = self.tickets() {
+            tickets.renew(&tickets.service_at(&sasl.name_of(host)));
+        }
+    }
+
+    /// Before the member at `host` is dialled, which would not wait for a KDC.
+    pub fn get_ready(&self, host: &str) -> io::Result<()> {
+        let Some((sasl, tickets)) = self.tickets() else { return Ok(()) };
+        tickets.ticket(&tickets.service_at(&sasl.name_of(host))).map(drop).map_err(io::Error::other)
+    }
+
     /// Who dials says who it is, and hears whether the member at `host` is who it should be (`SaslQuorumAuthLearner`).
     pub fn prove(&self, socket: &TcpStream, host: &str, patience: Duration) -> io::Result<()> {
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.proves) else { return Ok(()) };
@@ -159,7 +183,8 @@ fn ask_password(socket: &TcpStream, users: &HashMap<String, String>) -> io::Resu
 
 fn show_ticket(socket: &TcpStream, tickets: &Tickets, host: &str) -> io::Result<()> {
     let (service, own) = (tickets.service_at(host), tickets.principal());
-    let (initiator, token) = tickets.begin(&service).map_err(refused)?;
+    let ticket = tickets.ticket(&service).map_err(refused)?;
+    let (initiator, token) = Initiator::begin(&ticket, &fresh()).map_err(refused)?;
     let (Status::InProgress, offer) = ask(socket, &token)? else {
         tickets.refused(&service);
         return Err(refused(format!("the other member does not take a ticket for {service}; its log says why")));

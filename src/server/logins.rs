@@ -56,6 +56,8 @@ pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), Serv
     };
     let modules = modules_of(&config.quorum_auth_learner_login_context)?;
     let identity = match with_keytab(&modules) {
+        // It needs no KDC, then.
+        Some(_) if !config.quorum_auth_learner_require_sasl => None,
         Some(module) => Some(Identity::Tickets(Tickets::new(config, module)?.into())),
         None => modules.iter().find_map(|module| {
             Some(Identity::Password(module.options.get("username")?.clone(), module.options.get("password")?.clone()))

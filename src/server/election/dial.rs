@@ -70,10 +70,25 @@ impl Shared {
         }
     }
 
+    /// Has a ticket for every other member ready, until the elections end.
+    pub(super) fn keep_tickets(&self) {
+        while !self.ended() {
+            let mut book = locked(&self.book).0.clone();
+            book.remove(&self.me);
+            book.values().filter_map(|names| names.last()).for_each(|(host, _)| self.credentials.renew(host));
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+
     /// Dials; `None` when the other side will dial back. Where else it says it is, is tried when it is not where the configuration
     /// says: whoever says so may be nobody's member, and look-ups take time.
     fn greet(&self, peer: ServerId, extra: &[HostPort]) -> io::Result<Option<TcpStream>> {
         let configured = locked(&self.book).of(peer);
+        let names = if configured.is_empty() { extra } else { &configured };
+        let names: Vec<String> = names.iter().map(|(host, _)| host.clone()).collect();
+        // Of several addresses the last one names a member, as in the original.
+        let host = names.last().map_or("", String::as_str);
+        self.credentials.get_ready(host)?;
         let elsewhere: Vec<&HostPort> =
             extra.iter().filter(|name| !configured.contains(name)).take(NAMES_MAX).collect();
         let connect = |names: &mut dyn Iterator<Item = &HostPort>| {
@@ -88,8 +103,6 @@ impl Shared {
             false => connect(&mut elsewhere.into_iter()),
         })?;
         self.prepare(&socket, Some(peer))?;
-        let names = if configured.is_empty() { extra } else { &configured };
-        let names: Vec<String> = names.iter().map(|(host, _)| host.clone()).collect();
         let mut socket = self.credentials.dialled(socket, &names, self.options.handshake)?;
         let mut addresses = locked(&self.own_addresses).clone();
         if !self.options.tell_all_addresses {
@@ -97,8 +110,7 @@ impl Shared {
         }
         // In one piece, or the original does not read it.
         socket.write_all(&Greeting { server: self.me, addresses }.encode())?;
-        // Of several addresses the last one names a member, as in the original.
-        self.credentials.prove(&socket, names.last().map_or("", String::as_str), self.options.handshake)?;
+        self.credentials.prove(&socket, host, self.options.handshake)?;
         Ok((peer < self.me).then_some(socket))
     }
 

@@ -8,10 +8,10 @@ mod peers;
 #[cfg(test)]
 mod tests;
 
-use super::ServerError;
 use super::credentials::Credentials;
 use super::quorum::{Decision, Electing};
 use super::strangers::Strangers;
+use super::{ServerError, thread};
 use crate::config::{Config, Ensemble};
 use crate::proto::Zxid;
 use crate::quorum::{self, Membership, NOTIFICATION_MAX, Notification, Output, Pauses, PeerState};
@@ -218,6 +218,10 @@ impl Election {
         });
         let listeners = Arc::new(Listeners::default());
         listeners.replace(&shared, &own)?;
+        if shared.credentials.has_tickets() {
+            let shared = shared.clone();
+            thread("tickets".into(), move || shared.keep_tickets())?;
+        }
         Ok(Election { handle: Handle { shared, listeners }, news: from, newer: None })
     }
 

@@ -35,7 +35,7 @@ impl Krb5Conf {
                     if value == "{" || value.is_empty() && lines.next_if_eq(&"{").is_some() {
                         place.push(name);
                     } else {
-                        self.0.push(([&place[..], &[name]].concat(), value.trim_matches('"').to_owned()));
+                        self.0.push(([&place[..], &[name]].concat(), value.trim_matches(['"', '\'']).to_owned()));
                     }
                 }
                 _ => {}
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn kdcs_are_those_of_the_realm_in_their_order() {
-        let text = "[realms]\n A.COM = {\n  kdc = one\n  # kdc = none\n  names = {\n   kdc = none\n  }\n  \
+        let text = "[realms]\n A.COM = {\n  kdc = 'one'\n  # kdc = none\n  names = {\n   kdc = none\n  }\n  \
                     kdc = tcp/two:750, [::1]:89 ::2 # none\n  kdc = https://proxy:443/KdcProxy\n }\n \
                     B.COM =\n {\n  kdc = other\n }\n[logging]\n kdc = FILE:/var/log/kdc";
         let file = tempfile::NamedTempFile::new().unwrap();

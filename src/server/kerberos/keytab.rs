@@ -44,11 +44,12 @@ impl Keytab {
     }
 }
 
-/// The keys of a principal in a keytab, newest first.
+/// The keys of a principal in a keytab, newest first. To Java it does not matter which letters are capitals.
 fn keys_in(bytes: &[u8], principal: &str, path: &Path) -> Result<Arc<[Key]>, String> {
     let path = path.display();
     let entries = entries(bytes).ok_or_else(|| format!("{path} is no keytab, or a damaged one"))?;
-    let (mut fitting, others): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.principal == principal);
+    let (mut fitting, others): (Vec<_>, Vec<_>) =
+        entries.into_iter().partition(|entry| entry.principal.eq_ignore_ascii_case(principal));
     if fitting.is_empty() {
         let mut others: Vec<_> = others.into_iter().map(|entry| entry.principal).collect();
         others.dedup();
@@ -106,11 +107,11 @@ fn read_entry(mut rest: &[u8]) -> Option<Entry> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// An entry as `kadmin` writes it.
-    fn entry(name: &[&str], short: u8, wide: Option<u32>) -> Vec<u8> {
+    pub fn entry(name: &[&str], short: u8, wide: Option<u32>) -> Vec<u8> {
         let text = |text: &str| [&(text.len() as u16).to_be_bytes()[..], text.as_bytes()].concat();
         let mut bytes = (name.len() as u16).to_be_bytes().to_vec();
         bytes.extend(text("A.COM"));

@@ -9,15 +9,18 @@ pub use tickets::Tickets;
 
 use super::ServerError;
 use super::addresses::look_up;
-use crate::auth::kerberos::{Key, SKEW_S, Surroundings};
+use crate::auth::kerberos::{Fresh, Key, SKEW_S, Surroundings};
 use crate::auth::names::NameRules;
 use crate::auth::sasl::Mechanism;
 use crate::config::{Config, LoginModule};
 use conf::Krb5Conf;
 use keytab::Keytab;
-use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// Hosts of which something is remembered: who greets may name any as its own.
+const HOSTS_MAX: usize = 512;
 
 fn refused(why: impl std::fmt::Display) -> ServerError {
     ServerError::Unsupported(format!("Kerberos: {why}"))
@@ -39,7 +42,9 @@ fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, String), Serv
     let unnamed = || refused("the option principal has to name the service, as zookeeper/host@REALM");
     let principal = principal.ok_or_else(unnamed)?;
     let principal = if principal.contains('@') { principal.clone() } else { format!("{principal}@{realm}") };
-    Ok((Keytab::open(path.trim_start_matches("FILE:").into(), principal).map_err(refused)?, realm))
+    let path =
+        path.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("FILE")).map_or(path, |(_, path)| path);
+    Ok((Keytab::open(path.into(), principal).map_err(refused)?, realm))
 }
 
 /// The mechanism for clients that a `Krb5LoginModule` asks for.
@@ -50,30 +55,46 @@ pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, Ser
     let names = NameRules::new(names, realm, removes.0, removes.1)
         .map_err(|rule| refused(format!("security.auth_to_local makes no sense from here on: {rule}")))?;
     tracing::info!(keytab = %keytab.path.display(), keys = keytab.current().len(), "clients may log in by Kerberos");
-    Ok(Mechanism::Kerberos { world: Arc::new(World { keytab, seen: Mutex::default() }), names })
+    Ok(Mechanism::Kerberos { world: Arc::new(World(keytab)), names })
 }
 
 /// What the tickets of members are judged by.
 pub fn of_members(config: &Config, module: &LoginModule) -> Result<Box<dyn Surroundings>, ServerError> {
-    Ok(Box::new(World { keytab: login(config, module)?.0, seen: Mutex::default() }))
+    Ok(Box::new(World(login(config, module)?.0)))
 }
 
-/// The name that the address of a host has, if that name has the address (`InetAddress.getCanonicalHostName`); else the host.
+/// The name that the address of a host has, if that name has the address (`InetAddress.getCanonicalHostName`); else the host. One
+/// that was found stays, as in the original: members need not find a name server to find each other again.
 pub fn canonical(host: &str) -> String {
+    static FOUND: LazyLock<Mutex<HashMap<String, String>>> = LazyLock::new(Mutex::default);
+    let found = || FOUND.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(name) = found().get(host) {
+        return name.clone();
+    }
     let name = look_up(host, 0).first().and_then(|address| {
         dns_lookup::lookup_addr(&address.ip()).ok().filter(|name| look_up(name, 0).contains(address))
     });
-    name.unwrap_or_else(|| host.to_owned())
+    let Some(name) = name else { return host.to_owned() };
+    let mut found = found();
+    if found.len() < HOSTS_MAX {
+        found.insert(host.to_owned(), name.clone());
+    }
+    name
+}
+
+/// The time and chance for one message.
+pub fn fresh() -> Fresh {
+    Fresh { now_us: since_1970().as_micros() as i64, number: rand::random(), bytes: rand::random() }
 }
 
 fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-struct World {
-    keytab: Keytab,
-    seen: Mutex<Seen>,
-}
+struct World(Keytab);
+
+/// One for all ports: clients and members may come to the same principal, and what was overheard at one port must not count at another.
+static SEEN: LazyLock<Mutex<Seen>> = LazyLock::new(Mutex::default);
 
 /// Proofs of this period and of the one before; a period is as long as one may count. Not by the wall clock: set back, it would end none,
 /// and set forward, all of them.
@@ -86,7 +107,7 @@ struct Seen {
 
 impl Surroundings for World {
     fn keys(&self) -> Arc<[Key]> {
-        self.keytab.current()
+        self.0.current()
     }
 
     fn now_s(&self) -> i64 {
@@ -94,7 +115,7 @@ impl Surroundings for World {
     }
 
     fn is_new(&self, proof: [u8; 32]) -> bool {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).is_new(proof, Instant::now())
+        SEEN.lock().unwrap_or_else(PoisonError::into_inner).is_new(proof, Instant::now())
     }
 }
 
@@ -111,6 +132,20 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_proof_counts_at_one_port_only() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, [&[5, 2][..], &keytab::tests::entry(&["zk", "h"], 1, None)].concat()).unwrap();
+        let config = Config::embedded(&crate::config::SystemProperties::default()).unwrap();
+        // As Java reads them.
+        let options = [("keyTab", format!("file:{}", file.path().display())), ("principal", "ZK/H@A.COM".into())];
+        let module =
+            LoginModule { class: String::new(), options: options.map(|(name, value)| (name.into(), value)).into() };
+        let Ok(Mechanism::Kerberos { world, .. }) = mechanism(&config, &module) else { panic!("no login") };
+        assert!(world.is_new([7; 32]));
+        assert!(!of_members(&config, &module).unwrap().is_new([7; 32]));
+    }
 
     #[test]
     fn a_proof_counts_once_as_long_as_it_could() {

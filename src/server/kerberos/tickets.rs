@@ -1,10 +1,11 @@
-//! The tickets that this member shows to others. They are fetched when they are needed and kept until they end, so that a
-//! fail-over seldom needs the KDC. Members dial each other again and again: what the KDC has refused is not asked for at once.
+//! The tickets that this member shows to others. It gets them for all members before it needs them, and anew when half of their
+//! time is over, so that a fail-over does not need the KDC. Members dial each other again and again: what the KDC has refused
+//! is not asked for at once.
 
 use super::conf::{self, Krb5Conf};
 use super::keytab::Keytab;
-use super::{login, refused, since_1970};
-use crate::auth::kerberos::{Denial, Fresh, Initiator, Key, Request, Ticket};
+use super::{HOSTS_MAX, fresh, login, refused, since_1970};
+use crate::auth::kerberos::{Denial, Key, Request, Ticket};
 use crate::config::{Config, LoginModule};
 use crate::server::ServerError;
 use crate::server::addresses::look_up;
@@ -15,19 +16,25 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long one KDC is waited for, at each step.
+/// How long one KDC may take for an answer.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Between two requests for the same ticket.
+/// Between two requests for the same ticket, when it is needed.
 const PAUSE: Duration = Duration::from_secs(2);
+/// The same at most, when nobody waits for it: the pause doubles with each failure.
+const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// Longest reply of a KDC.
-const REPLY_MAX: u32 = 1 << 17;
-/// Services that are remembered: who greets may name any host as its own.
-const SERVICES_MAX: usize = 512;
+const REPLY_MAX: usize = 1 << 17;
 
-/// What the KDC has said last about a service.
-struct Answer {
-    at: Instant,
+/// What there is for a service.
+#[derive(Clone)]
+struct Kept {
+    /// When the KDC was asked last, and how long it is left alone behind that while nobody waits.
+    asked: Instant,
+    pause: Duration,
+    /// The last good one while it lasts; else why there is none.
     ticket: Result<Ticket, String>,
+    /// From when on another one is wanted, seconds since 1970.
+    due_s: i64,
     /// The service has not taken it: it may have new keys.
     refused: bool,
 }
@@ -35,7 +42,6 @@ struct Answer {
 /// What one has who talks to the KDC.
 #[derive(Default)]
 struct Login {
-    granting: Option<Ticket>,
     /// When the KDC has not taken which keys, and why.
     denied: Option<(Instant, Arc<[Key]>, Denial)>,
     /// The KDC that has answered last is asked first.
@@ -53,7 +59,7 @@ pub struct Tickets {
     /// `kerberos.minReLoginTimeMs`.
     login_pause: Duration,
     /// Never held while a KDC is waited for.
-    answers: Mutex<HashMap<String, Answer>>,
+    kept: Mutex<HashMap<String, Kept>>,
     login: Mutex<Login>,
 }
 
@@ -70,12 +76,12 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn fresh() -> Fresh {
-    Fresh { now_us: since_1970().as_micros() as i64, number: rand::random(), bytes: rand::random() }
+fn now_s() -> i64 {
+    since_1970().as_secs() as i64
 }
 
 fn is_valid(ticket: &Ticket) -> bool {
-    ticket.until_s > since_1970().as_secs() as i64
+    ticket.until_s > now_s()
 }
 
 impl Tickets {
@@ -95,7 +101,7 @@ impl Tickets {
             realm,
             kdcs: (config.krb5_config_file.clone(), config.krb5_kdc.clone()),
             login_pause: Duration::from_millis(config.kerberos_min_re_login_time_ms.try_into().unwrap_or(0)),
-            answers: Mutex::default(),
+            kept: Mutex::default(),
             login: Mutex::default(),
         };
         if tickets.kdcs().is_empty() {
@@ -123,54 +129,67 @@ impl Tickets {
         }
     }
 
-    /// An exchange with this service, and its first token.
-    pub fn begin(&self, service: &str) -> Result<(Initiator, Vec<u8>), String> {
-        let ticket = self.kept(service).unwrap_or_else(|| self.fetch(service));
-        let begun = ticket.and_then(|ticket| Initiator::begin(&ticket, &fresh()).map_err(|error| error.to_string()));
-        begun.map_err(|why| format!("{} gets no ticket for {service}: {why}", self.principal()))
+    /// A ticket for this service, from the KDC if it has to be.
+    pub fn ticket(&self, service: &str) -> Result<Ticket, String> {
+        let will_do =
+            |kept: &Kept| kept.asked.elapsed() < PAUSE || !kept.refused && kept.ticket.as_ref().is_ok_and(is_valid);
+        self.fetch_unless(service, will_do)
+    }
+
+    /// Sees to it that there is one when it is needed.
+    pub fn renew(&self, service: &str) {
+        // What fails is said there.
+        let _ = self.fetch_unless(service, |kept| kept.asked.elapsed() < kept.pause || now_s() < kept.due_s);
     }
 
     /// The service has not taken its ticket.
     pub fn refused(&self, service: &str) {
-        if let Some(answer) = locked(&self.answers).get_mut(service) {
-            answer.refused = true;
+        if let Some(kept) = locked(&self.kept).get_mut(service) {
+            kept.refused = true;
         }
     }
 
-    fn kept(&self, service: &str) -> Option<Result<Ticket, String>> {
-        let holds = |answer: &&Answer| {
-            answer.at.elapsed() < PAUSE || !answer.refused && answer.ticket.as_ref().is_ok_and(is_valid)
-        };
-        locked(&self.answers).get(service).filter(holds).map(|answer| answer.ticket.clone())
-    }
-
-    fn fetch(&self, service: &str) -> Result<Ticket, String> {
+    fn fetch_unless(&self, service: &str, will_do: impl Fn(&Kept) -> bool) -> Result<Ticket, String> {
+        let look = || locked(&self.kept).get(service).cloned();
+        if let Some(kept) = look().filter(&will_do) {
+            return kept.ticket;
+        }
         let mut login = locked(&self.login);
         // Who had it before may have wanted the same.
-        self.kept(service).unwrap_or_else(|| {
-            let ticket = self.grant(&mut login, service).map_err(|failure| failure.to_string());
-            let mut answers = locked(&self.answers);
-            if answers.len() >= SERVICES_MAX {
-                answers.clear();
+        let before = match look() {
+            Some(kept) if will_do(&kept) => return kept.ticket,
+            before => before,
+        };
+        let own = self.principal();
+        let kept = match self.grant(&mut login, service) {
+            Ok(ticket) => {
+                tracing::info!(seconds = ticket.until_s - now_s(), "{own} has a ticket for {service}");
+                let due_s = now_s().midpoint(ticket.until_s);
+                Kept { asked: Instant::now(), pause: PAUSE, ticket: Ok(ticket), due_s, refused: false }
             }
-            answers.insert(service.to_owned(), Answer { at: Instant::now(), ticket: ticket.clone(), refused: false });
-            ticket
-        })
+            Err(failure) => {
+                let why = format!("{own} gets no ticket for {service}: {failure}");
+                let pause = before.as_ref().map_or(PAUSE, |before| PAUSE_MAX.min(2 * before.pause));
+                if before.as_ref().is_none_or(|before| before.pause < pause || before.asked.elapsed() >= PAUSE_MAX) {
+                    tracing::warn!("{why}");
+                }
+                let refused = before.as_ref().is_some_and(|before| before.refused);
+                let ticket = before.and_then(|before| before.ticket.ok()).filter(is_valid).ok_or(why);
+                Kept { asked: Instant::now(), pause, ticket, due_s: 0, refused }
+            }
+        };
+        let mut all = locked(&self.kept);
+        if all.len() >= HOSTS_MAX {
+            all.retain(|_, kept| kept.ticket.as_ref().is_ok_and(is_valid));
+        }
+        all.insert(service.to_owned(), kept.clone());
+        kept.ticket
     }
 
+    /// With a login of its own: a ticket lasts no longer than the one that has granted it.
     fn grant(&self, login: &mut Login, service: &str) -> Result<Ticket, Failure> {
-        let by =
-            |login: &mut Login, granting: &Ticket| self.ask(login, &Request::for_service(granting, service, &fresh())?);
-        if let Some(granting) = login.granting.clone().filter(is_valid) {
-            match by(login, &granting) {
-                // The KDC may have new keys, or a clock that is ahead.
-                Err(Failure::Denied(_)) => {}
-                other => return other,
-            }
-        }
         let granting = self.log_in(login)?;
-        login.granting = Some(granting.clone());
-        by(login, &granting)
+        self.ask(login, &Request::for_service(&granting, service, &fresh())?)
     }
 
     fn log_in(&self, login: &mut Login) -> Result<Ticket, Failure> {
@@ -187,10 +206,10 @@ impl Tickets {
             Err(Failure::Denied(Denial::WantsProof(kinds))) => with(Some(&kinds)),
             other => other,
         };
-        match &granting {
-            Ok(_) => tracing::info!(principal = self.principal(), "logged in at the KDC"),
-            Err(Failure::Denied(why)) if why.is_of_keys() => login.denied = Some((Instant::now(), keys, why.clone())),
-            Err(_) => {}
+        if let Err(Failure::Denied(why)) = &granting
+            && why.is_of_keys()
+        {
+            login.denied = Some((Instant::now(), keys, why.clone()));
         }
         granting
     }
@@ -226,17 +245,25 @@ impl Tickets {
 
 /// A message and its reply, each behind its length (RFC 4120, 7.2.2).
 fn talk(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
+    let deadline = Instant::now() + PATIENCE;
+    let late = || io::Error::other(format!("no answer within {PATIENCE:?}"));
     let mut socket = TcpStream::connect_timeout(&address, PATIENCE)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
     socket.set_write_timeout(Some(PATIENCE))?;
     socket.write_all(&[&(message.len() as u32).to_be_bytes(), message].concat())?;
-    let mut length = [0; 4];
-    socket.read_exact(&mut length)?;
-    let length = u32::from_be_bytes(length);
-    if length > REPLY_MAX {
-        return Err(io::Error::other(Denial::Malformed));
+    let (mut reply, mut chunk) = (Vec::new(), [0; 4096]);
+    loop {
+        match reply.split_first_chunk().map(|(length, rest)| (u32::from_be_bytes(*length) as usize, rest)) {
+            Some((length, _)) if length > REPLY_MAX => return Err(io::Error::other(Denial::Malformed)),
+            Some((length, rest)) if rest.len() >= length => return Ok(rest[..length].to_vec()),
+            _ => {}
+        }
+        let left = deadline.saturating_duration_since(Instant::now());
+        socket.set_read_timeout(Some(Some(left).filter(|left| !left.is_zero()).ok_or_else(late)?))?;
+        match socket.read(&mut chunk) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(count) => reply.extend_from_slice(&chunk[..count]),
+            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
+            Err(error) => return Err(error),
+        }
     }
-    let mut reply = vec![0; length as usize];
-    socket.read_exact(&mut reply)?;
-    Ok(reply)
 }
