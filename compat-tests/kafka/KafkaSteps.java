@@ -4,6 +4,7 @@ import java.nio.file.Path;
 import java.nio.file.Paths;
 import java.time.Duration;
 import java.util.*;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
@@ -24,6 +25,7 @@ import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.quota.*;
 import org.apache.kafka.common.resource.*;
 import org.apache.kafka.common.serialization.*;
+import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.data.Stat;
@@ -64,7 +66,7 @@ public class KafkaSteps extends Steps {
     static void full() throws Exception {
         try (Admin admin = admin()) {
             create(admin, TOPIC, 4);
-            check(zk.exists("/brokers/topics/" + TOPIC, false) != null, "topic is not in ZooKeeper");
+            check(stat("/brokers/topics/" + TOPIC) != null, "topic is not in ZooKeeper");
             say("topic created");
             produce(TOPIC, 0, 10000, plain(bootstrap));
             consume(TOPIC, 10000, plain(bootstrap), "g1");
@@ -132,8 +134,8 @@ public class KafkaSteps extends Steps {
             create(admin, "ox-gone", 3);
             produce("ox-gone", 0, 100, plain(bootstrap));
             admin.deleteTopics(List.of("ox-gone")).all().get();
-            until(40, "topic deleted", () -> zk.exists("/brokers/topics/ox-gone", false) == null
-                    && zk.exists("/admin/delete_topics/ox-gone", false) == null
+            until(40, "topic deleted", () -> stat("/brokers/topics/ox-gone") == null
+                    && stat("/admin/delete_topics/ox-gone") == null
                     && !admin.listTopics().names().get().contains("ox-gone"));
             create(admin, "ox-gone", 2);
             say("topic deleted and made again");
@@ -320,7 +322,7 @@ public class KafkaSteps extends Steps {
     static String sessions() throws Exception {
         StringBuilder all = new StringBuilder();
         for (String id : new TreeSet<>(ids())) {
-            Stat stat = zk.exists("/brokers/ids/" + id, false);
+            Stat stat = stat("/brokers/ids/" + id);
             all.append(id).append(": ").append(stat == null ? "none" : Long.toHexString(stat.getEphemeralOwner())).append("  ");
         }
         return all.toString();
@@ -328,13 +330,28 @@ public class KafkaSteps extends Steps {
 
     // ---- tools -----------------------------------------------------------------------------
 
+    /** A read that is repeated when its member has gone: scenarios replace and kill them meanwhile. The end of the session ends it. */
+    static <T> T again(Callable<T> read) throws Exception {
+        while (true) {
+            try {
+                return read.call();
+            } catch (KeeperException.ConnectionLossException e) {
+                Thread.sleep(100);
+            }
+        }
+    }
+
+    static Stat stat(String path) throws Exception {
+        return again(() -> zk.exists(path, false));
+    }
+
     static String get(String path) throws Exception {
-        byte[] d = zk.getData(path, false, null);
+        byte[] d = again(() -> zk.getData(path, false, null));
         return d == null ? "" : new String(d, StandardCharsets.UTF_8);
     }
 
     static List<String> ids() throws Exception {
-        return zk.getChildren("/brokers/ids", false);
+        return again(() -> zk.getChildren("/brokers/ids", false));
     }
 
     static int controller() throws Exception {
