@@ -74,8 +74,8 @@ use reactor_thread::ReactorShared;
 use snapshots::{SnapshotOptions, Snapshotter};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tls::SecurePort;
 use words::Words;
@@ -623,6 +623,10 @@ fn start_purging(config: &Config, dirs: Dirs, snapshotter: Arc<Snapshotter>) -> 
         }
     })
     .map(drop)
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn thread<R: Send + 'static>(

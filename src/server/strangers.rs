@@ -2,10 +2,11 @@
 //! one line in the log for each address and minute.
 
 use super::limits::Callers;
+use super::locked;
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::{IpAddr, Shutdown, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Handshakes at once. A member sends its own with the connection, so that the oldest is the likeliest to be no member's.
@@ -13,10 +14,6 @@ const HANDSHAKES_MAX: usize = 64;
 /// Addresses that are remembered as spoken of.
 const REMARKS_MAX: usize = 256;
 const REMARK_PAUSE: Duration = Duration::from_secs(60);
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Those of one port.
 #[derive(Debug, Default)]

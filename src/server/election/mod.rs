@@ -11,7 +11,7 @@ mod tests;
 use super::credentials::Credentials;
 use super::quorum::{Decision, Electing};
 use super::strangers::Strangers;
-use super::{ServerError, thread};
+use super::{ServerError, locked, thread};
 use crate::config::{Config, Ensemble};
 use crate::proto::Zxid;
 use crate::quorum::{self, Membership, NOTIFICATION_MAX, Notification, Output, Pauses, PeerState};
@@ -24,7 +24,7 @@ use std::net::{Shutdown, TcpStream};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 /// While a leader is looked for, members without a connection are dialled this often: votes are repeated after up to a minute, and
@@ -136,10 +136,6 @@ struct Shared {
     ended: AtomicBool,
     /// The last transaction and the epoch of the search under way, or the last one.
     standing: Mutex<(Zxid, i64)>,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn bad(why: impl Into<String>) -> io::Error {

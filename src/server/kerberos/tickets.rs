@@ -7,13 +7,13 @@ use super::keytab::Keytab;
 use super::{HOSTS_MAX, fresh, login, refused, since_1970};
 use crate::auth::kerberos::{Denial, Key, Request, Ticket};
 use crate::config::{Config, LoginModule};
-use crate::server::ServerError;
 use crate::server::addresses::look_up;
+use crate::server::{ServerError, locked};
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// How long one KDC may take for an answer.
@@ -70,10 +70,6 @@ enum Failure {
     Denied(#[from] Denial),
     #[error("no KDC answers by TCP: {0}")]
     Unreached(String),
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn now_s() -> i64 {
