@@ -1,0 +1,346 @@
+//! The shell of a reactor: one thread with a runtime of its own moves bytes between sockets and the pure
+//! [`Reactor`]. A connection is one small task that waits for its socket; bytes are read into one buffer of the thread,
+//! so that an idle connection owns none.
+
+mod desk;
+
+pub(super) use desk::{Desk, LONE_MS};
+
+use super::client_port::Listeners;
+use super::limits::{Admitted, Callers, Connections};
+use super::locked;
+use super::log_thread::Log;
+use super::mailbox::Arrival;
+use super::pipeline::Pipeline;
+use super::tls::{SecurePort, Secured};
+use super::words::Words;
+use crate::metrics;
+use crate::reactor::{Connection, Number, Reactor, Settings};
+use crate::throttle::LogLimiter;
+use desk::Ready;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+use tokio::task::{LocalSet, spawn_local};
+
+/// Pause after a failed accept.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
+/// Between two lines about clients that get no connection.
+const COMPLAINT_INTERVAL_MS: i64 = 10_000;
+/// How long a client may take none of the last bytes of its connection.
+const LINGER: Duration = Duration::from_secs(5);
+
+/// What all reactor threads share.
+pub struct ReactorShared {
+    /// The write path.
+    pub pipeline: Arc<Pipeline>,
+    /// Where writes end up.
+    pub log: Arc<Log>,
+    /// Places at the plain port.
+    pub limits: Connections,
+    /// Four-letter words.
+    pub words: Arc<Words>,
+    /// `clientTcpKeepAlive`.
+    pub keep_alive: bool,
+    /// `client.portUnification`: finds out who speaks TLS to the plain port.
+    pub decides: Option<Arc<SecurePort>>,
+    /// Of lines about clients that get no connection.
+    pub complaints: Complaints,
+}
+
+/// One line at a time: a single wild client could fill the disk.
+pub struct Complaints {
+    refused: Mutex<LogLimiter>,
+    failed: Mutex<LogLimiter>,
+}
+
+impl Default for Complaints {
+    fn default() -> Self {
+        let limiter = || Mutex::new(LogLimiter::new(COMPLAINT_INTERVAL_MS));
+        Complaints { refused: limiter(), failed: limiter() }
+    }
+}
+
+impl ReactorShared {
+    /// A place for a client of a port, if there is one; otherwise its connection ends.
+    pub fn admit(&self, limits: &Connections, socket: &TcpStream, peer: SocketAddr) -> Option<Admitted> {
+        let leaves_files = Callers::Clients.may_keep(socket);
+        let place = if leaves_files { limits.admit(peer.ip()) } else { None };
+        if place.is_none() {
+            if let Some(withheld) = self.may_complain(&self.complaints.refused) {
+                let from = peer.ip();
+                if leaves_files {
+                    tracing::warn!(
+                        withheld,
+                        "Too many connections from {from} (maxClientCnxns, maxCnxns): one is closed"
+                    );
+                } else {
+                    let why = "the last file descriptors are kept for files (ulimit -n, LimitNOFILE)";
+                    tracing::warn!(withheld, "a connection from {from} is closed: {why}");
+                }
+            }
+            self.pipeline.count_event(|readings| readings.add(metrics::CONNECTION_REJECTED, 1));
+            let _ = socket2::SockRef::from(socket).set_linger(Some(Duration::ZERO));
+        }
+        place
+    }
+
+    /// Pauses after an accept that failed: there are no file descriptors, most likely.
+    pub async fn accept_failed(&self, error: io::Error) {
+        if let Some(withheld) = self.may_complain(&self.complaints.failed) {
+            tracing::warn!(%error, withheld, "accept failed");
+        }
+        tokio::time::sleep(ACCEPT_PAUSE).await;
+    }
+
+    fn may_complain(&self, about: &Mutex<LogLimiter>) -> Option<u64> {
+        locked(about).pass(self.pipeline.clock.now_ms())
+    }
+
+    /// The reactor with the fewest clients; it has one more from here on.
+    fn place(&self) -> usize {
+        let mailboxes = &self.pipeline.mailboxes;
+        let fewest = |id: &usize| mailboxes[*id].connections.load(Ordering::Relaxed);
+        let least = (0..mailboxes.len()).min_by_key(fewest).unwrap_or(0);
+        mailboxes[least].connections.fetch_add(1, Ordering::Relaxed);
+        least
+    }
+
+    /// Gives a client to a reactor.
+    pub fn give(&self, arrival: Arrival) {
+        self.pipeline.mailboxes[self.place()].arrive(arrival);
+    }
+}
+
+struct Shell {
+    id: usize,
+    shared: Arc<ReactorShared>,
+    desk: Arc<Mutex<Desk>>,
+    /// Wakes [`Shell::submit_gathered`].
+    gathered: Notify,
+}
+
+/// Runs a reactor on this thread for ever.
+/// The first one also accepts connections and deals them out; a new listener takes the place of the one before.
+pub fn run(
+    id: usize,
+    shared: Arc<ReactorShared>,
+    settings: Arc<Settings>,
+    listeners: Option<Listeners>,
+) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let throttle = settings.throttle;
+    let desk = Arc::new(Mutex::new(Desk::new(id, shared.pipeline.clone(), Reactor::new(id as u16, settings))));
+    Desk::lend(&desk);
+    let shell = Rc::new(Shell { id, shared, desk, gathered: Notify::new() });
+    LocalSet::new().block_on(&runtime, async move {
+        spawn_local(shell.clone().sweep());
+        spawn_local(shell.clone().submit_gathered());
+        if let Some(listeners) = listeners {
+            spawn_local(shell.clone().listen(listeners));
+        }
+        if throttle.max_requests > 0 {
+            let stall = Duration::from_millis(u64::try_from(throttle.stall_time_ms).unwrap_or(1).max(1));
+            spawn_local(shell.clone().unstall(stall));
+        }
+        shell.serve_mailbox().await;
+    });
+    Ok(())
+}
+
+impl Shell {
+    fn desk(&self) -> MutexGuard<'_, Desk> {
+        locked(&self.desk)
+    }
+
+    /// Takes turns, and sees to what they leave for other tasks.
+    fn turns<R>(self: &Rc<Self>, turns: impl FnOnce(&mut Desk) -> R) -> R {
+        let mut desk = self.desk();
+        let result = turns(&mut desk);
+        if !desk.turn.submissions.is_empty() {
+            self.gathered.notify_one();
+        }
+        for (number, word, argument) in desk.turn.words.drain(..) {
+            spawn_local(self.clone().answer_word(number, word, argument));
+        }
+        result
+    }
+
+    async fn serve_mailbox(self: Rc<Self>) {
+        let pipeline = self.shared.pipeline.clone();
+        let mailbox = &pipeline.mailboxes[self.id];
+        loop {
+            mailbox.woken().await;
+            let (arrivals, questions) = mailbox.others();
+            for Arrival { socket, peer, place, secured } in arrivals {
+                match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
+                    Ok(stream) => drop(spawn_local(self.clone().serve(stream, peer, place, secured))),
+                    Err(error) => {
+                        tracing::warn!(%peer, %error, "closing: the socket cannot be served");
+                        mailbox.connections.fetch_sub(1, Ordering::Relaxed);
+                    }
+                }
+            }
+            self.turns(|desk| {
+                desk.take_turn(None);
+                questions.into_iter().for_each(|question| question(&mut desk.reactor));
+            });
+        }
+    }
+
+    /// Accepts at the last address that was said.
+    async fn listen(self: Rc<Self>, mut listeners: Listeners) {
+        let mut accepting: Option<tokio::task::JoinHandle<()>> = None;
+        while let Some(listener) = listeners.recv().await {
+            let Some(listener) = listener else {
+                accepting.take().inspect(|before| before.abort());
+                continue;
+            };
+            match listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener)) {
+                Ok(listener) => {
+                    let before = accepting.replace(spawn_local(self.clone().accept(listener)));
+                    before.inspect(|before| before.abort());
+                }
+                Err(error) => {
+                    tracing::error!(%error, "cannot accept connections");
+                    std::process::exit(1);
+                }
+            }
+        }
+    }
+
+    /// Takes new connections, within the limits, and gives each to the reactor with the fewest.
+    async fn accept(self: Rc<Self>, listener: tokio::net::TcpListener) {
+        let shared = &self.shared;
+        loop {
+            let (socket, peer) = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    shared.accept_failed(error).await;
+                    continue;
+                }
+            };
+            // IPv4 clients of a dual-stack socket are IPv4 clients.
+            let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+            let Some(place) = shared.admit(&shared.limits, &socket, peer) else { continue };
+            let least = if shared.decides.is_none() { shared.place() } else { usize::MAX };
+            if least == self.id {
+                spawn_local(self.clone().serve(socket, peer, place, None));
+                continue;
+            }
+            match (socket.into_std(), &shared.decides) {
+                (Ok(socket), Some(port)) => port.decide(socket, peer, place),
+                (Ok(socket), None) => {
+                    shared.pipeline.mailboxes[least].arrive(Arrival { socket, peer, place, secured: None });
+                }
+                (Err(error), _) => tracing::warn!(%peer, %error, "closing: the socket cannot be served"),
+            }
+        }
+    }
+
+    /// Lets requests enter that had to wait, once there is room (`request_throttle_stall_time`).
+    async fn unstall(self: Rc<Self>, stall: Duration) {
+        loop {
+            tokio::time::sleep(stall).await;
+            self.turns(|desk| {
+                desk.reactor.stalled().into_iter().for_each(|number| desk.take_turn(Some((number, &[]))))
+            });
+        }
+    }
+
+    /// Closes connections that say nothing.
+    async fn sweep(self: Rc<Self>) {
+        let mut interval = tokio::time::interval(Duration::from_secs(1));
+        let mut silent = Vec::new();
+        loop {
+            interval.tick().await;
+            let now_ms = self.shared.pipeline.clock.now_ms();
+            let mut desk = self.desk();
+            let reactor = &mut desk.reactor;
+            reactor.silent(self.shared.pipeline.stall.heard_until(now_ms), &mut silent);
+            reactor.count_talkers(now_ms);
+            reactor.readings.turn(now_ms);
+            reactor.readings.add(metrics::SESSIONLESS_CONNECTIONS_EXPIRED, silent.len() as i64);
+            for number in silent.drain(..) {
+                tracing::debug!(number, "closing: the client is silent");
+                desk.close(number);
+            }
+        }
+    }
+
+    /// Submits what the turns want of the engine. Its turn comes after the sockets that are readable by now: what they
+    /// bring is synced as one group, and the log thread is woken once.
+    async fn submit_gathered(self: Rc<Self>) {
+        loop {
+            self.gathered.notified().await;
+            self.desk().submit(&self.shared.log);
+        }
+    }
+
+    async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {
+        let mailbox = &self.shared.pipeline.mailboxes[self.id];
+        if !cfg!(target_os = "linux") {
+            // A socket that takes no option is closing already, and is seen to be when it is read.
+            let _ = stream.set_nodelay(true);
+            let _ = socket2::SockRef::from(&stream).set_keepalive(self.shared.keep_alive);
+        }
+        let number = {
+            let mut desk = self.desk();
+            let name = secured.as_ref().and_then(|secured| secured.name.as_deref());
+            let number = desk.reactor.open_as(peer, name, place.is_secure(), self.shared.pipeline.clock.now_ms());
+            desk.open(number, stream, secured);
+            number
+        };
+        self.converse(number).await;
+        self.turns(|desk| {
+            let stream = desk.hear_out(number);
+            // Who hears that it is out may come again at once.
+            drop(place);
+            if let Some(stream) = &stream {
+                let _ = socket2::SockRef::from(stream).shutdown(std::net::Shutdown::Write);
+            }
+            if let Some(session) = desk.reactor.closed(number) {
+                self.shared.pipeline.unbind(session, desk.reactor.key(number));
+            }
+            mailbox.connections.fetch_sub(1, Ordering::Relaxed);
+        });
+    }
+
+    async fn converse(self: &Rc<Self>, number: Number) {
+        loop {
+            match poll_fn(|context| self.desk().poll(number, context)).await {
+                Ready::Close => break,
+                Ready::Write => self.desk().flush(number),
+                Ready::Resume => {
+                    // Others come first.
+                    tokio::task::yield_now().await;
+                    self.turns(|desk| desk.take_turn(Some((number, &[]))));
+                }
+                Ready::Read if self.turns(|desk| desk.hear(number)) => {}
+                Ready::Read => return,
+            }
+        }
+        // Last words are sent as long as the client takes them.
+        let takes_more = || poll_fn(|context| self.desk().poll_last_words(number, context));
+        while tokio::time::timeout(LINGER, takes_more()).await == Ok(true) {
+            self.desk().flush(number);
+        }
+    }
+
+    async fn answer_word(self: Rc<Self>, number: Number, word: [u8; 4], argument: Vec<u8>) {
+        let secure = self.desk().reactor.connection(number).is_some_and(Connection::is_secure);
+        let answer = self.shared.words.answer(word, &argument, secure).await;
+        let mut desk = self.desk();
+        if let Some(output) = desk.reactor.output(number) {
+            output.end().extend_from_slice(answer.as_bytes());
+        }
+        desk.flush(number);
+        desk.close(number);
+    }
+}
