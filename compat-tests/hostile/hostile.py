@@ -198,6 +198,20 @@ def slow_readers(server, arguments):
     return f"{count} connections, {(peak - before) // 1024 // count} KiB each, bound {bound // count // 1024}"
 
 
+def writes_before_it_reads(server, arguments):
+    """As kazoo with many calls at once: neither answers nor requests fit into the kernel's buffers, and it is stuck in a write."""
+    value, count = b"w" * 900_000, 40
+    with Client(server.port) as client:
+        assert client.call(1, create("/both-ways", value))[0] == 0
+        client.socket.sendall(b"".join(request(n, 4, string("/both-ways") + b"\0") for n in range(count)))
+        for n in range(count, 2 * count):
+            client.socket.sendall(request(n, 5, string("/both-ways") + string(value) + i(-1)))
+        for n in range(2 * count):
+            xid, _, error, _ = client.reply()
+            assert (xid, error) == (n, 0), (xid, error)
+    return f"{count * len(value) // MIB} MiB each way"
+
+
 def half_open(server, arguments):
     """Connections that say nothing, or half of a hello, are let go after a while, and cost little."""
     before, count = server.memory(), arguments.connections
@@ -293,7 +307,8 @@ def connect_storm(server, arguments):
     return f"4000 connections in {time.monotonic() - start:.1f} s"
 
 
-CASES = [bad_frames, large_multi, byte_by_byte, many_watches, unread_events, connect_storm, slow_readers, half_open]
+CASES = [bad_frames, large_multi, byte_by_byte, many_watches, unread_events, connect_storm, slow_readers,
+         writes_before_it_reads, half_open]
 
 
 def main():

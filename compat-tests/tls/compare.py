@@ -452,11 +452,15 @@ def garbage(side, inside):
 
 
 def unread():
-    """A client that asks for 900 KB again and again, and reads nothing, is not listened to for ever."""
+    """A client that asks for 900 KB again and again, and reads nothing, is not listened to for ever: 128 MB of its requests are kept
+    (reactor/input.rs), and the kernel has some."""
     talk = Talk(ours.secure["need"], context("good"), 1).begin()
+    request = framed(struct.pack(">ii", 1, 4) + zk.text("/big") + b"\0")
+    megabyte = request * ((1 << 20) // len(request))
     try:
-        talk.socket.sendall(framed(struct.pack(">ii", 1, 4) + zk.text("/big") + b"\0") * 700_000)
-        return "all 16 MB were taken"
+        for _ in range(160):
+            talk.socket.sendall(megabyte)
+        return "all 160 MB were taken"
     except TimeoutError:
         return "waits"
 

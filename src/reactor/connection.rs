@@ -1,9 +1,8 @@
 //! One client connection: handshake state, identities, the lane of requests that wait their turn, bytes not yet read or
 //! written, and the numbers that `cons` shows.
 
-use super::OUTPUT_SOFT_MAX;
 use super::auditing::Audited;
-use super::output::Output;
+use super::buffer::Buffer;
 use crate::auth::sasl::Exchange;
 use crate::engine::Touch;
 use crate::guard::Rate;
@@ -164,10 +163,8 @@ pub struct Connection {
     reads_ahead: VecDeque<usize>,
     /// The client is gone, and what it had said is still heard.
     pub(super) left: bool,
-    pub(super) input: Vec<u8>,
-    /// While nothing more of it is looked at, the input grows to this length all the same.
-    pub(super) awaited: usize,
-    pub(super) output: Output,
+    pub(super) input: Buffer,
+    pub(super) output: Buffer,
     /// The socket did not take all of the output when it was asked last.
     pub(super) backlog: bool,
     /// Bytes of the output that are watch events, at most.
@@ -212,9 +209,8 @@ impl Connection {
             lane_bytes: 0,
             reads_ahead: VecDeque::new(),
             left: false,
-            input: Vec::new(),
-            awaited: 0,
-            output: Output::default(),
+            input: Buffer::default(),
+            output: Buffer::default(),
             backlog: false,
             events_waiting: 0,
             heard_ms: now_ms,
@@ -298,22 +294,6 @@ impl Connection {
     pub(super) fn take_write(&mut self) -> Option<Waiting> {
         let at = self.lane.iter().position(|waiting| matches!(waiting, Waiting::Write { .. }))?;
         self.lane.remove(at)
-    }
-
-    /// Many clients write a request to its end before they read an answer. One that is too long for the sockets' buffers is taken to its end
-    /// also while nothing more is looked at, or both sides would wait; and a little is taken to see whether there is one.
-    pub(super) fn await_frame(&mut self, frame_max: usize) {
-        let (mut end, mut long, mut long_end) = (0, 0, 0);
-        while let Some(length) = self.input.get(end..).and_then(<[u8]>::first_chunk)
-            && let Ok(length) = usize::try_from(i32::from_be_bytes(*length))
-        {
-            end += 4 + length;
-            if length > OUTPUT_SOFT_MAX && long + length <= frame_max {
-                (long, long_end) = (long + length, end);
-            }
-        }
-        // With the length of what comes next, which may be long again.
-        self.awaited = (long_end + 4).max(long + OUTPUT_SOFT_MAX);
     }
 
     /// Reads are at the head of the lane: they wait until the client has taken the answers before.

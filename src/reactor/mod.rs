@@ -6,6 +6,7 @@
 //! tree's zxid, and only then reads, also for connections whose reads a delivered answer sets free. Deliveries are made under exclusive access, so nothing can be missing (WATCH-1, WATCH-3).
 
 mod auditing;
+mod buffer;
 mod complaints;
 mod connection;
 mod counts;
@@ -13,6 +14,7 @@ mod events;
 mod guarding;
 mod handshake;
 mod identities;
+mod input;
 mod listing;
 mod messages;
 mod output;
@@ -22,11 +24,12 @@ mod slow;
 mod talking;
 mod watches;
 
+pub use buffer::Buffer;
 pub use connection::{Connection, ConnectionStats, WaitingRead};
 pub use counts::{ReactorStats, Sizes, count_namespace};
+pub use input::{INPUT_MAX, INPUT_OF_ALL_MAX};
 pub use listing::Listings;
 pub use messages::{Delivery, Item, Submission, Turn, Wanted};
-pub use output::Output;
 pub use read::{ReadRequest, WatchAction, event, execute, put_event};
 pub use reply::put_write_reply;
 pub use watches::{Number, WatchKind, WatcherType, Watches};
@@ -46,7 +49,7 @@ use crate::proto::records::RequestHeader;
 use crate::proto::session::SessionId;
 use crate::proto::{Class, ErrorCode, OpCode, Zxid};
 use crate::talkers::{self, Ledger, Tally, path_bytes, path_of};
-use crate::throttle::{Entry, LargeRequests, RequestThrottle, pauses_reading};
+use crate::throttle::{LargeRequests, RequestThrottle};
 use crate::tree::Tree;
 use auditing::{Audited, Departed};
 use complaints::Complaints;
@@ -148,6 +151,8 @@ pub struct Reactor {
     listings: Listings,
     told: Vec<Number>,
     unread: Unread,
+    /// Bytes in the input of all connections.
+    input_of_all: usize,
     /// Who may hear of changes, while these are told.
     verdicts: Verdicts,
     /// Connections that go on once everything is delivered, and whether behind a write.
@@ -163,6 +168,8 @@ pub struct Reactor {
     reads: u32,
     /// One of them had to look at many nodes: the next such waits for another turn, and writers come in between.
     has_walked: bool,
+    /// Bytes of frames that were looked at behind the deliveries of this turn, or of its input.
+    looked_at: usize,
 }
 
 impl Reactor {
@@ -184,6 +191,7 @@ impl Reactor {
             listings: Listings::default(),
             told: Vec::new(),
             unread: Unread::default(),
+            input_of_all: 0,
             verdicts: Verdicts::default(),
             free: Vec::new(),
             actions: Vec::new(),
@@ -194,6 +202,7 @@ impl Reactor {
             anyone: talking::ANYONE.into(),
             reads: 0,
             has_walked: false,
+            looked_at: 0,
         }
     }
 
@@ -230,6 +239,7 @@ impl Reactor {
         self.watches.remove_connection(number);
         let mut connection = self.connections.remove(&number)?;
         self.unread.set(&mut connection.events_waiting, 0);
+        self.input_of_all -= connection.input.len();
         let session = connection.session();
         self.remember_departed(number, &connection);
         if let Some(ledger) = &mut self.ledger {
@@ -271,48 +281,6 @@ impl Reactor {
         self.connections.values().map(Connection::queued).sum()
     }
 
-    /// Whether the shell should read more of this connection; `load` is the number of requests in work on this server.
-    pub fn wants_input(&self, number: Number, load: usize) -> bool {
-        let talks = |connection: &&Connection| matches!(connection.state, State::Fresh | State::Open { .. });
-        let connection = self.connections.get(&number).filter(talks);
-        connection
-            .is_some_and(|connection| self.goes_on(connection, load) || connection.input.len() < connection.awaited)
-    }
-
-    fn goes_on(&self, connection: &Connection, load: usize) -> bool {
-        connection.stalled_ms.is_none() && self.may_go_on(connection, load)
-    }
-
-    /// Whether a connection was held back with requests in its input, and may go on now without a byte from its socket.
-    pub fn can_resume(&self, number: Number, load: usize) -> bool {
-        self.connections.get(&number).is_some_and(|connection| match connection.reads_wait() {
-            true => connection.output.len() <= OUTPUT_SOFT_MAX && !matches!(connection.state, State::Closing),
-            false => connection.held_back && self.goes_on(connection, load),
-        })
-    }
-
-    /// Connections whose next request waits for the entry to clear (`request_throttle_max_requests`).
-    pub fn stalled(&self) -> Vec<Number> {
-        let stalled = self.connections.iter().filter(|(_, connection)| connection.stalled_ms.is_some());
-        stalled.map(|(number, _)| *number).collect()
-    }
-
-    /// Pressure travels back to the socket: no frame is looked at while its answer would have to wait too long (BOUNDED).
-    fn may_go_on(&self, connection: &Connection, load: usize) -> bool {
-        match connection.state {
-            State::Fresh | State::Open { .. } => {}
-            State::Connecting | State::Closing => return false,
-        }
-        let keeps_up = || {
-            connection.output.len() <= OUTPUT_SOFT_MAX
-                && connection.lane.len() < LANE_MAX
-                && connection.lane_bytes < LANE_BYTES_MAX
-                && !(connection.crowded && connection.is_crowded())
-                && !pauses_reading(self.settings.outstanding_max / self.sharers, 0, load, connection.outstanding())
-        };
-        connection.left || keeps_up()
-    }
-
     /// Connections that have been silent too long: without a session after their own limit, with one after its timeout.
     pub fn silent(&self, now_ms: i64, out: &mut Vec<Number>) {
         for (number, connection) in &self.connections {
@@ -338,7 +306,7 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) {
-        self.has_walked = false;
+        (self.has_walked, self.looked_at) = (false, 0);
         deliveries.into_iter().for_each(|delivery| self.hears(tree, delivery, now_ms, turn));
         self.verdicts = Verdicts::default();
         let mut free = std::mem::take(&mut self.free);
@@ -466,122 +434,6 @@ impl Reactor {
                 }
             }
         }
-    }
-
-    /// Bytes from a client. The first of a connection decide between a four-letter word and a handshake.
-    pub fn receive(&mut self, tree: &Tree, number: Number, bytes: &[u8], load: usize, now_ms: i64, turn: &mut Turn) {
-        self.stats.bytes_received += bytes.len() as u64;
-        if let Some(connection) = self.connections.get_mut(&number) {
-            connection.heard_ms = now_ms;
-        }
-        self.read_on(tree, number, bytes, load, now_ms, turn);
-    }
-
-    /// Works off what is in the input buffer and `bytes` behind it, frame by frame, as far as the lane allows.
-    fn read_on(&mut self, tree: &Tree, number: Number, bytes: &[u8], load: usize, now_ms: i64, turn: &mut Turn) {
-        let open = |connection: &&mut Connection| !matches!(connection.state, State::Closing);
-        let Some(mut connection) = self.connections.get_mut(&number).filter(open) else { return };
-        if connection.reads_wait() {
-            self.advance(tree, number, now_ms, turn);
-            connection = self.connections.get_mut(&number).expect("it is there, and stays");
-        }
-        if connection.input.is_empty() {
-            let used = self.frames(tree, number, bytes, load, now_ms, turn);
-            if let Some(connection) = self.connections.get_mut(&number) {
-                connection.input.extend_from_slice(&bytes[used..]);
-                connection.await_frame(self.settings.frame_max);
-            }
-            return;
-        }
-        let mut input = std::mem::take(&mut connection.input);
-        input.extend_from_slice(bytes);
-        let used = self.frames(tree, number, &input, load, now_ms, turn);
-        if let Some(connection) = self.connections.get_mut(&number) {
-            input.drain(..used);
-            if input.is_empty() {
-                input = Vec::new();
-            }
-            connection.input = input;
-            connection.await_frame(self.settings.frame_max);
-        }
-    }
-
-    /// Whole frames at the start of `bytes`; returns how many bytes they were.
-    fn frames(
-        &mut self,
-        tree: &Tree,
-        number: Number,
-        bytes: &[u8],
-        load: usize,
-        now_ms: i64,
-        turn: &mut Turn,
-    ) -> usize {
-        let mut used = 0;
-        while used < bytes.len() {
-            let Some(connection) = self.connections.get(&number) else { break };
-            let held_back = self.has_walked && !connection.left || !self.may_go_on(connection, load);
-            let Some(connection) = self.connections.get_mut(&number) else { break };
-            connection.held_back = held_back;
-            if held_back {
-                break;
-            }
-            let rest = &bytes[used..];
-            let Some((head, body)) = rest.split_first_chunk::<4>() else { break };
-            if matches!(connection.state, State::Fresh) && (self.settings.is_word)(*head) {
-                let argument = if head == b"stmk" { 8 } else { 0 };
-                if body.len() < argument {
-                    break;
-                }
-                connection.state = State::Closing;
-                // The original counts a word and each piece of 2 KB of its answer; here the answer is one.
-                self.stats.received += 1;
-                self.stats.sent += 1;
-                turn.words.push((number, *head, body[..argument].to_vec()));
-                return bytes.len();
-            }
-            let length = usize::try_from(i32::from_be_bytes(*head)).ok();
-            let Some(length) = length.filter(|length| *length <= self.settings.frame_max) else {
-                self.refuse_length(number, head, now_ms, turn);
-                return bytes.len();
-            };
-            if let Err(why) = self.settings.large.check(length) {
-                self.refuse_large(number, why, now_ms, turn);
-                return bytes.len();
-            }
-            let Some(frame) = body.get(..length) else { break };
-            connection.crowded = is_write(frame, self.settings.ensemble) && connection.is_crowded();
-            if connection.crowded {
-                connection.held_back = true;
-                break;
-            }
-            let entry = connection.entry(&self.settings.throttle, frame, load, now_ms);
-            if entry == Entry::Stall {
-                connection.stalled_ms.get_or_insert(now_ms);
-                self.readings.add(metrics::REQUEST_THROTTLE_WAIT_COUNT, 1);
-                break;
-            }
-            let waited_ms = connection.stalled_ms.take().map_or(0, |since_ms| now_ms - since_ms);
-            if entry != Entry::Drop && counts::passes_the_throttle(connection, frame) {
-                self.readings.record(metrics::REQUEST_THROTTLE_QUEUE_TIME_MS, waited_ms);
-                self.readings.add(metrics::THROTTLED_OPS, i64::from(entry == Entry::SubmitThrottled));
-                let stale = self.settings.throttle.stale_latency_check && waited_ms > i64::from(connection.timeout_ms);
-                self.readings.add(metrics::STALE_REQUESTS, i64::from(stale));
-            }
-            used += 4 + length;
-            self.stats.received += 1;
-            connection.stats.received += 1;
-            connection.tally.requests += 1;
-            connection.tally.bytes += 4 + length as u64;
-            match (&connection.state, entry) {
-                (State::Fresh, _) => self.connect(tree, number, frame, now_ms, turn),
-                (_, Entry::Drop) => {
-                    self.readings.add(metrics::STALE_REQUESTS_DROPPED, 1);
-                    self.hang_up(number, turn);
-                }
-                (_, entry) => self.request(tree, number, frame, entry == Entry::SubmitThrottled, now_ms, turn),
-            }
-        }
-        used
     }
 
     fn request(&mut self, tree: &Tree, number: Number, frame: &[u8], throttled: bool, now_ms: i64, turn: &mut Turn) {

@@ -1,7 +1,7 @@
 //! What a client has not taken yet: how much of it there may be, and what becomes of the client meanwhile.
 
 use super::*;
-use crate::reactor::{EVENTS_MAX, EVENTS_OF_ALL_MAX};
+use crate::reactor::{EVENTS_MAX, EVENTS_OF_ALL_MAX, INPUT_MAX, INPUT_OF_ALL_MAX};
 
 /// A client with its own node `/a` of this size.
 fn with_a_node_of(size: usize) -> (World, Client) {
@@ -35,41 +35,96 @@ fn a_client_that_works_off_a_backlog_is_alive_and_one_that_takes_nothing_is_not(
     assert_eq!((expired(&world, 47_000), silent(&world, 61_000)), (1, 1));
 }
 
+/// A client that does not take an answer, and a request of it.
+fn behind_an_answer() -> (World, Client, Vec<u8>) {
+    let (mut world, a) = with_a_node_of(500_000);
+    world.get(a, 3, "/a", false);
+    let (mut request, data) = (Vec::new(), vec![8; 900_000]);
+    let set = SetDataRequest { path: Some("/a".into()), data: Some(&data), version: -1 };
+    put_request(&mut request, 4, OpCode::SET_DATA, &set);
+    (world, a, request)
+}
+
+/// Sends a request again and again while the socket is read, `most` times at most. Returns how often it was taken to its end.
+fn sends(world: &mut World, a: Client, request: &[u8], most: usize) -> usize {
+    let mut is_taken = |piece| {
+        let wants = world.reactors[0].wants_input(a.number, 0);
+        wants.then(|| world.turn(0, Some((a.number, piece)))).is_some()
+    };
+    (0..most).take_while(|_| request.chunks(60_000).all(&mut is_taken)).count()
+}
+
 /// The answer in front waits for the client to read, and the client for the server to take its next requests.
 #[test]
-fn long_requests_behind_an_answer_that_nobody_takes_are_read_to_their_end() {
-    for sizes in [&[900_000][..], &[400_000, 500_000]] {
-        let (mut world, a) = with_a_node_of(500_000);
-        world.get(a, 3, "/a", false);
-        world.get(a, 4, "/a", false);
-        for size in sizes {
-            let mut request = Vec::new();
-            let data = vec![8; *size];
-            let set = SetDataRequest { path: Some("/a".into()), data: Some(&data), version: -1 };
-            put_request(&mut request, 5, OpCode::SET_DATA, &set);
-            for piece in request.chunks(10_000) {
-                assert!(world.reactors[0].wants_input(a.number, 0), "of {sizes:?}");
-                world.turn(0, Some((a.number, piece)));
-            }
-        }
-        world.send_body(a, &[0; OUTPUT_SOFT_MAX]);
-        assert!(!world.reactors[0].wants_input(a.number, 0));
+fn requests_behind_an_answer_that_nobody_takes_are_kept_and_done_when_it_is_taken() {
+    let (mut world, a, request) = behind_an_answer();
+    assert_eq!(sends(&mut world, a, &request, 20), 20);
+    world.settle();
+    let mut seen = xids(&world.replies(a));
+    assert_eq!(seen, [3], "none of them was looked at");
+    for _ in 0..20 {
+        world.turn(0, Some((a.number, &[])));
+        world.settle();
+        seen.extend(xids(&world.replies(a)));
+    }
+    assert_eq!((&seen[1..], world.reactors[0].keep_for_others(0)), (&[4; 20][..], 0));
+}
+
+#[test]
+fn bounded_requests_behind_an_answer_that_nobody_takes_have_an_end() {
+    for (of_others, expected) in [(0, INPUT_MAX / 900_000), (INPUT_OF_ALL_MAX, 1)] {
+        let (mut world, a, request) = behind_an_answer();
+        world.reactors[0].keep_for_others(of_others);
+        assert_eq!(sends(&mut world, a, &request, 1_000), expected);
+        world.reactors[0].closed(a.number);
+        assert_eq!(world.reactors[0].keep_for_others(0), of_others);
+    }
+}
+
+/// The tree is closed to writers meanwhile, and `globalOutstandingLimit` is looked at between turns.
+#[test]
+fn bounded_requests_that_were_kept_are_worked_off_in_many_turns() {
+    let (mut world, a, request) = behind_an_answer();
+    assert_eq!(sends(&mut world, a, &request, 20), 20);
+    world.replies(a);
+    for turns in 1..=10 {
+        let reactor = &world.reactors[0];
+        assert!(reactor.can_resume(a.number, 0) && !reactor.wants_input(a.number, 0), "what is there comes first");
+        world.turn(0, Some((a.number, &[])));
+        assert_eq!(world.pipeline.outstanding(), turns);
+    }
+    world.settle();
+    assert_eq!(world.pipeline.outstanding(), 1, "also behind many replies");
+}
+
+/// A turn takes one of these requests, and a socket has thousands.
+#[test]
+fn bounded_no_more_is_read_while_requests_wait_for_their_turn() {
+    let (mut world, a) = with_a_node_of(0);
+    let mut requests = Vec::new();
+    let count = PathRequest { path: Some("/".into()) };
+    (0..100).for_each(|xid| put_request(&mut requests, xid, OpCode::GET_ALL_CHILDREN_NUMBER, &count));
+    assert_eq!(sends(&mut world, a, &requests, 10), 1);
+}
+
+#[test]
+fn a_client_that_writes_behind_an_answer_is_alive() {
+    let (mut world, a, request) = behind_an_answer();
+    for (piece, now_ms) in request.chunks(60_000).zip((4_000..).step_by(4_000)) {
+        assert!(world.pipeline.engine(|engine| engine.sessions.expire(now_ms).is_empty()), "after {now_ms} ms");
+        let World { pipeline, reactors, .. } = &mut world;
+        pipeline.gate.read(|tree| reactors[0].receive(tree, a.number, piece, 0, now_ms, &mut Turn::default()));
     }
 }
 
 #[test]
-fn a_long_request_is_read_to_its_end_also_behind_shorter_ones() {
-    let (mut world, a) = with_a_node_of(500_000);
-    world.get(a, 3, "/a", false);
-    let mut requests = Vec::new();
-    for size in [60_000, 55_000, 850_000] {
-        let data = vec![8; size];
-        let set = SetDataRequest { path: Some("/a".into()), data: Some(&data), version: -1 };
-        put_request(&mut requests, 4, OpCode::SET_DATA, &set);
-    }
-    for piece in requests.chunks(60_000) {
-        assert!(world.reactors[0].wants_input(a.number, 0));
-        world.turn(0, Some((a.number, piece)));
+fn bounded_a_client_that_leaves_far_ahead_of_its_answers_is_not_heard_out() {
+    for (sent, done) in [(2, 2), (20, 0)] {
+        let (mut world, a, request) = behind_an_answer();
+        assert_eq!(sends(&mut world, a, &request, sent), sent);
+        world.reactors[0].left(a.number);
+        world.turn(0, Some((a.number, &[])));
+        assert_eq!(world.pipeline.outstanding(), done);
     }
 }
 

@@ -199,6 +199,11 @@ impl Desk {
         }
     }
 
+    /// There may be room again for the requests of clients that do not take their answers: nobody else tells their tasks.
+    pub fn look_again(&self) {
+        self.slots.values().filter(|slot| slot.blocked && !slot.listens).for_each(Slot::wake);
+    }
+
     /// For the task of a connection: what there is to do.
     pub fn poll(&mut self, number: Number, context: &mut Context<'_>) -> Poll<Ready> {
         let Some(slot) = self.slots.get_mut(&number).filter(|slot| !slot.closing) else {
@@ -211,7 +216,7 @@ impl Desk {
             return Poll::Ready(Ready::Write);
         }
         let load = self.pipeline.outstanding();
-        if !slot.blocked && self.reactor.can_resume(number, load) {
+        if self.reactor.can_resume(number, load) {
             return Poll::Ready(Ready::Resume);
         }
         slot.listens = self.reactor.wants_input(number, load);

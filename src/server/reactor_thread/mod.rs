@@ -271,6 +271,7 @@ impl Shell {
                 tracing::debug!(number, "closing: the client is silent");
                 desk.close(number);
             }
+            desk.look_again();
         }
     }
 

@@ -1,0 +1,84 @@
+//! Bytes between a socket and the reactor, in either direction.
+
+/// Capacity that is kept while nothing waits.
+const KEEP: usize = 512;
+/// Capacity that is worth giving back while something waits.
+const SPARE_MAX: usize = 256 << 10;
+
+/// Bytes that are taken off the front. What was taken stays there until it is half of all: a long backlog goes in many small pieces,
+/// and to move the rest behind each would keep everybody waiting.
+#[derive(Debug, Default)]
+pub struct Buffer {
+    bytes: Vec<u8>,
+    taken: usize,
+}
+
+impl Buffer {
+    /// What is yet to be taken.
+    pub fn waiting(&self) -> &[u8] {
+        &self.bytes[self.taken..]
+    }
+
+    /// How much that is.
+    pub fn len(&self) -> usize {
+        self.bytes.len() - self.taken
+    }
+
+    /// Whether everything is taken.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// To write behind what is there. Its length says where a frame begins, and not how much waits.
+    pub fn end(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
+    }
+
+    /// Nobody takes it any more.
+    pub fn clear(&mut self) {
+        *self = Buffer::default();
+    }
+
+    /// So many bytes are taken. Bounds count what waits, so a small rest does not keep the memory of a long backlog (BOUNDED).
+    pub(super) fn took(&mut self, count: usize) {
+        self.taken += count;
+        if self.taken >= self.bytes.len() / 2 {
+            self.bytes.drain(..self.taken);
+            self.taken = 0;
+            match self.bytes.len() {
+                0 if self.bytes.capacity() > KEEP => self.clear(),
+                rest if self.bytes.capacity() > 2 * rest + SPARE_MAX => self.bytes.shrink_to(2 * rest),
+                _ => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_backlog_is_moved_less_often_than_it_is_taken() {
+        let all: Vec<u8> = (0..100_000u32).map(|n| n as u8).collect();
+        let mut buffer = Buffer::default();
+        buffer.end().extend_from_slice(&all);
+        let (mut taken, mut moved) = (0, 0);
+        while taken < all.len() {
+            assert_eq!((buffer.waiting(), buffer.len()), (&all[taken..], all.len() - taken));
+            buffer.took(100);
+            taken += 100;
+            moved += if buffer.taken == 0 { buffer.len() } else { 0 };
+        }
+        assert!(buffer.is_empty() && moved <= all.len(), "{moved} bytes were moved");
+    }
+
+    #[test]
+    fn bounded_a_small_rest_does_not_keep_the_memory_of_a_long_backlog() {
+        let mut buffer = Buffer::default();
+        buffer.end().resize(10 << 20, 7);
+        buffer.took((10 << 20) - 3);
+        assert_eq!(buffer.waiting(), [7; 3]);
+        assert!(buffer.bytes.capacity() <= SPARE_MAX);
+    }
+}
