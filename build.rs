@@ -8,6 +8,8 @@ fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-env-changed=OXKEEPER_REVISION");
     println!("cargo:rerun-if-env-changed=SOURCE_DATE_EPOCH");
+    // A flag that scripts/compile gives to rustc, of which Cargo would not know.
+    println!("cargo:rerun-if-env-changed=OXKEEPER_GUIDE");
     let revision = std::env::var("OXKEEPER_REVISION").ok().or_else(git_revision).unwrap_or_else(|| "unknown".into());
     println!("cargo:rustc-env=OXKEEPER_REVISION={revision}");
     println!("cargo:rustc-env=OXKEEPER_BUILT_ON={} UTC", minute(seconds()));

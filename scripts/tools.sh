@@ -24,3 +24,15 @@ compiled() {
 }
 cargo_deb() { compiled cargo-deb 3.8.0; }
 cargo_cyclonedx() { compiled cargo-cyclonedx 0.5.9; }
+
+# llvm_profdata: merges what programs have counted. It must be of the same LLVM as rustc: rustup has it, and so has Debian for many.
+llvm_profdata() {
+    local own major
+    own="$(rustc --print target-libdir)/../bin/llvm-profdata"
+    major="$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')"
+    command -v "$own" || command -v "llvm-profdata-$major" && return
+    { rustup component add llvm-tools || { apt-get update -q && apt-get install -y -q --no-install-recommends "llvm-$major"; }; } >&2 || true
+    command -v "$own" || command -v "llvm-profdata-$major" && return
+    echo "llvm-profdata $major is missing: rustup's component llvm-tools has it, and the Debian package llvm-$major" >&2
+    return 1
+}
