@@ -53,6 +53,13 @@ pub fn load(
     for (file, why) in &recovered.skipped {
         tracing::error!(file, why, "snapshot skipped: an older one and the logs since are used");
     }
+    if !recovered.superseded.is_empty() {
+        tracing::warn!(
+            files = ?recovered.superseded,
+            "this member was stopped while it took a copy of everything, or has lost logs: older files that may not lead up to its data \
+             are set aside as superseded-*"
+        );
+    }
     for end in &recovered.ends {
         tracing::warn!(?end, "a log ends early");
     }

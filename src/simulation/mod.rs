@@ -5,6 +5,7 @@
 mod check;
 mod clients;
 mod faults;
+mod files;
 mod judge;
 mod model;
 mod network;

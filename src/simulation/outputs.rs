@@ -491,6 +491,8 @@ impl World {
     fn serve(&mut self, n: usize, p: &mut Process, epoch: i64) {
         p.epoch = epoch;
         p.serving = true;
+        // A mark that stays does no harm.
+        let _ = store::end_copy(&self.nodes[n].disk, &self.nodes[n].dirs);
         p.reactor.set_begun(Zxid(epoch << 32));
         p.election.set_epoch(epoch);
         let leads = matches!(p.role, Role::Leading(_));
@@ -636,8 +638,18 @@ impl World {
         let mut end = end;
         end.history.retain(|(at, _)| *at <= zxid);
         self.nodes[n].installing = Some((zxid, end));
+        // Where its files go beyond the copy, the original is wrong at its next start (ZOOKEEPER-4837).
+        let leftovers =
+            !self.is_calm() && self.chance(0.1) && load(&disk.fork(), &dirs).is_ok_and(|before| before.last < zxid);
+        if leftovers {
+            self.count(Fault::Leftovers);
+            self.nodes[n].leftovers = true;
+        }
+        if !self.is_calm() && self.chance(0.1) {
+            disk.burn_fuse(self.range(0, 12) as u64);
+        }
         // From here on the copy may be what a start finds, or what was there before.
-        if write_copy(&disk, &dirs, &p.tree).is_err() {
+        if store::begin_copy(&disk, &dirs, zxid).is_err() || write_copy(&disk, &dirs, &p.tree).is_err() {
             return Err(if disk.is_dead() { Death::Power } else { Death::Exit });
         }
         self.nodes[n].durable = self.nodes[n].durable.min(zxid);
@@ -645,9 +657,12 @@ impl World {
         if !self.is_calm() && self.chance(0.3) {
             disk.burn_fuse(self.range(0, 12) as u64);
         }
-        if store::settle_epochs(&disk, &dirs, zxid).is_err() || store::supersede(&disk, &dirs, zxid).is_err() {
+        if store::settle_epochs(&disk, &dirs, zxid).is_err()
+            || !leftovers && store::supersede(&disk, &dirs, zxid).is_err()
+        {
             return Err(if disk.is_dead() { Death::Power } else { Death::Exit });
         }
+        self.nodes[n].leftovers = leftovers;
         let (_, end) = self.nodes[n].installing.take().expect("just set");
         self.nodes[n].fuzzy_until = end.fuzzy_until;
         self.nodes[n].ghost = end.history;

@@ -1,7 +1,7 @@
 //! A server's process: what is in memory, and what a start makes of the files. The machines, the engine, the tree and the
 //! store are the real ones; threads and sockets are events of the [`World`].
 
-use super::check::{dump, empty_tree};
+use super::check::empty_tree;
 use super::network::CopyEnd;
 use super::reconfigurations::votes;
 use super::requests::{reply, settings};
@@ -53,8 +53,8 @@ pub struct Node {
     pub ghost: Vec<(Zxid, Bytes)>,
     /// A copy that may be on disk after a crash.
     pub installing: Option<(Zxid, CopyEnd)>,
-    /// It died between a copy and the end of what was before: its older files lead nowhere.
-    pub interrupted: bool,
+    /// It took a copy as a server of Apache's does, who may have had its place: older files stand there, and lead nowhere.
+    pub leftovers: bool,
     /// Up to here the tree may hold parts of transactions that it has not seen.
     pub fuzzy_until: Zxid,
     /// Its log ended here when a sync last succeeded.
@@ -82,7 +82,7 @@ impl Node {
             process: None,
             ghost: Vec::new(),
             installing: None,
-            interrupted: false,
+            leftovers: false,
             fuzzy_until: Zxid::ZERO,
             durable: Zxid::ZERO,
             accepted: 0,
@@ -296,6 +296,8 @@ pub struct Loaded {
     pub tree: Tree,
     pub last: Zxid,
     pub base: Zxid,
+    /// That snapshot is a leader's copy.
+    pub copied: bool,
     pub records: Vec<(Zxid, Bytes)>,
 }
 
@@ -306,12 +308,13 @@ pub fn load(disk: &SimDisk, dirs: &Dirs) -> Result<Loaded, StoreError> {
     let mut tree = witness.replay.tree;
     tree.restore_done();
     tree.set_zxid(recovered.last_zxid.max(tree.zxid()));
+    let copied = recovered.snapshot.as_ref().is_some_and(|(_, summary)| summary.last_zxid.is_none());
     let base = recovered.snapshot.map_or(Zxid::ZERO, |(name, _)| name.zxid);
     if recovered.fresh == Fresh::Initialize {
         write_snapshot(disk, dirs, &tree)?;
         store::initialize_done(disk, dirs)?;
     }
-    Ok(Loaded { tree, last: recovered.last_zxid, base, records: witness.records })
+    Ok(Loaded { tree, last: recovered.last_zxid, base, copied, records: witness.records })
 }
 
 /// Begins a snapshot.
@@ -456,39 +459,6 @@ impl World {
         self.pump(n);
     }
 
-    /// D5, D6, D7 and that nothing that was durable is gone.
-    fn check_start(&mut self, n: usize, loaded: &Loaded, epochs: Epochs) {
-        let node = &mut self.nodes[n];
-        if epochs.accepted < node.accepted || epochs.current < node.current {
-            let (accepted, current) = (node.accepted, node.current);
-            self.check.fail(format!("D6: server {} had epochs {accepted}, {current} and has {epochs:?}", n + 1));
-            return;
-        }
-        (node.accepted, node.current) = (epochs.accepted, epochs.current);
-        if loaded.last < node.durable {
-            let durable = node.durable;
-            self.check.fail(format!("D1: server {} had {durable} on disk and has {}", n + 1, loaded.last));
-            return;
-        }
-        node.durable = loaded.last;
-        let mut before = loaded.base;
-        for (zxid, _) in &loaded.records {
-            if !zxid.follows(before) {
-                return self.check.fail(format!("D7: the log of server {} goes from {before} to {zxid}", n + 1));
-            }
-            before = *zxid;
-        }
-        if let Some((zxid, end)) = node.installing.take()
-            && zxid == loaded.base
-        {
-            node.fuzzy_until = end.fuzzy_until;
-            node.ghost = end.history;
-            node.interrupted = true;
-        }
-        node.ghost.retain(|(zxid, _)| *zxid <= loaded.base);
-        node.ghost.extend(loaded.records.iter().cloned());
-    }
-
     pub fn fresh_engine(&self, n: usize, tree: &Tree) -> Engine {
         let node = &self.nodes[n];
         let wall_ms = (super::world::EPOCH_MS + self.now + node.wall_ms) as u64;
@@ -620,25 +590,6 @@ impl World {
             self.at(at, Event::Input(n, incarnation, Box::new(Input::Chance(leader))));
         }
         Ok(())
-    }
-
-    /// D8: what a start would find is what is in memory.
-    fn compare_with_disk(&mut self, n: usize, p: &Process, last: Zxid) {
-        let (disk, dirs) = (self.nodes[n].disk.clone(), self.nodes[n].dirs.clone());
-        let mut witness = Witness { replay: Replay::new(empty_tree()), records: Vec::new() };
-        let Ok(found) = store::examine(&disk, &dirs, &RecoverOptions::default(), &mut witness) else { return };
-        if found.last_zxid != last && last.counter() != 0 {
-            let on_disk = found.last_zxid;
-            return self.check.fail(format!("D8: server {} is at {last} in memory and at {on_disk} on disk", n + 1));
-        }
-        witness.replay.tree.restore_done();
-        let (memory, disk) = (dump(&p.tree), dump(&witness.replay.tree));
-        if memory != disk {
-            let odd =
-                memory.iter().find(|line| !disk.contains(line)).or(disk.iter().find(|line| !memory.contains(line)));
-            self.check.fail(format!("D8: server {} at {last} has another tree in memory than on disk: {odd:?}", n + 1));
-        }
-        self.compared += 1;
     }
 
     /// Writes an epoch; what comes behind waits for it.

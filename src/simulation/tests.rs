@@ -27,6 +27,7 @@ fn bugs_that_are_put_back_are_found() {
         Mutant::ForwardingLate,
         Mutant::TruncKeepsSnapshots,
         Mutant::LogsBeforeCopyStay,
+        Mutant::CutOffCopyStays,
         Mutant::LogNameNotSynced,
         Mutant::UncommittedTreeKept,
     ] {

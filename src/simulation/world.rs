@@ -43,6 +43,7 @@ faults! {
     ShortWrite = "short write",
     DiskFull = "write refused, disk full",
     SlowSync = "slow sync",
+    Leftovers = "copy taken as Apache's server does, old files stay",
     ConnectionBroken = "connection broken",
     MessageLost = "message lost with its connection",
     VoteLost = "vote lost",
@@ -671,70 +672,8 @@ impl World {
             })
     }
 
-    /// The trees of all servers are one, in memory and on disk.
-    fn compare_all(&mut self) {
-        let expected = super::check::dump(&self.check.tree);
-        for n in 0..self.nodes.len() {
-            let Some(p) = &self.nodes[n].process else { continue };
-            let (active, newest) = (p.membership.active(), self.check.configuration());
-            if !active.is_same(newest) || p.membership.is_pending() {
-                return self.check.fail(format!(
-                    "in the end server {} has the configuration {active}, and {newest} is in force",
-                    n + 1
-                ));
-            }
-            let found = super::check::dump(&p.tree);
-            if let Some(odd) = difference(&expected, &found) {
-                return self.check.fail(format!("D11: in the end server {} has another tree: {odd}", n + 1));
-            }
-            let last = self.check.last();
-            // What every start would find, also if the newest snapshot were gone.
-            let mut disk = self.nodes[n].disk.fork();
-            let dirs = self.nodes[n].dirs.clone();
-            for older in 0..3 {
-                let loaded = match super::process::load(&disk, &dirs) {
-                    Ok(loaded) => loaded,
-                    Err(error) if older == 0 => {
-                        return self.check.fail(format!("D8: server {} would not start: {error}", n + 1));
-                    }
-                    // Without the newest snapshot there may be no unbroken way, and then it says so.
-                    Err(_) => break,
-                };
-                let found = super::check::dump(&loaded.tree);
-                if let Some(odd) = difference(&expected, &found) {
-                    return self.check.fail(format!(
-                        "D8: server {} would start at {} with another tree ({older} snapshots taken away): {odd}",
-                        n + 1,
-                        loaded.last
-                    ));
-                }
-                if loaded.last < last {
-                    return self.check.fail(format!("D8: server {} would start at {} of {last}", n + 1, loaded.last));
-                }
-                if self.nodes[n].interrupted {
-                    break;
-                }
-                let Ok(snapshots) = dirs.list_snapshots(&disk) else { break };
-                let Some(newest) = snapshots.first().filter(|_| snapshots.len() > 1) else { break };
-                disk = disk.fork();
-                if crate::store::Disk::remove(&disk, &dirs.snapshots.join(&newest.name)).is_err() {
-                    break;
-                }
-            }
-        }
-    }
-
     /// The last things that happened, for a human.
     pub fn story(&self) -> Vec<String> {
         self.notes.iter().map(|(at, n, what, a, b)| format!("{at:>6} server {} {what} {a:#x} {b:#x}", n + 1)).collect()
     }
-}
-
-fn difference(expected: &[String], found: &[String]) -> Option<String> {
-    if expected == found {
-        return None;
-    }
-    let lacks = expected.iter().find(|line| !found.contains(line));
-    let has = found.iter().find(|line| !expected.contains(line));
-    Some(format!("lacks {lacks:?}, has {has:?}"))
 }

@@ -183,7 +183,7 @@ impl Dirs {
     }
 
     /// Where the snapshots behind `after` up to `upto` stand. Logs that pass one without its transaction do not lead up to it:
-    /// they are what was here before a copy, and a crash kept them from being removed.
+    /// they are what was here before a copy, which a server of Apache's leaves where it is.
     pub fn snapshots_within<D: Disk>(&self, disk: &D, after: Zxid, upto: Zxid) -> Result<Vec<Zxid>, StoreError> {
         if mutant::is(Mutant::CopyPassedOver) {
             return Ok(Vec::new());

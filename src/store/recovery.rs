@@ -17,6 +17,7 @@ use super::log::WRITE_MAX;
 use super::log_reader::{LogEnd, LogReader, ReadOptions};
 use super::restore::Restore;
 use super::snapshot::{BadSnapshot, END, SnapshotSummary, read_snapshot};
+use super::supersede;
 use crate::proto::Zxid;
 
 /// More snapshots are not tried.
@@ -61,6 +62,10 @@ pub struct Recovered {
     pub snapshot: Option<(SnapshotName, SnapshotSummary)>,
     /// Newer snapshots that could not be used, and why.
     pub skipped: Vec<(String, String)>,
+    /// Files that a copy of everything which was cut off had left, and that are set aside now.
+    pub superseded: Vec<String>,
+    /// The first transaction that was replayed.
+    pub first_zxid: Option<Zxid>,
     /// The last transaction; -1 for [`Fresh::Uninitialized`].
     pub last_zxid: Zxid,
     /// Whether the folder was empty.
@@ -90,6 +95,9 @@ pub fn recover<D: Disk>(
         save_tail(disk, dirs, path, *end)?;
     }
     tidy(disk, &recovered.ends, tail.empty)?;
+    if let Some((base, _)) = &recovered.snapshot {
+        recovered.superseded = supersede::complete(disk, dirs, base, recovered.first_zxid)?;
+    }
     if recovered.snapshot.is_none() && recovered.replayed == 0 {
         settle_fresh(disk, dirs, options.autocreate_db, &mut recovered);
     }
@@ -135,6 +143,8 @@ fn read_all<D: Disk>(
     let mut recovered = Recovered {
         snapshot,
         skipped,
+        superseded: Vec::new(),
+        first_zxid: None,
         last_zxid: zxid.unwrap_or(Zxid::ZERO),
         fresh: Fresh::No,
         replayed: 0,
@@ -311,6 +321,7 @@ fn replay<D: Disk>(
             }
         }
         unseen.retain(|(name, _)| name.zxid != record.zxid);
+        recovered.first_zxid.get_or_insert(record.zxid);
         recovered.last_zxid = recovered.last_zxid.max(record.zxid);
         recovered.replayed += 1;
     }

@@ -20,7 +20,8 @@ pub const SUPERSEDED: &str = "superseded-";
 pub(super) const CUT: &str = "superseded-cut-";
 
 /// Sets aside every log and every snapshot but that of `zxid`, which is whole and durable. The log is closed. A power cut on the
-/// way leaves either that snapshot or what stood here before, in each case with the first of what came behind it.
+/// way leaves either that snapshot or what stood here before, in each case with the first of what came behind it; the
+/// next start does the rest ([`complete`]).
 pub fn supersede<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
     if mutant::is(Mutant::LogsBeforeCopyStay) {
         return Ok(());
@@ -53,6 +54,32 @@ pub fn supersede<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), Store
         }
     }
     files.iter().try_for_each(|(dir, name)| set_aside(disk, dir, name, SUPERSEDED))
+}
+
+/// Ends what a crash has left of [`supersede`], whichever history has won: sets aside what is before the snapshot `base` that a start
+/// has read, and before the log of the `first` transaction that it has replayed. None of that may lead up to `base`, and yet the logs of
+/// the next epoch would fit behind it. What the start has read stays, whoever wrote it. Returns the names.
+pub(super) fn complete<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    base: &SnapshotName,
+    first: Option<Zxid>,
+) -> Result<Vec<String>, StoreError> {
+    let (copies, mut snapshots) = (copies(disk, dirs)?, dirs.list_snapshots(disk)?);
+    if !snapshots.iter().any(|snapshot| copies.contains(&snapshot.zxid)) || mutant::is(Mutant::CutOffCopyStays) {
+        return Ok(Vec::new());
+    }
+    snapshots.retain(|snapshot| snapshot.zxid <= base.zxid && snapshot != base);
+    // Copies last: as long as one stands there, the next start goes on with this.
+    snapshots.sort_by_key(|snapshot| copies.contains(&snapshot.zxid));
+    let mut logs = dirs.list_log_files(disk)?;
+    if let Some(first) = first {
+        let read_from = logs.iter().map(|log| log.zxid).filter(|zxid| *zxid <= first).max();
+        logs.retain(|log| Some(log.zxid) < read_from);
+    }
+    let logs = logs.into_iter().map(|log| (&dirs.logs, log.name));
+    let files = logs.chain(snapshots.into_iter().map(|snapshot| (&dirs.snapshots, snapshot.name)));
+    files.map(|(dir, name)| set_aside(disk, dir, &name, SUPERSEDED).map(|()| name)).collect()
 }
 
 /// The zxid in the name of a file that was set aside.
@@ -122,13 +149,16 @@ pub fn forget_outdated<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>, S
     if newer < RETAIN_MIN { Ok(Vec::new()) } else { forget_superseded(disk, dirs) }
 }
 
-/// Says of which snapshot: it is a copy, and holds parts of transactions that had not come when it was written.
+/// Says of which snapshots, one to a line: they are copies, and hold parts of transactions that had not come when they were written.
 const INCOMPLETE: &str = "incomplete-copy";
 
 /// To be called before a copy of everything is written under this zxid.
 pub fn begin_copy<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+    // Should the power go, the copy before may be what a start finds.
+    let before = incomplete(disk, dirs)?.filter(|before| *before != zxid && !mutant::is(Mutant::CopyBeforeForgotten));
+    let text: String = before.into_iter().chain([zxid]).map(|zxid| format!("{:x}\n", zxid.0)).collect();
     let path = dirs.snapshots.join(INCOMPLETE);
-    replace_small(disk, &path, format!("{:x}\n", zxid.0).as_bytes()).map_err(StoreError::io(&path, "write the file"))
+    replace_small(disk, &path, text.as_bytes()).map_err(StoreError::io(&path, "write the file"))
 }
 
 /// What the copy lacked has come. Should the power go first, it is taken to lack it, and that does no harm.
@@ -138,13 +168,23 @@ pub fn end_copy<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
 
 /// Whether the newest snapshot is a copy whose rest has never come.
 pub fn is_incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<bool, StoreError> {
+    Ok(incomplete(disk, dirs)?.is_some())
+}
+
+/// The zxid of the newest snapshot, if it is such a copy.
+fn incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, StoreError> {
+    let copies = copies(disk, dirs)?;
+    Ok(dirs.list_snapshots(disk)?.first().map(|newest| newest.zxid).filter(|newest| copies.contains(newest)))
+}
+
+/// What [`INCOMPLETE`] names.
+fn copies<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<Zxid>, StoreError> {
     let path = dirs.snapshots.join(INCOMPLETE);
-    if !disk.is_file(&path) {
-        return Ok(false);
-    }
-    let text = read_small(disk, &path, 64).map_err(StoreError::io(&path, "read the file"))?;
-    let newest = dirs.list_snapshots(disk)?.into_iter().next();
-    Ok(newest.is_some_and(|newest| text == format!("{:x}\n", newest.zxid.0).as_bytes()))
+    let text = match read_small(disk, &path, 64) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        read => read.map_err(StoreError::io(&path, "read the file"))?,
+    };
+    Ok(String::from_utf8_lossy(&text).lines().filter_map(|line| i64::from_str_radix(line, 16).ok()).map(Zxid).collect())
 }
 
 /// Removes snapshots that were never finished, while nobody writes one: they take space. With them goes what a test for space has
@@ -166,7 +206,9 @@ pub(super) fn remove<D: Disk>(disk: &D, path: &Path) -> Result<(), StoreError> {
 #[cfg(test)]
 mod tests {
     use super::super::log_tests::{Collect, record};
-    use super::super::{Compression, LogOptions, LogWriter, RecoverOptions, SimDisk, SnapshotWriter, recover};
+    use super::super::{
+        Compression, LogOptions, LogWriter, RecoverOptions, Recovered, SimDisk, SnapshotWriter, examine, recover,
+    };
     use super::*;
 
     fn snapshot(disk: &SimDisk, dirs: &Dirs, zxid: Zxid) {
@@ -215,6 +257,90 @@ mod tests {
                 assert_eq!(aside, expected, "seed {seed}");
                 assert_eq!(disk.list(&dirs.logs).expect("it is there"), ["snapshot.500000000"], "seed {seed}");
             }
+        }
+    }
+
+    /// A server with a history up to 0x400000005, whose snapshots are the start and 0x400000003.
+    fn with_history(seed: u64) -> (SimDisk, Dirs) {
+        let (disk, dirs) = (SimDisk::new(seed), Dirs::new(Path::new("/data"), None));
+        dirs.open(&disk, true).expect("an empty disk");
+        snapshot(&disk, &dirs, Zxid::ZERO);
+        log(&disk, &dirs, &[Zxid::new(4, 1), Zxid::new(4, 2)]);
+        log(&disk, &dirs, &[Zxid::new(4, 3), Zxid::new(4, 4)]);
+        snapshot(&disk, &dirs, Zxid::new(4, 3));
+        log(&disk, &dirs, &[Zxid::new(4, 5)]);
+        (disk, dirs)
+    }
+
+    fn install(disk: &SimDisk, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+        begin_copy(disk, dirs, zxid)?;
+        let mut writer = SnapshotWriter::begin(disk, dirs, zxid, Compression::None, &[], [].into_iter())?;
+        writer.node("", None, -1, &Default::default())?;
+        writer.finish(None, None)?;
+        supersede(disk, dirs, zxid)
+    }
+
+    fn start(disk: &SimDisk, dirs: &Dirs) -> Result<Recovered, StoreError> {
+        recover(disk, dirs, &RecoverOptions::default(), &mut Collect::default())
+    }
+
+    /// Seed 12001042 of the simulator. The logs of the next epoch fit behind each of them, so none may end earlier.
+    #[test]
+    fn after_a_copy_that_was_cut_off_every_snapshot_leads_to_the_same_transaction() {
+        let (mut cut_off, mut whole) = (0, 0);
+        for seed in 0..4 * 30 * 12 {
+            let (disk, dirs) = with_history(seed);
+            let copied = [Zxid::new(4, 1), Zxid::new(4, 3), Zxid::new(4, 9), Zxid::new(5, 0)][seed as usize % 4];
+            disk.burn_fuse(seed / 4 % 30);
+            *(if install(&disk, &dirs, copied).is_ok() { &mut whole } else { &mut cut_off }) += 1;
+            disk.power_cut();
+            let before = examine(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default());
+            // So is the next start.
+            disk.burn_fuse(seed / 120);
+            let _ = start(&disk, &dirs);
+            disk.power_cut();
+            let last = start(&disk, &dirs).expect("one of both").last_zxid;
+            assert_eq!(last, before.expect("one of both").last_zxid, "seed {seed}");
+            for snapshot in dirs.list_snapshots(&disk).expect("they are there") {
+                assert_eq!(start(&disk, &dirs).expect("a whole history").last_zxid, last, "seed {seed}, {snapshot:?}");
+                remove(&disk, &dirs.snapshots.join(snapshot.name)).expect("it is there");
+            }
+        }
+        assert!(cut_off > 500 && whole > 50, "{cut_off} {whole}");
+    }
+
+    /// A server of Apache's has run there meanwhile, which knows nothing of the mark.
+    #[test]
+    fn what_was_logged_behind_a_copy_stays() {
+        let (disk, dirs) = with_history(1);
+        begin_copy(&disk, &dirs, Zxid::new(4, 9)).expect("room for it");
+        snapshot(&disk, &dirs, Zxid::new(4, 9));
+        log(&disk, &dirs, &[Zxid::new(6, 1), Zxid::new(6, 2)]);
+        log(&disk, &dirs, &[Zxid::new(6, 3)]);
+        let aside = ["log.400000001", "log.400000003", "log.400000005", "snapshot.400000003", "snapshot.0"];
+        assert_eq!(start(&disk, &dirs).expect("it is whole").superseded, aside);
+        let again = start(&disk, &dirs).expect("it is whole");
+        assert_eq!((again.last_zxid, again.replayed, again.superseded.len()), (Zxid::new(6, 3), 3, 0));
+    }
+
+    #[test]
+    fn a_copy_that_was_never_written_takes_nothing_away() {
+        let (disk, dirs) = with_history(1);
+        begin_copy(&disk, &dirs, Zxid::new(4, 9)).expect("room for it");
+        assert!(start(&disk, &dirs).expect("it is whole").superseded.is_empty());
+    }
+
+    /// It passed for whole, and read-only clients were served parts of transactions.
+    #[test]
+    fn a_copy_stays_incomplete_when_the_next_one_is_cut_off() {
+        for seed in 0..2 * 30 * 3 {
+            let (disk, dirs) = with_history(seed);
+            install(&disk, &dirs, Zxid::new(4, 7)).expect("room for it");
+            disk.burn_fuse(seed / 2 % 30);
+            let _ = install(&disk, &dirs, [Zxid::new(4, 6), Zxid::new(4, 8)][seed as usize % 2]);
+            disk.power_cut();
+            start(&disk, &dirs).expect("one of both");
+            assert!(is_incomplete(&disk, &dirs).expect("it is there"), "seed {seed}");
         }
     }
 
