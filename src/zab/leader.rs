@@ -20,6 +20,9 @@ const ZXIDS_LEFT: u32 = 1 << 24;
 /// Who really is further ahead does not accept the epoch, and is reached by later terms.
 const EPOCHS_AHEAD_MAX: i64 = 1 << 16;
 
+/// So many revalidations wait at most for a leader to be sure that it leads.
+const REVALIDATIONS_MAX: usize = 1 << 20;
+
 /// Who votes, and the text that says so.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
@@ -152,6 +155,8 @@ pub struct Leader {
     links: BTreeMap<LinkId, Link>,
     committed: Zxid,
     syncs: VecDeque<(Zxid, LinkId)>,
+    /// Sessions and timeouts that learners have asked about, until this server [`Leader::is_sure`].
+    revalidations: Vec<(LinkId, [u8; 12])>,
     phase_deadline_ms: i64,
     next_ping_ms: i64,
     /// When a quorum was last heard.
@@ -223,6 +228,7 @@ impl Leader {
             logged: BTreeMap::new(),
             links: BTreeMap::new(),
             syncs: VecDeque::new(),
+            revalidations: Vec::new(),
             phase_deadline_ms: i64::MAX,
             next_ping_ms: i64::MAX,
             healthy_ms: 0,
@@ -294,12 +300,21 @@ impl Leader {
     }
 
     /// Whether a quorum has been heard within a tick. One that has not, such as a leader that was paused, may be the last to learn that
-    /// others have elected another: what it does not know may be there.
+    /// others have elected another: what it does not know may be there. So it may once another leads on.
     pub fn is_sure(&self, now_ms: i64) -> bool {
         let heard = |link: &Link| link.deadline_ms.saturating_sub(self.times.sync_ms) >= now_ms - self.times.tick_ms;
         let follows = |link: &Link| !link.observer && link.step == Step::Serving && heard(link);
         let has = |id| id == self.me || self.links.values().any(|link| link.member == id && follows(link));
-        self.active.voters.decide(self.granted_alone(), has)
+        self.retired.is_none() && self.active.voters.decide(self.granted_alone(), has)
+    }
+
+    /// A session that this server does not know is said to have expired, which only one can say that is sure. Until then the
+    /// questions wait, in their order; if the term ends, their clients ask elsewhere.
+    fn revalidate(&mut self, now_ms: i64, out: &mut Vec<Output>) {
+        if !self.revalidations.is_empty() && self.is_sure(now_ms) {
+            let asked = std::mem::take(&mut self.revalidations).into_iter();
+            out.extend(asked.map(|(link, data)| Output::Revalidate { link, data: Bytes::copy_from_slice(&data) }));
+        }
     }
 
     /// Whether a reconfiguration is on its way.
@@ -318,6 +333,7 @@ impl Leader {
     pub fn closed(&mut self, link: LinkId) {
         self.links.remove(&link);
         self.syncs.retain(|(_, waiting)| *waiting != link);
+        self.revalidations.retain(|(waiting, _)| *waiting != link);
         self.granted = false;
     }
 
@@ -329,6 +345,7 @@ impl Leader {
         if let Err(violation) = self.handle(link, packet, now_ms, out) {
             self.close(link, violation.0, out);
         }
+        self.revalidate(now_ms, out);
     }
 
     fn close(&mut self, link: LinkId, why: String, out: &mut Vec<Output>) {
@@ -355,8 +372,13 @@ impl Leader {
                         out.push(Output::Touched(packet.data.unwrap_or_default()));
                         Ok(())
                     }
+                    kind::REVALIDATE if self.revalidations.len() >= REVALIDATIONS_MAX => {
+                        Err(Violation::new("too many revalidations wait for a quorum to be heard"))
+                    }
                     kind::REVALIDATE => {
-                        out.push(Output::Revalidate { link: id, data: packet.data.unwrap_or_default() });
+                        let asked = packet.data.as_deref().and_then(<[u8]>::first_chunk);
+                        let short = || Violation::new("a revalidation without a session or its timeout");
+                        self.revalidations.push((id, *asked.ok_or_else(short)?));
                         Ok(())
                     }
                     // Another leads on: writes are not taken any more, and a sync behind one would seem to answer it.
@@ -588,6 +610,8 @@ impl Leader {
                 return;
             }
         }
+        // The oracle may have spoken.
+        self.revalidate(now_ms, out);
         if now_ms >= self.next_ping_ms {
             self.ping(now_ms, Link::gets_proposals, out);
         }

@@ -269,6 +269,30 @@ fn a_leader_that_was_paused_is_not_sure_that_it_leads() {
     assert!(Leader::alone(3, z(1, 1)).is_sure(i64::MAX));
 }
 
+/// Seed 12009174 of the simulator: a member that was left behind with it told a client that its new session had expired.
+#[test]
+fn a_leader_that_is_not_sure_revalidates_no_session_until_it_is() {
+    let mut led = Led::of(&[1, 2, 3, 4, 5], history(&[z(1, 1)]));
+    let links = [(7, 2), (8, 1), (9, 4)];
+    links.into_iter().for_each(|(link, member)| led.greets(link, member, 1));
+    links.into_iter().for_each(|(link, _)| led.accepts(link, 1, z(1, 1)));
+    links.into_iter().for_each(|(link, _)| assert!(led.leader.join(link, z(1, 1), &mut led.out).is_some()));
+    links.into_iter().for_each(|(link, _)| led.ack(link, z(2, 0)));
+    let asks = |session: u8| Packet::with(kind::REVALIDATE, Zxid(-1), vec![session; 12]);
+    let mut answered = |link, packet, now_ms| -> Vec<(LinkId, u8)> {
+        led.leader.receive(link, packet, now_ms, &mut led.out);
+        let of = |output| if let Output::Revalidate { link, data } = output { Some((link, data[0])) } else { None };
+        led.take().into_iter().filter_map(of).collect()
+    };
+    assert_eq!(answered(7, asks(1), 0), [(7, 1)]);
+    assert_eq!(answered(7, asks(2), 200), []);
+    // That one is gone when the answers are given.
+    assert_eq!(answered(8, asks(3), 400), []);
+    assert_eq!(answered(8, Packet::with(kind::REVALIDATE, Zxid(-1), vec![0; 11]), 400), []);
+    assert_eq!(answered(7, asks(4), 400), []);
+    assert_eq!(answered(9, Packet::bare(kind::PING, Zxid(0)), 400), [(7, 2), (7, 4)]);
+}
+
 #[test]
 fn a_leader_whose_disk_hangs_leaves_it_to_others() {
     let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
@@ -479,6 +503,7 @@ fn who_hands_over_as_its_term_begins_takes_no_writes() {
     let order: Vec<_> = led.out.iter().filter(|output| !matches!(output, Output::Send { .. })).collect();
     assert_eq!(order, [&Output::Serve { epoch: 2 }, &activate], "the last word is that another leads on");
     assert!(led.packets(7).contains(&(kind::UPTODATE, Zxid(-1))), "who follows hears of it, and leaves");
+    assert!(!led.leader.is_sure(0), "the next one may have sessions by now");
 }
 
 #[test]
