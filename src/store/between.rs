@@ -17,6 +17,8 @@ pub fn between<D: Disk>(
     let before = if peer.counter() == 0 { peer } else { Zxid(peer.0 - 1) };
     let mut reader = LogReader::open(disk, dirs, peer, Some(before), options).map_err(io::Error::other)?;
     let mut unseen = dirs.snapshots_within(disk, peer, until).map_err(io::Error::other)?;
+    let known_from = dirs.copies_known_from(disk).map_err(io::Error::other)?;
+    let follows = |zxid: Zxid, last: Zxid| zxid == last.next() || zxid.follows(last) && last >= known_from;
     let mut last = None;
     while let Some(record) = reader.next_record().map_err(io::Error::other)? {
         match last {
@@ -24,7 +26,7 @@ pub fn between<D: Disk>(
             None if record.zxid == peer => {}
             // The start of an epoch is nobody's transaction.
             None if peer.counter() == 0 && record.zxid == peer.next() => each(record.zxid, record.body)?,
-            Some(last) if record.zxid.follows(last) => each(record.zxid, record.body)?,
+            Some(last) if follows(record.zxid, last) => each(record.zxid, record.body)?,
             _ => break,
         }
         last = Some(record.zxid);

@@ -192,6 +192,12 @@ impl Dirs {
         Ok(all.filter(|zxid| after < *zxid && *zxid <= upto).collect())
     }
 
+    /// From where on [`Dirs::snapshots_within`] knows of every copy: the oldest snapshot. Before it a purge may have taken one away, and
+    /// where the logs go on to another epoch there, nobody can tell whether transactions are missing.
+    pub fn copies_known_from<D: Disk>(&self, disk: &D) -> Result<Zxid, StoreError> {
+        Ok(self.list_snapshots(disk)?.last().map_or(Zxid::ZERO, |oldest| oldest.zxid))
+    }
+
     /// Snapshots that were never finished.
     pub(super) fn list_unfinished_snapshots<D: Disk>(&self, disk: &D) -> Result<Vec<LogName>, StoreError> {
         let names = list(disk, &self.snapshots)?.into_iter().filter(|name| is_temporary(name));

@@ -100,6 +100,7 @@ impl Copied {
         };
         let mut reader = LogReader::open(&RealDisk, from, start, Some(previous), ReadOptions::default())?;
         let mut copies = Copies::within(from, self.zxid, until)?;
+        let known_from = from.copies_known_from(&RealDisk)?;
         let progress = records_bar(until, self.zxid);
         let mut count = 0;
         let mut first = self.last.is_some();
@@ -121,6 +122,13 @@ impl Copied {
             }
             if let Some(copy) = copies.passed_by(record.zxid) {
                 return Err(not_led_up_to(copy, self.zxid));
+            }
+            if record.zxid > self.zxid.next() && self.zxid < known_from {
+                return Err(Failure::new(format!(
+                    "the logs go on with {}, and no snapshot is left that tells whether anything came between {} and that: begin a new \
+                     backup",
+                    record.zxid, self.zxid
+                )));
             }
             let txn = match record.decode() {
                 Ok(txn) => txn,

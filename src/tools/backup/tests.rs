@@ -440,6 +440,21 @@ fn logs_from_before_a_copy_do_not_lead_past_it() {
     assert_eq!(text(&["restore", &data, &to]).0, 0);
 }
 
+/// An idle leader's copy is named by the start of its epoch, which says nothing; the backup went on across the hole.
+#[test]
+fn a_backup_does_not_go_on_to_another_epoch_from_before_the_oldest_snapshot() {
+    let folder = golden("quorum-s3");
+    assert_eq!(back_up(folder.path(), &["--zxid", "0x100000400"]).0, 0);
+    let data = folder.path().join("data/version-2");
+    for file in ["log.200000001", "snapshot.0", "snapshot.100000000", "snapshot.100000486"] {
+        std::fs::remove_file(data.join(file)).unwrap();
+    }
+    std::fs::rename(data.join("snapshot.200000006"), data.join("snapshot.300000000")).unwrap();
+    let (code, said) = back_up(folder.path(), &[]);
+    assert!(code == 1 && said.contains("the logs go on with 0x300000001"), "{said}");
+    assert_eq!(manifest(folder.path())["zxid"], "0x100000400");
+}
+
 /// The members of an ensemble do not take it from the admin server. Its last transaction stands in it, and may be a later one than its name said.
 #[test]
 fn a_single_snapshot_can_begin_a_new_ensemble() {
