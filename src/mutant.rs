@@ -46,6 +46,7 @@ mutants! {
     CopyBeforeForgotten = "a copy whose rest has not come passes for whole once the next one begins",
     FailedSyncIgnored = "a failed sync of the log is ignored (4882)",
     LogNameNotSynced = "the folder is not synced after a new log (ZOOKEEPER-2003 class)",
+    StartTrustsNames = "a start acts on names of files that a killed server had not made durable (2003 class)",
     SnapshotNotSynced = "a snapshot is renamed without a sync of its bytes (2872)",
     SnapshotNamedLate = "a snapshot is named by the last transaction at its end (3127 class)",
     UncommittedTreeKept = "after TRUNC the tree in memory stays as it was (2845, 5094)",

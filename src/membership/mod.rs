@@ -244,8 +244,20 @@ impl<D: Disk> Membership<D> {
         })
     }
 
+    /// At a start. The server before may have been killed between a rename and its sync: what was read is made durable, for it is
+    /// not written again before it is acknowledged.
+    pub fn start(&self) -> Result<(), StoreError> {
+        if let Some(folder) = self.file.as_deref().filter(|_| self.enabled).map(folder_of)
+            && let Err(error) = self.disk.sync_dir(&folder)
+        {
+            // Some file systems that nobody writes to know no sync.
+            tracing::warn!(folder = %folder.display(), %error, "the folder of the configuration cannot be synced");
+        }
+        self.settle()
+    }
+
     /// Nothing is proposed: the file that says otherwise goes. A crash right behind the rewrite of zoo.cfg leaves one.
-    pub fn settle(&self) -> Result<(), StoreError> {
+    fn settle(&self) -> Result<(), StoreError> {
         let Some(file) = self.file.as_ref().filter(|_| self.enabled && !self.is_pending()) else { return Ok(()) };
         let path = beside(file, NEXT);
         if self.disk.is_file(&path) {
@@ -371,7 +383,7 @@ mod tests {
                 assert!(!membership.is_pending());
                 // As a crash in the middle leaves it.
                 std::fs::write(folder.join("zoo.cfg.dynamic.next"), "version=1\n").unwrap();
-                membership.settle().unwrap();
+                membership.start().unwrap();
                 assert_eq!(files(&folder), files(&recorded(name).join(step).join("1")), "{name} {step}");
                 let found = load(&file);
                 assert!(found.more.ensemble.is_same(membership.active()), "{name} {step}");
@@ -555,6 +567,26 @@ mod tests {
         assert!(membership.observes());
         membership.propose(parsed(&format!("{TWO}server.3=h3:2888:3888\nversion=7"))).unwrap();
         assert!(!membership.observes());
+    }
+
+    #[test]
+    fn a_proposal_that_a_start_has_read_outlasts_a_power_cut() {
+        let next = parsed(&format!("{TWO}server.3=h3:2888:3888:participant;0.0.0.0:2181\nversion=9"));
+        let pending = Path::new("/etc/zoo.cfg.dynamic.next");
+        for seed in 0..80 {
+            let disk = SimDisk::new(seed);
+            disk.create_dir(Path::new("/etc")).unwrap();
+            disk.sync_dir(Path::new("/")).unwrap();
+            disk.burn_fuse(seed % 8);
+            let _ = simulated(&disk, true).propose(next.clone());
+            disk.orphan_files();
+            if disk.is_file(pending) {
+                disk.burn_fuse(u64::MAX);
+                Membership { last_seen: next.clone(), ..simulated(&disk, true) }.start().unwrap();
+                disk.power_cut();
+                assert!(disk.is_file(pending), "seed {seed}");
+            }
+        }
     }
 
     /// DURABLE: what was proposed is known after any crash, and zoo.cfg always names a dynamic file that is whole.

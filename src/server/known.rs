@@ -31,7 +31,7 @@ impl Known {
         if config.dynamic_config_file.is_none() {
             membership.back_up()?;
         }
-        membership.settle()?;
+        membership.start()?;
         Ok(Known {
             me,
             own_ports: config.more.ensemble.members.get(&me).map(ports_of).unwrap_or_default(),

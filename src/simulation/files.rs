@@ -39,7 +39,10 @@ impl World {
         node.ghost.retain(|(zxid, _)| *zxid <= loaded.base);
         node.ghost.extend(loaded.records.iter().cloned());
         let whole_at = node.fuzzy_until;
-        if loaded.copied && loaded.last < whole_at && matches!(store::is_incomplete(&node.disk, &node.dirs), Ok(false))
+        if loaded.copied
+            && !node.leftovers
+            && loaded.last < whole_at
+            && matches!(store::is_incomplete(&node.disk, &node.dirs), Ok(false))
         {
             let last = loaded.last;
             return self

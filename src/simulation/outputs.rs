@@ -74,7 +74,12 @@ impl World {
 
     /// The process has ended: connections break, and it starts again some time later.
     pub fn died(&mut self, n: usize, mut p: Box<Process>, death: Death) {
-        let death = if self.nodes[n].disk.is_dead() { Death::Power } else { death };
+        // A kill, too, comes between any two calls, and leaves what is not durable for the next start to see.
+        let death = match self.nodes[n].disk.is_dead() {
+            true if self.chance(0.4) => Death::Kill,
+            true => Death::Power,
+            false => death,
+        };
         self.note(
             n,
             match death {
@@ -649,7 +654,7 @@ impl World {
             disk.burn_fuse(self.range(0, 12) as u64);
         }
         // From here on the copy may be what a start finds, or what was there before.
-        if store::begin_copy(&disk, &dirs, zxid).is_err() || write_copy(&disk, &dirs, &p.tree).is_err() {
+        if !leftovers && store::begin_copy(&disk, &dirs, zxid).is_err() || write_copy(&disk, &dirs, &p.tree).is_err() {
             return Err(if disk.is_dead() { Death::Power } else { Death::Exit });
         }
         self.nodes[n].durable = self.nodes[n].durable.min(zxid);

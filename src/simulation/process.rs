@@ -77,7 +77,7 @@ impl Node {
         Node {
             votes: false,
             disk: SimDisk::new(seed),
-            dirs: Dirs::new(Path::new("/data"), None),
+            dirs: Dirs::new(Path::new("/data"), seed.is_multiple_of(2).then_some(Path::new("/datalog"))),
             incarnation: 0,
             process: None,
             ghost: Vec::new(),

@@ -81,7 +81,7 @@ pub fn read(disk: &SimDisk, me: ServerId) -> Result<Membership<SimDisk>, StoreEr
         false => active.clone(),
     };
     let membership = Membership::of(disk.clone(), file, me, true, active, last_seen);
-    membership.settle()?;
+    membership.start()?;
     Ok(membership)
 }
 

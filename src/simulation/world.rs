@@ -37,7 +37,7 @@ faults! {
     PowerCut = "power cut",
     PowerDuringStart = "power cut during start",
     DiesBetweenOutputs = "death between two outputs",
-    PowerInDiskCall = "power cut inside a disk operation",
+    PowerInDiskCall = "power cut or kill inside a disk operation",
     DiskFailure = "process ended by its disk",
     SyncError = "sync failed",
     ShortWrite = "short write",

@@ -18,6 +18,7 @@ use super::log_reader::{LogEnd, LogReader, ReadOptions};
 use super::restore::Restore;
 use super::snapshot::{BadSnapshot, END, SnapshotSummary, read_snapshot};
 use super::supersede;
+use crate::mutant::{self, Mutant};
 use crate::proto::Zxid;
 
 /// More snapshots are not tried.
@@ -90,9 +91,13 @@ pub fn recover<D: Disk>(
     restore: &mut impl Restore,
 ) -> Result<Recovered, StoreError> {
     dirs.open(disk, options.autocreate_dirs)?;
+    // The server before may have been killed between a rename and its sync: what is read here must not be taken back later.
+    for dir in [&dirs.snapshots, &dirs.logs].into_iter().filter(|_| !mutant::is(Mutant::StartTrustsNames)) {
+        disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the folder"))?;
+    }
     let (mut recovered, tail) = read_all(disk, dirs, options, restore)?;
     if let Some((path, end)) = &tail.last_end {
-        save_tail(disk, dirs, path, *end)?;
+        save_tail(disk, path, *end)?;
     }
     tidy(disk, &recovered.ends, tail.empty)?;
     if let Some((base, _)) = &recovered.snapshot {
@@ -330,15 +335,14 @@ fn replay<D: Disk>(
 /// Makes durable what was read last. The server before this one may have ended before its sync, or because its sync
 /// failed: then the bytes are in memory alone, and syncing would say so no more. So the stretch that can be
 /// concerned is written once more.
-fn save_tail<D: Disk>(disk: &D, dirs: &Dirs, path: &Path, end: u64) -> Result<(), StoreError> {
+fn save_tail<D: Disk>(disk: &D, path: &Path, end: u64) -> Result<(), StoreError> {
     let save = || StoreError::io(path, "make the end of the log durable");
     let file = disk.open_write(path).map_err(owner_hint).map_err(save())?;
     let start = end.saturating_sub(WRITE_MAX as u64);
     let mut tail = vec![0; (end - start) as usize];
     let count = file.read_full_at(&mut tail, start).map_err(save())?;
     file.write_all_at(&tail[..count], start).map_err(save())?;
-    file.sync_data().map_err(save())?;
-    disk.sync_dir(&dirs.logs).map_err(StoreError::io(&dirs.logs, "sync the folder"))
+    file.sync_data().map_err(save())
 }
 
 /// The original only reads logs that are there, so nobody may have noticed whose they are.

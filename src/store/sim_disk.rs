@@ -173,9 +173,14 @@ impl SimDisk {
         }
     }
 
-    /// The process that had files open is gone: none of them works any more; what was written stays as it is.
+    /// The process that had files open is gone: none of them works any more; what was written stays as it is. If the fuse has burnt
+    /// down, it was the process that ended there, and not the power.
     pub fn orphan_files(&self) {
-        self.lock().boot += 1;
+        let mut state = self.lock();
+        state.boot += 1;
+        if std::mem::take(&mut state.dead) {
+            state.fuse = None;
+        }
     }
 
     /// Another disk with the same content, for looking at what would be.
@@ -296,11 +301,11 @@ impl State {
         synced.into_iter().for_each(|change| apply_names(&mut self.durable_names, change));
     }
 
-    /// Changes of names reach the disk in order: a power cut keeps the first of them.
+    /// Changes of names in a folder reach the disk in order: a power cut keeps the first of them. Another folder may be on another disk.
     fn lose_names(&mut self) {
-        let kept = self.random.random_range(0..=self.name_changes.len());
+        let (count, mut kept) = (self.name_changes.len(), BTreeMap::new());
         for (at, change) in std::mem::take(&mut self.name_changes).into_iter().enumerate() {
-            if at < kept {
+            if at < *kept.entry(change.dir.clone()).or_insert_with(|| self.random.random_range(0..=count)) {
                 apply_names(&mut self.durable_names, change);
             } else {
                 self.counts.names_lost += 1;

@@ -23,9 +23,13 @@ pub(super) const CUT: &str = "superseded-cut-";
 /// way leaves either that snapshot or what stood here before, in each case with the first of what came behind it; the
 /// next start does the rest ([`complete`]).
 pub fn supersede<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
-    if mutant::is(Mutant::LogsBeforeCopyStay) {
-        return Ok(());
+    if !mutant::is(Mutant::LogsBeforeCopyStay) {
+        put_away_all_but(disk, dirs, zxid)?;
     }
+    remove(disk, &dirs.snapshots.join(BEGUN))
+}
+
+fn put_away_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
     // The newest first, each for good before the next: what is left never has a hole.
     let logs = dirs.list_log_files(disk)?.into_iter().rev().map(|log| (&dirs.logs, log.name));
     let snapshots = dirs.list_snapshots(disk)?.into_iter().filter(|snapshot| snapshot.zxid != zxid);
@@ -65,21 +69,35 @@ pub(super) fn complete<D: Disk>(
     base: &SnapshotName,
     first: Option<Zxid>,
 ) -> Result<Vec<String>, StoreError> {
-    let (copies, mut snapshots) = (copies(disk, dirs)?, dirs.list_snapshots(disk)?);
-    if !snapshots.iter().any(|snapshot| copies.contains(&snapshot.zxid)) || mutant::is(Mutant::CutOffCopyStays) {
-        return Ok(Vec::new());
+    let Some(copy) = named_in(disk, dirs, BEGUN)?.pop() else { return Ok(Vec::new()) };
+    let was_written = dirs.list_snapshots(disk)?.iter().any(|snapshot| snapshot.zxid == copy);
+    let mut files = Vec::new();
+    if was_written && !mutant::is(Mutant::CutOffCopyStays) {
+        files = files_before(disk, dirs, base, first)?;
+        // The copy last: as long as it stands there, the next start goes on with this.
+        files.sort_by_key(|(_, name)| SnapshotName::parse(name).is_some_and(|snapshot| snapshot.zxid == copy));
     }
+    files.iter().try_for_each(|(dir, name)| set_aside(disk, dir, name, SUPERSEDED))?;
+    remove(disk, &dirs.snapshots.join(BEGUN))?;
+    Ok(files.into_iter().map(|(_, name)| name).collect())
+}
+
+/// Folders and names of the logs before that of `first`, or of all, and of the snapshots before `base`.
+fn files_before<'a, D: Disk>(
+    disk: &D,
+    dirs: &'a Dirs,
+    base: &SnapshotName,
+    first: Option<Zxid>,
+) -> Result<Vec<(&'a PathBuf, String)>, StoreError> {
+    let mut snapshots = dirs.list_snapshots(disk)?;
     snapshots.retain(|snapshot| snapshot.zxid <= base.zxid && snapshot != base);
-    // Copies last: as long as one stands there, the next start goes on with this.
-    snapshots.sort_by_key(|snapshot| copies.contains(&snapshot.zxid));
     let mut logs = dirs.list_log_files(disk)?;
     if let Some(first) = first {
         let read_from = logs.iter().map(|log| log.zxid).filter(|zxid| *zxid <= first).max();
         logs.retain(|log| Some(log.zxid) < read_from);
     }
     let logs = logs.into_iter().map(|log| (&dirs.logs, log.name));
-    let files = logs.chain(snapshots.into_iter().map(|snapshot| (&dirs.snapshots, snapshot.name)));
-    files.map(|(dir, name)| set_aside(disk, dir, &name, SUPERSEDED).map(|()| name)).collect()
+    Ok(logs.chain(snapshots.into_iter().map(|snapshot| (&dirs.snapshots, snapshot.name))).collect())
 }
 
 /// The zxid in the name of a file that was set aside.
@@ -151,14 +169,15 @@ pub fn forget_outdated<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>, S
 
 /// Says of which snapshots, one to a line: they are copies, and hold parts of transactions that had not come when they were written.
 const INCOMPLETE: &str = "incomplete-copy";
+/// Says of which snapshot: it is a copy that is being written, and once it is there, files of two histories stand side by side.
+const BEGUN: &str = "begun-copy";
 
 /// To be called before a copy of everything is written under this zxid.
 pub fn begin_copy<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
     // Should the power go, the copy before may be what a start finds.
     let before = incomplete(disk, dirs)?.filter(|before| *before != zxid && !mutant::is(Mutant::CopyBeforeForgotten));
-    let text: String = before.into_iter().chain([zxid]).map(|zxid| format!("{:x}\n", zxid.0)).collect();
-    let path = dirs.snapshots.join(INCOMPLETE);
-    replace_small(disk, &path, text.as_bytes()).map_err(StoreError::io(&path, "write the file"))
+    name_in(disk, dirs, INCOMPLETE, before.into_iter().chain([zxid]))?;
+    name_in(disk, dirs, BEGUN, [zxid].into_iter())
 }
 
 /// What the copy lacked has come. Should the power go first, it is taken to lack it, and that does no harm.
@@ -173,13 +192,20 @@ pub fn is_incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<bool, StoreError>
 
 /// The zxid of the newest snapshot, if it is such a copy.
 fn incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, StoreError> {
-    let copies = copies(disk, dirs)?;
+    let copies = named_in(disk, dirs, INCOMPLETE)?;
     Ok(dirs.list_snapshots(disk)?.first().map(|newest| newest.zxid).filter(|newest| copies.contains(newest)))
 }
 
-/// What [`INCOMPLETE`] names.
-fn copies<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<Zxid>, StoreError> {
-    let path = dirs.snapshots.join(INCOMPLETE);
+/// Replaces one of the two marks, durably.
+fn name_in<D: Disk>(disk: &D, dirs: &Dirs, mark: &str, zxids: impl Iterator<Item = Zxid>) -> Result<(), StoreError> {
+    let path = dirs.snapshots.join(mark);
+    let text: String = zxids.map(|zxid| format!("{:x}\n", zxid.0)).collect();
+    replace_small(disk, &path, text.as_bytes()).map_err(StoreError::io(&path, "write the file"))
+}
+
+/// The snapshots that one of the two marks names.
+fn named_in<D: Disk>(disk: &D, dirs: &Dirs, mark: &str) -> Result<Vec<Zxid>, StoreError> {
+    let path = dirs.snapshots.join(mark);
     let text = match read_small(disk, &path, 64) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         read => read.map_err(StoreError::io(&path, "read the file"))?,
@@ -262,7 +288,7 @@ mod tests {
 
     /// A server with a history up to 0x400000005, whose snapshots are the start and 0x400000003.
     fn with_history(seed: u64) -> (SimDisk, Dirs) {
-        let (disk, dirs) = (SimDisk::new(seed), Dirs::new(Path::new("/data"), None));
+        let (disk, dirs) = (SimDisk::new(seed), Dirs::new(Path::new("/data"), Some(Path::new("/datalog"))));
         dirs.open(&disk, true).expect("an empty disk");
         snapshot(&disk, &dirs, Zxid::ZERO);
         log(&disk, &dirs, &[Zxid::new(4, 1), Zxid::new(4, 2)]);
@@ -307,6 +333,48 @@ mod tests {
             }
         }
         assert!(cut_off > 500 && whole > 50, "{cut_off} {whole}");
+    }
+
+    /// Killed between a rename and the sync of its folder, it had acted on names that the next power cut took back.
+    #[test]
+    fn what_a_start_has_read_stays_when_the_power_goes() {
+        for seed in 0..2 * 30 * 16 {
+            let (disk, dirs) = with_history(seed);
+            disk.burn_fuse(seed / 2 % 30);
+            let _ = install(&disk, &dirs, [Zxid::new(4, 4), Zxid::new(4, 9)][seed as usize % 2]);
+            disk.orphan_files();
+            let read = examine(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default());
+            let read = read.expect("one of both").last_zxid;
+            disk.burn_fuse(seed / 60);
+            let started = start(&disk, &dirs).is_ok();
+            disk.power_cut();
+            let last = start(&disk, &dirs).expect("one of both").last_zxid;
+            assert!(last == read || !started && last == Zxid::new(4, 5), "seed {seed}: {read}, then {last}");
+        }
+    }
+
+    /// It was stopped before it served, and a server of Apache's has run there for a year.
+    #[test]
+    fn a_copy_that_was_not_cut_off_takes_nothing_away_later() {
+        let (disk, dirs) = with_history(1);
+        install(&disk, &dirs, Zxid::new(4, 9)).expect("room for it");
+        log(&disk, &dirs, &[Zxid::new(6, 1), Zxid::new(6, 2)]);
+        snapshot(&disk, &dirs, Zxid::new(6, 2));
+        assert!(start(&disk, &dirs).expect("it is whole").superseded.is_empty());
+    }
+
+    /// A server of Apache's writes on in its log behind a copy, and a purge takes the only sign of that away.
+    #[test]
+    fn no_learner_is_given_a_change_of_epochs_from_before_the_oldest_snapshot() {
+        for (oldest, peer, given) in [((6, 2), (4, 1), false), ((6, 2), (6, 1), true), ((4, 2), (4, 1), true)] {
+            let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+            dirs.open(&disk, true).expect("an empty disk");
+            log(&disk, &dirs, &[Zxid::new(4, 1), Zxid::new(4, 2), Zxid::new(6, 1), Zxid::new(6, 2), Zxid::new(6, 3)]);
+            snapshot(&disk, &dirs, Zxid::new(oldest.0, oldest.1));
+            let peer = Zxid::new(peer.0, peer.1);
+            let found = super::super::between(&disk, &dirs, Default::default(), peer, Zxid::new(6, 3), |_, _| Ok(()));
+            assert_eq!(found.is_ok(), given, "{oldest:?} {peer}");
+        }
     }
 
     /// A server of Apache's has run there meanwhile, which knows nothing of the mark.
