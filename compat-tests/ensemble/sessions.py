@@ -8,6 +8,8 @@ Arguments and last line as of scenario.py.
 """
 
 import os
+import signal
+import socket
 import struct
 import sys
 import time
@@ -86,12 +88,14 @@ def local_sessions(kinds, upgrading):
         ensemble.end()
 
 
+def connect_request(session, password, read_only):
+    return text(struct.pack(">iqiq", 0, 0, 8000, session) + text(password) + struct.pack(">b", read_only))
+
+
 def connect_raw(port, session, password, read_only):
     """The bytes of the answer to a ConnectRequest; none when it was closed."""
-    import socket
-    body = struct.pack(">iqiq", 0, 0, 8000, session) + text(password) + struct.pack(">b", read_only)
     with socket.create_connection(("127.0.0.1", port), timeout=5) as connection:
-        connection.sendall(struct.pack(">i", len(body)) + body)
+        connection.sendall(connect_request(session, password, read_only))
         try:
             return connection.recv(4096)
         except ConnectionResetError:
@@ -102,11 +106,9 @@ class ReadOnlyClient(Client):
     """A client that can do with reads."""
 
     def __init__(self, port, session=0, password=b"\0" * 16):
-        import socket
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=5)
         self.xid, self.events = 0, []
-        body = struct.pack(">iqiq", 0, 0, 8000, session) + text(password) + b"\1"
-        self.socket.sendall(struct.pack(">i", len(body)) + body)
+        self.socket.sendall(connect_request(session, password, True))
         answer = self.frame()
         _, self.timeout_ms, self.session = struct.unpack_from(">iiq", answer)
         self.password, self.read_only = answer[20:36], answer[36]
@@ -209,11 +211,43 @@ def long_farewell(kinds):
         ensemble.end()
 
 
+def unsure_leader(kinds):
+    """A leader that hears no quorum may have been deposed: it calls no session expired, and gives back those that it knows."""
+    ensemble = scenario.Ensemble(kinds, extra=["syncLimit=60", "maxSessionTimeout=60000"])
+    try:
+        ensemble.start()
+        leader = ensemble.leader()
+        *silent, left = (id for id in kinds if id != leader)
+        living, ended = (Client(ensemble.client(left), timeout_ms=60000) for _ in range(2))
+        living.drop()
+        ended.end()
+        try:
+            for id in silent:
+                scenario.freeze(ensemble.processes[id])
+            time.sleep(1.5)
+            Client(ensemble.client(left), session=living.session, password=living.password, timeout_ms=60000)
+            asking = socket.create_connection(("127.0.0.1", ensemble.client(left)), timeout=1)
+            asking.sendall(connect_request(ended.session, ended.password, False))
+            try:
+                raise AssertionError(f"it is told {asking.recv(4096).hex()} by a leader without a quorum")
+            except socket.timeout:
+                asking.settimeout(20)
+        finally:
+            for id in silent:
+                ensemble.processes[id].send_signal(signal.SIGCONT)
+        answer = asking.recv(20, socket.MSG_WAITALL)
+        assert answer[8:] == bytes(12), f"it is not told that its session has expired: {answer.hex()}"
+        return "the word comes when a quorum is heard"
+    finally:
+        ensemble.end()
+
+
 OX3, JAVA3 = {id: "ox" for id in (1, 2, 3)}, {id: "java" for id in (1, 2, 3)}
 scenario.SCENARIOS = [
     ("ox-local-upgrading", lambda kinds: local_sessions(kinds, True), OX3),
     ("ox-local-refusing", lambda kinds: local_sessions(kinds, False), OX3),
     ("ox-read-only", read_only, OX3),
+    ("ox-unsure-leader", unsure_leader, dict.fromkeys(range(1, 6), "ox")),
     ("java-local-upgrading", lambda kinds: local_sessions(kinds, True), JAVA3),
     ("java-local-refusing", lambda kinds: local_sessions(kinds, False), JAVA3),
     ("java-read-only", read_only, JAVA3),

@@ -421,7 +421,7 @@ impl Pipeline {
                 }
                 Output::Revalidate { link, data } => match self.revalidate(state, link, &data) {
                     Ok(answer) => {
-                        if let Some(link) = state.member.links.get(&link) {
+                        if let Some((link, answer)) = state.member.links.get(&link).zip(answer) {
                             wakes.send(link, &answer);
                         }
                     }

@@ -416,6 +416,12 @@ impl World {
                 }
                 let alive = p.engine.sessions.touch(session, timeout_ms, self.clock(n))
                     && !mutant::is(Mutant::LivingSessionRefused);
+                if let Role::Leading(leader) = &mut p.role
+                    && !alive
+                    && !leader.may_refuse(link, &data, self.clock(n))
+                {
+                    return Ok(());
+                }
                 let mut answer = session.to_bytes();
                 alive.encode(&mut answer);
                 self.send(n, p, link, Packet::with(kind::REVALIDATE, p.engine.zxid(), answer).encode());

@@ -20,7 +20,7 @@ const ZXIDS_LEFT: u32 = 1 << 24;
 /// Who really is further ahead does not accept the epoch, and is reached by later terms.
 const EPOCHS_AHEAD_MAX: i64 = 1 << 16;
 
-/// So many revalidations wait at most for a leader to be sure that it leads.
+/// So many revalidations wait at most for a leader to be sure that it leads; more are answered, as the original does.
 const REVALIDATIONS_MAX: usize = 1 << 20;
 
 /// Who votes, and the text that says so.
@@ -155,7 +155,7 @@ pub struct Leader {
     links: BTreeMap<LinkId, Link>,
     committed: Zxid,
     syncs: VecDeque<(Zxid, LinkId)>,
-    /// Sessions and timeouts that learners have asked about, until this server [`Leader::is_sure`].
+    /// Sessions and timeouts that learners have asked about in vain, until this server [`Leader::is_sure`].
     revalidations: Vec<(LinkId, [u8; 12])>,
     phase_deadline_ms: i64,
     next_ping_ms: i64,
@@ -308,9 +308,16 @@ impl Leader {
         self.retired.is_none() && self.active.voters.decide(self.granted_alone(), has)
     }
 
-    /// A session that this server does not know is said to have expired, which only one can say that is sure. Until then the
-    /// questions wait, in their order; if the term ends, their clients ask elsewhere.
-    fn revalidate(&mut self, now_ms: i64, out: &mut Vec<Output>) {
+    /// Whether a learner may be told now that a session has expired, which only one can say that [`Leader::is_sure`]. Otherwise its question
+    /// is put out again once this server is; if the term ends first, the client asks elsewhere.
+    pub fn may_refuse(&mut self, link: LinkId, asked: &[u8], now_ms: i64) -> bool {
+        let waits = !self.is_sure(now_ms) && self.revalidations.len() < REVALIDATIONS_MAX;
+        let Some(asked) = asked.first_chunk().filter(|_| waits) else { return true };
+        self.revalidations.push((link, *asked));
+        false
+    }
+
+    fn revalidate_again(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         if !self.revalidations.is_empty() && self.is_sure(now_ms) {
             let asked = std::mem::take(&mut self.revalidations).into_iter();
             out.extend(asked.map(|(link, data)| Output::Revalidate { link, data: Bytes::copy_from_slice(&data) }));
@@ -345,7 +352,7 @@ impl Leader {
         if let Err(violation) = self.handle(link, packet, now_ms, out) {
             self.close(link, violation.0, out);
         }
-        self.revalidate(now_ms, out);
+        self.revalidate_again(now_ms, out);
     }
 
     fn close(&mut self, link: LinkId, why: String, out: &mut Vec<Output>) {
@@ -372,13 +379,8 @@ impl Leader {
                         out.push(Output::Touched(packet.data.unwrap_or_default()));
                         Ok(())
                     }
-                    kind::REVALIDATE if self.revalidations.len() >= REVALIDATIONS_MAX => {
-                        Err(Violation::new("too many revalidations wait for a quorum to be heard"))
-                    }
                     kind::REVALIDATE => {
-                        let asked = packet.data.as_deref().and_then(<[u8]>::first_chunk);
-                        let short = || Violation::new("a revalidation without a session or its timeout");
-                        self.revalidations.push((id, *asked.ok_or_else(short)?));
+                        out.push(Output::Revalidate { link: id, data: packet.data.unwrap_or_default() });
                         Ok(())
                     }
                     // Another leads on: writes are not taken any more, and a sync behind one would seem to answer it.
@@ -611,7 +613,7 @@ impl Leader {
             }
         }
         // The oracle may have spoken.
-        self.revalidate(now_ms, out);
+        self.revalidate_again(now_ms, out);
         if now_ms >= self.next_ping_ms {
             self.ping(now_ms, Link::gets_proposals, out);
         }

@@ -79,17 +79,16 @@ impl Pipeline {
         Ok(())
     }
 
-    /// As leader: another member's client wants its session back.
+    /// As leader: another member's client wants its session back. The answer, unless it has to wait.
     pub(in crate::server) fn revalidate(
         &self,
         state: &mut State,
         link: LinkId,
         data: &[u8],
-    ) -> Result<Bytes, Violation> {
+    ) -> Result<Option<Bytes>, Violation> {
         let mut reader = Reader::unlimited(data);
         let short = |_| Violation::new("a revalidation without a session or its timeout");
         let (session, timeout_ms) = (reader.long().map_err(short)?, reader.int().map_err(short)?);
-        state.readings.add(metrics::REVALIDATE_COUNT, 1);
         let sessions = &mut state.engine.sessions;
         if sessions.standing(session) == Standing::Alive {
             sessions.set_owner(session, link);
@@ -98,11 +97,19 @@ impl Pipeline {
                 self.tell(old.reactor, Item::Close { number: old.number });
             }
         }
-        let alive = sessions.touch(session, timeout_ms, self.clock.now_ms());
+        let now_ms = self.clock.now_ms();
+        let alive = sessions.touch(session, timeout_ms, now_ms);
+        if let Machine::Leading(leader) = &mut state.member.machine
+            && !alive
+            && !leader.may_refuse(link, data, now_ms)
+        {
+            return Ok(None);
+        }
+        state.readings.add(metrics::REVALIDATE_COUNT, 1);
         let mut data = session.to_bytes();
         alive.encode(&mut data);
         // Nobody of the original looks at the number.
-        Ok(Packet::with(kind::REVALIDATE, state.engine.zxid(), data).encode())
+        Ok(Some(Packet::with(kind::REVALIDATE, state.engine.zxid(), data).encode()))
     }
 
     /// The sessions that another member has heard: a follower tells the leader when it is asked next.

@@ -271,26 +271,21 @@ fn a_leader_that_was_paused_is_not_sure_that_it_leads() {
 
 /// Seed 12009174 of the simulator: a member that was left behind with it told a client that its new session had expired.
 #[test]
-fn a_leader_that_is_not_sure_revalidates_no_session_until_it_is() {
-    let mut led = Led::of(&[1, 2, 3, 4, 5], history(&[z(1, 1)]));
-    let links = [(7, 2), (8, 1), (9, 4)];
-    links.into_iter().for_each(|(link, member)| led.greets(link, member, 1));
-    links.into_iter().for_each(|(link, _)| led.accepts(link, 1, z(1, 1)));
-    links.into_iter().for_each(|(link, _)| assert!(led.leader.join(link, z(1, 1), &mut led.out).is_some()));
-    links.into_iter().for_each(|(link, _)| led.ack(link, z(2, 0)));
-    let asks = |session: u8| Packet::with(kind::REVALIDATE, Zxid(-1), vec![session; 12]);
-    let mut answered = |link, packet, now_ms| -> Vec<(LinkId, u8)> {
-        led.leader.receive(link, packet, now_ms, &mut led.out);
+fn a_leader_that_is_not_sure_refuses_no_session_until_it_is() {
+    let mut led = of_three();
+    assert!(led.leader.may_refuse(7, &[1; 12], 0));
+    for (link, session) in [(7, 2), (8, 3), (7, 4)] {
+        assert!(!led.leader.may_refuse(link, &[session; 12], 200));
+    }
+    led.leader.closed(8);
+    let asked_again = |led: &mut Led| -> Vec<(LinkId, u8)> {
         let of = |output| if let Output::Revalidate { link, data } = output { Some((link, data[0])) } else { None };
         led.take().into_iter().filter_map(of).collect()
     };
-    assert_eq!(answered(7, asks(1), 0), [(7, 1)]);
-    assert_eq!(answered(7, asks(2), 200), []);
-    // That one is gone when the answers are given.
-    assert_eq!(answered(8, asks(3), 400), []);
-    assert_eq!(answered(8, Packet::with(kind::REVALIDATE, Zxid(-1), vec![0; 11]), 400), []);
-    assert_eq!(answered(7, asks(4), 400), []);
-    assert_eq!(answered(9, Packet::bare(kind::PING, Zxid(0)), 400), [(7, 2), (7, 4)]);
+    led.leader.tick(300, &mut led.out);
+    assert_eq!(asked_again(&mut led), []);
+    led.leader.receive(7, Packet::bare(kind::PING, Zxid(0)), 400, &mut led.out);
+    assert_eq!(asked_again(&mut led), [(7, 2), (7, 4)]);
 }
 
 #[test]
