@@ -1,22 +1,25 @@
 #!/usr/bin/env python3
-"""Members that come with the wrong dataDir: an older copy of their own, or that of another ensemble.
+"""Members that come with the wrong dataDir: an older copy of their own, or that of another ensemble; or with one in which the other kind
+of server has left old files beside a copy.
 
   folders.py OXKEEPER [JAVA_SERVER] [NAME...]
 
 Arguments and last line as of scenario.py. Scenarios of Java alone show what the original does.
 """
 
+import glob
 import os
 import re
 import shutil
 import signal
+import struct
 import sys
 import time
 
 import scenario
 from reconfig import Dynamic
-from scenario import JAVA3, OX3, Ensemble, check_everything
-from zk import Client
+from scenario import JAVA3, OX3, Ensemble, check_everything, freeze, wait_for
+from zk import Client, mode, word
 
 
 def epochs_are(folder, epoch):
@@ -139,6 +142,122 @@ def strange_folder(kinds, epoch):
         ensemble.end()
 
 
+def zxids_of(log):
+    """Those of the transactions in a log file."""
+    with open(log, "rb") as file:
+        data = file.read()
+    at, found = 16, []
+    while at + 12 <= len(data) and (length := struct.unpack_from(">i", data, at + 8)[0]):
+        found.append(struct.unpack_from(">q", data, at + 24)[0])
+        at += 12 + length + 1
+    return found
+
+
+def before_a_copy(ensemble):
+    """Member 3 leads, and will not use its log files for a learner. Returns what was written, and keeps member 2's folder of then."""
+    with open(f"{ensemble.folder}/3/zoo.cfg", "a") as file:
+        file.write("snapshotSizeFactor=-1\n")
+    ensemble.start_led_by_3()
+    paths = write(ensemble, 1, "before", 50)
+    ensemble.trees()
+    ensemble.kill(2)
+    shutil.copytree(f"{ensemble.folder}/2/data", f"{ensemble.folder}/old")
+    ensemble.start(2)
+    assert ensemble.leader() == 3
+    return paths + write(ensemble, 1, "also-before", 5)
+
+
+def missed(ensemble):
+    """What member 1 misses: the end of an epoch. The first transaction of the next one fits behind any, so no zxid shows that hole."""
+    paths = write(ensemble, 3, "missed", 600)
+    ensemble.kill(3)
+    ensemble.start(3)
+    wait_for(lambda: mode(ensemble.client(3)) == "leader")
+    return paths
+
+
+def leads_the_old(ensemble, paths):
+    """An Oxkeeper leads with member 1's folder, and member 2 comes with its own of before the copy: it must not be led across the hole."""
+    for id in list(ensemble.processes):
+        ensemble.kill(id)
+    shutil.rmtree(f"{ensemble.folder}/2/data")
+    shutil.move(f"{ensemble.folder}/old", f"{ensemble.folder}/2/data")
+    ensemble.kinds[1] = "ox"
+    with open(f"{ensemble.folder}/1/zoo.cfg", "a") as file:
+        file.write("snapshotSizeFactor=1000\n")
+    ensemble.start(1, 2)
+    assert ensemble.leader() == 1
+    ensemble.start(3)
+    ensemble.leader()
+    return f"{check_everything(ensemble, paths)} nodes"
+
+
+def hole_in_a_log(kinds):
+    """A Java server that gets a copy while it runs writes on in the log file that it has open: the hole is inside that file."""
+    ensemble = Ensemble(kinds)
+    try:
+        paths = before_a_copy(ensemble)
+        ensemble.trees()
+        freeze(ensemble.processes[1])
+        wait_for(lambda: "zk_synced_followers\t1" in word(ensemble.client(3), "mntr"))
+        paths += missed(ensemble)
+        ensemble.processes[1].send_signal(signal.SIGCONT)
+        wait_for(lambda: "zk_synced_followers\t2" in word(ensemble.client(3), "mntr"))
+        ensemble.leader()
+        paths += write(ensemble, 1, "after", 5)
+        wait_for(lambda: ensemble.has_logged(1, paths[-1]))
+        logs = [zxids_of(log) for log in glob.glob(f"{ensemble.folder}/1/data/version-2/log.*")]
+        assert [(zxids[0], 0x200000001 in zxids) for zxids in logs] == [(0x100000001, True)], logs
+        assert not ensemble.has_logged(1, "/missed-300")
+        return leads_the_old(ensemble, paths)
+    finally:
+        ensemble.end()
+
+
+def copy_is_cut_off(kinds, has_epoch):
+    """An Oxkeeper dies when a copy is written and its old files still stand. A Java server goes on there, and then an Oxkeeper again.
+    Before the copy's epoch is written, the Java server refuses the folder, as it does its own, until an Oxkeeper has started on it."""
+    ensemble = Ensemble(kinds)
+    data = f"{ensemble.folder}/1/data/version-2"
+    try:
+        paths = before_a_copy(ensemble)
+        ensemble.kill(1)
+        shutil.copytree(data, f"{data}.before")
+        paths += missed(ensemble)
+        ensemble.start(1)
+        ensemble.leader()
+        ensemble.kill(1)
+        # The folder of that moment: what was there before, the copy, its two marks, and the epochs.
+        [copy] = map(os.path.basename, glob.glob(f"{data}/snapshot.*"))
+        for name in [copy, "acceptedEpoch"] + ["currentEpoch"] * has_epoch:
+            shutil.copy(f"{data}/{name}", f"{data}.before")
+        shutil.rmtree(data)
+        shutil.move(f"{data}.before", data)
+        for mark in ("begun-copy", "incomplete-copy"):
+            with open(f"{data}/{mark}", "w") as file:
+                file.write(copy.removeprefix("snapshot.") + "\n")
+        if not has_epoch:
+            ensemble.kinds[1] = "java"
+            ensemble.start(1)
+            assert ensemble.processes[1].wait(60) == 1 and "is older than the last zxid" in ensemble.tail(1), ensemble.tail(1)
+            ensemble.kinds[1] = "ox"
+            ensemble.start(1)
+            ensemble.leader()
+            ensemble.kill(1)
+        ensemble.kinds[1] = "java"
+        ensemble.start(1)
+        ensemble.leader()
+        paths += write(ensemble, 1, "after", 5)
+        wait_for(lambda: ensemble.has_logged(1, paths[-1]))
+        check_everything(ensemble, paths)
+        said = leads_the_old(ensemble, paths)
+        left = sorted(os.listdir(data))
+        assert "superseded-log.100000001" in left and "begun-copy" not in left, left
+        return said
+    finally:
+        ensemble.end()
+
+
 JAVA_AMONG_OX, OX_AMONG_JAVA = {1: "java", 2: "ox", 3: "ox"}, {1: "ox", 2: "java", 3: "java"}
 scenario.SCENARIOS = [
     (f"{who}-{name}", run, kinds)
@@ -147,6 +266,10 @@ scenario.SCENARIOS = [
     for who, kinds in [("java", JAVA3), ("ox", OX3), ("java-among-ox", JAVA_AMONG_OX), ("ox-among-java", OX_AMONG_JAVA)]
 ] + [
     (f"{who}-strange-earlier-epoch", lambda kinds: strange_folder(kinds, 2), kinds) for who, kinds in [("java", JAVA3), ("ox", OX3)]
+] + [
+    ("java-leaves-a-hole-in-a-log", hole_in_a_log, JAVA_AMONG_OX),
+    ("java-finds-a-cut-off-copy", lambda kinds: copy_is_cut_off(kinds, True), OX_AMONG_JAVA),
+    ("java-finds-a-copy-without-its-epoch", lambda kinds: copy_is_cut_off(kinds, False), OX_AMONG_JAVA),
 ]
 
 if __name__ == "__main__":
