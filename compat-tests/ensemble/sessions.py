@@ -242,12 +242,51 @@ def unsure_leader(kinds):
         ensemble.end()
 
 
+def quiet_term(kinds):
+    """Before anybody has written, a new leader tells the zxid at which its epoch begins. A follower of the original refuses who has seen
+    that; an Oxkeeper takes the client, and tells it no zxid before that one (D14)."""
+    ensemble = scenario.Ensemble(kinds, extra=["maxSessionTimeout=120000"])
+    try:
+        ensemble.start_led_by_3()
+        first = Client(ensemble.client(3), timeout_ms=120000)
+        first.create("/node")
+        for id in (1, 2):
+            scenario.wait_for(lambda: ensemble.has_logged(id, "/node"))
+        ensemble.kill(3)
+        scenario.wait_for(lambda: f"Zxid: {2 << 32:#x}" in word(ensemble.client(2), "srvr"))
+        assert ensemble.leader() == 2
+
+        def moves_to(id, seen):
+            return Client(ensemble.client(id), 120000, first.session, first.password, seen=seen)
+        client = moves_to(2, first.zxid)
+        client.get("/node")
+        assert client.zxid == 2 << 32, hex(client.zxid)
+        if kinds[1] == "java":
+            try:
+                moves_to(1, client.zxid)
+            except ConnectionError:
+                return "it is refused"
+            raise AssertionError("the original takes it")
+        client = moves_to(1, client.zxid)
+        for ask in (client.get, client.sync, lambda path: client.exists(f"{path}/none"), lambda _: client.ping()):
+            ask("/node")
+            assert client.zxid == 2 << 32, hex(client.zxid)
+        client.set("/node", b"x")
+        assert client.zxid == (2 << 32) + 1, hex(client.zxid)
+        return "it is taken, and does not go back"
+    finally:
+        ensemble.end()
+
+
 OX3, JAVA3 = {id: "ox" for id in (1, 2, 3)}, {id: "java" for id in (1, 2, 3)}
 scenario.SCENARIOS = [
     ("ox-local-upgrading", lambda kinds: local_sessions(kinds, True), OX3),
     ("ox-local-refusing", lambda kinds: local_sessions(kinds, False), OX3),
     ("ox-read-only", read_only, OX3),
     ("ox-unsure-leader", unsure_leader, dict.fromkeys(range(1, 6), "ox")),
+    ("ox-quiet-term", quiet_term, OX3),
+    ("mixed-quiet-term", quiet_term, {1: "ox", 2: "java", 3: "java"}),
+    ("java-quiet-term", quiet_term, JAVA3),
     ("java-local-upgrading", lambda kinds: local_sessions(kinds, True), JAVA3),
     ("java-local-refusing", lambda kinds: local_sessions(kinds, False), JAVA3),
     ("java-read-only", read_only, JAVA3),

@@ -26,12 +26,12 @@ OPEN_ACL = struct.pack(">ii", 1, 31) + text("world") + text("anyone")
 
 class Client:
     """A session; `events` are what watches told: type and path. `session` and `password` of another client take its session over.
-    `at` is a port of this machine, or an address."""
+    `at` is a port of this machine, or an address; `seen` the last zxid that it was told."""
 
-    def __init__(self, at, timeout_ms=10000, session=0, password=b"\0" * 16, wait=5.0):
+    def __init__(self, at, timeout_ms=10000, session=0, password=b"\0" * 16, wait=5.0, seen=0):
         self.socket = socket.create_connection(address(at), timeout=wait)
         self.xid, self.events = 0, []
-        body = struct.pack(">iqiq", 0, 0, timeout_ms, session) + text(password) + b"\0"
+        body = struct.pack(">iqiq", 0, seen, timeout_ms, session) + text(password) + b"\0"
         self.socket.sendall(struct.pack(">i", len(body)) + body)
         answer = self.frame()
         _, self.timeout_ms, self.session = struct.unpack_from(">iiq", answer)

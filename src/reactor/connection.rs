@@ -156,6 +156,8 @@ pub struct Connection {
     pub(super) asked_ms: Option<i64>,
     /// It came while there was no leader.
     pub(super) read_only: bool,
+    /// The beginning of an epoch that the client has seen on a leader, while the tree here still has the zxid before it; otherwise 0.
+    pub(super) seen_ahead: i64,
     pub(super) lane: VecDeque<Waiting>,
     pub(super) writes_in_flight: usize,
     pub(super) lane_bytes: usize,
@@ -204,6 +206,7 @@ impl Connection {
             knows_read_only: false,
             asked_ms: None,
             read_only: false,
+            seen_ahead: 0,
             lane: VecDeque::new(),
             writes_in_flight: 0,
             lane_bytes: 0,
@@ -270,7 +273,9 @@ impl Connection {
     /// Output of a connection that ends has an end as well.
     pub(super) fn put(&mut self, frame: &[u8]) {
         if !matches!(self.state, State::Closing) {
+            let start = self.output.len();
             self.output.end().extend_from_slice(frame);
+            self.never_go_back(start);
         }
     }
 

@@ -556,6 +556,7 @@ impl Reactor {
             let answer = &connection.output.waiting()[start..];
             counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
         }
+        connection.never_go_back(start);
         if !actions.is_empty() {
             self.act(number, tree.zxid(), actions.drain(..), now_ms);
         }
@@ -575,7 +576,7 @@ impl Reactor {
                     let error = if found { ErrorCode::OK } else { ErrorCode::NO_WATCHER };
                     let open = |connection: &&mut Connection| !matches!(connection.state, State::Closing);
                     if let Some(connection) = self.connections.get_mut(&number).filter(open) {
-                        let size = connection.output.reply(xid, zxid.0, error);
+                        let size = connection.reply(xid, zxid.0, error);
                         let latency = connection.stats.last_latency_ms;
                         let op = OpCode::CHECK_WATCHES;
                         counts::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);
@@ -609,7 +610,7 @@ impl Reactor {
                 continue;
             };
             let zxid = tree.zxid().0;
-            let size = connection.output.reply(xid, zxid, error);
+            let size = connection.reply(xid, zxid, error);
             let latency = connection.replied(op, xid, zxid, since_ms, now_ms);
             self.stats.count(latency);
             counts::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);

@@ -1,7 +1,7 @@
 //! What waits for the sockets. The shell sends it and says how much was taken; what comes into it is written everywhere else in
 //! this room.
 
-use super::connection::{State, Waiting};
+use super::connection::{Connection, State, Waiting};
 use super::read::{begin_reply, end_reply};
 use super::{Buffer, LANE_BYTES_MAX, Number, Reactor};
 use crate::proto::ErrorCode;
@@ -13,6 +13,33 @@ impl Buffer {
         let frame = begin_reply(bytes, xid, zxid, error);
         end_reply(bytes, frame);
         bytes.len() - frame
+    }
+}
+
+impl Connection {
+    /// Appends a reply without a record that tells a zxid of the tree, and says how long it is.
+    pub(super) fn reply(&mut self, xid: i32, zxid: i64, error: ErrorCode) -> usize {
+        let start = self.output.len();
+        let size = self.output.reply(xid, zxid, error);
+        self.never_go_back(start);
+        size
+    }
+
+    /// Replies in the output from `start` on tell no zxid below the one that the client came with (MONOTONE): both name the same tree.
+    /// Events of what was missed keep their -1.
+    pub(super) fn never_go_back(&mut self, start: usize) {
+        if self.seen_ahead == 0 {
+            return;
+        }
+        let mut rest = &mut self.output.waiting_mut()[start..];
+        while let Some((length, behind)) = rest.split_first_chunk_mut::<4>() {
+            let frame;
+            (frame, rest) = behind.split_at_mut(u32::from_be_bytes(*length) as usize);
+            let zxid = frame[size_of::<i32>()..].first_chunk_mut().expect("a ReplyHeader: xid, zxid, err");
+            if (0..self.seen_ahead).contains(&i64::from_be_bytes(*zxid)) {
+                *zxid = self.seen_ahead.to_be_bytes();
+            }
+        }
     }
 }
 

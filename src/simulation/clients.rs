@@ -429,7 +429,7 @@ impl World {
         let Some(asked) = client.asked.pop_front().filter(|asked| asked.xid == header.xid) else {
             return self.check.fail(format!("ORDER-2: client {c} hears of {}, and it is not its turn", header.xid));
         };
-        let last = self.check.last_upto(client.last_seen);
+        let last = client.last_seen;
         if zxid < last {
             return self.check.fail(format!("D14: client {c} hears of {zxid} after {last}"));
         }
@@ -455,7 +455,7 @@ impl World {
             What::Read { op, path, watch } => {
                 let promised = client.promised.take();
                 let found = found(op, header.err, &mut reader);
-                let at_least = promised.unwrap_or_default().max(last);
+                let at_least = promised.unwrap_or_default().max(self.check.last_upto(last));
                 self.check.read(&path, &found, zxid, at_least, promised.is_some());
                 let kind = match (op, found.is_there()) {
                     (OpCode::GET_CHILDREN2, _) => Kind::Child,

@@ -87,11 +87,16 @@ impl Learning {
 
     /// The client comes by a new connection; the leader is asked.
     fn tries(&mut self) -> Client {
+        self.tries_after(Zxid::ZERO)
+    }
+
+    /// The same, when it has seen this.
+    fn tries_after(&mut self, Zxid(last_zxid_seen): Zxid) -> Client {
         let number = self.world.reactors[0].open("127.0.0.1:1".parse().unwrap(), 0);
         let client = Client { reactor: 0, number };
         let password = session::password(SESSION);
         let (session_id, password) = (SESSION, Some(&password[..]));
-        let request = ConnectRequest { protocol_version: 0, last_zxid_seen: 0, timeout_ms: 5000, session_id, password };
+        let request = ConnectRequest { protocol_version: 0, last_zxid_seen, timeout_ms: 5000, session_id, password };
         self.world.send_body(client, &request.to_bytes());
         assert_eq!(self.tells(kind::REVALIDATE).data.unwrap()[..8], SESSION.to_bytes());
         client
@@ -349,6 +354,32 @@ fn who_has_seen_the_beginning_of_this_term_has_seen_nothing_that_is_missing_here
             ConnectRequest { protocol_version: 0, last_zxid_seen, timeout_ms: 5000, session_id: 0, password: None };
         follower.world.send_body(Client { reactor: 0, number }, &request.to_bytes());
         assert_eq!(follower.world.closed.contains(&(0, number)), closed, "{last_zxid_seen:x}");
+    }
+}
+
+/// Those who have not seen it are not told of it: followers of the original would refuse them.
+#[test]
+fn monotone_who_has_seen_the_beginning_of_this_term_is_told_nothing_before_it() {
+    for seen in [Zxid::ZERO, z(0)] {
+        let mut follower = Learning::new(false);
+        follower.world.reactors[0].set_begun(z(0));
+        let client = follower.tries_after(seen);
+        follower.hears(kind::REVALIDATE, z(0), &[&SESSION.to_bytes()[..], &[1]].concat());
+        follower.world.wake();
+        follower.world.raw(client);
+        let root = Some(&b"/"[..]).to_bytes();
+        let ask = |xid: i32, op: OpCode, record: &[u8]| [&xid.to_bytes(), &op.0.to_bytes(), record].concat();
+        follower.world.get(client, 1, "/none", false);
+        follower.world.send_body(client, &ask(2, OpCode::CHECK_WATCHES, &[root.clone(), 3i32.to_bytes()].concat()));
+        follower.world.send_body(client, &ask(3, OpCode::SYNC, &root));
+        // It travels with the write.
+        follower.world.get(client, 4, "/none", false);
+        follower.world.create(client, 5, "/a", 0);
+        follower.hears(kind::SYNC, Zxid::ZERO, &[]);
+        follower.learns_create(kind::PROPOSAL, 1, 5, "/a");
+        follower.commits(1);
+        let told: Vec<_> = follower.world.replies(client).iter().map(|reply| Zxid(reply.zxid)).collect();
+        assert_eq!(told, [seen, seen, seen, seen, z(1)]);
     }
 }
 
