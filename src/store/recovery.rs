@@ -95,13 +95,20 @@ pub fn recover<D: Disk>(
     for dir in [&dirs.snapshots, &dirs.logs].into_iter().filter(|_| !mutant::is(Mutant::StartTrustsNames)) {
         disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the folder"))?;
     }
-    let (mut recovered, tail) = read_all(disk, dirs, options, restore)?;
+    let (mut recovered, mut tail) = read_all(disk, dirs, options, restore)?;
+    let mut stranded = Vec::new();
+    while let Some((base, summary)) = &recovered.snapshot
+        && supersede::set_aside_stranded(disk, dirs, base, summary, recovered.last_zxid)?
+    {
+        stranded.push(base.name.clone());
+        (recovered, tail) = read_all(disk, dirs, options, restore)?;
+    }
     if let Some((path, end)) = &tail.last_end {
         save_tail(disk, path, *end)?;
     }
     tidy(disk, &recovered.ends, tail.empty)?;
     if let Some((base, _)) = &recovered.snapshot {
-        recovered.superseded = supersede::complete(disk, dirs, base, recovered.first_zxid)?;
+        recovered.superseded = [stranded, supersede::complete(disk, dirs, base, recovered.first_zxid)?].concat();
     }
     if recovered.snapshot.is_none() && recovered.replayed == 0 {
         settle_fresh(disk, dirs, options.autocreate_db, &mut recovered);

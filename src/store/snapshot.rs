@@ -41,6 +41,13 @@ pub struct SnapshotSummary {
     pub last_zxid: Option<Zxid>,
 }
 
+impl SnapshotSummary {
+    /// The last transaction of which it may hold parts, if either section says so.
+    pub fn seen(&self) -> Option<Zxid> {
+        self.last_zxid.max(self.digest.map(|(at, _)| at))
+    }
+}
+
 /// Why a file is not a snapshot.
 #[derive(Debug, thiserror::Error)]
 #[error("offset {offset}: {why}")]

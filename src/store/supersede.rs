@@ -9,6 +9,7 @@ use super::disk::{Disk, DiskFile, copy_data, read_small, replace_small};
 use super::error::StoreError;
 use super::log_reader::HEADER;
 use super::purge::RETAIN_MIN;
+use super::snapshot::SnapshotSummary;
 use crate::mutant::{self, Mutant};
 use crate::proto::Zxid;
 use std::io;
@@ -60,6 +61,31 @@ fn put_away_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), St
     files.iter().try_for_each(|(dir, name)| set_aside(disk, dir, name, SUPERSEDED))
 }
 
+/// Logs go first, so a crash may leave the snapshot `base` without those that were written meanwhile: it holds parts of transactions behind
+/// the `last` one that is there. It is set aside then, and the start has to read again. That takes a snapshot whose name is beyond the copy:
+/// Apache's server names one by the beginning of its epoch, of which nothing may have been committed.
+pub(super) fn set_aside_stranded<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    base: &SnapshotName,
+    summary: &SnapshotSummary,
+    last: Zxid,
+) -> Result<bool, StoreError> {
+    // The beginning of an epoch is in no log.
+    let lacks_logs = summary.seen().is_some_and(|seen| seen > last && seen.counter() > 0);
+    let is_stranded = lacks_logs && cut_off_copy(disk, dirs)?.is_some_and(|copy| copy < base.zxid);
+    if is_stranded {
+        set_aside(disk, &dirs.snapshots, &base.name, SUPERSEDED)?;
+    }
+    Ok(is_stranded)
+}
+
+/// The copy that was begun and written, while files of another history may still stand beside it.
+fn cut_off_copy<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, StoreError> {
+    let Some(copy) = named_in(disk, dirs, BEGUN)?.pop() else { return Ok(None) };
+    Ok(dirs.list_snapshots(disk)?.iter().any(|snapshot| snapshot.zxid == copy).then_some(copy))
+}
+
 /// Ends what a crash has left of [`supersede`], whichever history has won: sets aside what is before the snapshot `base` that a start
 /// has read, and before the log of the `first` transaction that it has replayed. None of that may lead up to `base`, and yet the logs of
 /// the next epoch would fit behind it. What the start has read stays, whoever wrote it. Returns the names.
@@ -69,10 +95,11 @@ pub(super) fn complete<D: Disk>(
     base: &SnapshotName,
     first: Option<Zxid>,
 ) -> Result<Vec<String>, StoreError> {
-    let Some(copy) = named_in(disk, dirs, BEGUN)?.pop() else { return Ok(Vec::new()) };
-    let was_written = dirs.list_snapshots(disk)?.iter().any(|snapshot| snapshot.zxid == copy);
+    if !disk.is_file(&dirs.snapshots.join(BEGUN)) {
+        return Ok(Vec::new());
+    }
     let mut files = Vec::new();
-    if was_written && !mutant::is(Mutant::CutOffCopyStays) {
+    if let Some(copy) = cut_off_copy(disk, dirs)?.filter(|_| !mutant::is(Mutant::CutOffCopyStays)) {
         files = files_before(disk, dirs, base, first)?;
         // The copy last: as long as it stands there, the next start goes on with this.
         files.sort_by_key(|(_, name)| SnapshotName::parse(name).is_some_and(|snapshot| snapshot.zxid == copy));
@@ -333,6 +360,35 @@ mod tests {
             }
         }
         assert!(cut_off > 500 && whole > 50, "{cut_off} {whole}");
+    }
+
+    /// Seed 15015982 of the simulator: it led with parts of transactions that never were.
+    #[test]
+    fn a_copy_that_was_cut_off_leaves_no_snapshot_without_the_logs_of_what_it_has_seen() {
+        let (mut old, mut copies) = (0, 0);
+        for seed in 0..30 * 8 {
+            let (disk, dirs) = with_history(seed);
+            let (begun, seen) = (Zxid::new(6, 0), Zxid::new(6, 2));
+            let mut fuzzy = SnapshotWriter::begin(&disk, &dirs, begun, Compression::None, &[], [].into_iter())
+                .expect("room for it");
+            fuzzy.node("", None, -1, &Default::default()).expect("room for it");
+            let digest = crate::proto::txn::TxnDigest { version: 2, tree_digest: 1 };
+            fuzzy.finish(Some((seen, digest)), Some(seen)).expect("room for it");
+            log(&disk, &dirs, &[Zxid::new(6, 1)]);
+            log(&disk, &dirs, &[seen]);
+            disk.burn_fuse(seed % 30);
+            let _ = install(&disk, &dirs, Zxid::new(4, 5));
+            disk.power_cut();
+            // So is the next start.
+            disk.burn_fuse(seed / 30);
+            let _ = start(&disk, &dirs);
+            disk.power_cut();
+            let found = start(&disk, &dirs).expect("one of both");
+            let is_old = found.snapshot.is_some_and(|(base, _)| base.zxid == begun);
+            assert!(!is_old || found.last_zxid == seen, "seed {seed}: {}", found.last_zxid);
+            *(if is_old { &mut old } else { &mut copies }) += 1;
+        }
+        assert!(old > 20 && copies > 20, "{old} {copies}");
     }
 
     /// Killed between a rename and the sync of its folder, it had acted on names that the next power cut took back.

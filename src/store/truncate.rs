@@ -84,7 +84,7 @@ pub fn base_snapshot<D: Disk>(
         let mut latest = Latest(name.zxid);
         let Ok(Ok(summary)) = load(disk, dirs, name, &mut latest) else { continue };
         // Neither section says where the walk over the tree ended: access lists and sessions may be from any time.
-        let Some(ended) = summary.last_zxid.max(summary.digest.map(|(at, _)| at)) else {
+        let Some(ended) = summary.seen() else {
             why = "the snapshots that may be old enough do not say what they have seen, as those of Apache's servers before 3.6: such data \
                    can only be restored as a whole";
             continue;

@@ -224,7 +224,7 @@ pub fn newest(from: &Dirs) -> Result<(SnapshotName, Zxid), Failure> {
         let mut seen = Latest(name.zxid);
         let stream = Decompress::new(FileStream::new(Arc::new(file), 0), name.compression);
         if let Ok(summary) = read_snapshot(stream, name.zxid, &mut seen) {
-            let ended = summary.last_zxid.max(summary.digest.map(|(at, _)| at)).unwrap_or_default();
+            let ended = summary.seen().unwrap_or_default();
             return Ok((name, seen.0.max(ended)));
         }
     }

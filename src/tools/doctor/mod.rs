@@ -279,7 +279,7 @@ fn behind_the_walk(recovered: &Recovered, report: &mut Report) {
         );
         let remedy = "Put the missing logs back, or let the member copy from the others";
         report.findings.push(Finding::new(Level::Risk, text).remedy(remedy));
-    } else if let Some(ended) = summary.last_zxid.max(summary.digest.map(|(at, _)| at)).filter(|ended| *ended > last) {
+    } else if let Some(ended) = summary.seen().filter(|ended| *ended > last) {
         let text = format!(
             "{} was finished at {ended}, but the logs end with {last}; no change of a node is missing",
             name.name
