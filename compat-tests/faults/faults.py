@@ -47,7 +47,7 @@ def missing():
     name = f"oxf-try-{os.getpid()}"
     try:
         run("ip", "netns", "add", name)
-        run("ip", "netns", "exec", name, "nft", "add table inet faults")
+        run("nsenter", f"--net=/var/run/netns/{name}", "nft", "add table inet faults")
     except RuntimeError as error:
         return f"this kernel gives no network namespace: {error}"
     finally:

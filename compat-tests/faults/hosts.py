@@ -40,9 +40,9 @@ class Network:
             veth, end = self.link(n, path), f"eth{path}"
             run("ip", "link", "add", veth, "type", "veth", "peer", "name", end, "netns", name)
             run("ip", "link", "set", veth, "master", self.bridge(path), "up")
-            run("ip", "-n", name, "addr", "add", f"{self.address(n, path)}/24", "dev", end)
-            run("ip", "-n", name, "link", "set", end, "up")
-        run("ip", "-n", name, "link", "set", "lo", "up")
+            self.inside(n, "ip", "addr", "add", f"{self.address(n, path)}/24", "dev", end)
+            self.inside(n, "ip", "link", "set", end, "up")
+        self.inside(n, "ip", "link", "set", "lo", "up")
         rules = "table inet faults { chain in { type filter hook input priority 0; }; chain out { type filter hook output priority 0; }; }"
         self.inside(n, "nft", rules)
 
@@ -59,7 +59,8 @@ class Network:
         return f"{self.subnets[path]}.{n}"
 
     def inside(self, n, *words):
-        return run("ip", "netns", "exec", self.host(n), *words)
+        # Not `ip netns exec`: it copies the mounts of all disks, and one that another campaign mounts again meanwhile stays without power.
+        return run("nsenter", f"--net=/var/run/netns/{self.host(n)}", *words)
 
     def cut(self, source, target, path=0):
         """What `source` sends does not arrive at `target`."""
