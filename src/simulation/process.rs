@@ -271,6 +271,7 @@ struct Witness {
 
 impl Restore for Witness {
     fn clear(&mut self) {
+        self.records.clear();
         self.replay.clear();
     }
     fn session(&mut self, id: i64, timeout_ms: i32) {

@@ -63,7 +63,8 @@ fn put_away_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), St
 
 /// Logs go first, so a crash may leave the snapshot `base` without those that were written meanwhile: it holds parts of transactions behind
 /// the `last` one that is there. It is set aside then, and the start has to read again. That takes a snapshot whose name is beyond the copy:
-/// Apache's server names one by the beginning of its epoch, of which nothing may have been committed.
+/// Apache's server names one by the beginning of its epoch, of which nothing may have been committed. Others are beyond it only where
+/// the leader has lost data, and their logs do not fit behind the copy.
 pub(super) fn set_aside_stranded<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -73,7 +74,8 @@ pub(super) fn set_aside_stranded<D: Disk>(
 ) -> Result<bool, StoreError> {
     // The beginning of an epoch is in no log.
     let lacks_logs = summary.seen().is_some_and(|seen| seen > last && seen.counter() > 0);
-    let is_stranded = lacks_logs && cut_off_copy(disk, dirs)?.is_some_and(|copy| copy < base.zxid);
+    let is_stranded =
+        lacks_logs && base.zxid.counter() == 0 && cut_off_copy(disk, dirs)?.is_some_and(|copy| copy < base.zxid);
     if is_stranded {
         set_aside(disk, &dirs.snapshots, &base.name, SUPERSEDED)?;
     }
