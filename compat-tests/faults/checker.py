@@ -40,9 +40,10 @@ def floor_of(since, logs):
     return max(first, since)
 
 
-def check(history, final, logs, floor=0):
+def check(history, final, logs, floor=0, java=()):
     """`final`: member -> {path: (value, mzxid, version)} when all is quiet. `logs`: member -> {zxid: body of the record}, and
-    `floor`, from where on they are whole. What was written before is still judged by versions, reads and the end."""
+    `floor`, from where on they are whole. What was written before is still judged by versions, reads and the end. `java`: the members that
+    are Apache's servers."""
     found = Violations()
     logged = merge_logs(logs, found)
     acknowledged_are_logged(history, logged, floor, found)
@@ -50,7 +51,7 @@ def check(history, final, logs, floor=0):
     versions = version_tables(history, states, found)
     reads_are_current(history, versions, found)
     sessions_never_go_back(history, found)
-    real_time(history, found)
+    real_time(history, java, found)
     pipelines(history, logged, floor, found)
     return found
 
@@ -178,8 +179,9 @@ def sessions_never_go_back(history, found):
             found.add("MONOTONE", f"the reply is older than the write: {record}")
 
 
-def real_time(history, found):
-    """What was acknowledged before something else began comes first: all writes, and reads behind a sync."""
+def real_time(history, java, found):
+    """What was acknowledged before something else began comes first: all writes, and reads behind a sync. Not on a server of Java: as
+    leader it answers its own clients' syncs ahead of commits that followers have told already (`CommitProcessor`, `matchSyncs` is off)."""
     done = sorted((r.returned, r.mzxid) for r in history if r.outcome == OK and r.kind in ("set", "multi", "create"))
     times, highest, top = [at for at, _ in done], [], 0
     for _, zxid in done:
@@ -193,7 +195,7 @@ def real_time(history, found):
     synced = {}
     for record in history:
         if record.kind == "sync":
-            synced[record.session] = record if record.outcome == OK else None
+            synced[record.session] = record if record.outcome == OK and record.server not in java else None
         elif record.outcome == OK and record.kind in ("set", "multi", "create"):
             if record.mzxid < before(record.invoked):
                 found.add("LINEAR", f"{before(record.invoked):#x} was acknowledged before it began: {record}")
