@@ -28,6 +28,12 @@ class Disk:
         self.attach()
 
     def attach(self):
+        # Whoever has copied the mounts, as some scenarios do, keeps the file system alive: it would come back without power.
+        end = time.time() + 300
+        while run("losetup", "--associated", self.file):
+            if time.time() > end:
+                raise RuntimeError(f"{self.file} is still mounted in another name space")
+            time.sleep(0.05)
         run("mount", "-o", "loop", self.file, self.mount)
         # Its removal may have been lost with the power.
         self.free()
