@@ -8,6 +8,7 @@ Arguments and last line as of scenario.py.
 """
 
 import os
+import select
 import signal
 import socket
 import struct
@@ -212,32 +213,41 @@ def long_farewell(kinds):
 
 
 def unsure_leader(kinds):
-    """A leader that hears no quorum may have been deposed: it calls no session expired, and gives back those that it knows."""
-    ensemble = scenario.Ensemble(kinds, extra=["syncLimit=60", "maxSessionTimeout=60000"])
+    """A leader whose quorum does not answer may have been deposed, however short a time ago it was heard: it calls no session expired,
+    and gives back those that it knows (D13)."""
+    ensemble = scenario.Ensemble(kinds, extra=["tickTime=2000", "syncLimit=30", "maxSessionTimeout=60000"])
+
+    def asks(id):
+        asking = socket.create_connection(("127.0.0.1", ensemble.client(id)), timeout=20)
+        asking.sendall(connect_request(ended.session, ended.password, False))
+        return asking
+
+    def is_told(asking):
+        answer = asking.recv(20, socket.MSG_WAITALL)
+        assert answer[8:] == bytes(12), f"it is not told that its session has expired: {answer.hex()}"
+
     try:
-        ensemble.start()
-        leader = ensemble.leader()
-        *silent, left = (id for id in kinds if id != leader)
+        ensemble.start(5, 4, 3)
+        assert ensemble.leader() == 5, ensemble.modes()
+        ensemble.start(2, 1)
+        ensemble.leader()
+        left, *silent = 1, 2, 3, 4
         living, ended = (Client(ensemble.client(left), timeout_ms=60000) for _ in range(2))
         living.drop()
         ended.end()
         try:
             for id in silent:
                 scenario.freeze(ensemble.processes[id])
-            time.sleep(1.5)
             Client(ensemble.client(left), session=living.session, password=living.password, timeout_ms=60000)
-            asking = socket.create_connection(("127.0.0.1", ensemble.client(left)), timeout=1)
-            asking.sendall(connect_request(ended.session, ended.password, False))
-            try:
-                raise AssertionError(f"it is told {asking.recv(4096).hex()} by a leader without a quorum")
-            except socket.timeout:
-                asking.settimeout(20)
+            asking = asks(left)
+            assert asks(5).recv(4096) == b"", "a leader without a quorum does not send its client elsewhere"
+            assert not select.select([asking], [], [], 0)[0], "a follower has an answer of a leader without a quorum"
         finally:
             for id in silent:
                 ensemble.processes[id].send_signal(signal.SIGCONT)
-        answer = asking.recv(20, socket.MSG_WAITALL)
-        assert answer[8:] == bytes(12), f"it is not told that its session has expired: {answer.hex()}"
-        return "the word comes when a quorum is heard"
+        is_told(asking)
+        is_told(asks(5))
+        return "the word comes when a quorum has answered"
     finally:
         ensemble.end()
 
@@ -284,6 +294,8 @@ scenario.SCENARIOS = [
     ("ox-local-refusing", lambda kinds: local_sessions(kinds, False), OX3),
     ("ox-read-only", read_only, OX3),
     ("ox-unsure-leader", unsure_leader, dict.fromkeys(range(1, 6), "ox")),
+    ("mixed-unsure-leader", unsure_leader, {1: "java", 2: "java", 3: "java", 4: "java", 5: "ox"}),
+    ("java38-unsure-leader", unsure_leader, {1: "ox", 2: "java38", 3: "java38", 4: "java38", 5: "ox"}),
     ("ox-quiet-term", quiet_term, OX3),
     ("mixed-quiet-term", quiet_term, {1: "ox", 2: "java", 3: "java"}),
     ("java-quiet-term", quiet_term, JAVA3),

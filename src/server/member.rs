@@ -11,7 +11,7 @@ use super::known::Known;
 use super::link::Link;
 use super::pipeline::{Pipeline, State, Wakes};
 use super::reactor_thread::LONE_MS;
-use super::resume::Asker;
+use super::resume::{Asker, refusal};
 use crate::config::Ensemble;
 use crate::engine::{Engine, SessionTable};
 use crate::membership::Consequence;
@@ -411,7 +411,7 @@ impl Pipeline {
                 Output::Request { link, data, ids } if state.member.role.learns() => {
                     self.relay(state, link, data, ids, wakes);
                 }
-                Output::Revalidate { link, data } if state.member.role.learns() => {
+                Output::Revalidate { link, data, .. } if state.member.role.learns() => {
                     self.relay_revalidation(state, link, data, wakes);
                 }
                 Output::Request { link, data, ids } => {
@@ -419,14 +419,12 @@ impl Pipeline {
                         self.hang_up(state, link, violation);
                     }
                 }
-                Output::Revalidate { link, data } => match self.revalidate(state, link, &data) {
-                    Ok(answer) => {
-                        if let Some((link, answer)) = state.member.links.get(&link).zip(answer) {
-                            wakes.send(link, &answer);
-                        }
+                Output::Revalidate { link, data, sure } => {
+                    if let Err(violation) = self.revalidate(state, link, &data, sure, wakes) {
+                        self.hang_up(state, link, violation);
                     }
-                    Err(violation) => self.hang_up(state, link, violation),
-                },
+                }
+                Output::Refuse { client, expired } => self.tell(client.0, refusal(client, expired)),
                 Output::Touched(data) => self.touched(state, &data),
                 Output::SyncOf(link) => state.member.syncs.push_back(Syncing::Observer(link)),
                 Output::Outrun { link, member, accepted } => {

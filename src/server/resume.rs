@@ -6,10 +6,10 @@ use super::in_flight::InFlight;
 use super::member::Machine;
 use super::pipeline::{Pipeline, State};
 use crate::engine::ConnectionKey;
-use crate::proto::session::SessionId;
+use crate::proto::session::{self, SessionId};
 use crate::proto::{OpCode, Zxid};
 use crate::reactor::Item;
-use crate::zab::LinkId;
+use crate::zab::{Client, LinkId, Output};
 
 /// Whom an answer of the leader's about a session is for. Each session has as many as it was asked for, in that order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +20,11 @@ pub(super) enum Asker {
     Observer(LinkId),
     /// It was sent away.
     Nobody,
+}
+
+/// What a reactor is told of an [`Output::Refuse`].
+pub(super) fn refusal((_, number): Client, expired: bool) -> Item {
+    if expired { Item::SessionRefused { number } } else { Item::Close { number } }
 }
 
 impl State {
@@ -80,6 +85,7 @@ impl Pipeline {
         password: Option<&[u8]>,
         timeout_ms: i32,
         replies: &mut Vec<(u16, Item)>,
+        out: &mut Vec<Output>,
     ) {
         // Even before the password is looked at, as in the original.
         let (sessions, number) = (state.engine.table_of(session), connection.number);
@@ -87,13 +93,13 @@ impl Pipeline {
             replies.push((old.reactor, Item::Close { number: old.number }));
         }
         let Some(attached) = sessions.attach(session, password, timeout_ms, connection, self.clock.now_ms()) else {
-            let is_sure = match &state.member.machine {
-                Machine::Leading(leader) => leader.is_sure(self.clock.now_ms()),
-                _ => true,
+            return match &mut state.member.machine {
+                Machine::Leading(leader) if password == Some(&session::password(session)[..]) => {
+                    leader.refuse((connection.reactor, number), self.clock.now_ms(), out);
+                }
+                // No leader would take that password.
+                _ => replies.push((connection.reactor, Item::SessionRefused { number })),
             };
-            // Otherwise the client tries again, perhaps elsewhere: its session may have begun with another leader.
-            let refusal = if is_sure { Item::SessionRefused { number } } else { Item::Close { number } };
-            return replies.push((connection.reactor, refusal));
         };
         sessions.set_owner(session, 0);
         let behind = state.in_flight.last_of(session).is_some()

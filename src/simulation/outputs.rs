@@ -405,10 +405,10 @@ impl World {
                 }
                 self.submit(n, p, session, xid, op, body, link, None)?;
             }
-            Output::Revalidate { link, data } => {
+            Output::Revalidate { link, data, sure } => {
                 let mut reader = Reader::unlimited(&data);
                 let (session, timeout_ms) = (reader.long().unwrap_or(0), reader.int().unwrap_or(1000));
-                if p.engine.sessions.standing(session) == Standing::Alive {
+                if !sure && p.engine.sessions.standing(session) == Standing::Alive {
                     p.engine.sessions.set_owner(session, link);
                     if let Some(old) = p.engine.sessions.connection(session) {
                         p.delivery.items.push(Item::Close { number: old.number });
@@ -416,15 +416,21 @@ impl World {
                 }
                 let alive = p.engine.sessions.touch(session, timeout_ms, self.clock(n))
                     && !mutant::is(Mutant::LivingSessionRefused);
+                let mut out = Vec::new();
                 if let Role::Leading(leader) = &mut p.role
-                    && !alive
-                    && !leader.may_refuse(link, &data, self.clock(n))
+                    && !sure
+                    && !leader.may_answer(link, &data, alive, &mut out)
                 {
+                    out.into_iter().rev().for_each(|output| p.outputs.push_front(output));
                     return Ok(());
                 }
                 let mut answer = session.to_bytes();
                 alive.encode(&mut answer);
                 self.send(n, p, link, Packet::with(kind::REVALIDATE, p.engine.zxid(), answer).encode());
+            }
+            Output::Refuse { client: (_, number), expired } => {
+                p.delivery.items.push(if expired { Item::SessionRefused { number } } else { Item::Close { number } });
+                self.turn_later(n, p);
             }
             Output::Touched(data) => {
                 let now = self.clock(n);

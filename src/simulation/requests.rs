@@ -228,19 +228,17 @@ impl World {
                 if let Some(old) = sessions.connection(session).filter(|old| *old != connection) {
                     p.delivery.items.push(Item::Close { number: old.number });
                 }
-                if let Role::Leading(leader) = &p.role {
-                    let is_sure = leader.is_sure(now);
-                    let attached = sessions.attach(session, password.as_deref(), timeout_ms, connection, now);
-                    if attached.is_some() {
-                        sessions.set_owner(session, 0);
-                    }
-                    p.delivery.items.push(match attached {
-                        Some(attached) => {
-                            Item::SessionOpened { number, session, timeout_ms, touch: attached.touch, behind: false }
-                        }
-                        None if !is_sure => Item::Close { number },
-                        None => Item::SessionRefused { number },
-                    });
+                if let Role::Leading(leader) = &mut p.role {
+                    let Some(attached) = sessions.attach(session, password.as_deref(), timeout_ms, connection, now)
+                    else {
+                        let mut out = Vec::new();
+                        leader.refuse((connection.reactor, number), now, &mut out);
+                        p.outputs.extend(out);
+                        return Ok(());
+                    };
+                    sessions.set_owner(session, 0);
+                    let touch = attached.touch;
+                    p.delivery.items.push(Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
                 } else {
                     let mut data = session.to_bytes();
                     timeout_ms.encode(&mut data);

@@ -3,6 +3,7 @@
 
 mod broadcast;
 mod discovery;
+mod doubts;
 
 use super::packet::put_history;
 use super::{History, LinkId, Output, Packet, Plan, ServerId, Times, Violation, Voters, kind};
@@ -11,7 +12,10 @@ use crate::mutant::{self, Mutant};
 use crate::proto::{OpCode, Zxid};
 use crate::store::Epochs;
 use bytes::Bytes;
+use doubts::Doubts;
 use std::collections::{BTreeMap, VecDeque};
+
+pub use doubts::Client;
 
 /// So many numbers of an epoch are left unused: a term ends before it runs out of them.
 const ZXIDS_LEFT: u32 = 1 << 24;
@@ -19,9 +23,6 @@ const ZXIDS_LEFT: u32 = 1 << 24;
 /// A term moves the epoch no further than this, whatever members say: there are only 2^31, and one that was taken up is gone for good.
 /// Who really is further ahead does not accept the epoch, and is reached by later terms.
 const EPOCHS_AHEAD_MAX: i64 = 1 << 16;
-
-/// So many revalidations wait at most for a leader to be sure that it leads; more are answered, as the original does.
-const REVALIDATIONS_MAX: usize = 1 << 20;
 
 /// Who votes, and the text that says so.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,6 +116,10 @@ struct Link {
     /// A proposal that it has not acknowledged, and since when it has acknowledged none.
     awaited: Option<(Zxid, i64)>,
     acked: Zxid,
+    /// The last round of [`Doubts`] that it has answered.
+    round: i64,
+    /// Questions of its own that wait there.
+    doubts: usize,
 }
 
 impl Link {
@@ -155,8 +160,7 @@ pub struct Leader {
     links: BTreeMap<LinkId, Link>,
     committed: Zxid,
     syncs: VecDeque<(Zxid, LinkId)>,
-    /// Sessions and timeouts that learners have asked about in vain, until this server [`Leader::is_sure`].
-    revalidations: Vec<(LinkId, [u8; 12])>,
+    doubts: Doubts,
     phase_deadline_ms: i64,
     next_ping_ms: i64,
     /// When a quorum was last heard.
@@ -228,7 +232,7 @@ impl Leader {
             logged: BTreeMap::new(),
             links: BTreeMap::new(),
             syncs: VecDeque::new(),
-            revalidations: Vec::new(),
+            doubts: Doubts::default(),
             phase_deadline_ms: i64::MAX,
             next_ping_ms: i64::MAX,
             healthy_ms: 0,
@@ -299,31 +303,6 @@ impl Leader {
         self.syncs.len()
     }
 
-    /// Whether a quorum has been heard within a tick. One that has not, such as a leader that was paused, may be the last to learn that
-    /// others have elected another: what it does not know may be there. So it may once another leads on.
-    pub fn is_sure(&self, now_ms: i64) -> bool {
-        let heard = |link: &Link| link.deadline_ms.saturating_sub(self.times.sync_ms) >= now_ms - self.times.tick_ms;
-        let follows = |link: &Link| !link.observer && link.step == Step::Serving && heard(link);
-        let has = |id| id == self.me || self.links.values().any(|link| link.member == id && follows(link));
-        self.retired.is_none() && self.active.voters.decide(self.granted_alone(), has)
-    }
-
-    /// Whether a learner may be told now that a session has expired, which only one can say that [`Leader::is_sure`]. Otherwise its question
-    /// is put out again once this server is; if the term ends first, the client asks elsewhere.
-    pub fn may_refuse(&mut self, link: LinkId, asked: &[u8], now_ms: i64) -> bool {
-        let waits = !self.is_sure(now_ms) && self.revalidations.len() < REVALIDATIONS_MAX;
-        let Some(asked) = asked.first_chunk().filter(|_| waits) else { return true };
-        self.revalidations.push((link, *asked));
-        false
-    }
-
-    fn revalidate_again(&mut self, now_ms: i64, out: &mut Vec<Output>) {
-        if !self.revalidations.is_empty() && self.is_sure(now_ms) {
-            let asked = std::mem::take(&mut self.revalidations).into_iter();
-            out.extend(asked.map(|(link, data)| Output::Revalidate { link, data: Bytes::copy_from_slice(&data) }));
-        }
-    }
-
     /// Whether a reconfiguration is on its way.
     pub fn reconfigures(&self) -> bool {
         self.next.is_some()
@@ -331,16 +310,24 @@ impl Leader {
 
     /// Somebody has connected.
     pub fn opened(&mut self, link: LinkId, now_ms: i64) {
-        let deadline_ms = now_ms + self.times.init_ms;
-        let (step, acked) = (Step::Greeting, Zxid::ZERO);
-        self.links.insert(link, Link { member: -1, observer: true, step, deadline_ms, awaited: None, acked });
+        let opened = Link {
+            member: -1,
+            observer: true,
+            step: Step::Greeting,
+            deadline_ms: now_ms + self.times.init_ms,
+            awaited: None,
+            acked: Zxid::ZERO,
+            round: 0,
+            doubts: 0,
+        };
+        self.links.insert(link, opened);
     }
 
     /// A connection is gone. With it goes what the oracle said before: it is asked anew by whoever is alone from now on.
     pub fn closed(&mut self, link: LinkId) {
         self.links.remove(&link);
         self.syncs.retain(|(_, waiting)| *waiting != link);
-        self.revalidations.retain(|(waiting, _)| *waiting != link);
+        self.doubts.forget(link);
         self.granted = false;
     }
 
@@ -352,7 +339,6 @@ impl Leader {
         if let Err(violation) = self.handle(link, packet, now_ms, out) {
             self.close(link, violation.0, out);
         }
-        self.revalidate_again(now_ms, out);
     }
 
     fn close(&mut self, link: LinkId, why: String, out: &mut Vec<Output>) {
@@ -376,11 +362,13 @@ impl Leader {
                 match what {
                     kind::ACK if !link.observer => self.acknowledged(id, packet.zxid, now_ms, out),
                     kind::PING => {
+                        self.doubts.answered(link, packet.zxid);
                         out.push(Output::Touched(packet.data.unwrap_or_default()));
+                        self.settle_doubts(out);
                         Ok(())
                     }
                     kind::REVALIDATE => {
-                        out.push(Output::Revalidate { link: id, data: packet.data.unwrap_or_default() });
+                        out.push(Output::Revalidate { link: id, data: packet.data.unwrap_or_default(), sure: false });
                         Ok(())
                     }
                     // Another leads on: writes are not taken any more, and a sync behind one would seem to answer it.
@@ -556,6 +544,7 @@ impl Leader {
             Phase::Synchronization => self.settle_history(now_ms, out),
             Phase::Broadcast => self.commit(alone, out),
         }
+        self.settle_doubts(out);
     }
 
     /// This server, if the oracle lets it decide alone: as long as no voter is in step.
@@ -612,10 +601,9 @@ impl Leader {
                 return;
             }
         }
-        // The oracle may have spoken.
-        self.revalidate_again(now_ms, out);
         if now_ms >= self.next_ping_ms {
             self.ping(now_ms, Link::gets_proposals, out);
+            self.ask_again(now_ms, out);
         }
         // Clients of this server wait for its disk; the others can do without both.
         if let Some(logged) = self.history.stuck(now_ms, self.times.sync_ms).filter(|_| !self.links.is_empty()) {

@@ -447,6 +447,10 @@ impl Learner {
                 self.learn(zxid, data.slice(8..), out)?;
                 self.commit(zxid, out)?;
             }
+            // They may come by the thousand: no sessions are looked through for them.
+            kind::PING if super::ROUNDS.contains(&zxid.0) => {
+                out.push(Output::Send { link: LEADER, packet: Packet::with(kind::PING, zxid, Bytes::new()).encode() });
+            }
             kind::PING => out.push(Output::Pong(zxid)),
             kind::SYNC => out.push(Output::Synced),
             kind::REVALIDATE => {

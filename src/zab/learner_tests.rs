@@ -459,6 +459,12 @@ fn what_an_observer_asks_goes_to_the_leader_and_the_answers_come_back() {
     assert!(follower.take()[0].starts_with("Revalidated"));
     follower.hear(kind::PING, Zxid(0), Some(vec![0; 12]));
     assert!(follower.take()[0].starts_with("Touched"));
+    follower.receive(kind::PING, Zxid(i64::MIN + 1), None).unwrap();
+    assert_eq!(
+        follower.take(),
+        ["send 5 0x8000000000000001"],
+        "a round of the leader's doubts is answered without sessions"
+    );
 }
 
 #[test]

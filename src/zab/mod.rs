@@ -17,7 +17,7 @@ pub mod packet;
 mod voters;
 
 pub use history::{History, Lacks, Plan};
-pub use leader::{Leader, Learners, Membership, Pending};
+pub use leader::{Client, Leader, Learners, Membership, Pending};
 pub use learner::{LEADER, Learner};
 pub use packet::{PROTOCOL, Packet, kind};
 pub use voters::Voters;
@@ -26,6 +26,9 @@ use crate::proto::Zxid;
 use crate::proto::acl::Id;
 use crate::store::EpochFile;
 use bytes::Bytes;
+
+/// In place of a zxid, a ping that only asks whether its learner is still there tells its round (`leader/doubts`).
+const ROUNDS: std::ops::Range<i64> = i64::MIN..-1;
 
 /// A server's id in the ensemble (`myid`).
 pub type ServerId = i64;
@@ -132,6 +135,15 @@ pub enum Output {
         link: LinkId,
         /// Session and timeout.
         data: Bytes,
+        /// It has waited for a quorum, and only its answer is left to do. Otherwise it has just come: see [`Leader::may_answer`].
+        sure: bool,
+    },
+    /// As leader: the answer to [`Leader::refuse`].
+    Refuse {
+        /// Who has asked.
+        client: Client,
+        /// Whether it is told that its session has expired. Otherwise no quorum has answered: it loses its connection, and tries elsewhere.
+        expired: bool,
     },
     /// As leader, or as follower with observers: sessions that a learner has heard, 12 bytes each.
     Touched(Bytes),

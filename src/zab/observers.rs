@@ -120,7 +120,7 @@ impl Observers {
                     kind::REVALIDATE if data.len() < 12 => {
                         return Err(Violation::new("a revalidation without a session or its timeout"));
                     }
-                    kind::REVALIDATE => out.push(Output::Revalidate { link: id, data }),
+                    kind::REVALIDATE => out.push(Output::Revalidate { link: id, data, sure: false }),
                     kind::REQUEST => {
                         let op = Reader::unlimited(data.get(12..).unwrap_or_default()).int();
                         let op = op.map_err(|_| Violation::new("a request of less than 16 bytes"))?;

@@ -79,18 +79,21 @@ impl Pipeline {
         Ok(())
     }
 
-    /// As leader: another member's client wants its session back. The answer, unless it has to wait.
+    /// As leader: another member's client wants its session back. It is `sure` when the question has waited for a quorum.
     pub(in crate::server) fn revalidate(
         &self,
         state: &mut State,
         link: LinkId,
         data: &[u8],
-    ) -> Result<Option<Bytes>, Violation> {
+        sure: bool,
+        wakes: &mut Wakes,
+    ) -> Result<(), Violation> {
         let mut reader = Reader::unlimited(data);
         let short = |_| Violation::new("a revalidation without a session or its timeout");
         let (session, timeout_ms) = (reader.long().map_err(short)?, reader.int().map_err(short)?);
         let sessions = &mut state.engine.sessions;
-        if sessions.standing(session) == Standing::Alive {
+        // Who has waited may be elsewhere by now.
+        if !sure && sessions.standing(session) == Standing::Alive {
             sessions.set_owner(session, link);
             // Whoever still holds it here would keep it alive for the one who has it now, and read on.
             if let Some(old) = sessions.connection(session) {
@@ -99,17 +102,22 @@ impl Pipeline {
         }
         let now_ms = self.clock.now_ms();
         let alive = sessions.touch(session, timeout_ms, now_ms);
+        let mut out = Vec::new();
         if let Machine::Leading(leader) = &mut state.member.machine
-            && !alive
-            && !leader.may_refuse(link, data, now_ms)
+            && !sure
+            && !leader.may_answer(link, data, alive, &mut out)
         {
-            return Ok(None);
+            self.perform(state, out, wakes);
+            return Ok(());
         }
         state.readings.add(metrics::REVALIDATE_COUNT, 1);
         let mut data = session.to_bytes();
         alive.encode(&mut data);
-        // Nobody of the original looks at the number.
-        Ok(Some(Packet::with(kind::REVALIDATE, state.engine.zxid(), data).encode()))
+        if let Some(link) = state.member.links.get(&link) {
+            // Nobody of the original looks at the number.
+            wakes.send(link, &Packet::with(kind::REVALIDATE, state.engine.zxid(), data).encode());
+        }
+        Ok(())
     }
 
     /// The sessions that another member has heard: a follower tells the leader when it is asked next.

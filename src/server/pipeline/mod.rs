@@ -323,7 +323,7 @@ impl Pipeline {
             Role::Looking | Role::Syncing => return self.turn_away(&mut state, submissions),
         }
         state.count_taken(submissions, taken_us - asked_us);
-        let mut batch = Batch::with_room_for(submissions, asked_us);
+        let (mut batch, mut out) = (Batch::with_room_for(submissions, asked_us), Vec::new());
         self.gate.read(|tree| {
             for Submission { connection, what } in submissions.drain(..) {
                 if !state.admits(&what, now_ms) {
@@ -400,7 +400,16 @@ impl Pipeline {
                     }
                     Wanted::Resume { session, password, timeout_ms } => {
                         let password = password.as_deref();
-                        self.resume(&mut state, &mut batch, connection, session, password, timeout_ms, &mut replies);
+                        self.resume(
+                            &mut state,
+                            &mut batch,
+                            connection,
+                            session,
+                            password,
+                            timeout_ms,
+                            &mut replies,
+                            &mut out,
+                        );
                     }
                 }
             }
@@ -415,6 +424,7 @@ impl Pipeline {
             self.mailboxes[usize::from(reactor)].deliver(Delivery { items: vec![item], bytes: Vec::new() });
             wakes.reactor(usize::from(reactor));
         }
+        self.perform(&mut state, out, &mut wakes);
         let log = log.filter(|_| state.to_log.len() == 1);
         self.leave(state, wakes, log);
     }

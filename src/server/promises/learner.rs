@@ -248,7 +248,7 @@ fn order_2_what_an_observer_says_for_a_client_that_has_left_it_is_refused_by_the
     assert_eq!(follower.answers(client), [(2, ErrorCode::OK)]);
     // And back again, while the last words of the connection here are on their way.
     let data = [&SESSION.to_bytes()[..], &4000i32.to_bytes()].concat();
-    follower.performs(|_| vec![Output::Revalidate { link: 7, data: data.clone().into() }]);
+    follower.performs(|_| vec![Output::Revalidate { link: 7, data: data.clone().into(), sure: false }]);
     assert_eq!(follower.tells(kind::REVALIDATE).data.unwrap(), data);
     let (connection, body) = (follower.world.reactors[0].key(client.number), create_request("/late", 0).to_bytes());
     let (identities, reads) = ([].into(), Vec::new());
@@ -313,7 +313,7 @@ fn who_waits_for_a_session_that_is_asked_for_elsewhere_is_sent_away() {
     let mut follower = Learning::new(false);
     let client = follower.tries();
     let data = [&SESSION.to_bytes()[..], &4000i32.to_bytes()].concat();
-    follower.performs(|_| vec![Output::Revalidate { link: 7, data: data.into() }]);
+    follower.performs(|_| vec![Output::Revalidate { link: 7, data: data.into(), sure: false }]);
     follower.world.wake();
     assert!(follower.world.closed.contains(&(0, client.number)));
 }

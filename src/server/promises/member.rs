@@ -237,9 +237,11 @@ fn a_leader_sends_away_whose_session_has_come_to_another_member() {
     let mut world = World::member(false, false);
     world.lead();
     let (client, session) = in_session(&mut world);
-    for (asked, closed) in [(session + 1, false), (session, true)] {
+    // A question that has waited for a quorum may be older than the connection.
+    for (asked, sure, closed) in [(session + 1, false, false), (session, true, false), (session, false, true)] {
         let data = [asked.to_bytes(), 5000i32.to_bytes()].concat();
-        assert!(world.pipeline.revalidate(&mut world.pipeline.lock(), 7, &data).is_ok());
+        let wakes = &mut crate::server::pipeline::Wakes::default();
+        assert!(world.pipeline.revalidate(&mut world.pipeline.lock(), 7, &data, sure, wakes).is_ok());
         world.wake();
         assert_eq!(world.closed.contains(&(0, client.number)), closed);
     }

@@ -1,4 +1,5 @@
 mod discovery;
+mod doubts;
 mod oracle;
 
 use super::*;
@@ -258,36 +259,6 @@ fn a_leader_stays_for_who_is_being_brought_up_to_date() {
     assert!((0..=patience + 200).step_by(100).any(|now_ms| ends(&mut led, now_ms)), "it takes too long");
 }
 
-/// It would tell a client whose session began with the next leader that it has expired.
-#[test]
-fn a_leader_that_was_paused_is_not_sure_that_it_leads() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    assert!(led.leader.is_sure(TIMES.tick_ms));
-    assert!(!led.leader.is_sure(TIMES.tick_ms + 1));
-    led.leader.receive(7, Packet::bare(kind::PING, Zxid(0)), 5000, &mut led.out);
-    assert!(led.leader.is_sure(5000));
-    assert!(Leader::alone(3, z(1, 1)).is_sure(i64::MAX));
-}
-
-/// Seed 12009174 of the simulator: a member that was left behind with it told a client that its new session had expired.
-#[test]
-fn a_leader_that_is_not_sure_refuses_no_session_until_it_is() {
-    let mut led = of_three();
-    assert!(led.leader.may_refuse(7, &[1; 12], 0));
-    for (link, session) in [(7, 2), (8, 3), (7, 4)] {
-        assert!(!led.leader.may_refuse(link, &[session; 12], 200));
-    }
-    led.leader.closed(8);
-    let asked_again = |led: &mut Led| -> Vec<(LinkId, u8)> {
-        let of = |output| if let Output::Revalidate { link, data } = output { Some((link, data[0])) } else { None };
-        led.take().into_iter().filter_map(of).collect()
-    };
-    led.leader.tick(300, &mut led.out);
-    assert_eq!(asked_again(&mut led), []);
-    led.leader.receive(7, Packet::bare(kind::PING, Zxid(0)), 400, &mut led.out);
-    assert_eq!(asked_again(&mut led), [(7, 2), (7, 4)]);
-}
-
 #[test]
 fn a_leader_whose_disk_hangs_leaves_it_to_others() {
     let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
@@ -498,7 +469,10 @@ fn who_hands_over_as_its_term_begins_takes_no_writes() {
     let order: Vec<_> = led.out.iter().filter(|output| !matches!(output, Output::Send { .. })).collect();
     assert_eq!(order, [&Output::Serve { epoch: 2 }, &activate], "the last word is that another leads on");
     assert!(led.packets(7).contains(&(kind::UPTODATE, Zxid(-1))), "who follows hears of it, and leaves");
-    assert!(!led.leader.is_sure(0), "the next one may have sessions by now");
+    led.leader.refuse((0, 1), 0, &mut led.out);
+    let [(kind::PING, round)] = led.packets(7)[..] else { panic!("it asks") };
+    [7, 8].into_iter().for_each(|link| led.receive(link, Packet::bare(kind::PING, round)));
+    assert!(!led.take().iter().any(|output| matches!(output, Output::Refuse { .. })), "the next one may have sessions");
 }
 
 #[test]
