@@ -156,7 +156,8 @@ pub struct Connection {
     pub(super) asked_ms: Option<i64>,
     /// It came while there was no leader.
     pub(super) read_only: bool,
-    /// The beginning of an epoch that the client has seen on a leader, while the tree here still has the zxid before it; otherwise 0.
+    /// What the client had seen when it came, if that was beyond the tree here: as a rule the beginning of an epoch, on a leader.
+    /// It is told no zxid before that. Otherwise 0.
     pub(super) seen_ahead: i64,
     pub(super) lane: VecDeque<Waiting>,
     pub(super) writes_in_flight: usize,
