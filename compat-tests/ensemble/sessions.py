@@ -7,6 +7,7 @@ late, an end that takes much along. The same steps, the same answers.
 Arguments and last line as of scenario.py.
 """
 
+import itertools
 import os
 import select
 import signal
@@ -252,6 +253,39 @@ def unsure_leader(kinds):
         ensemble.end()
 
 
+def lone_writer(kinds):
+    """One client writes without a pause: followers that its commits do without get them in groups. They have the last one without
+    another word, and writes go on when one that was needed stands still."""
+    ensemble = scenario.Ensemble(kinds, extra=["tickTime=2000", "syncLimit=30", "maxSessionTimeout=60000"])
+    try:
+        ensemble.start_led_by_3()
+        clients = {id: Client(ensemble.client(id), timeout_ms=60000) for id in kinds}
+        clients[3].create("/node")
+        values = (b"%d" % number for number in itertools.count())
+
+        def writes(id):
+            for value in itertools.islice(values, 1000):
+                clients[id].set("/node", value)
+            return value
+
+        for writer, stands in ((3, 1), (3, 2), (1, 2)):
+            last = writes(writer)
+            for reader in clients.values():
+                scenario.wait_for(lambda: reader.get("/node") == last)
+            writes(writer)
+            # Without a wait for its threads: the streak goes on.
+            ensemble.processes[stands].send_signal(signal.SIGSTOP)
+            try:
+                last = writes(writer)
+            finally:
+                ensemble.processes[stands].send_signal(signal.SIGCONT)
+            clients[stands].sync()
+            assert clients[stands].get("/node") == last
+        return "all have the last write"
+    finally:
+        ensemble.end()
+
+
 def quiet_term(kinds):
     """Before anybody has written, a new leader tells the zxid at which its epoch begins. A follower of the original refuses who has seen
     that; an Oxkeeper takes the client, and tells it no zxid before that one (D14)."""
@@ -296,6 +330,8 @@ scenario.SCENARIOS = [
     ("ox-unsure-leader", unsure_leader, dict.fromkeys(range(1, 6), "ox")),
     ("mixed-unsure-leader", unsure_leader, {1: "java", 2: "java", 3: "java", 4: "java", 5: "ox"}),
     ("java38-unsure-leader", unsure_leader, {1: "ox", 2: "java38", 3: "java38", 4: "java38", 5: "ox"}),
+    ("ox-lone-writer", lone_writer, OX3),
+    ("mixed-lone-writer", lone_writer, {1: "ox", 2: "java", 3: "ox"}),
     ("ox-quiet-term", quiet_term, OX3),
     ("mixed-quiet-term", quiet_term, {1: "ox", 2: "java", 3: "java"}),
     ("java-quiet-term", quiet_term, JAVA3),

@@ -5,12 +5,12 @@ mod between;
 mod forward;
 mod receive;
 mod relay;
+mod streak;
 
 use super::in_flight::{Forwarded, InFlight};
 use super::known::Known;
 use super::link::Link;
 use super::pipeline::{Pipeline, State, Wakes};
-use super::reactor_thread::LONE_MS;
 use super::resume::{Asker, refusal};
 use crate::config::Ensemble;
 use crate::engine::{Engine, SessionTable};
@@ -183,8 +183,8 @@ pub(super) struct Member {
     pub counts: LeaderCounts,
     /// Whom the last election found.
     elected: Option<ServerId>,
-    /// As leader: who wrote last, and since when nobody else has, ms.
-    writer: (SessionId, i64),
+    /// As leader: who writes.
+    pub streak: streak::Streak,
 }
 
 /// What this server has done as a leader since it started; a standalone server counts nothing here, as the original.
@@ -229,21 +229,14 @@ impl Member {
             successor: None,
             counts: LeaderCounts::default(),
             elected: None,
-            writer: (0, 0),
-        }
-    }
-
-    /// As leader: a session writes.
-    pub fn wrote(&mut self, session: SessionId, now_ms: i64) {
-        if self.writer.0 != session {
-            self.writer = (session, now_ms);
+            streak: streak::Streak::default(),
         }
     }
 
     /// Whether a thread that hears others may take the time to write the log itself. A leader's takes none from anybody where one
     /// client alone writes and waits.
-    pub fn has_time(&self, now_ms: i64) -> bool {
-        self.role != Role::Leading || now_ms - self.writer.1 >= LONE_MS
+    pub fn has_time(&self, now_us: i64) -> bool {
+        self.role != Role::Leading || self.streak.is_lone(now_us)
     }
 
     /// Whether this server turns requests into transactions.
@@ -379,9 +372,11 @@ impl Pipeline {
                 self.apply(state, zxid, wakes);
             }
             match output {
-                Output::Send { link, packet } => {
-                    if let Some(link) = state.member.links.get(&link) {
-                        wakes.send(link, &packet);
+                Output::Send { link: id, packet } => {
+                    let Some(link) = state.member.links.get(&id) else { continue };
+                    link.send(&packet);
+                    if !(state.member.streak.spares(id, &packet) && link.gathers()) {
+                        wakes.link(link);
                     }
                 }
                 Output::Close { link, why } => {

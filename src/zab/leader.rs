@@ -120,6 +120,8 @@ struct Link {
     round: i64,
     /// Questions of its own that wait there.
     doubts: usize,
+    /// The last commit came before its acknowledgement.
+    done_without: bool,
 }
 
 impl Link {
@@ -303,6 +305,11 @@ impl Leader {
         self.syncs.len()
     }
 
+    /// Followers that had not acknowledged the last transaction when it was committed.
+    pub fn done_without(&self) -> impl Iterator<Item = LinkId> + '_ {
+        self.links.iter().filter(|(_, link)| link.done_without).map(|(id, _)| *id)
+    }
+
     /// Whether a reconfiguration is on its way.
     pub fn reconfigures(&self) -> bool {
         self.next.is_some()
@@ -319,6 +326,7 @@ impl Leader {
             acked: Zxid::ZERO,
             round: 0,
             doubts: 0,
+            done_without: false,
         };
         self.links.insert(link, opened);
     }

@@ -88,6 +88,7 @@ impl Leader {
             return;
         }
         // A quorum does without this disk, as long as nobody has to know who leads on, and this server can still make up for it.
+        let before = self.committed;
         let lags = self.history.lags_behind();
         let limit = if lags || self.next.is_some() { self.history.logged() } else { Zxid(i64::MAX) };
         for (zxid, _) in self.history.undecided().take_while(|(zxid, _)| *zxid <= limit) {
@@ -101,6 +102,11 @@ impl Leader {
             self.committed = *zxid;
             if pending.is_some_and(|(since, _)| since == zxid) {
                 break;
+            }
+        }
+        if self.committed > before {
+            for link in self.links.values_mut() {
+                link.done_without = link.step == Step::Serving && !link.observer && link.acked < self.committed;
             }
         }
         let reconfigured = self.next.as_ref().map(|(zxid, _)| *zxid).filter(|zxid| *zxid <= self.committed);

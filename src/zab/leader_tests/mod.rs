@@ -260,6 +260,22 @@ fn a_leader_stays_for_who_is_being_brought_up_to_date() {
 }
 
 #[test]
+fn a_commit_tells_whom_it_did_without() {
+    let mut led = of_three();
+    for (counter, first, other) in [(1, 7, 8), (2, 8, 7)] {
+        led.propose(z(2, counter));
+        led.leader.logged(z(2, counter), &mut led.out);
+        led.ack(first, z(2, counter));
+        led.ack(other, z(2, counter));
+        assert_eq!(Vec::from_iter(led.leader.done_without()), [other]);
+    }
+    led.propose(z(2, 3));
+    led.ack(7, z(2, 3));
+    led.ack(8, z(2, 3));
+    assert_eq!(led.leader.done_without().count(), 0, "the leader's disk was the last");
+}
+
+#[test]
 fn a_leader_whose_disk_hangs_leaves_it_to_others() {
     let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
     let ends_at = |led: &mut Led, now_ms| {
