@@ -229,9 +229,9 @@ impl Pipeline {
     }
 
     /// As learner that has heard nobody for `deaf_ms`: its leader goes on without it by now, and its clients' sessions are about to expire.
-    /// They are sent to other members.
+    /// They are sent to other members, unless it has begun another term since.
     pub fn let_go(&self, deaf_ms: i64, sync_ms: i64) {
-        if deaf_ms >= sync_ms && self.role().learns() {
+        if deaf_ms.min(self.uptime_ms()) >= sync_ms && self.role().learns() {
             self.close_all();
         }
     }

@@ -335,8 +335,11 @@ fn behind_the_end_of_a_term_nothing_more_is_taken() {
 fn clients_of_a_member_that_hears_nobody_are_sent_away_before_their_sessions_expire() {
     let mut follower = Learning::new(false);
     let client = follower.comes_back(0);
-    for (deaf_ms, closed) in [(TIMES.sync_ms - 1, false), (TIMES.sync_ms, true)] {
-        follower.world.pipeline.let_go(deaf_ms, TIMES.sync_ms);
+    // The first has begun another term since it was deaf.
+    let (new, old, sync_ms) = (i64::MAX / 2, i64::MIN / 2, TIMES.sync_ms);
+    for (since_ms, deaf_ms, closed) in [(new, sync_ms, false), (old, sync_ms - 1, false), (old, sync_ms, true)] {
+        follower.world.pipeline.served_since_ms.store(since_ms, std::sync::atomic::Ordering::Relaxed);
+        follower.world.pipeline.let_go(deaf_ms, sync_ms);
         follower.world.wake();
         assert_eq!(follower.world.closed.contains(&(client.reactor, client.number)), closed, "{deaf_ms}");
     }
