@@ -95,7 +95,7 @@ pub enum ServerError {
         error: io::Error,
     },
     /// A thread or a runtime.
-    #[error("the operating system gives no {what}: {error}")]
+    #[error("cannot set up the {what}: {error}")]
     System {
         /// What was asked for.
         what: &'static str,
@@ -195,7 +195,7 @@ impl Server {
         for session in &orphaned {
             tracing::info!(
                 session = format_args!("0x{session:x}"),
-                "removing ephemerals of a session that no longer exists"
+                "deleting the ephemeral nodes of a session that no longer exists"
             );
             tree.drop_ephemerals(*session);
         }
@@ -312,7 +312,7 @@ impl Server {
             let shared = shared.clone();
             thread("tls".into(), move || {
                 if let Err(error) = work.run(shared) {
-                    tracing::error!(%error, "no TLS connection can be served");
+                    tracing::error!(%error, "the TLS listener failed; exiting");
                     std::process::exit(1);
                 }
             })?;
@@ -368,7 +368,7 @@ impl Server {
             let (shared, settings, listeners) = (shared.clone(), settings.clone(), listeners.take());
             thread(format!("reactor-{id}"), move || {
                 if let Err(error) = reactor_thread::run(id, shared, settings, listeners) {
-                    tracing::error!(%error, "a reactor cannot run");
+                    tracing::error!(%error, "a client I/O thread failed; exiting");
                     std::process::exit(1);
                 }
             })?;
@@ -381,7 +381,7 @@ impl Server {
             // Nobody leads while this server looks for a leader.
             election.take_newer(Box::new(move |ensemble| {
                 if let Err(error) = voted.take_up(ensemble, &newer) {
-                    tracing::error!(%error, "the configuration cannot be written: this member cannot go on");
+                    tracing::error!(%error, "cannot write the ensemble configuration; stopping this member");
                     give_up::give_up(&error.into());
                 }
             }));
@@ -594,7 +594,7 @@ fn start_ticking(config: &Config, pipeline: Arc<Pipeline>, measures: Arc<Measure
                 if !reaping.gate.read(|tree| Reaper::is_due(tree, &rules, &path, now_ms)) {
                     continue;
                 }
-                tracing::debug!(path, "deleting a container or TTL node that is done");
+                tracing::debug!(path, "deleting an empty container or expired TTL node");
                 let body = PathRequest { path: Some(path.into()) }.to_bytes();
                 reaping.submit_own(&[(0, OpCode::DELETE_CONTAINER, body)]);
                 std::thread::sleep(pause);
@@ -617,7 +617,7 @@ fn start_purging(config: &Config, dirs: Dirs, snapshotter: Arc<Snapshotter>) -> 
             drop(turn);
             match purged {
                 Ok(purged) => tracing::info!(?purged, "old snapshots and logs purged"),
-                Err(error) => tracing::error!(%error, "purge failed"),
+                Err(error) => tracing::error!(%error, "autopurge failed"),
             }
             std::thread::sleep(Duration::from_secs(hours * 3600));
         }
