@@ -1,7 +1,11 @@
-# An ensemble of three as a StatefulSet:  kubectl apply -f docker/kubernetes/oxkeeper.yaml
-# Clients connect to oxkeeper:2181. The id of a member is its ordinal and one: oxkeeper-0 is server.1.
-# With another number of replicas ZOO_REPLICAS changes too; members that run already learn of others by `reconfig` or a
-# restart, one after the other.
+# A three-member ensemble as a StatefulSet:  kubectl apply -f docker/kubernetes/oxkeeper.yaml
+# Clients connect to oxkeeper:2181. A member's server id is its pod ordinal plus one: oxkeeper-0 is server.1.
+#
+# For a new ensemble of another size, set `replicas` and ZOO_REPLICAS to the same number before the first apply.
+#
+# WARNING: resize a running ensemble by only one member at a time, and follow the steps in docs/kubernetes.md.
+# Going from 3 to 5 in one step lets the old and the new server list each form a quorum during the rolling restart.
+# The result is two leaders and permanently diverged data.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +13,7 @@ metadata:
   labels: {app.kubernetes.io/name: oxkeeper}
 spec:
   clusterIP: None
-  # Members must find each other before any of them is ready.
+  # Members must resolve each other's names to form a quorum, before any of them is ready.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: oxkeeper}
   ports:
@@ -33,7 +37,7 @@ metadata:
   name: oxkeeper
   labels: {app.kubernetes.io/name: oxkeeper}
 spec:
-  # A quorum of three bears the loss of one.
+  # A three-member ensemble tolerates the loss of one member.
   maxUnavailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: oxkeeper}
@@ -45,8 +49,9 @@ metadata:
   labels: {app.kubernetes.io/name: oxkeeper}
 spec:
   serviceName: oxkeeper-headless
+  # Must match ZOO_REPLICAS. Read the warning at the top before you change it.
   replicas: 3
-  # All at once: none gets ready before a quorum is there.
+  # Start all pods together: no pod becomes ready until a quorum is running.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   selector:
@@ -91,7 +96,7 @@ spec:
             - {name: ZOO_SERVICE, value: oxkeeper-headless}
             - {name: ZOO_AUTOPURGE_PURGEINTERVAL, value: "1"}
             - {name: ZOO_4LW_COMMANDS_WHITELIST, value: "srvr,mntr,ruok"}
-            # A pod's own name may not resolve yet when it starts to listen.
+            # quorumListenOnAllIPs: a pod's own DNS name may not resolve yet when the server binds its ports.
             - name: ZOO_CFG_EXTRA
               value: >-
                 quorumListenOnAllIPs=true
