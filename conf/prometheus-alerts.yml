@@ -1,5 +1,5 @@
-# Alert rules for Prometheus: name this file under rule_files. The metrics without a prefix are ZooKeeper's own names, so most
-# of the rules also fit Java servers.
+# Prometheus alert rules: list this file under rule_files. Metrics without the oxkeeper_ prefix have Apache ZooKeeper's names, so
+# most of the rules also work for Java servers. See docs/monitoring.md.
 groups:
   - name: oxkeeper
     rules:
@@ -8,118 +8,118 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "An ensemble of 2n+1 servers serves while n+1 of them do."
+          summary: "{{ $labels.instance }} is down: Prometheus cannot scrape it"
+          description: "An ensemble of 2n+1 servers stays available while n+1 of them are up. Check the process and its log."
       - alert: ZooKeeperNoLeader
         expr: count by (job) (quorum_size) > 0 unless count by (job) (leader_uptime)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }}: no server leads"
-          description: "No write is served. Look at the logs of the members for why they do not elect one."
+          summary: "{{ $labels.job }}: the ensemble has no leader"
+          description: "Writes are unavailable. Check that a quorum of members is up and can reach each other's election and quorum ports. The members' logs show why the election fails."
       - alert: ZooKeeperSeveralLeaders
         expr: count by (job) (leader_uptime) > 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} servers say that they lead"
-          description: "One of them is cut off, or two ensembles share a job."
+          summary: "{{ $labels.job }}: {{ $value }} servers report that they are the leader"
+          description: "A former leader is partitioned from its quorum, the members have different server lists, or one Prometheus job scrapes two ensembles."
       - alert: ZooKeeperFollowersMissing
         expr: synced_followers < on (instance) quorum_size - 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} leads {{ $value }} followers, and more should be there"
-          description: "The ensemble still serves; the next failure may end that."
+          summary: "Leader {{ $labels.instance }} has only {{ $value }} synced followers"
+          description: "At least one voting member is down or not synced. The ensemble is available, but another failure may cause a loss of quorum."
       - alert: ZooKeeperElections
         expr: increase(looking_count[15m]) > 3
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has been through {{ $value }} elections in 15 minutes"
-          description: "A slow disk, a network that loses packets, or pauses of a member."
+          summary: "{{ $labels.instance }} took part in {{ $value | humanize }} leader elections in 15 minutes"
+          description: "Check for slow fsyncs, packet loss, and pauses of a member."
       - alert: ZooKeeperOutstandingRequests
         expr: outstanding_requests > 500
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} requests in work"
-          description: "Writes come faster than the disk or the quorum takes them; at globalOutstandingLimit clients are held up."
+          summary: "{{ $labels.instance }} has {{ $value }} outstanding requests"
+          description: "Writes arrive faster than the disk or the quorum can commit them. At globalOutstandingLimit the server throttles its clients."
       - alert: ZooKeeperSlowWrites
         expr: updatelatency{quantile="0.99"} > 500
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: one write in a hundred takes more than {{ $value }} ms"
-          description: "Compare oxkeeper_fsync_seconds (the disk) with quorum_ack_latency (the other members)."
+          summary: "{{ $labels.instance }}: p99 write latency is {{ $value }} ms"
+          description: "Compare oxkeeper_fsync_seconds (the local disk) with quorum_ack_latency (the other members)."
       - alert: OxkeeperSlowDisk
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(oxkeeper_fsync_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: one sync of the log in a hundred takes more than {{ $value }} s"
-          description: "Give dataLogDir a disk of its own."
+          summary: "{{ $labels.instance }}: p99 fsync time of the transaction log is {{ $value }} s"
+          description: "Put dataLogDir on a dedicated disk."
       - alert: OxkeeperZxidsRunOut
         expr: oxkeeper_zxids_left < 200000000
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} zxids are left in this epoch"
-          description: "At none the leader stands down and clients wait for an election: restart it at a quiet time before."
+          description: "When the zxid counter rolls over, the leader steps down and clients wait for an election. To choose the time, restart the leader during a quiet period."
       - alert: ZooKeeperFileDescriptors
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.85
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
-          description: "Each client takes one; without any left, connections are refused. Raise LimitNOFILE."
+          description: "Each client connection needs one file descriptor. At the limit, new connections are refused. Raise LimitNOFILE (ulimit -n)."
       - alert: ZooKeeperConnectionsRejected
         expr: rate(connection_rejected[5m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} turns clients away"
-          description: "maxClientCnxns, maxCnxns or the connection throttle is reached."
+          summary: "{{ $labels.instance }} is rejecting client connections"
+          description: "The server has reached maxClientCnxns, maxCnxns or the connection throttle."
       - alert: ZooKeeperSessionsExpire
         expr: rate(stale_sessions_expired[5m]) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} sessions expire each second"
-          description: "Clients pause or are cut off; their ephemeral nodes are gone."
+          summary: "{{ $labels.instance }}: {{ $value }} sessions expire per second"
+          description: "Clients are paused or partitioned for longer than their session timeout. Their ephemeral znodes are deleted."
       - alert: ZooKeeperSnapshotsFail
         expr: increase(snapshot_error_count[1h]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot write snapshots"
-          description: "Logs pile up until it can. Look at the free space of dataDir."
+          description: "Transaction logs accumulate until a snapshot succeeds. Check the free space in dataDir."
       - alert: ZooKeeperDigestMismatch
         expr: digest_mismatches_count > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }}: the tree is not what the log says it should be"
-          description: "Compare `hash` with the other members, and oxkeeper doctor on the data folder."
+          summary: "{{ $labels.instance }}: digest mismatch between the data tree and the transaction log"
+          description: "The data may be corrupt. Compare the output of the four-letter word `hash` across the members, and run `oxkeeper doctor` on the data directory."
       - alert: ZooKeeperAuthenticationFails
         expr: increase(oxkeeper_auth_refused_total[5m]) > 10
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} authentications failed in 5 minutes"
-          description: "A client with old credentials, or somebody who tries some."
+          summary: "{{ $labels.instance }}: {{ $value }} authentication failures in 5 minutes"
+          description: "A client is using outdated credentials or trying to guess them."
       - alert: ZooKeeperQuotaExceeded
         expr: increase(quota_exceeded_error_per_namespace[15m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "/{{ $labels.key }} has reached its quota on {{ $labels.instance }}"
-          description: "Writes below it are refused."
+          description: "Writes that would exceed the quota are rejected with QuotaExceeded."
       - alert: OxkeeperRefusesRequests
         expr: sum by (instance, limit) (rate(oxkeeper_refused_total[5m])) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses {{ $value | humanize }} requests each second for a {{ $labels.limit }}"
-          description: "A budget: memoryBudgetInMb, diskBudgetInMb or diskReserveInMb is reached, the log says which. A rate: `oxkeeper top` tells who asks most."
+          summary: "{{ $labels.instance }} rejects {{ $value | humanize }} requests per second because of a {{ $labels.limit }} limit"
+          description: "Budget limit: the log says whether memoryBudgetInMb, diskBudgetInMb or diskReserveInMb was reached. Rate limit: `oxkeeper top` shows the busiest clients."
       - alert: ZooKeeperManyWatches
         expr: watch_count > 1000000
         for: 15m
         labels: { severity: info }
         annotations:
-          summary: "{{ $labels.instance }} keeps {{ $value }} watches"
-          description: "wcnt tells whose they are, by session."
+          summary: "{{ $labels.instance }} has {{ $value }} watches"
+          description: "The four-letter word `wcnt` shows the number of watched paths per session."

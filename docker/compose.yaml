@@ -8,7 +8,7 @@ x-member: &member
     context: ..
     dockerfile: docker/Dockerfile
   restart: unless-stopped
-  # Ready, which is more than alive: for `depends_on: {zoo1: {condition: service_healthy}}`.
+  # Check readiness (the member has a quorum), not only liveness, for `depends_on: {zoo1: {condition: service_healthy}}`.
   healthcheck: {test: [CMD, healthcheck.sh], interval: 10s, timeout: 6s, start_period: 20s}
   user: "1000:1000"
   read_only: true
@@ -61,7 +61,7 @@ services:
     volumes:
       - ./grafana/datasource.yml:/etc/grafana/provisioning/datasources/oxkeeper.yml:ro
       - ./grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/oxkeeper.yml:ro
-      # Every dashboard of conf/ is shown.
+      # Grafana loads every dashboard in conf/.
       - ../conf:/var/lib/grafana/dashboards:ro
       - grafana:/var/lib/grafana
 

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Healthy is a server that serves: standalone, or a member with a quorum. `healthcheck.sh alive` asks less: that it answers.
+# healthcheck.sh        Readiness: succeeds if the server is serving clients (standalone, or a member with a quorum).
+# healthcheck.sh alive  Liveness: succeeds if the process responds, with or without a quorum.
 export ZOO_CONF_DIR="${ZOO_CONF_DIR:-/conf}"
 export ZOOCFGDIR="$ZOO_CONF_DIR"
 
-# lives: the admin server says so. It has a thread of its own, and answers also while clients wait for a disk that hangs.
+# lives: requests /livez. The admin server has its own thread, so it responds even while clients wait for a stalled disk.
 lives() {
     local host port line
     . zkEnv.sh
@@ -17,7 +18,7 @@ status="$(zkServer.sh status 2>&1)" && exit 0
 if [ "${1:-}" = alive ] && [[ $status =~ Client\ port\ found:\ ([0-9]+).\ Client\ address:\ ([^ ]+)\.\ Client\ SSL:\ ([a-z]+) ]]; then
     port="${BASH_REMATCH[1]}" host="${BASH_REMATCH[2]}" secure="${BASH_REMATCH[3]}"
     [ "$secure" = true ] || exec oxkeeper 4lw "$host" "$port" srvr >/dev/null
-    # A question by TLS needs the stores of a client, which are seldom here: that somebody listens is enough.
+    # A TLS request needs client key and trust stores, which the container rarely has. An open port is enough.
     : 3<>"/dev/tcp/$(tr -d '[]' <<<"$host")/$port" && exit 0
 fi
 echo "$status"
