@@ -57,7 +57,7 @@ impl Dev {
     /// The exit code.
     fn end(mut self, signal: &str) -> Option<i32> {
         self.signal(signal);
-        self.until("all members have ended", 0);
+        self.until("all members have stopped", 0);
         self.process.wait().unwrap().code()
     }
 }
@@ -124,9 +124,9 @@ fn an_ensemble_starts_serves_outlives_its_leader_and_ends() {
 
     let leader = before.iter().find(|(role, _)| role == "leader").unwrap().1;
     kill("KILL", leader);
-    let died = dev.until("has ended", 0);
-    assert!(died[0].contains("killed by SIGKILL; to start it again: oxkeeper server "), "{died:?}");
-    let after = members(&dev.until("clients are served:", 3));
+    let died = dev.until("exited: ", 0);
+    assert!(died[0].contains("killed by SIGKILL; to restart it: oxkeeper server "), "{died:?}");
+    let after = members(&dev.until("serving with a quorum", 3));
     assert_eq!(after.iter().filter(|(role, _)| role == "leader").count(), 1, "{after:?}");
     assert!(after.iter().all(|(_, process)| *process != leader), "{after:?}");
     cli(&servers, &["create", "/after", "y"]);
@@ -152,8 +152,8 @@ fn a_member_is_started_again_and_nobody_outlives_a_dev_that_was_killed() {
     let before = members(&dev.until("ready: ", 3));
     let (_, killed) = before.iter().find(|(role, _)| role == "follower").unwrap();
     kill("KILL", *killed);
-    dev.until("it is started again", 0);
-    let after = members(&dev.until("everybody serves again:", 3));
+    dev.until("restarting it", 0);
+    let after = members(&dev.until("all members are serving again:", 3));
     assert_eq!(after.len(), 3, "{after:?}");
     dev.process.kill().unwrap();
     dev.process.wait().unwrap();

@@ -14,22 +14,39 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const USAGE: &str = "\
-Usage: oxkeeper [-Dkey=value ...]                        a standalone server on 127.0.0.1:2181, data under ./data
-       oxkeeper [server] zoo.cfg [-Dkey=value ...]       a server with this configuration, in the foreground
-       oxkeeper [server] port dataDir [tickTime] [maxClientCnxns]
-       oxkeeper dev [--servers 3]                        an ensemble on this machine; oxkeeper dev --help says more
-       oxkeeper cli [-server host:port] [command]        ZooKeeper's shell; oxkeeper cli --help says more
-       oxkeeper 4lw host port word                       asks a server a four-letter word
-       oxkeeper top [host:port]                          who loads a server, live; --once --format json for scripts
-       oxkeeper bench --help                             the load generator
-       oxkeeper TOOL --help                              tools for data folders: snapshot, txnlog, doctor, backup,
-                                                         restore, verify, purge, init
-       oxkeeper version
+Oxkeeper is a drop-in replacement for the Apache ZooKeeper server.
 
-Environment: SERVER_JVMFLAGS, JVMFLAGS, and JAVA_TOOL_OPTIONS, JDK_JAVA_OPTIONS, _JAVA_OPTIONS as a JVM reads them
-             (their -D words count, the rest is for a JVM and is ignored),
-             OXKEEPER_LOG (error, warn, info, debug, trace, or a filter such as info,oxkeeper::store=debug),
-             OXKEEPER_LOG_FORMAT (text, json)
+Usage: oxkeeper [server] zoo.cfg [-Dkey=value ...]
+       oxkeeper [server] port dataDir [tickTime] [maxClientCnxns]
+       oxkeeper [-Dkey=value ...]
+       oxkeeper COMMAND [arguments]
+
+The first three forms run a server in the foreground. Without a configuration, it is a standalone server on
+127.0.0.1:2181 that stores its data in ./data.
+
+Commands:
+  cli [-server host:port] [command]  Run the ZooKeeper shell (compatible with zkCli.sh)
+  4lw host port command              Send a four-letter word, such as srvr or mntr
+  top [host:port]                    Show which clients and paths cause the load on a server
+  dev [--servers 3]                  Run an ensemble on this machine
+  bench                              Generate load and measure any ZooKeeper server
+  version                            Print the version
+
+Commands for data directories:
+  doctor                             Check a data directory and recommend repairs
+  backup, verify, restore            Create, verify and restore backups
+  snapshot                           Inspect and compare snapshots
+  txnlog                             Inspect, verify and repair transaction logs
+  purge                              Delete old snapshots and transaction logs
+  init                               Create the data directories of a new server
+
+For the options of a command, run it with --help, for example: oxkeeper doctor --help
+
+Environment:
+  OXKEEPER_LOG               Log level (error, warn, info, debug, trace) or a filter (info,oxkeeper::store=debug)
+  OXKEEPER_LOG_FORMAT        Log format: text (default) or json
+  SERVER_JVMFLAGS, JVMFLAGS  -Dkey=value flags set system properties; other JVM flags are ignored.
+                             JAVA_TOOL_OPTIONS, JDK_JAVA_OPTIONS and _JAVA_OPTIONS are also read, as by a JVM.
 ";
 
 fn main() -> ExitCode {
@@ -103,7 +120,7 @@ fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
             if ending.state().code == 0 {
                 oxkeeper::server::start_over(&error);
             }
-            tracing::error!(%error, "the server ends");
+            tracing::error!(%error, "fatal error, exiting");
             complain(&error.to_string());
             ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1))
         }
@@ -114,7 +131,7 @@ fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
 fn take_descriptors() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::warn!(%error, "the limit of file descriptors cannot be raised (ulimit -n)");
+        tracing::warn!(%error, "cannot raise the open file limit (ulimit -n); each client connection needs one descriptor");
     }
 }
 
@@ -147,18 +164,18 @@ impl Ending {
                 state.close.take()
             };
             let Some(close) = close else { std::process::exit(code.into()) };
-            tracing::info!(code, "stopping: no more requests are taken, what was accepted is written");
+            tracing::info!(code, "shutting down: rejecting new requests and flushing the transaction log");
             close();
             let end = move |why| {
-                tracing::warn!("{why}: what was not acknowledged may be missing at the next start");
+                tracing::warn!("{why}: exiting now; unacknowledged writes may be missing after a restart");
                 std::process::exit(code.into())
             };
             std::thread::spawn(move || {
                 std::thread::sleep(PATIENCE);
-                end("the disk has not taken everything in time");
+                end("shutdown timed out waiting for the disk");
             });
             if oxkeeper::signals::wait().is_ok() {
-                end("a second signal has come");
+                end("received a second signal during shutdown");
             }
         });
         ending

@@ -30,8 +30,8 @@ pub fn answer_quit() {
             let mut quit = signal(SignalKind::quit())?;
             while quit.recv().await.is_some() {
                 tracing::info!(
-                    "SIGQUIT: there are no threads of Java to print. What the server does is told by `oxkeeper top`, the \
-                     four-letter word mntr and the admin server"
+                    "SIGQUIT ignored: there is no JVM thread dump. To inspect the server, use `oxkeeper top`, the \
+                     four-letter word mntr or the admin server"
                 );
             }
             Ok(())

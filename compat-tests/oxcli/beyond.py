@@ -58,7 +58,7 @@ def grow():
 
 
 def tells_kinds():
-    return "This server does not tell" not in cli("find", TOP, "-kind", "ttl").stderr
+    return "This server reports container and TTL znodes as persistent" not in cli("find", TOP, "-kind", "ttl").stderr
 
 
 def test_tree():
@@ -121,7 +121,7 @@ def test_export_import():
     wrong = FOLDER / "wrong.json"
     wrong.write_text(file.read_text().replace('"/workers/2"', '"/nowhere/2"'))
     refused = cli("import", str(wrong), TOP + "-wrong", ok=False)
-    assert "its parent does not stand in front of it" in refused.stderr, refused
+    assert "its parent must be listed before it" in refused.stderr, refused
     equal(cli("stat", TOP + "-wrong", ok=False).returncode, 1)
 
 

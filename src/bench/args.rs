@@ -12,35 +12,35 @@ pub enum Workload {
     Exists,
     /// setData of random keys
     Set,
-    /// getData, and setData in --write-percent of the cases
+    /// getData and setData; --write-percent sets the share of writes
     Mixed,
-    /// create, in a directory of each session
+    /// create, under a separate parent znode for each session
     Create,
-    /// delete of nodes made before; --ops of them (default 100,000)
+    /// delete of --ops znodes created beforehand (default 100,000)
     Delete,
-    /// create and delete in turn
+    /// alternating create and delete
     CreateDelete,
-    /// create and delete of ephemeral nodes in turn
+    /// alternating create and delete of ephemeral znodes
     Ephemeral,
-    /// transactions of --multi-size setData
+    /// multi with --multi-size setData operations
     Multi,
-    /// getChildren of a node with --children children
+    /// getChildren of a znode with --children children
     Children,
-    /// one writer, --sessions watchers that set their one-shot watches anew
+    /// one writer, --sessions watchers that re-register their one-shot watches
     Watch,
     /// one writer, --sessions watchers with a persistent recursive watch
     WatchRecursive,
-    /// sessions opened and closed, --sessions at a time
+    /// open and close sessions, --sessions at a time
     Connect,
-    /// --sessions opened and held for --duration, for memory
+    /// hold --sessions idle sessions for --duration, to measure memory use
     Idle,
-    /// --nodes znodes created and left there, for memory and restart
+    /// create --nodes znodes and keep them, to measure memory use and restart time
     Fill,
     /// reads at --rate while writes at --write-rate make the server take snapshots; needs --data-dir
     Snapshot,
-    /// the generator alone, against a server that does nothing: what it can measure at all
+    /// run against a built-in no-op server, to measure the limits of the load generator
     Calibrate,
-    /// the same, where each write goes through the least that an ensemble of three does for it; files in --data-dir
+    /// like calibrate, with the minimum replication and fsync work of a three-member ensemble; writes to --data-dir
     CalibrateWrites,
 }
 
@@ -51,93 +51,93 @@ impl Workload {
     }
 }
 
-/// Load for any ZooKeeper server: throughput, latencies and, for a server on this machine, CPU time and memory.
+/// Generate load on any ZooKeeper server. Reports throughput, latency and, for a local server, CPU time and memory.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "oxkeeper bench")]
 pub struct Args {
-    /// What to do, one after the other
+    /// Workloads to run, in order
     #[arg(value_enum, default_values = ["get", "set", "mixed", "create-delete"])]
     pub workloads: Vec<Workload>,
-    /// Servers, host:port,host:port; sessions are spread over them
+    /// Servers as host:port,host:port; sessions are distributed across them
     #[arg(short, long, default_value = "127.0.0.1:2181")]
     pub server: String,
-    /// Sessions
+    /// Number of sessions
     #[arg(short = 'c', long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..))]
     pub sessions: u32,
-    /// Requests under way in each session; for the watch workloads, keys written at the same time
+    /// Outstanding requests per session; for the watch workloads, the number of keys written concurrently
     #[arg(short, long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub depth: u32,
-    /// Bytes of data
+    /// Data size per znode, in bytes
     #[arg(long, default_value_t = 100)]
     pub size: usize,
-    /// Keys that are read and set
+    /// Number of znodes (keys) to read and write
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
     pub keys: u64,
-    /// Seconds to measure
+    /// Measurement time, in seconds
     #[arg(short = 't', long, default_value = "10", value_parser = seconds)]
     pub duration: Duration,
-    /// Seconds before measuring
+    /// Warm-up time before the measurement, in seconds
     #[arg(long, default_value = "2", value_parser = seconds)]
     pub warmup: Duration,
-    /// Exactly so many requests instead of a duration, without warm-up
+    /// Send exactly this many requests, without warm-up, instead of running for --duration
     #[arg(short = 'n', long)]
     pub ops: Option<u64>,
-    /// Requests per second in all, instead of as many as the server answers; waiting for a free place counts as latency
+    /// Total requests per second (default: as fast as possible). Time queued behind --depth counts as latency
     #[arg(long, value_parser = positive)]
     pub rate: Option<f64>,
-    /// Share of writes in mixed
+    /// Percentage of writes in the mixed workload
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(0..=100))]
     pub write_percent: u64,
-    /// Parts of a multi; fill creates so many nodes in one
+    /// Operations per multi, in the multi and fill workloads
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub multi_size: u64,
-    /// Children of the listed node
+    /// Number of children in the children workload
     #[arg(long, default_value_t = 1000)]
     pub children: u64,
-    /// Nodes that fill creates
+    /// Number of znodes that the fill workload creates
     #[arg(long, default_value_t = 1_000_000)]
     pub nodes: u64,
-    /// Writes per second beside the reads of snapshot
+    /// Background writes per second in the snapshot workload
     #[arg(long, default_value = "2000", value_parser = positive)]
     pub write_rate: f64,
-    /// The server's data directory, on this machine: tells snapshot when one is being written; where calibrate-writes writes
+    /// For snapshot: the dataDir of the local server, watched for new snapshots. For calibrate-writes: where to write
     #[arg(long)]
     pub data_dir: Option<std::path::PathBuf>,
-    /// Generator threads
+    /// Number of load generator threads
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub threads: u32,
-    /// Session timeout to ask for, seconds
+    /// Requested session timeout, in seconds
     #[arg(long, default_value = "30", value_parser = seconds)]
     pub timeout: Duration,
-    /// The node everything happens below
+    /// Parent znode for all benchmark data
     #[arg(long, default_value = "/oxkeeper-bench", value_parser = root)]
     pub root: String,
-    /// Seed of random keys and data
+    /// Seed for random keys and data
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Process ids of the server, or of all servers of an ensemble, on this machine: reports their CPU time and memory
+    /// Comma-separated process ids of local servers whose CPU time and memory to report
     #[arg(short, long, value_delimiter = ',')]
     pub pid: Vec<u32>,
-    /// One JSON object for each workload instead of a table
+    /// Print one JSON object per workload instead of a table
     #[arg(long)]
     pub json: bool,
-    /// No progress bar
+    /// Do not show a progress bar
     #[arg(short, long)]
     pub quiet: bool,
-    /// Leave the nodes there (fill always does)
+    /// Keep the znodes after the run (fill always keeps them)
     #[arg(long)]
     pub keep: bool,
 }
 
 fn seconds(text: &str) -> Result<Duration, String> {
-    let number: f64 = text.parse().map_err(|_| "not a number of seconds".to_owned())?;
+    let number: f64 = text.parse().map_err(|_| "expected a number of seconds".to_owned())?;
     Duration::try_from_secs_f64(number).map_err(|error| error.to_string())
 }
 
 fn positive(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(number) if number > 0.0 && number.is_finite() => Ok(number),
-        _ => Err("not a number above 0".to_owned()),
+        _ => Err("expected a number greater than 0".to_owned()),
     }
 }
 
@@ -145,5 +145,5 @@ fn root(text: &str) -> Result<String, String> {
     if text.len() > 1 && crate::proto::path::is_valid(text) {
         return Ok(text.to_owned());
     }
-    Err("not the path of a node below /".to_owned())
+    Err("expected a valid znode path other than /".to_owned())
 }

@@ -198,7 +198,7 @@ impl Connection {
             let frame = &bytes[done..];
             let length = int(frame) as u32 as usize;
             if !(REPLY_HEAD - 4..=FRAME_MAX).contains(&length) {
-                return Err(invalid(format!("answer of {length} bytes")));
+                return Err(invalid(format!("invalid response length: {length} bytes")));
             }
             if frame.len() < 4 + length {
                 break;
@@ -221,7 +221,7 @@ impl Connection {
                 let expected = next_xid(self.xid_answered);
                 let request = self.pending.pop_front();
                 let (Some(request), true) = (request, xid == expected) else {
-                    return Err(invalid(format!("the reply to request {xid} came where {expected} was next")));
+                    return Err(invalid(format!("response out of order: got xid {xid}, expected {expected}")));
                 };
                 self.xid_answered = xid;
                 each(Frame::Reply { request, err: int(&frame[12..]), body: &frame[REPLY_HEAD - 4..] });

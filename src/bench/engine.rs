@@ -380,7 +380,7 @@ impl<'a, W: Workload> Drive<'a, W> {
 
     fn finish(mut self) -> Outcome {
         if self.under_way > 0 {
-            self.outcome.lose(format!("{} requests were never answered", self.under_way));
+            self.outcome.lose(format!("{} requests got no response", self.under_way));
         }
         self.outcome.latencies.iter_mut().for_each(super::stats::Latencies::settle);
         self.outcome

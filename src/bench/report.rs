@@ -192,7 +192,7 @@ fn usage(out: &mut String, name: &str, process: &Process) {
     let mega = |bytes: u64| bytes as f64 / 1e6;
     let _ = writeln!(
         out,
-        "  {name:<16} {cpu_us_per_op:.2} µs CPU for each (user {user_us_per_op:.2}), {cpu_cores:.2} cores, {:.1} MB resident ({:+.1})",
+        "  {name:<16} {cpu_us_per_op:.2} µs CPU per operation (user {user_us_per_op:.2}), {cpu_cores:.2} cores, {:.1} MB resident ({:+.1})",
         mega(process.rss_bytes),
         mega(process.rss_bytes) - mega(process.rss_before_bytes),
     );

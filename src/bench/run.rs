@@ -72,7 +72,10 @@ pub fn bare(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
 /// Refuses options that would have no effect.
 fn check(kind: Kind, args: &Args) -> io::Result<()> {
     let refuse = |option: &str| {
-        Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{option} has no meaning for {}", kind.name())))
+        Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!("{option} does not apply to the {} workload", kind.name()),
+        ))
     };
     let own_pace = matches!(kind, Kind::Watch | Kind::WatchRecursive | Kind::Connect | Kind::Idle | Kind::Fill);
     if args.rate.is_some() && own_pace {

@@ -57,7 +57,9 @@ pub struct Lookout {
 impl Lookout {
     /// Watches the data directory the arguments name.
     pub fn start(args: &Args) -> io::Result<Self> {
-        let missing = || io::Error::new(io::ErrorKind::InvalidInput, "snapshot needs --data-dir, the server's dataDir");
+        let missing = || {
+            io::Error::new(io::ErrorKind::InvalidInput, "the snapshot workload needs --data-dir, the server's dataDir")
+        };
         let directory = args.data_dir.clone().ok_or_else(missing)?.join(VERSION_DIRECTORY);
         let mut sizes = snapshots(&directory)
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", directory.display())))?;

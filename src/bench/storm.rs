@@ -104,7 +104,7 @@ impl<'a> Storm<'a> {
             self.turn(Duration::from_millis(100));
         }
         if self.busy > 0 {
-            self.outcome.lose(format!("{} sessions were never answered", self.busy));
+            self.outcome.lose(format!("{} sessions got no response", self.busy));
         }
         self.outcome.latencies.iter_mut().for_each(super::stats::Latencies::settle);
         self.outcome
@@ -332,7 +332,7 @@ fn take_frame(input: &mut Vec<u8>) -> io::Result<Option<Vec<u8>>> {
     let Some((head, rest)) = input.split_first_chunk::<4>() else { return Ok(None) };
     let length = u32::from_be_bytes(*head) as usize;
     if length > FRAME_MAX {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("answer of {length} bytes")));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("invalid response length: {length} bytes")));
     }
     let Some(frame) = rest.get(..length).map(<[u8]>::to_vec) else { return Ok(None) };
     input.drain(..4 + length);

@@ -13,18 +13,19 @@ pub const HELP: &str = "\
 Usage: oxkeeper cli [-server host:port[,host:port...][/chroot]] [-timeout ms] [-r] [-waitforconnection]
                     [-client-configuration file] [--format text|json] [-q] [command [arguments]]
 
-ZooKeeper's shell: with a command it runs that one and ends, without it asks for commands (try `help`).
+The ZooKeeper shell, compatible with zkCli.sh. With a command, it runs that command and exits. Without one, it reads
+commands from the terminal or from standard input. The command `help` lists all commands.
 
-  -server                where to connect (default localhost:2181); a path behind it is taken for the root
-  -timeout               session timeout to ask for, ms (default 30000)
-  -r                     a server that only reads will do
-  -waitforconnection     wait until connected before the command runs, at most for the timeout
-  -client-configuration  a properties file, as -D words of CLIENT_JVMFLAGS are: zookeeper.request.timeout;
-                         zookeeper.client.secure=true for TLS, with zookeeper.ssl.trustStore.location and its kin
-  --format json          results as JSON, one object a line, errors as JSON on standard error
-  -q                     no news of the connection
+  -server                Connect string, with an optional chroot path (default: localhost:2181)
+  -timeout               Requested session timeout in milliseconds (default: 30000)
+  -r                     Allow connecting to a server in read-only mode
+  -waitforconnection     Wait for the connection before running the command, up to the session timeout
+  -client-configuration  Properties file that overrides the -D flags in CLIENT_JVMFLAGS. It can set
+                         zookeeper.request.timeout and, for TLS, zookeeper.client.secure=true and zookeeper.ssl.*
+  --format json          Print results as JSON, one object per line, and errors as JSON on standard error
+  -q                     Do not print the banner, prompts for piped input, or connection state changes
 
-Exit codes of one command: 0 done, 1 failed, 2 wrong configuration, 127 no such command.
+Exit codes: 0 success, 1 the command failed, 2 invalid configuration, 127 unknown command.
 ";
 
 /// The server that zkCli.sh takes without a word.
@@ -90,7 +91,7 @@ impl Arguments {
                 "-client-configuration" => found.configuration = Some(value),
                 "--format" if value == "json" => found.format = Format::Json,
                 "--format" if value == "text" => found.format = Format::Text,
-                "--format" => found.mistake = Some(format!("Error: --format is text or json, not {value}")),
+                "--format" => found.mistake = Some(format!("Error: --format must be text or json, not {value}")),
                 "-r" => found.read_only = true,
                 "-waitforconnection" => found.wait = true,
                 "-q" => found.quiet = true,
@@ -148,7 +149,7 @@ impl Configuration {
         let request_timeout = match value("zookeeper.request.timeout") {
             Some(text) => {
                 let number: i64 =
-                    text.trim().parse().map_err(|_| format!("zookeeper.request.timeout={text} is no number"))?;
+                    text.trim().parse().map_err(|_| format!("zookeeper.request.timeout={text} is not a number"))?;
                 u64::try_from(number).ok().filter(|ms| *ms > 0).map(Duration::from_millis)
             }
             None => None,

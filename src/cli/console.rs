@@ -166,7 +166,7 @@ impl Console {
             },
         };
         let _ = match &mut streams.printer {
-            Some(printer) => printer.print(text).map_err(|_| io::Error::other("the terminal is gone")),
+            Some(printer) => printer.print(text).map_err(|_| io::Error::other("cannot write to the terminal")),
             None => streams.out.write_all(text.as_bytes()).and_then(|()| streams.out.flush()),
         };
     }

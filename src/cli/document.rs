@@ -86,20 +86,20 @@ impl Document {
         let raw: RawDocument = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         if raw.format != FORMAT || raw.version != VERSION {
             let (format, version) = (&raw.format, raw.version);
-            return Err(format!("this is {format} version {version}, not {FORMAT} version {VERSION}"));
+            return Err(format!("unsupported format {format} version {version}; expected {FORMAT} version {VERSION}"));
         }
         let mut seen = HashSet::new();
         let mut nodes = Vec::with_capacity(raw.nodes.len());
         for entry in raw.nodes {
-            let shown = if entry.path.is_empty() { "the top".to_owned() } else { entry.path.clone() };
+            let shown = if entry.path.is_empty() { "the subtree root".to_owned() } else { entry.path.clone() };
             let entry = judge(entry).map_err(|why| format!("{shown}: {why}"))?;
             if let Some((parent, _)) = entry.path.rsplit_once('/')
                 && !seen.contains(parent)
             {
-                return Err(format!("{shown}: its parent does not stand in front of it"));
+                return Err(format!("{shown}: its parent must be listed before it"));
             }
             if !seen.insert(entry.path.clone()) {
-                return Err(format!("{shown}: stands there twice"));
+                return Err(format!("{shown}: duplicate path"));
             }
             nodes.push(entry);
         }
@@ -112,24 +112,24 @@ fn judge(raw: RawEntry) -> Result<Entry, String> {
         check(&raw.path, false)?;
     }
     if raw.path == "/" {
-        return Err("the top is written as an empty path".into());
+        return Err("the subtree root must have an empty path".into());
     }
     let kind = match (raw.kind.as_str(), raw.ttl) {
         ("persistent", _) => Kind::Persistent,
         ("container", _) => Kind::Container,
         ("ephemeral", _) => Kind::Ephemeral(1),
         ("ttl", Some(ms)) if (1..=TTL_MAX_MS).contains(&ms) => Kind::Ttl(ms),
-        ("ttl", _) => return Err(format!("its ttl must be a number from 1 to {TTL_MAX_MS}")),
-        (other, _) => return Err(format!("{other} is no kind of node")),
+        ("ttl", _) => return Err(format!("ttl must be a number from 1 to {TTL_MAX_MS}")),
+        (other, _) => return Err(format!("{other} is not a znode type")),
     };
     if raw.acl.is_empty() {
-        return Err("its acl is empty".into());
+        return Err("the ACL is empty".into());
     }
     let acl = raw.acl.iter().map(|entry| Ok(Acl::new(bits(&entry.permissions)?, &entry.scheme, &entry.id)));
     let data = match (raw.data, raw.base64) {
-        (Some(_), Some(_)) => return Err("it has both data and base64".into()),
+        (Some(_), Some(_)) => return Err("only one of data and base64 may be set".into()),
         (Some(text), None) => Some(text.into_bytes()),
-        (None, Some(text)) => Some(STANDARD.decode(text).map_err(|error| format!("its base64: {error}"))?),
+        (None, Some(text)) => Some(STANDARD.decode(text).map_err(|error| format!("invalid base64: {error}"))?),
         (None, None) => None,
     };
     Ok(Entry { path: raw.path, kind, acl: acl.collect::<Result<_, String>>()?, data })
@@ -142,7 +142,7 @@ fn bits(letters: &str) -> Result<i32, String> {
         'r' => Ok(bits | READ),
         'w' => Ok(bits | WRITE),
         'a' => Ok(bits | ADMIN),
-        _ => Err(format!("{letter} is no permission")),
+        _ => Err(format!("{letter} is not a permission: use c, d, r, w or a")),
     })
 }
 
@@ -181,13 +181,13 @@ mod tests {
         let top = format!(r#"{{"path": "", "kind": "persistent", {acl}}}"#);
         let node = |path: &str, rest: &str| format!(r#"{{"path": "{path}", {rest}}}"#);
         let rows = [
-            (node("/b/c", &format!(r#""kind": "persistent", {acl}"#)), "its parent does not stand in front of it"),
-            (node("", &format!(r#""kind": "persistent", {acl}"#)), "stands there twice"),
+            (node("/b/c", &format!(r#""kind": "persistent", {acl}"#)), "its parent must be listed before it"),
+            (node("", &format!(r#""kind": "persistent", {acl}"#)), "duplicate path"),
             (node("b", &format!(r#""kind": "persistent", {acl}"#)), "Path must start with / character"),
-            (node("/b", &format!(r#""kind": "odd", {acl}"#)), "odd is no kind of node"),
-            (node("/b", &format!(r#""kind": "ttl", {acl}"#)), "its ttl must be a number"),
-            (node("/b", r#""kind": "persistent", "acl": []"#), "its acl is empty"),
-            (node("/b", &format!(r#""kind": "persistent", "base64": "?", {acl}"#)), "its base64"),
+            (node("/b", &format!(r#""kind": "odd", {acl}"#)), "odd is not a znode type"),
+            (node("/b", &format!(r#""kind": "ttl", {acl}"#)), "ttl must be a number"),
+            (node("/b", r#""kind": "persistent", "acl": []"#), "the ACL is empty"),
+            (node("/b", &format!(r#""kind": "persistent", "base64": "?", {acl}"#)), "invalid base64"),
         ];
         for (wrong, why) in rows {
             let error = Document::parse(document(&[&top, &wrong]).as_bytes()).unwrap_err();

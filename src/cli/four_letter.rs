@@ -8,7 +8,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 /// What is printed when the words make no sense.
-const USAGE: &str = "Usage: oxkeeper 4lw <host> <port> <word> [secure: true|false]";
+const USAGE: &str = "Usage: oxkeeper 4lw <host> <port> <command> [secure: true|false]";
 /// How long each step may take, as in the original.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The longest answer: a dump of very many watches.
@@ -26,7 +26,7 @@ pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> O
         [host, port, word, secure] if secure == "true" || secure == "false" => (host, port, word, secure.as_str()),
         _ => return complain(USAGE, 2),
     };
-    let Ok(port) = port.parse() else { return complain(&format!("{port} is no port"), 2) };
+    let Ok(port) = port.parse() else { return complain(&format!("{port} is not a valid port number"), 2) };
     let tls = match secure {
         "true" => match Dialler::of(&properties(variable)) {
             Ok(tls) => Some(tls.for_words()),
@@ -49,7 +49,7 @@ pub fn properties(variable: impl Fn(&str) -> Option<String>) -> SystemProperties
 pub fn ask(host: &str, port: u16, word: &str, tls: Option<&Dialler>) -> std::io::Result<Vec<u8>> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let tls = tls.map(|tls| tls.to(host));
-    let mut last = std::io::Error::other("no address");
+    let mut last = std::io::Error::other("the host name resolves to no address");
     for address in (host, port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, PATIENCE).and_then(|stream| patient(stream, word, tls.as_ref())) {
             Ok(answer) => return Ok(answer),

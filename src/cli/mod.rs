@@ -54,7 +54,7 @@ pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> O
         }
     };
     if configuration.wants_sasl {
-        let _ = writeln!(err, "This shell does not log in by SASL: java.security.auth.login.config has no effect");
+        let _ = writeln!(err, "This shell does not support SASL: java.security.auth.login.config is ignored");
     }
     match Shell::new(arguments, configuration) {
         Ok(shell) => shell.run(),

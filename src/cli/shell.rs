@@ -144,7 +144,7 @@ impl Shell {
         if let Ok(printer) = editor.create_external_printer() {
             self.console.print_above(Box::new(printer));
         }
-        self.console.greet("Tab completes commands and paths, `help` lists the commands, Ctrl-D ends.\n");
+        self.console.greet("Tab completes commands and paths, `help` lists the commands, Ctrl-D exits.\n");
         let file = history_file();
         file.iter().for_each(|file| drop(editor.load_history(file)));
         let interrupts = self.interrupts.clone();

@@ -98,7 +98,7 @@ pub fn render(datum: &Datum) -> (Stream, String) {
             let would = if *dry { "would have " } else { "" };
             text = format!("{path}: {would}created {created}, overwritten {overwritten}, kept {kept}");
             if *ephemeral > 0 {
-                let _ = write!(text, "; {ephemeral} ephemeral left out");
+                let _ = write!(text, "; {ephemeral} ephemeral skipped");
             }
             text.push('\n');
         }

@@ -15,7 +15,10 @@ pub fn addresses(connect: &str) -> io::Result<Vec<SocketAddr>> {
         let resolved = (host, port).to_socket_addrs();
         found.extend(resolved.map_err(|error| io::Error::new(error.kind(), format!("{server}: {error}")))?);
         if found.len() == before {
-            return Err(io::Error::new(io::ErrorKind::NotFound, format!("{server}: no address")));
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("{server}: the host name resolves to no address"),
+            ));
         }
     }
     if found.is_empty() {
@@ -26,7 +29,7 @@ pub fn addresses(connect: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// Host and port of one server. IPv6 addresses with a port stand in brackets.
 pub fn split(server: &str) -> io::Result<(&str, u16)> {
-    let bad = || io::Error::new(io::ErrorKind::InvalidInput, format!("{server}: not host:port"));
+    let bad = || io::Error::new(io::ErrorKind::InvalidInput, format!("{server}: expected host:port"));
     if let Some(rest) = server.strip_prefix('[') {
         let (host, port) = rest.split_once(']').ok_or_else(bad)?;
         let port = match port.strip_prefix(':') {

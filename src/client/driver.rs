@@ -157,7 +157,7 @@ async fn serve(
                 silent_until = Instant::now() + silence_max;
             }
             () = sleep_until(silent_until) => {
-                let text = format!("nothing was heard from the server for {silence_max:?}");
+                let text = format!("no response from the server for {silence_max:?}");
                 return Err(io::Error::new(io::ErrorKind::TimedOut, text).into());
             }
             () = sleep_until(ping_at), if link.out.is_empty() => link.ping(),
@@ -215,7 +215,11 @@ impl Link {
         while let Some((head, rest)) = input[done..].split_first_chunk::<4>() {
             let length = u32::from_be_bytes(*head) as usize;
             if length > FRAME_MAX {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, format!("answer of {length} bytes")).into());
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("invalid response length: {length} bytes"),
+                )
+                .into());
             }
             let Some(frame) = rest.get(..length) else { break };
             self.answer(frame)?;
@@ -235,7 +239,7 @@ impl Link {
                 let path = event.path.unwrap_or_default().into_owned();
                 return match self.events.try_send(Event { kind: event.kind, zxid: header.zxid, path }) {
                     Err(mpsc::error::TrySendError::Full(_)) => {
-                        Err(io::Error::other("watch events are not being read").into())
+                        Err(io::Error::other("the watch event queue is full").into())
                     }
                     // Whoever dropped the stream does not want events.
                     _ => Ok(()),
@@ -249,7 +253,7 @@ impl Link {
         // Auth replies may overtake; all others come in the order of their requests.
         let position = self.waiting.iter().position(|(xid, _)| *xid == header.xid);
         let Some((_, reply)) = position.and_then(|at| self.waiting.remove(at)) else {
-            let text = format!("answer to request {}, which was not asked", header.xid);
+            let text = format!("unexpected response with xid {}", header.xid);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text).into());
         };
         let _ = reply.send(match header.err {

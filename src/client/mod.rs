@@ -34,13 +34,13 @@ pub enum Error {
     #[error("{0}")]
     Server(ErrorCode),
     /// The server does not know the session that was to be resumed, or the password is wrong.
-    #[error("the server refused the session: it is unknown there or has expired")]
+    #[error("the server refused the session: it is unknown or has expired")]
     SessionRefused,
     /// The connection could not be made or was lost.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The server's bytes are not what the protocol says.
-    #[error("malformed answer from the server: {0}")]
+    #[error("malformed response from the server: {0}")]
     Malformed(#[from] DecodeError),
     /// The client was closed, or its connection was lost earlier.
     #[error("the connection is closed")]
@@ -153,7 +153,7 @@ impl Client {
                 }
                 Ok(Err(error)) => last = error,
                 Err(_) => {
-                    let text = format!("{address}: no session within {:?}", options.connect_timeout);
+                    let text = format!("{address}: could not establish a session within {:?}", options.connect_timeout);
                     last = Error::Io(io::Error::new(io::ErrorKind::TimedOut, text));
                 }
             }

@@ -52,7 +52,7 @@ impl Ensemble {
     /// Starts all members.
     pub fn start(plan: Plan, args: &Args, console: Console) -> Result<Self, Refusal> {
         let system = |what: &str, error: std::io::Error| Refusal::new(format!("{what}: {error}"));
-        let program = std::env::current_exe().map_err(|error| system("this program", error))?;
+        let program = std::env::current_exe().map_err(|error| system("cannot locate the oxkeeper binary", error))?;
         let (tell, events) = channel();
         let signals = tell.clone();
         std::thread::spawn(
@@ -80,7 +80,7 @@ impl Ensemble {
         for at in 0..ensemble.slots.len() {
             if let Err(error) = ensemble.start_member(at) {
                 ensemble.end(0);
-                return Err(system("a member cannot be started", error));
+                return Err(system("cannot start a member", error));
             }
             let (id, tell) = (ensemble.slots[at].place.id, tell.clone());
             member::watch(ensemble.slots[at].place.port, move |role| tell.send(Event::Role(id, role)).is_ok());
@@ -112,7 +112,7 @@ impl Ensemble {
             self.start_again();
             self.tell();
             if self.slots.iter().all(|slot| slot.process.is_none() && slot.again_at.is_none()) {
-                self.console.say("no member runs any more");
+                self.console.say("all members have exited");
                 return 1;
             }
         }
@@ -127,11 +127,11 @@ impl Ensemble {
             let next = match self.restart {
                 true => {
                     slot.again_at = Some(Instant::now() + RESTART_AFTER);
-                    "it is started again".to_owned()
+                    "restarting it".to_owned()
                 }
-                false => format!("to start it again: oxkeeper server {}", slot.place.config().display()),
+                false => format!("to restart it: oxkeeper server {}", slot.place.config().display()),
             };
-            self.console.say(&format!("member {} has ended: {}; {next}", slot.place.id, member::how(status)));
+            self.console.say(&format!("member {} exited: {}; {next}", slot.place.id, member::how(status)));
         }
     }
 
@@ -140,7 +140,7 @@ impl Ensemble {
             if self.slots[at].again_at.is_some_and(|due| due <= Instant::now()) {
                 let id = self.slots[at].place.id;
                 if let Err(error) = self.start_member(at) {
-                    self.console.say(&format!("member {id} cannot be started again: {error}"));
+                    self.console.say(&format!("cannot restart member {id}: {error}"));
                 }
             }
         }
@@ -160,15 +160,17 @@ impl Ensemble {
             State::Whole if !self.was_whole => {
                 let servers = self.plan.connection_string();
                 self.console.say(&format!(
-                    "ready: {servers}\n{}\nTry: oxkeeper cli -server {servers}\nCtrl-C ends the ensemble; its data stays in {}",
+                    "ready: {servers}\n{}\nTry: oxkeeper cli -server {servers}\nCtrl-C stops the ensemble; its data stays in {}",
                     table(&known),
                     self.plan.folder.display()
                 ));
             }
-            State::Whole => self.console.say(&format!("everybody serves again:\n{}", table(&known))),
-            State::Partly => self.console.say(&format!("clients are served:\n{}", table(&known))),
+            State::Whole => self.console.say(&format!("all members are serving again:\n{}", table(&known))),
+            State::Partly => {
+                self.console.say(&format!("serving with a quorum, but not all members are up:\n{}", table(&known)))
+            }
             State::Down if before != Some(State::Down) => {
-                self.console.say(&format!("no leader, clients wait:\n{}", table(&known)));
+                self.console.say(&format!("no leader, not serving clients:\n{}", table(&known)));
             }
             State::Down => {}
         }
@@ -178,7 +180,7 @@ impl Ensemble {
 
     /// Ends all members; a second signal does not wait for them.
     fn end(&mut self, code: u8) -> u8 {
-        self.console.say("ending the members");
+        self.console.say("stopping the members");
         self.signal(Signal::TERM);
         let deadline = Instant::now() + PATIENCE;
         let mut killed = false;
@@ -189,7 +191,7 @@ impl Ensemble {
                 slot.process = None;
                 // 143: it has ended in order, because it was asked to.
                 if status.code() != Some(143) {
-                    self.console.say(&format!("member {} has ended: {}", slot.place.id, member::how(status)));
+                    self.console.say(&format!("member {} exited: {}", slot.place.id, member::how(status)));
                 }
             }
             if !killed && (again || Instant::now() > deadline) {
@@ -197,7 +199,7 @@ impl Ensemble {
                 self.signal(Signal::KILL);
             }
         }
-        self.console.say("all members have ended");
+        self.console.say("all members have stopped");
         code
     }
 

@@ -17,29 +17,28 @@ use clap::Parser;
 
 /// Arguments of `dev`.
 #[derive(Debug, Parser)]
-#[command(name = "oxkeeper dev", about = "Runs an ensemble on this machine, for a try or for tests; Ctrl-C ends it")]
+#[command(name = "oxkeeper dev", about = "Run an ensemble on this machine for development and tests; Ctrl-C stops it")]
 pub struct Args {
-    /// Members that vote.
+    /// Number of voting members
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=15))]
     servers: u8,
-    /// Members that do not vote.
+    /// Number of observers
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=15))]
     observers: u8,
-    /// Client port of the first member; the others follow. Quorum ports are 707 above, election ports 1707, admin ports
-    /// 5899. Without it:
-    /// 2181, or if one of these ports is taken, 2281 and so on
+    /// Client port of the first member; the other members use the next ports. A member's quorum port is its client port
+    /// plus 707, its election port plus 1707, its admin port plus 5899 [default: 2181; if a port is in use, 2281, and so on]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// The folder; each member has one in it, with its zoo.cfg and data. What is there is gone on with
+    /// Base directory, with a subdirectory for each member's zoo.cfg and data. Existing data is reused
     #[arg(long, default_value = "data/dev")]
     data: PathBuf,
-    /// A line for the zoo.cfg of every member, such as tickTime=500. May be repeated
+    /// Add a line to every member's zoo.cfg, such as tickTime=500. May be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = plan::setting)]
     settings: Vec<(String, String)>,
-    /// Start a member again that has died
+    /// Restart members that exit
     #[arg(long)]
     restart: bool,
-    /// Show what the members log (OXKEEPER_LOG says how much); without it, warnings and errors
+    /// Show the members' logs at the level of OXKEEPER_LOG, instead of only warnings and errors
     #[arg(short, long)]
     verbose: bool,
 }

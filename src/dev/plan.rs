@@ -70,7 +70,7 @@ impl Plan {
             Some(port) => free(port, count).map(|()| port).map_err(Refusal::new)?,
             None => {
                 (0..TRIES).map(|at| FIRST + at * STEP).find(|port| free(*port, count).is_ok()).ok_or_else(|| {
-                    Refusal::new(format!("no free ports from {FIRST} upwards were found: --port says which to use"))
+                    Refusal::new(format!("found no free ports from {FIRST} upwards: choose the first port with --port"))
                 })?
             }
         };
@@ -100,7 +100,7 @@ impl Plan {
         let (id, count, port, admin) = (member.id, self.members.len(), member.port, member.port + ADMIN);
         let data = escaped(&member.data().to_string_lossy());
         let mut text = format!(
-            "# Member {id} of {count}, written by oxkeeper dev at each start.\n\
+            "# Member {id} of {count}, overwritten by oxkeeper dev at every start.\n\
              tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={data}\nclientPort={port}\n\
              clientPortAddress=127.0.0.1\n4lw.commands.whitelist=*\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={admin}\n\
              autopurge.purgeInterval=1\nmaxClientCnxns=0\n"
@@ -118,7 +118,7 @@ impl Plan {
 pub fn setting(word: &str) -> Result<(String, String), String> {
     match word.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().into(), value.trim().into())),
-        _ => Err("write it as a line of zoo.cfg: key=value".into()),
+        _ => Err("expected key=value, as in zoo.cfg".into()),
     }
 }
 
@@ -134,7 +134,7 @@ fn lock(folder: &Path) -> Result<File, Refusal> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            Err(refused("another oxkeeper dev runs here; --data names another folder".into()))
+            Err(refused("in use by another oxkeeper dev; choose another directory with --data".into()))
         }
         Err(TryLockError::Error(error)) => Err(refused(error.to_string())),
     }
@@ -150,7 +150,7 @@ fn same_ensemble(folder: &Path, count: u16) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::new(format!(
-        "{}: this is the data of {there} members, and {count} are asked for. Remove it, or take another folder with --data",
+        "{}: contains the data of {there} members, but {count} were requested. Remove it, or choose another directory with --data",
         folder.display()
     )))
 }
@@ -158,13 +158,14 @@ fn same_ensemble(folder: &Path, count: u16) -> Result<(), Refusal> {
 /// All ports of members that begin with this one.
 fn free(first: u16, count: u16) -> Result<(), String> {
     if u32::from(first) + u32::from(ADMIN) + u32::from(count) > u32::from(u16::MAX) {
-        return Err(format!("there are not {count} ports from {first} upwards, and as many {ADMIN} above them"));
+        return Err(format!(
+            "--port {first} is too high for {count} members: their admin ports (client port + {ADMIN}) must be below 65535"
+        ));
     }
     for offset in [0, QUORUM, ELECTION, ADMIN] {
         for port in (0..count).map(|at| first + offset + at) {
-            TcpListener::bind(("127.0.0.1", port)).map_err(|error| {
-                format!("port {port} on 127.0.0.1: {error}. --port names another one to begin with")
-            })?;
+            TcpListener::bind(("127.0.0.1", port))
+                .map_err(|error| format!("port {port} on 127.0.0.1: {error}. Choose another first port with --port"))?;
         }
     }
     Ok(())
@@ -182,6 +183,6 @@ fn check(member: &Place, members: usize) -> Result<(), Refusal> {
         && config.more.ensemble.members.len() == members;
     match as_planned {
         true => Ok(()),
-        false => Err(refused("dataDir, ports and members are decided by dev: --set must leave them alone".into())),
+        false => Err(refused("--set cannot change dataDir, ports or members: oxkeeper dev assigns them".into())),
     }
 }

@@ -93,9 +93,9 @@ pub fn table(members: &[Known]) -> String {
     let line = |member: &Known| {
         let (id, port) = (member.id, member.port);
         match (member.process, member.role.as_deref()) {
-            (None, _) => format!("  {id:<3} 127.0.0.1:{port:<6} does not run"),
+            (None, _) => format!("  {id:<3} 127.0.0.1:{port:<6} not running"),
             (Some(process), role) => {
-                format!("  {id:<3} 127.0.0.1:{port:<6} {:<15} process {process}", role.unwrap_or("does not serve"))
+                format!("  {id:<3} 127.0.0.1:{port:<6} {:<15} process {process}", role.unwrap_or("not serving"))
             }
         }
     };

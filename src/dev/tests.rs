@@ -36,9 +36,9 @@ fn an_ensemble_serves_with_one_leader_and_a_majority() {
     }
     let shown = table(&members(&[Some("gone"), Some("leader"), None]));
     let lines = [
-        "  1   127.0.0.1:2181   does not run",
+        "  1   127.0.0.1:2181   not running",
         "  2   127.0.0.1:2182   leader          process 77",
-        "  3   127.0.0.1:2183   does not serve  process 77",
+        "  3   127.0.0.1:2183   not serving     process 77",
     ];
     assert_eq!(shown, lines.join("\n"));
 }
@@ -58,10 +58,10 @@ fn a_plan_that_cannot_work_is_refused_before_anything_starts() {
     }
     drop(plan);
     let said = refusal(&["--servers", "5"]);
-    assert!(said.contains("the data of 3 members, and 5 are asked for"), "{said}");
+    assert!(said.contains("the data of 3 members, but 5 were requested"), "{said}");
     for setting in ["clientPort=1", "server.9=127.0.0.1:1:2"] {
         let said = refusal(&["--set", setting]);
-        assert!(said.contains("decided by dev"), "{setting}: {said}");
+        assert!(said.contains("--set cannot change"), "{setting}: {said}");
     }
     let said = refusal(&["--set", "tickTime=never"]);
     assert!(said.contains("tickTime"), "{said}");

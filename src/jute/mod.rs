@@ -24,7 +24,7 @@ pub type List<T> = Option<Vec<T>>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The record wants more bytes than there are.
-    #[error("truncated: {wanted} more bytes wanted, {left} left")]
+    #[error("truncated: {wanted} more bytes expected, {left} left")]
     Truncated {
         /// Bytes the next field needs.
         wanted: usize,

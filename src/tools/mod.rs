@@ -32,7 +32,7 @@ pub use output::{Failure, Output};
 
 /// The command line.
 #[derive(Debug, Parser)]
-#[command(name = "oxkeeper", version, about = "Tools for data folders of Oxkeeper and Apache ZooKeeper")]
+#[command(name = "oxkeeper", version, about = "Tools for the data directories of Oxkeeper and Apache ZooKeeper")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -40,23 +40,23 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show snapshots, and compare two.
+    /// Inspect and compare snapshots.
     #[command(subcommand)]
     Snapshot(snapshot::Command),
-    /// Show, check and mend transaction logs.
+    /// Inspect, verify and repair transaction logs.
     #[command(subcommand)]
     Txnlog(txnlog::Command),
-    /// Copy a server's data as it is at one transaction, also while the server runs.
+    /// Create a consistent backup of a server's data. The server may be running.
     Backup(backup::Backup),
-    /// Make a data folder of a backup, at its end, at a transaction or at a time.
+    /// Restore a backup into a data directory: completely, up to a zxid, or up to a point in time.
     Restore(backup::RestoreArgs),
-    /// Read a backup from front to back. Exit code 0: whole, 1: digests differ, 2: not to be restored.
+    /// Verify a backup by replaying it. Exit code 0: intact, 1: digest mismatch, 2: cannot be restored.
     Verify(backup::Verify),
-    /// Remove snapshots and logs that no recovery needs.
+    /// Delete old snapshots and transaction logs that recovery no longer needs.
     Purge(purge::Purge),
-    /// Say in which state a data folder is. Exit code 0: healthy, 1: warnings, 2: data is at risk.
+    /// Check a data directory and recommend repairs. Exit code 0: healthy, 1: warnings, 2: data is at risk.
     Doctor(doctor::Doctor),
-    /// Make the folders of a new server.
+    /// Create the data directories of a new server.
     Init(init::Init),
 }
 
@@ -66,7 +66,7 @@ fn parse_zxid(text: &str) -> Result<Zxid, String> {
         Some(hex) => i64::from_str_radix(hex, 16),
         None => text.parse(),
     };
-    number.map(Zxid).map_err(|_| format!("{text} is no zxid: write 31 or 0x1f"))
+    number.map(Zxid).map_err(|_| format!("{text} is not a zxid: use decimal (31) or hexadecimal (0x1f)"))
 }
 
 /// What a zoo.cfg says. The configuration of a member cannot be loaded as a whole before there is a myid.
@@ -108,7 +108,7 @@ fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
 /// What to say where there is no log, and nobody has said where the logs are with this option.
 fn no_log(option: &str) -> String {
     format!(
-        "if zoo.cfg has a dataLogDir, name it with {option}, or give zoo.cfg in place of the folder; if not, name this folder"
+        "if zoo.cfg has a dataLogDir, pass it with {option}, or pass zoo.cfg instead of the directory; otherwise pass this directory with {option}"
     )
 }
 
@@ -120,7 +120,7 @@ fn refuse_without_log(named: &Path, dirs: &Dirs, log_dir: Option<&Path>, option:
         && dirs.logs == dirs.snapshots
         && dirs.list_logs(&RealDisk).is_ok_and(|logs| logs.is_empty())
     {
-        return Err(Failure::new(format!("{}: there is no log: {}", dirs.logs.display(), no_log(option))));
+        return Err(Failure::new(format!("{}: no transaction log found: {}", dirs.logs.display(), no_log(option))));
     }
     Ok(())
 }

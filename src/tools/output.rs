@@ -107,7 +107,9 @@ pub fn parse_time(text: &str) -> Result<i64, String> {
     if let Ok(ms) = text.parse() {
         return Ok(ms);
     }
-    parse_rfc3339(text).ok_or_else(|| format!("{text} is no time: write 2026-11-22T08:50:20Z, or ms since 1970"))
+    parse_rfc3339(text).ok_or_else(|| {
+        format!("{text} is not a valid time: use RFC 3339 (2026-11-22T08:50:20Z) or milliseconds since 1970")
+    })
 }
 
 fn parse_rfc3339(text: &str) -> Option<i64> {

@@ -15,27 +15,27 @@ use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, timeout_at};
 
-pub(super) const TREE: Options = Options::any(&[valued("L", "levels below the path that are shown")]);
+pub(super) const TREE: Options = Options::any(&[valued("L", "maximum depth to print")]);
 pub(super) const TREE_USAGE: &str = "[-L levels] [path]";
 
 pub(super) const FIND: Options = Options::any(&[
-    valued("name", "name of the node, with * and ?"),
-    valued("kind", "persistent, ephemeral, container or ttl"),
-    valued("data", "a part of the data"),
-    valued("size", "bytes of data: N, +N for more, -N for less"),
-    valued("owner", "session of an ephemeral node"),
-    flag("empty", "no children"),
-    valued("L", "levels below the path that are searched"),
+    valued("name", "znode name; * and ? are wildcards"),
+    valued("kind", "znode type: persistent, ephemeral, container or ttl"),
+    valued("data", "text that the data must contain"),
+    valued("size", "data size in bytes: exactly N, more than N (+N) or less than N (-N)"),
+    valued("owner", "id of the session that owns the ephemeral znode, in hexadecimal"),
+    flag("empty", "only znodes without children"),
+    valued("L", "maximum depth to search"),
 ]);
 pub(super) const FIND_USAGE: &str =
     "[path] [-name pattern] [-kind kind] [-data text] [-size [+|-]bytes] [-owner session] [-empty] [-L levels]";
 
 pub(super) const WATCH: Options =
-    Options::any(&[valued("n", "end after so many events"), valued("t", "end after so many seconds")]);
+    Options::any(&[valued("n", "stop after this many events"), valued("t", "stop after this many seconds")]);
 pub(super) const WATCH_USAGE: &str = "[-n events] [-t seconds] [path]";
 
 /// Said where it matters that a server does not tell kinds.
-pub(super) const UNTOLD: &str = "This server does not tell containers and TTL nodes from persistent ones";
+pub(super) const UNTOLD: &str = "This server reports container and TTL znodes as persistent";
 
 fn levels(args: &Parsed) -> Result<usize, Failure> {
     args.value("L").map_or(Ok(usize::MAX), number)
@@ -102,7 +102,9 @@ impl<'a> Wanted<'a> {
     fn of(args: &'a Parsed) -> Result<Self, Failure> {
         let kind = args.value("kind");
         if let Some(kind) = kind.filter(|kind| !["persistent", "ephemeral", "container", "ttl"].contains(kind)) {
-            return Err(Failure::Said(format!("{kind} is no kind of node")));
+            return Err(Failure::Said(format!(
+                "{kind} is not a znode type: use persistent, ephemeral, container or ttl"
+            )));
         }
         let size = match args.value("size") {
             Some(text) => {
@@ -115,14 +117,17 @@ impl<'a> Wanted<'a> {
             }
             None => None,
         };
-        let owner = match args.value("owner") {
-            Some(text) => {
-                let digits = text.strip_prefix("0x").unwrap_or(text);
-                let owner = u64::from_str_radix(digits, 16);
-                Some(owner.map_err(|_| Failure::Said(format!("{text} is no session")))? as i64)
-            }
-            None => None,
-        };
+        let owner =
+            match args.value("owner") {
+                Some(text) => {
+                    let digits = text.strip_prefix("0x").unwrap_or(text);
+                    let owner = u64::from_str_radix(digits, 16);
+                    Some(owner.map_err(|_| {
+                        Failure::Said(format!("{text} is not a session id: expected a hexadecimal number"))
+                    })? as i64)
+                }
+                None => None,
+            };
         let data = args.value("data").map(str::as_bytes);
         Ok(Wanted { name: args.value("name"), kind, data, size, owner, empty: args.has("empty") })
     }
@@ -192,7 +197,7 @@ pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         cx.remark(UNTOLD);
     }
     match refused {
-        Some(_) => Err(Failure::Said("Not everything was searched".into())),
+        Some(_) => Err(Failure::Said("The search is incomplete: some znodes were not readable".into())),
         None => Ok(()),
     }
 }
@@ -264,7 +269,9 @@ fn watch_until(
             Err(_) => return Ok(()),
             Ok(Some(notice)) => notice,
             Ok(None) => {
-                return Err(Failure::Said("Events came faster than they could be shown; some were lost".into()));
+                return Err(Failure::Said(
+                    "Watch events arrived faster than they could be printed; some were lost".into(),
+                ));
             }
         };
         let unix_ms = clock.wall_ms();

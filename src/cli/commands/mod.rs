@@ -116,19 +116,19 @@ pub static COMMANDS: &[Command] = &[
     command("delquota", "[-n|-b|-N|-B] path", quotas::DELETE, 2, quotas::delete),
     command("export", transfer::EXPORT_USAGE, transfer::EXPORT, 1, transfer::export)
         .at_most(2)
-        .own("a subtree as JSON: data, kinds and access lists"),
+        .own("export a subtree as JSON, with data, znode types and ACLs"),
     command("find", explore::FIND_USAGE, explore::FIND, 1, explore::find)
         .at_most(2)
-        .own("nodes below a path by name, kind, data"),
+        .own("search a subtree by name, znode type, data, size or owner"),
     command("get", "[-s] [-w] [-b] [-x] path", nodes::GET, 2, nodes::get).explained(),
     command("getAcl", "[-s] path", acl::GET, 2, acl::get),
     command("getAllChildrenNumber", "path", Options::NONE, 2, nodes::all_children_number),
     command("getEphemerals", "path", Options::NONE, 1, nodes::ephemerals),
-    of_shell("help", "[command]").own("this list, or the options of one command"),
+    of_shell("help", "[command]").own("list the commands, or the options of one command"),
     of_shell("history", ""),
     command("import", transfer::IMPORT_USAGE, transfer::IMPORT, 2, transfer::import)
         .at_most(3)
-        .own("what export has written"),
+        .own("import a subtree from a file written by export"),
     command("listquota", "path", Options::NONE, 2, quotas::list),
     command("ls", "[-s] [-w] [-R] path", subtree::LIST, 0, subtree::list),
     of_shell("printwatches", "on|off"),
@@ -141,11 +141,11 @@ pub static COMMANDS: &[Command] = &[
     command("setquota", "-n|-b|-N|-B val path", quotas::SET, 2, quotas::set),
     command("stat", "[-w] path", nodes::STAT, 2, nodes::stat),
     command("sync", "path", Options::NONE, 2, ensemble::sync),
-    command("tree", explore::TREE_USAGE, explore::TREE, 1, explore::tree).at_most(2).own("a picture of a subtree"),
+    command("tree", explore::TREE_USAGE, explore::TREE, 1, explore::tree).at_most(2).own("print a subtree as a tree"),
     command("version", "", Options::NONE, 1, ensemble::version).at_most(1),
     command("watch", explore::WATCH_USAGE, explore::WATCH, 1, explore::watch)
         .at_most(2)
-        .own("events below a path as they come"),
+        .own("print the watch events of a subtree as they arrive"),
     command("whoami", "", Options::NONE, 0, ensemble::who_am_i),
 ];
 
@@ -164,7 +164,7 @@ pub fn original_usage() -> String {
 /// Everything there is.
 pub fn help() -> String {
     let own = COMMANDS.iter().filter_map(|command| Some((command, command.own?)));
-    let head = format!("{}\nBeyond zkCli:", original_usage());
+    let head = format!("{}\nCommands that zkCli.sh does not have:", original_usage());
     own.fold(head, |text, (command, what)| format!("{text}\n\t{} {}  # {what}", command.name, command.usage))
 }
 

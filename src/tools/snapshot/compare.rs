@@ -20,19 +20,19 @@ pub struct Compare {
     /// The right snapshot file.
     #[arg(short = 'r', long)]
     right: PathBuf,
-    /// A node is printed when its subtree differs by more bytes than these.
+    /// Print a znode if its subtree differs by more than this many bytes.
     #[arg(short = 'b', long)]
     bytes: i64,
-    /// A node is printed when its subtree differs by more nodes than these.
+    /// Print a znode if its subtree differs by more than this many znodes.
     #[arg(short = 'n', long)]
     nodes: i64,
-    /// Tell of every comparison.
+    /// Print every comparison, including those below the thresholds.
     #[arg(short = 'd', long)]
     debug: bool,
-    /// Ask at each level what to show next: the level, another one, or what is below a node.
+    /// Prompt for what to compare next: the current depth, another depth, or the children of a znode.
     #[arg(short = 'i', long, conflicts_with = "json")]
     interactive: bool,
-    /// One JSON object in each line, differences alone.
+    /// Print only the differences, one JSON object per line.
     #[arg(long)]
     json: bool,
 }
@@ -117,7 +117,7 @@ impl<'a> Explorer<'a> {
             out.flush()?;
             let mut line = String::new();
             let read = Read::take(&mut *input, INPUT_BYTES_MAX).read_line(&mut line);
-            if read.map_err(|error| Failure::new(format!("cannot read what is typed: {error}")))? == 0 {
+            if read.map_err(|error| Failure::new(format!("cannot read standard input: {error}")))? == 0 {
                 return Ok(0);
             }
             thresholds(self.args, out)?;

@@ -166,7 +166,7 @@ pub fn run(args: &Dump, out: &mut Output) -> Result<u8, Failure> {
         Some(why) => {
             out.flush()?;
             Err(Failure::new(format!(
-                "{}: {why}. The snapshot is damaged: no server loads it, and what is shown may be wrong",
+                "{}: {why}. The snapshot is damaged: a server will not load it, and the output above may be wrong",
                 args.file.display()
             )))
         }

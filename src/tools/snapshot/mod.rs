@@ -18,14 +18,14 @@ use crate::store::{
     read_snapshot,
 };
 
-/// What to do with snapshots.
+/// Subcommands of `snapshot`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Print all nodes and sessions.
+    /// Print all znodes and sessions.
     Dump(Dump),
-    /// Print the tree in the JSON form of the original, which ncdu reads.
+    /// Print the tree in the JSON format of Apache ZooKeeper's SnapshotFormatter, which ncdu can read.
     Json(OneFile),
-    /// Print descendants and bytes of each subtree.
+    /// Print the number of descendants and the data size of each subtree.
     Stats(sizes::Stats),
     /// Print the subtrees that differ in size between two snapshots.
     Compare(compare::Compare),
@@ -36,10 +36,10 @@ pub enum Command {
 pub struct Dump {
     /// The snapshot file.
     file: PathBuf,
-    /// Print the data of each node, in base64.
+    /// Print the data of each znode, in base64.
     #[arg(short = 'd', long)]
     data: bool,
-    /// One JSON object in each line: nodes, then sessions, then a summary.
+    /// Print one JSON object per line: znodes, then sessions, then a summary.
     #[arg(long)]
     json: bool,
 }

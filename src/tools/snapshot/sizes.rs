@@ -19,13 +19,13 @@ use crate::tools::output::{Failure, Output};
 pub struct Stats {
     /// The snapshot file.
     file: PathBuf,
-    /// The subtree.
+    /// Path of the subtree to print.
     #[arg(default_value = "/")]
     node: String,
-    /// Levels below it that are printed; 0 for all. What is counted does not depend on it.
+    /// Maximum depth to print; 0 for no limit. The totals always cover the whole subtree.
     #[arg(default_value_t = 0)]
     depth: usize,
-    /// One JSON object in each line.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
 }
@@ -83,10 +83,10 @@ impl SizeTree {
             depth = self.nodes[parent].depth + 1;
             self.nodes[parent].children.push(id);
         } else if id > 0 {
-            return Err(NodeRefused(format!("{path:?} stands where a path should")));
+            return Err(NodeRefused(format!("{path:?} is not a valid znode path")));
         }
         if self.by_path.insert(path.into(), id).is_some() {
-            return Err(NodeRefused(format!("{path} stands twice")));
+            return Err(NodeRefused(format!("duplicate znode {path}")));
         }
         self.nodes.push(Sized { path: path.into(), data, children: Vec::new(), depth, descendants: 0, total: data });
         Ok(())
@@ -131,7 +131,7 @@ pub fn stats(args: &Stats, out: &mut Output) -> Result<u8, Failure> {
     let start = *tree
         .by_path
         .get(wanted)
-        .ok_or_else(|| Failure::new(format!("{}: there is no node {}", args.file.display(), args.node)))?;
+        .ok_or_else(|| Failure::new(format!("{}: znode {} does not exist", args.file.display(), args.node)))?;
     let base = tree.nodes[start].depth;
     // A client decides how deep a tree is, so no recursion.
     let mut stack = vec![start];
