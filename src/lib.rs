@@ -28,6 +28,7 @@ pub mod signals;
 pub mod simulation;
 pub mod store;
 pub mod talkers;
+mod terminal;
 pub mod throttle;
 pub mod tls;
 pub mod tools;

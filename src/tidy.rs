@@ -22,16 +22,17 @@ const ROOMS: &[(&str, &[&str])] = &[
     ),
     ("store", &["mutant", "jute", "proto", "config"]),
     ("config", &[]),
+    ("terminal", &[]),
     ("quorum", &["mutant", "jute", "proto", "zab", "config"]),
     ("membership", &["config", "store", "zab"]),
     ("metrics", &["proto"]),
     ("admin", &["proto", "metrics", "auth", "talkers"]),
     ("tls", &["config"]),
     ("client", &["jute", "proto", "tls"]),
-    ("cli", &["client", "proto", "config", "admin", "clock", "tls"]),
+    ("cli", &["client", "proto", "config", "admin", "clock", "tls", "terminal"]),
     ("dev", &["cli", "config", "server", "signals"]),
     ("top", &["admin", "talkers", "cli", "tls"]),
-    ("tools", &["jute", "proto", "store", "tree", "engine", "admin", "config"]),
+    ("tools", &["jute", "proto", "store", "tree", "engine", "admin", "config", "terminal"]),
 ];
 
 /// Rooms that run unchanged in a simulator.
