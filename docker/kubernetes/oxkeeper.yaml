@@ -53,7 +53,8 @@ spec:
   replicas: 3
   # Start all pods together: no pod becomes ready until a quorum is running.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # With an explicit partition, a pod that you delete during a rollout comes back with the new template.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: oxkeeper}
   template:
