@@ -6,6 +6,7 @@ use super::error::Failure;
 use super::session::Notice;
 use super::text::Stream;
 use super::{json, text};
+use crate::terminal::{self, TerminalSafe};
 use rustyline::ExternalPrinter;
 use std::io::{self, BufWriter, Stderr, Stdout, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,8 +27,8 @@ pub enum Format {
 const TAPPED_MAX: usize = 65_536;
 
 struct Streams {
-    out: BufWriter<Stdout>,
-    err: Stderr,
+    out: TerminalSafe<BufWriter<Stdout>>,
+    err: TerminalSafe<Stderr>,
     /// Prints above the line that is being edited.
     printer: Option<Box<dyn ExternalPrinter + Send>>,
     /// A command that wants the events instead.
@@ -47,12 +48,7 @@ pub struct Console {
 impl Console {
     /// Prints on this process's streams.
     pub fn new(format: Format, quiet: bool) -> Self {
-        let streams = Streams {
-            out: BufWriter::with_capacity(64 * 1024, io::stdout()),
-            err: io::stderr(),
-            printer: None,
-            tap: None,
-        };
+        let streams = Streams { out: terminal::stdout(), err: terminal::stderr(), printer: None, tap: None };
         let quiet = quiet || format == Format::Json;
         Console { format, quiet, print_watches: AtomicBool::new(true), streams: Mutex::new(streams) }
     }
@@ -166,7 +162,9 @@ impl Console {
             },
         };
         let _ = match &mut streams.printer {
-            Some(printer) => printer.print(text).map_err(|_| io::Error::other("cannot write to the terminal")),
+            Some(printer) => {
+                printer.print(terminal::escape(&text)).map_err(|_| io::Error::other("cannot write to the terminal"))
+            }
             None => streams.out.write_all(text.as_bytes()).and_then(|()| streams.out.flush()),
         };
     }

@@ -34,7 +34,8 @@ pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> O
         },
         _ => None,
     };
-    match ask(host, port, word, tls.as_ref()).and_then(|answer| std::io::stdout().write_all(&answer)) {
+    let mut out = crate::terminal::stdout();
+    match ask(host, port, word, tls.as_ref()).and_then(|answer| out.write_all(&answer)).and_then(|()| out.flush()) {
         Ok(()) => 0,
         Err(error) => complain(&format!("{host}:{port}: {error}"), 1),
     }

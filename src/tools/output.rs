@@ -59,7 +59,7 @@ impl From<io::Error> for Failure {
 /// A line on standard error.
 pub fn complain(text: &str) {
     // Nobody is left to tell when this fails.
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(crate::terminal::stderr(), "{text}");
 }
 
 /// Where results go.
@@ -70,7 +70,7 @@ pub struct Output {
 impl Output {
     /// To the terminal or the pipe behind standard output.
     pub fn to_stdout() -> Self {
-        Output { sink: Box::new(io::BufWriter::with_capacity(64 << 10, io::stdout())) }
+        Output { sink: Box::new(crate::terminal::stdout()) }
     }
 
     /// Elsewhere, for tests.
