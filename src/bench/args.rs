@@ -53,7 +53,7 @@ impl Workload {
 
 /// Generate load on any ZooKeeper server. Reports throughput, latency and, for a local server, CPU time and memory.
 #[derive(Debug, Clone, Parser)]
-#[command(name = "oxkeeper bench")]
+#[command(name = "oxkeeper bench", bin_name = "oxkeeper bench")]
 pub struct Args {
     /// Workloads to run, in order
     #[arg(value_enum, default_values = ["get", "set", "mixed", "create-delete"])]

@@ -17,7 +17,11 @@ use clap::Parser;
 
 /// Arguments of `dev`.
 #[derive(Debug, Parser)]
-#[command(name = "oxkeeper dev", about = "Run an ensemble on this machine for development and tests; Ctrl-C stops it")]
+#[command(
+    name = "oxkeeper dev",
+    bin_name = "oxkeeper dev",
+    about = "Run an ensemble on this machine for development and tests; Ctrl-C stops it"
+)]
 pub struct Args {
     /// Number of voting members
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=15))]
