@@ -1,0 +1,102 @@
+#!/usr/bin/env python3
+"""check.py OXKEEPER JARS [NAME...]: checks the manual. JARS is the directory with the jars of Apache ZooKeeper.
+
+NAME is "pages" (links and length) or a procedure of procedures.py. Without names, everything runs.
+"""
+
+from __future__ import annotations
+
+import io
+import subprocess
+import sys
+import time
+import unittest
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import self_test
+from lab import REPOSITORY, BootError, Lab, why_unavailable
+from links import broken_links, markdown_files
+from pages import SHELL_LANGUAGES, Page
+from procedures import PAGES, PROCEDURES
+from reader import Failure, Reader
+
+README_LINES_MAX = 150
+PROCEDURES_AT_ONCE = 3
+
+verdicts: Counter[str] = Counter()
+
+
+def report(name: str, problems: list[str], remark: str = "") -> None:
+    verdict = "FAIL" if problems else "PASS"
+    verdicts[verdict] += 1
+    print(f"{verdict} docs/{name}{remark}", *problems, sep="\n", flush=True)
+
+
+def skip(name: str, reason: str) -> None:
+    verdicts["SKIP"] += 1
+    print(f"SKIP docs/{name} {reason}", flush=True)
+
+
+def check_pages() -> None:
+    log = io.StringIO()
+    passed = unittest.TextTestRunner(log).run(unittest.defaultTestLoader.loadTestsFromModule(self_test)).wasSuccessful()
+    report("self-test", [] if passed else [log.getvalue()])
+    for path in markdown_files(REPOSITORY):
+        report(f"links/{path.relative_to(REPOSITORY)}", broken_links(path))
+    lines = len((REPOSITORY / "README.md").read_text(encoding="utf-8").splitlines())
+    report("readme-length", [f"{lines} lines, the limit is {README_LINES_MAX}"] if lines > README_LINES_MAX else [])
+
+
+def run_procedure(name: str, oxkeeper: Path, jars: Path) -> tuple[Reader, list[str], float]:
+    started, reader = time.monotonic(), Reader(Lab(oxkeeper, jars))
+    try:
+        PROCEDURES[name](reader)
+        problems = reader.differences
+    except (Failure, BootError, subprocess.SubprocessError) as failure:
+        problems = [*reader.differences, str(failure), reader.lab.journals()]
+    finally:
+        reader.lab.close()
+    return reader, problems, time.monotonic() - started
+
+
+def check_procedures(names: list[str], oxkeeper: Path, jars: Path) -> None:
+    if reason := why_unavailable():
+        for name in names:
+            skip(name, reason)
+        return
+    followed: set[tuple[str, int]] = set()
+    with ThreadPoolExecutor(PROCEDURES_AT_ONCE) as pool:
+        results = pool.map(lambda name: run_procedure(name, oxkeeper, jars), names)
+        for name, (reader, problems, seconds) in zip(names, results, strict=True):
+            report(name, problems, f" ({seconds:.0f} s)")
+            followed |= reader.followed
+    if set(names) == set(PROCEDURES):
+        check_coverage(followed)
+
+
+def check_coverage(followed: set[tuple[str, int]]) -> None:
+    """Every shell block has run, or says why it cannot."""
+    for page in PAGES:
+        blocks = [block for block in Page.read(REPOSITORY / page).blocks if block.language in SHELL_LANGUAGES]
+        missed = [block for block in blocks if not block.not_run and (page, block.line) not in followed]
+        excused = "".join(f"; line {block.line} is not run: {block.not_run}" for block in blocks if block.not_run)
+        report(f"coverage/{page}", [f"line {block.line}: no procedure ran this block" for block in missed], f" ({len(blocks)} blocks{excused})")
+
+
+def main() -> int:
+    known = ["pages", *PROCEDURES]
+    names = sys.argv[3:] or known
+    if len(sys.argv) < 3 or not set(names) <= set(known):
+        print(__doc__, "Names:", *known, file=sys.stderr)
+        return 2
+    if "pages" in names:
+        check_pages()
+    check_procedures([name for name in names if name != "pages"], Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve())
+    print(f"{verdicts['PASS']} passed, {verdicts['FAIL']} failed, {verdicts['SKIP']} skipped")
+    return 1 if verdicts["FAIL"] else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

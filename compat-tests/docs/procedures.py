@@ -1,0 +1,299 @@
+"""The situations in which the pages are followed. Each procedure prepares one, follows sections, and checks the outcome."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Callable, Iterable
+
+from reader import Failure, Reader
+
+README = "README.md"
+MIGRATE = "docs/migrate.md"
+ENSEMBLE = "docs/ensemble.md"
+BACKUP = "docs/backup-restore.md"
+RECOVERY = "docs/disaster-recovery.md"
+PAGES = [README, MIGRATE, ENSEMBLE, BACKUP, RECOVERY]
+
+MEMBERS = ["zk1", "zk2", "zk3"]
+DATA = "/var/lib/zookeeper/version-2"
+STANDALONE = "dataDir=/var/lib/zookeeper\nclientPort=2181\n"
+
+
+def configure(reader: Reader, host: str, zoo_cfg: str) -> None:
+    reader.shell(host, f"printf %s {shlex.quote(zoo_cfg)} >/etc/zookeeper/zoo.cfg; echo {host[-1]} >/var/lib/zookeeper/myid")
+
+
+def wait_until_serving(reader: Reader, hosts: Iterable[str]) -> None:
+    for host in hosts:
+        reader.wait_for(host, "oxkeeper 4lw localhost 2181 srvr", "Mode: ")
+
+
+def start(reader: Reader, unit: str, hosts: list[str], zoo_cfg: str) -> None:
+    """Starts new servers and creates /app/config with the data v1."""
+    for host in hosts:
+        configure(reader, host, zoo_cfg)
+        reader.shell(host, f"systemctl start {unit}")
+    wait_until_serving(reader, hosts)
+    create_app(reader)
+
+
+def deploy(reader: Reader) -> None:
+    reader.follow(ENSEMBLE, "Deploy an ensemble")
+    check_members(reader)
+    create_app(reader)
+
+
+def create_app(reader: Reader) -> None:
+    cli(reader, "create /app")
+    cli(reader, "create /app/config v1")
+
+
+def cli(reader: Reader, command: str, host: str = "zk1") -> str:
+    return reader.shell(host, f"oxkeeper cli -q {command}")
+
+
+def check_members(reader: Reader) -> None:
+    reader.follow(ENSEMBLE, "Check the members")
+
+
+def expect(actual: object, expected: object, what: str) -> None:
+    if actual != expected:
+        raise Failure(f"{what}: expected {expected!r}, found {actual!r}")
+
+
+def expect_app(reader: Reader, hosts: Iterable[str], children: str = "[config]", config: str = "v1") -> None:
+    for host in hosts:
+        cli(reader, "sync /", host)
+        expect((cli(reader, "ls /app", host), cli(reader, "get /app/config", host)), (children, config), f"/app on {host}")
+
+
+def expect_voters(reader: Reader, hosts: list[str]) -> None:
+    for host in hosts:
+        cli(reader, "sync /", host)
+        lines = [line for line in cli(reader, "config", host).splitlines() if line.startswith("server.")]
+        expect(sorted(line.split("=")[1].split(":")[0] for line in lines if "participant" in line), hosts, f"voters known to {host}")
+
+
+def leader_last(reader: Reader, hosts: list[str]) -> list[str]:
+    return sorted(hosts, key=lambda host: "Mode: leader" in reader.shell(host, "oxkeeper 4lw localhost 2181 srvr"))
+
+
+def damage_log(reader: Reader, host: str, data: str) -> None:
+    """Changes one byte of the transaction that wrote this data."""
+    script = f"IFS=: read -r log offset _ < <(grep -Haob {data} {DATA}/log.*)\nprintf X | dd of=$log bs=1 seek=$offset conv=notrunc"
+    reader.shell(host, script)
+
+
+def quick_start(reader: Reader) -> None:
+    reader.follow(README, "Quick start")
+    reader.wait_for("zk1", "curl -fsS http://localhost:8080/", "Oxkeeper")
+    reader.lab.destroy("zk1")
+    reader.follow(README, "Three members")
+    cli(reader, "-server 127.0.0.1:2183 create /hello")
+
+
+def migrate_standalone(reader: Reader) -> None:
+    start(reader, "zookeeper", ["zk1"], STANDALONE)
+    reader.follow(MIGRATE, "Check first")
+    reader.follow(MIGRATE, "Migrate a standalone server")
+    expect_app(reader, ["zk1"])
+    cli(reader, "set /app/config v2")
+    reader.follow(MIGRATE, "Go back to Apache ZooKeeper")
+    expect_app(reader, ["zk1"], config="v2")
+
+
+def migrate_ensemble(reader: Reader) -> None:
+    start(reader, "zookeeper", MEMBERS, reader.file(README, "Three members"))
+    reader.follow(MIGRATE, "Migrate an ensemble", steps=[1])
+    for host in leader_last(reader, MEMBERS):
+        reader.follow(MIGRATE, "Check first", on=host)
+        for step in (2, 1, 3):
+            reader.follow(MIGRATE, "Migrate an ensemble", steps=[step], on=host)
+        cli(reader, f"create /app/from-{host}", host)
+    for host in leader_last(reader, MEMBERS):
+        reader.follow(MIGRATE, "Go back to Apache ZooKeeper", on=host)
+        check_members(reader)
+        expect(reader.shell(host, "ps -u zookeeper -o comm="), "java", f"the server on {host}")
+    expect_app(reader, MEMBERS, "[config, from-zk1, from-zk2, from-zk3]")
+
+
+def upgrade_and_replace(reader: Reader) -> None:
+    deploy(reader)
+    for host in leader_last(reader, MEMBERS):
+        reader.shell(host, "ln -s /opt/oxkeeper oxkeeper")
+        reader.follow(ENSEMBLE, "Upgrade or restart the members", on=host)
+        check_members(reader)
+    reader.lab.destroy("zk3")
+    reader.follow(ENSEMBLE, "Replace a member")
+    check_members(reader)
+    expect_app(reader, MEMBERS)
+
+
+def grow_and_shrink(reader: Reader) -> None:
+    deploy(reader)
+    reader.follow(ENSEMBLE, "Add a member", steps=[2, 3])
+    for host in leader_last(reader, MEMBERS):
+        reader.follow(ENSEMBLE, "Add a member", steps=[4], on=host)
+        reader.follow(ENSEMBLE, "Add a member", steps=[3])
+    expect_voters(reader, [*MEMBERS, "zk4"])
+    expect_app(reader, ["zk4"])
+
+    # Step 2 says what to do if the member to remove is the leader.
+    if leader_last(reader, [*MEMBERS, "zk4"])[-1] == "zk4":
+        reader.shell("zk4", "systemctl stop oxkeeper")
+        check_members(reader)
+        reader.shell("zk4", "systemctl start oxkeeper")
+    reader.follow(ENSEMBLE, "Remove a member", steps=[2])
+    for host in leader_last(reader, MEMBERS):
+        reader.follow(ENSEMBLE, "Remove a member", steps=[3], on=host)
+        check_members(reader)
+    reader.follow(ENSEMBLE, "Remove a member", steps=[5])
+    expect_voters(reader, MEMBERS)
+    expect_app(reader, MEMBERS)
+
+
+def reconfig(reader: Reader) -> None:
+    deploy(reader)
+    for host in leader_last(reader, MEMBERS):
+        reader.follow(ENSEMBLE, "Enable reconfig", on=host)
+        check_members(reader)
+    reader.follow(ENSEMBLE, "Add a member with reconfig")
+    wait_until_serving(reader, [*MEMBERS, "zk4"])
+    expect_voters(reader, [*MEMBERS, "zk4"])
+    expect_app(reader, ["zk4"])
+    reader.follow(ENSEMBLE, "Remove a member with reconfig")
+    check_members(reader)
+    expect_voters(reader, MEMBERS)
+
+
+def restore_backup(reader: Reader) -> None:
+    deploy(reader)
+    reader.follow(BACKUP, "Take a backup")
+    cli(reader, "set /app/config v2")
+    reader.follow(BACKUP, "Restore a backup")
+    expect_app(reader, MEMBERS)
+
+    reader.follow(BACKUP, "Download a snapshot over HTTP")
+    cli(reader, "set /app/config v3")
+    for host in MEMBERS:
+        reader.shell(host, f"rm -r {DATA}.before-restore")
+    reader.follow(BACKUP, "Restore a backup", values={"/mnt/backup/week-47": "/mnt/backup/snapshot"})
+    expect_app(reader, MEMBERS)
+
+
+def upload_snapshot(reader: Reader) -> None:
+    start(reader, "oxkeeper", ["zk1"], STANDALONE)
+    reader.follow(BACKUP, "Download a snapshot over HTTP")
+    cli(reader, "set /app/config v2")
+    reader.follow(BACKUP, "Upload a snapshot over HTTP")
+    expect_app(reader, ["zk1"])
+
+
+def delete_by_mistake(reader: Reader) -> dict[str, str]:
+    """Deletes /app/config between two other writes, and continues a backup. Returns the page's example values."""
+    deploy(reader)
+    reader.follow(BACKUP, "Take a backup")
+    cli(reader, "create /app/before")
+    before = reader.shell("zk1", "date -u +%FT%T.%3NZ")
+    cli(reader, "delete /app/config")
+    cli(reader, "create /app/after")
+    reader.follow(BACKUP, "Take a backup")
+    deletion = json.loads(reader.shell("zk1", "oxkeeper txnlog range --json /mnt/backup/week-47 0 0xffffffffff | grep '\"delete\"'"))
+    return {"2026-11-22T08:50:20Z": before, "0x10000000a": hex(int(deletion["zxid"], 16) - 1)}
+
+
+def restore_point_in_time(reader: Reader) -> None:
+    values = delete_by_mistake(reader)
+    reader.follow(BACKUP, "Restore to a point in time", steps=[2])
+    reader.follow(BACKUP, "Restore a backup", steps=[1, 2])
+    reader.follow(BACKUP, "Restore to a point in time", steps=[4], values=values)
+    reader.follow(BACKUP, "Restore a backup", steps=[4, 5])
+    expect_app(reader, MEMBERS, "[before, config]")
+
+
+def restore_subtree(reader: Reader) -> None:
+    reader.follow(BACKUP, "Restore one subtree", values=delete_by_mistake(reader))
+    expect_app(reader, MEMBERS, "[after, before, config]")
+    reader.follow(BACKUP, "Back up continuously")
+    cli(reader, "create /app/followed")
+    reader.wait_for("zk1", "oxkeeper txnlog range /mnt/backup/week-47 0 0xffffffffff", "/app/followed")
+
+
+def damaged_member(reader: Reader) -> None:
+    deploy(reader)
+    cli(reader, "create /app/hit flipped-here")
+    cli(reader, "create /app/later")
+    check_members(reader)
+    reader.follow(RECOVERY, "Free disk space")
+    damage_log(reader, "zk3", "flipped-here")
+    reader.follow(RECOVERY, "Repair a member with damaged data")
+    check_members(reader)
+    expect_app(reader, MEMBERS, "[config, hit, later]")
+
+
+def damaged_standalone(reader: Reader) -> None:
+    start(reader, "oxkeeper", ["zk1"], STANDALONE)
+    cli(reader, "create /app/hit flipped-here")
+    cli(reader, "create /app/later")
+    damage_log(reader, "zk1", "flipped-here")
+    reader.follow(RECOVERY, "Repair a standalone server")
+    reader.shell("zk1", "systemctl restart oxkeeper")
+    wait_until_serving(reader, ["zk1"])
+    expect_app(reader, ["zk1"])
+
+
+def lost_quorum(reader: Reader) -> None:
+    deploy(reader)
+    check_members(reader)
+    zoo_cfg = reader.shell("zk1", "cat /etc/zookeeper/zoo.cfg")
+    for host in ("zk2", "zk3"):
+        reader.shell(host, "systemctl stop oxkeeper")
+    reader.follow(RECOVERY, "Find out what is wrong")
+    for host in ("zk2", "zk3"):
+        reader.lab.destroy(host)
+    reader.follow(RECOVERY, "Recover from quorum loss", steps=[1, 2, 3])
+    for host in ("zk2", "zk3"):
+        configure(reader, host, zoo_cfg)
+        reader.shell(host, f"runuser -u zookeeper -- oxkeeper init /var/lib/zookeeper --myid {host[-1]} --no-initialize")
+    reader.follow(RECOVERY, "Recover from quorum loss", steps=[5, 6])
+    expect_app(reader, MEMBERS)
+
+
+def superseded_files(reader: Reader) -> None:
+    """Takes the unsafe order that the page warns about: two empty members start before the survivor."""
+    start(reader, "oxkeeper", MEMBERS, reader.file(README, "Three members"))
+    check_members(reader)
+    for host in MEMBERS:
+        reader.shell(host, "systemctl stop oxkeeper")
+    for host in ("zk2", "zk3"):
+        reader.shell(host, f"rm -r {DATA}; systemctl start oxkeeper")
+    wait_until_serving(reader, ["zk2", "zk3"])
+    reader.shell("zk1", "systemctl start oxkeeper")
+    wait_until_serving(reader, ["zk1"])
+    expect(cli(reader, "ls /"), "[zookeeper]", "the tree after the unsafe order")
+    reader.follow(RECOVERY, "Recover from superseded files")
+    reader.follow(RECOVERY, "Recover from quorum loss", steps=[5, 6])
+    expect_app(reader, MEMBERS)
+
+
+# The longest come first.
+PROCEDURES: dict[str, Callable[[Reader], None]] = {
+    procedure.__name__.replace("_", "-"): procedure
+    for procedure in (
+        migrate_ensemble,
+        grow_and_shrink,
+        migrate_standalone,
+        reconfig,
+        upgrade_and_replace,
+        restore_backup,
+        restore_point_in_time,
+        restore_subtree,
+        damaged_member,
+        damaged_standalone,
+        lost_quorum,
+        superseded_files,
+        upload_snapshot,
+        quick_start,
+    )
+}

@@ -1,0 +1,101 @@
+"""Follows a page on the hosts of a lab, as its reader would: types each command and checks what it prints."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable, Container, Mapping
+
+from expect import matches
+from lab import REPOSITORY, Lab, Result
+from pages import DEFAULT_HOST, SHELL_LANGUAGES, Block, Command, Page
+
+WAIT_SECONDS_MAX = 40
+# A reader repeats these while a server starts or an election runs. All other commands get one attempt.
+REPEATABLE = re.compile(r"oxkeeper 4lw|journalctl|oxkeeper cli (-q )?(-server \S+ )?(sync|get|ls|config)\b")
+
+
+class Failure(Exception):
+    """A procedure cannot go on."""
+
+
+class Reader:
+    def __init__(self, lab: Lab) -> None:
+        self.lab = lab
+        self.followed: set[tuple[str, int]] = set()
+        """Page and line of each block that was run."""
+        self.differences: list[str] = []
+        """Commands that succeeded, but printed something else than their page shows."""
+
+    def follow(
+        self,
+        page: str,
+        section: str,
+        steps: Container[int | None] | None = None,
+        on: str = DEFAULT_HOST,
+        values: Mapping[str, str] | None = None,
+    ) -> None:
+        """Runs the shell blocks of a section, or of some of its numbered steps.
+
+        `on` takes the place of zk1 in the prompts, for steps that are repeated on each member. `values` replaces example
+        values that the page tells the reader to replace, such as a zxid from earlier output.
+        """
+        blocks = [block for block in _blocks(page, section) if block.language in SHELL_LANGUAGES and not block.not_run]
+        blocks = [block for block in blocks if steps is None or block.step in steps]
+        if not blocks:
+            raise Failure(f"{page}: no commands in section {section!r}, steps {steps}")
+        for block in blocks:
+            self.followed.add((page, block.line))
+            for command in block.commands():
+                for example, value in (values or {}).items():
+                    command.text = command.text.replace(example, value)
+                for host in [on] if command.hosts == [DEFAULT_HOST] else command.hosts:
+                    self._type(page, host, command, block.keeps_running)
+
+    def file(self, page: str, section: str) -> str:
+        """The configuration file that a section shows."""
+        (block,) = [block for block in _blocks(page, section) if block.language == "ini"]
+        return "".join(f"{line}\n" for line in block.lines)
+
+    def shell(self, host: str, command: str) -> str:
+        """Runs a command of the test itself, which must succeed."""
+        result = self.lab.run(host, f"set -e\n{command}")
+        if result.code != 0:
+            raise Failure(f"{host}: {command}\nexit code {result.code}:\n{result.output}")
+        return result.output.strip()
+
+    def wait_for(self, host: str, command: str, text: str) -> None:
+        """Repeats a command of the test itself until its output has the text."""
+        result = _repeat(lambda: self.lab.run(host, command), lambda result: text in result.output)
+        if text not in result.output:
+            raise Failure(f"{host}: {command}\nexpected {text!r} in:\n{result.output}")
+
+    def _type(self, page: str, host: str, command: Command, keeps_running: bool) -> None:
+        def is_right(result: Result) -> bool:
+            return result.code == 0 and (command.expected is None or matches(command.expected, result.output))
+
+        if keeps_running:
+            output = self.lab.start(host, command.text)
+            result = _repeat(lambda: Result(0, output.read_text()), lambda result: bool(result.output) and is_right(result))
+        elif REPEATABLE.search(command.text):
+            result = _repeat(lambda: self.lab.run(host, command.text), is_right)
+        else:
+            result = self.lab.run(host, command.text)
+        if is_right(result):
+            return
+        shown = "".join(f"{line}\n" for line in command.expected or [])
+        report = f"{page}:{command.line}: on {host}: {command.text}\n--- the page shows\n{shown}--- exit code {result.code}, output\n{result.output}"
+        if result.code != 0:
+            raise Failure(report)
+        self.differences.append(report)
+
+
+def _blocks(page: str, section: str) -> list[Block]:
+    return [block for block in Page.read(REPOSITORY / page).blocks if block.section == section]
+
+
+def _repeat(attempt: Callable[[], Result], is_right: Callable[[Result], bool]) -> Result:
+    deadline = time.monotonic() + WAIT_SECONDS_MAX
+    while not is_right(result := attempt()) and time.monotonic() < deadline:
+        time.sleep(0.2)
+    return result
