@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use super::table::Config;
-use super::value::{Field, Reading, Value};
+use super::value::{Field, Reading, Secret, Value};
 
 /// Where a key may be said.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -242,6 +242,23 @@ pub(super) fn default_of<T: Field>(key: &Key) -> T {
     }
 }
 
+/// The value of a key that has no field of its own. It is stored as its system property, which is where Apache ZooKeeper keeps
+/// most of its settings too.
+pub(super) fn stored<T: Field>(config: &Config, key: &Key) -> T {
+    let text = key.system_property().and_then(|name| config.more.system.get(&*name));
+    let value = text.and_then(|text| key.reading.read(text.expose()).and_then(T::from_value).ok());
+    value.unwrap_or_else(|| default_of(key))
+}
+
+/// Stores the value of such a key, if it fits the key's type.
+pub(super) fn store<T: Field>(config: &mut Config, key: &Key, value: Value) -> Result<(), String> {
+    let name = key.system_property().expect("config_keys! checks that a key without a field is a system property");
+    let text = key.reading.write(&value);
+    T::from_value(value)?;
+    config.more.system.insert(name.into_owned(), Secret::new(text));
+    Ok(())
+}
+
 /// Keys whose last part is free.
 #[derive(Clone, Copy, Debug)]
 pub struct Family {
@@ -257,9 +274,13 @@ pub struct Family {
     pub doc: &'static str,
 }
 
-/// Makes the typed `Config`, its defaults, the table and the names from one list of rows.
+/// Makes the typed `Config`, its defaults, the table and the names from one list of rows. The rows of a topic become fields;
+/// those in its optional `methods` block become methods.
 macro_rules! config_keys {
-    ($( $topic:literal { $( $field:ident : $type:ty = $key:expr, $doc:literal; )* } )*) => {
+    ($(
+        $topic:literal { $( $field:ident : $type:ty = $key:expr, $doc:literal; )* }
+        $( methods { $( $method:ident : $method_type:ty = $method_key:expr, $method_doc:literal; )* } )?
+    )*) => {
         /// Everything a server is told by its operator, typed, with defaults filled in. Made from the table of keys.
         ///
         /// `Config::default()` is the bare table: values that depend on others are not derived yet, and there is no
@@ -280,11 +301,22 @@ macro_rules! config_keys {
             }
         }
 
+        impl Config {
+            $($($(
+                #[doc = $method_doc]
+                pub fn $method(&self) -> $method_type {
+                    const { assert!(!matches!($method_key.source, super::keys::Source::ZooCfg)) };
+                    super::keys::stored(self, &$method_key)
+                }
+            )*)?)*
+        }
+
         /// The names of the keys, each called like its field.
         #[allow(non_upper_case_globals)]
         pub(super) mod name {
             use super::*;
             $($( #[doc = $doc] #[allow(dead_code)] pub const $field: &str = $key.name; )*)*
+            $($($( #[doc = $method_doc] #[allow(dead_code)] pub const $method: &str = $method_key.name; )*)?)*
         }
 
         /// The table.
@@ -300,7 +332,15 @@ macro_rules! config_keys {
                     },
                     text: |config| super::value::Field::text(&config.$field),
                 },
-            )*)*
+            )* $($(
+                super::keys::Entry {
+                    key: $method_key.described($topic, $method_doc),
+                    #[cfg(test)]
+                    field: stringify!($method),
+                    set: |config, value| super::keys::store::<$method_type>(config, &$method_key, value),
+                    text: |config| super::value::Field::text(&config.$method()),
+                },
+            )*)?)*
         ];
     };
 }

@@ -55,7 +55,7 @@ pub struct More {
     pub metrics_properties: BTreeMap<String, String>,
     /// Keys that nobody knows; in the original they would be system properties `zookeeper.<key>`.
     pub unknown: BTreeMap<String, String>,
-    /// All system properties: the JAAS file may name any.
+    /// All system properties, which the JAAS file may refer to. Keys that are methods of [`Config`] are stored here too.
     pub system: BTreeMap<String, Secret>,
     /// Where the values that are not defaults come from, by the key's name.
     pub origins: BTreeMap<&'static str, Origin>,
@@ -187,6 +187,8 @@ impl Config {
 
     fn take_system(&mut self, system: &SystemProperties) -> Result<(), ConfigError> {
         self.more.notes.extend(system.notes.iter().cloned());
+        // Before the keys are set: a key without a field replaces its property with the validated value.
+        self.more.system.extend(system.iter().map(|(name, property)| (name.to_owned(), Secret::new(&property.value))));
         for entry in ENTRIES {
             let names = [entry.key.alias.map(Into::into), entry.key.system_property()];
             // The alias first, so that the name proper overrides it.
@@ -200,7 +202,6 @@ impl Config {
             }
         }
         for (name, property) in system.iter() {
-            self.more.system.insert(name.to_owned(), Secret::new(&property.value));
             self.take_other_property(name, &property.value);
         }
         Ok(())

@@ -1,6 +1,9 @@
-//! The one table of every key: a row is a field of `Config` and all that is known of its key.
+//! The one table of every key: a row is a field or method of `Config` and all that is known of its key.
 //! The only place where the name of a key is written. What the words of a row mean is in `keys.rs` and `value.rs`.
-//! Adding a key is adding a row; `conf/zoo_sample.cfg` is then generated again (see `sample.rs`).
+//!
+//! The fields of `Config` are frozen: they are all public, so another one would break callers that build or destructure it.
+//! A new key is a `Key::prop` row in a `methods { .. }` block after its topic, and is read as `config.its_name()`.
+//! Then generate `conf/zoo_sample.cfg` and `docs/configuration.md` again: `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -93,6 +93,19 @@ impl Reading {
         }
     }
 
+    /// The text that [`Self::read`] reads as `value`.
+    pub(super) fn write(self, value: &Value) -> String {
+        match value {
+            Value::Bool(on) if matches!(self, Self::OnlyYes | Self::UnlessNo) => if *on { "yes" } else { "no" }.into(),
+            Value::Bool(on) => on.to_string(),
+            Value::Int(number) => number.to_string(),
+            Value::Real(number) => number.to_string(),
+            Value::Text(text) => text.clone(),
+            Value::List(items) => items.join(","),
+            Value::Address(address) => address.to_string(),
+        }
+    }
+
     /// Whether a text that cannot be read means the default (with a warning) instead of a refusal.
     pub fn falls_back(self) -> bool {
         matches!(self, Self::IntOrDefault | Self::DecimalOrDefault | Self::RealOrDefault | Self::ChoiceOrDefault(_))
