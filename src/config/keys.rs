@@ -40,8 +40,8 @@ impl Applies {
     pub fn no_effect(self) -> Option<&'static str> {
         match self {
             Self::Now => None,
-            Self::Fixed => Some("accepted, never has an effect: it is always the same here"),
-            Self::Security => Some("accepted, no effect yet: this part of TLS, Kerberos and HTTPS is not there"),
+            Self::Fixed => Some("accepted, never has an effect: this behaviour is fixed in Oxkeeper"),
+            Self::Security => Some("accepted, no effect yet: this TLS, Kerberos or HTTPS feature is not implemented"),
             Self::JvmOnly => Some("accepted, never has an effect: it tunes the Java implementation"),
             Self::ClientOnly => Some("accepted, never has an effect: it is read by clients, not by servers"),
         }

@@ -220,8 +220,8 @@ impl Config {
                 self.note(Loudness::Warn, &shown_name, None, format!("has no effect{NO_JMX}"));
             }
             if name == "java.net.preferIPv4Stack" && value.eq_ignore_ascii_case("true") {
-                let text = "has no effect: ports without an address of their own are open by IPv6 too; clientPortAddress and \
-                            admin.serverAddress name one";
+                let text = "has no effect: ports without a configured address also listen on IPv6; set clientPortAddress and \
+                            admin.serverAddress to restrict them";
                 self.note(Loudness::Warn, &shown_name, None, text);
             }
             if Entry::find(name).is_some_and(|entry| entry.key.source == Source::Property) {
@@ -237,7 +237,7 @@ impl Config {
                     Loudness::Warn,
                     &shown_name,
                     None,
-                    format!("has no effect; {short} can be said in zoo.cfg only"),
+                    format!("has no effect; {short} can be set only in zoo.cfg"),
                 );
             }
             Some(Source::SystemOnly) => {
@@ -254,12 +254,18 @@ impl Config {
     fn take_lines(&mut self, properties: &Properties) -> Result<(), ConfigError> {
         for line in &properties.replaced {
             let last = properties.get(&line.key).map_or(0, |last| last.line);
-            self.note(Loudness::Warn, &line.key, Some(line.line), format!("given again on line {last}, which counts"));
+            self.note(
+                Loudness::Warn,
+                &line.key,
+                Some(line.line),
+                format!("given again on line {last}, which takes precedence"),
+            );
         }
         for line in &properties.entries {
             match Entry::find(&line.key) {
                 Some(entry) if entry.key.source == Source::SystemOnly => {
-                    let text = format!("has no effect here; give it to the process as -D{}={}", line.key, line.value);
+                    let text =
+                        format!("has no effect in zoo.cfg; pass it to the process as -D{}={}", line.key, line.value);
                     self.note(Loudness::Warn, &line.key, Some(line.line), text);
                 }
                 Some(entry) => self

@@ -48,7 +48,7 @@ impl Ensemble {
                 return Err(Flaw::Refused(format!("server {id} has several addresses")));
             }
             if member.client.is_none() {
-                return Err(Flaw::Refused(format!("server {id} must say its client address")));
+                return Err(Flaw::Refused(format!("server {id} needs a client address")));
             }
             if let Some(other) = next.members.values().find(|other| other.id != id && clash(&member, other)) {
                 return Err(Flaw::Refused(format!("server {id} and server {} have an address in common", other.id)));

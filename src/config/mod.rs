@@ -20,6 +20,8 @@ mod value;
 #[cfg(test)]
 mod java_answers;
 #[cfg(test)]
+mod manual;
+#[cfg(test)]
 mod tests;
 
 pub use error::{ConfigError, ExitCode, Loudness, Note};

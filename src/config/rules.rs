@@ -31,7 +31,7 @@ pub fn scheme_of_class(class: &str) -> Option<&'static str> {
     }
 }
 
-/// `name=requests each second`; a name may hold further equals signs.
+/// `name=requestsPerSecond`; a name may hold further equals signs.
 fn rate(entry: &str) -> Option<(String, u32)> {
     let (name, rate) = entry.rsplit_once('=')?;
     let rate = rate.trim().parse().ok().filter(|rate| *rate > 0)?;
@@ -96,7 +96,7 @@ impl Config {
             }
             1 if self.standalone_enabled && observers > 0 => {
                 let why = format!(
-                    "observers need an ensemble: list more participants, or say {}=false",
+                    "observers need an ensemble: list more participants, or set {}=false",
                     name::standalone_enabled
                 );
                 return Err(ConfigError::new(why));
@@ -107,9 +107,15 @@ impl Config {
                     "only one server is listed; its line is ignored, and this server runs standalone",
                 );
             }
-            1 | 2 if !hierarchical => note(Loudness::Warn, "no failure of a server can be survived; that takes three"),
+            1 | 2 if !hierarchical => note(
+                Loudness::Warn,
+                "this ensemble cannot tolerate the failure of a server; that requires at least three participants",
+            ),
             n if n > 0 && n % 2 == 0 && !hierarchical => {
-                note(Loudness::Warn, "an even number of participants survives no more failures than one less");
+                note(
+                    Loudness::Warn,
+                    "an even number of participants tolerates no more failures than the next smaller odd number",
+                );
             }
             _ => {}
         }
@@ -165,9 +171,8 @@ impl Config {
         ];
         for (key, entries) in keys {
             for entry in entries {
-                rate(entry).ok_or_else(|| {
-                    self.blame(key, format!("{entry:?} is not of the form name=requests each second"))
-                })?;
+                rate(entry)
+                    .ok_or_else(|| self.blame(key, format!("{entry:?} is not of the form name=requestsPerSecond")))?;
             }
         }
         match self.request_rate_prefixes.iter().find(|entry| !entry.starts_with('/')) {
@@ -190,7 +195,7 @@ impl Config {
 
     fn check_folders_and_ports(&mut self) -> Result<(), ConfigError> {
         if self.data_dir.as_os_str().is_empty() {
-            return Err(self.missing(name::data_dir, "is not set; say the folder that holds the data"));
+            return Err(self.missing(name::data_dir, "is not set; set it to the data directory"));
         }
         if self.data_log_dir.as_os_str().is_empty() {
             self.data_log_dir = self.data_dir.clone();
@@ -198,7 +203,7 @@ impl Config {
         for (key, folder) in [(name::data_dir, &self.data_dir), (name::data_log_dir, &self.data_log_dir)] {
             if let Some(other) = left_by_java(folder) {
                 let why = format!(
-                    "{} has no data, and {} has: Java reads each byte of a name as a letter. Rename that folder",
+                    "{} has no data, and {} has: Apache ZooKeeper reads zoo.cfg as ISO-8859-1, and Oxkeeper as UTF-8. Rename that directory",
                     folder.display(),
                     other.display()
                 );
@@ -257,7 +262,7 @@ impl Config {
     }
 
     fn warn_of_no_key(&mut self, unification: &str, store: &str) {
-        self.note(Loudness::Warn, unification, None, format!("needs {store}; only plain connections are taken"));
+        self.note(Loudness::Warn, unification, None, format!("needs {store}; only plaintext connections are accepted"));
     }
 
     fn check_auth(&mut self) -> Result<(), ConfigError> {
@@ -288,7 +293,7 @@ impl Config {
         if with_tls && !self.more.auth_providers.contains_key(&self.ssl_auth_provider) {
             if self.ssl_auth_provider != "x509" {
                 let why = format!(
-                    "{} is not configured; say {}{}",
+                    "{} is not configured; set {}{}",
                     shown(&self.ssl_auth_provider),
                     AUTH_PROVIDER.prefix,
                     self.ssl_auth_provider
@@ -344,7 +349,7 @@ impl Config {
                 _ => port == line.port,
             };
             if !same {
-                let why = format!("the line {}{id} says another client address, {line}", SERVER.prefix);
+                let why = format!("the line {}{id} has a different client address, {line}", SERVER.prefix);
                 return Err(self.blame(name::client_port, why));
             }
         }
@@ -357,7 +362,12 @@ impl Config {
         let listed = self.more.my_id.and_then(|id| self.more.ensemble.members.get(&id));
         let role = listed.map_or(PeerType::Participant, |member| member.role);
         if role != self.peer_type {
-            self.note(Loudness::Warn, name::peer_type, None, "differs from the list of servers, which counts");
+            self.note(
+                Loudness::Warn,
+                name::peer_type,
+                None,
+                "differs from the role in the server line, which takes precedence",
+            );
             self.peer_type = role;
         }
     }
@@ -404,7 +414,7 @@ fn dynamic_file(path: &Path) -> Result<Ensemble, ConfigError> {
     let properties = Properties::parse(&read_file(path)?)?;
     if let Some(line) = properties.entries.iter().find(|line| !Ensemble::owns(&line.key)) {
         let why = match line.key.as_str() {
-            "version" => "must not be in a dynamic file; the version is the ending of its name",
+            "version" => "must not be in a dynamic file; the version is the suffix of the file name",
             _ => "is not known in a dynamic file; it holds server, group and weight lines only",
         };
         return Err(ConfigError::key(&line.key, why).at_line(Some(line.line)));

@@ -1,6 +1,6 @@
 //! The sample file for operators, generated from the table: every key with its default and a line of explanation.
 //! Knows the table and nothing else. A test keeps `conf/zoo_sample.cfg` equal to it; to write the file again:
-//! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib sample_file`.
+//! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
 use std::fmt::Write;
 
@@ -10,9 +10,9 @@ use super::table::{ENTRIES, FAMILIES, name};
 const HEAD: &str = "\
 # A sample configuration: copy it to zoo.cfg and change what you need.
 #
-# Every key a server understands is here, with its default. A line that begins with # has no effect: to change a
-# value, remove the # and write the value. Keys marked \"property\" may also be given to the process as
-# -Dzookeeper.<key>=<value>; this file is stronger. This file is generated from the server's table of keys.
+# It lists every key with its default. To change a value, remove the # in front of the key and set the value.
+# Keys marked \"property\" can also be passed to the process as -Dzookeeper.<key>=<value>; this file takes
+# precedence. This file is generated from the server's key table.
 
 # The values to look at first:
 
@@ -65,7 +65,7 @@ fn describe(out: &mut String, key: &Key) {
     let facts: Vec<_> = facts.into_iter().flatten().filter(|fact| !fact.is_empty()).collect();
     comment(out, &format!("({})", facts.join("; ")));
     match key.source {
-        Source::SystemOnly => line(out, format_args!("# not in this file, but: -D{}={}\n", key.name, key.default)),
+        Source::SystemOnly => line(out, format_args!("# system property only: -D{}={}\n", key.name, key.default)),
         _ => line(out, format_args!("#{}={}\n", key.name, key.default)),
     }
 }

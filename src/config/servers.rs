@@ -208,7 +208,7 @@ fn parse_role(word: &str) -> Result<PeerType, String> {
 
 fn port(text: &str) -> Result<u16, Flaw> {
     let number =
-        whole_number(text).and_then(|number| i32::try_from(number).map_err(|_| format!("{number} is no port")))?;
+        whole_number(text).and_then(|number| i32::try_from(number).map_err(|_| format!("{number} is not a port")))?;
     u16::try_from(number).map_err(|_| Flaw::Unreadable(format!("{number} is not a port; ports go from 0 to 65535")))
 }
 

@@ -94,7 +94,7 @@ impl SystemProperties {
             true => (Loudness::Warn, NO_JMX),
             false => (Loudness::Debug, ""),
         };
-        let text = format!("{word:?} in {origin} is for a Java virtual machine; left out{more}");
+        let text = format!("{word:?} in {origin} is a JVM option and is ignored{more}");
         self.notes.push(Note::general(loudness, text));
     }
 }

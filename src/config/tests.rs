@@ -215,7 +215,7 @@ fn what_only_a_system_property_can_say_has_no_effect_in_zoo_cfg() {
         (config.jute_max_buffer, config.read_only_mode, config.container_check_interval_ms),
         (1_048_575, false, 60_000)
     );
-    warns(&config, "jute.maxbuffer", "give it to the process as -Djute.maxbuffer=4194304");
+    warns(&config, "jute.maxbuffer", "pass it to the process as -Djute.maxbuffer=4194304");
     warns(&config, "readonlymode.enabled", "-Dreadonlymode.enabled=true");
     let config = with_system("", &[("jute.maxbuffer", "4194304"), ("znode.container.maxPerMinute", "5")]);
     assert_eq!(
@@ -234,7 +234,7 @@ fn mistakes_in_names_are_pointed_out() {
     warns(&config, "zookeeper.snapCount", "did you mean snapCount?");
     warns(&config, "ticktime", "did you mean tickTime?");
     warns(&config, "foo", "not known");
-    warns(&config, "snapCount", "given again on line 6, which counts");
+    warns(&config, "snapCount", "given again on line 6");
     assert_eq!(config.more.unknown.get("foo").map(String::as_str), Some("bar"));
 
     let system = [
@@ -260,7 +260,7 @@ fn keys_of_later_parts_are_accepted_aloud() {
     assert_eq!(notes(&config, "secureClientPort"), [], "it has an effect by now");
     assert_eq!(
         notes(&config, "IPAuthenticationProvider.usexforwardedfor"),
-        [(Loudness::Warn, "accepted, never has an effect: it is always the same here")]
+        [(Loudness::Warn, "accepted, never has an effect: this behaviour is fixed in Oxkeeper")]
     );
     assert!(notes(&config, "admin.forceHttps")[0].1.contains("HTTPS"));
     assert_eq!(notes(&load("admin.serverPort=8081"), "admin.serverPort"), [], "it has an effect by now");

@@ -130,7 +130,7 @@ impl Reading {
     pub fn describe(self) -> String {
         match self {
             Self::Int | Self::IntOrDefault | Self::DecimalOrDefault => "a number".into(),
-            Self::Real | Self::RealOrDefault => "a number with a fraction".into(),
+            Self::Real | Self::RealOrDefault => "a decimal number".into(),
             Self::Bool | Self::Truth | Self::ExactTrue | Self::UnlessFalse => "true or false".into(),
             Self::OnlyYes | Self::UnlessNo => "yes or no".into(),
             Self::Text => "text".into(),
@@ -138,7 +138,7 @@ impl Reading {
             Self::Path => "a path".into(),
             Self::Host | Self::Address => "a host name or address".into(),
             Self::Class => "a class name".into(),
-            Self::List => "words between commas".into(),
+            Self::List => "a comma-separated list".into(),
             Self::Choice(choices) | Self::ChoiceOrEmpty(choices) | Self::ChoiceOrDefault(choices) => {
                 let words: Vec<_> = choices.iter().map(|c| if c.is_empty() { "nothing" } else { c }).collect();
                 format!("one of: {}", words.join(", "))
@@ -220,7 +220,7 @@ pub fn resolve(host: &str) -> Result<IpAddr, String> {
     }
     let found: Vec<IpAddr> = (bare, 0)
         .to_socket_addrs()
-        .map_err(|error| format!("host {} cannot be looked up ({error})", shown(host)))?
+        .map_err(|error| format!("host {} cannot be resolved ({error})", shown(host)))?
         .map(|address| address.ip())
         .collect();
     let first = found.iter().find(|address| address.is_ipv4()).or_else(|| found.first());
