@@ -105,7 +105,7 @@ def copy_does_not_fit(kinds):
         ensemble.start(1)
         scenario.wait_for(lambda: said("the disk is full"))
         time.sleep(5)
-        copies = said("everything is copied")
+        copies = said("SNAP sync: receiving")
         assert copies == 1, f"{copies} copies"
         os.remove(filler)
         ensemble.leader()

@@ -428,7 +428,7 @@ def member_was_away(kinds):
         nodes = check_everything(ensemble, load.finish())
         if kinds[leader] == "ox":
             text = open(f"{ensemble.folder}/{leader}/log").read()
-            assert f"a member gets what it lacks from the log files member={ids[0]}" in text, ensemble.tail(leader)
+            assert f"DIFF sync: sending transactions from the transaction log member={ids[0]}" in text, ensemble.tail(leader)
         return f"{nodes} nodes, back after {took:.1f} s"
     finally:
         ensemble.end()

@@ -251,7 +251,7 @@ impl<D: Disk> Membership<D> {
             && let Err(error) = self.disk.sync_dir(&folder)
         {
             // Some file systems that nobody writes to know no sync.
-            tracing::warn!(folder = %folder.display(), %error, "the folder of the configuration cannot be synced");
+            tracing::warn!(directory = %folder.display(), %error, "cannot fsync the configuration directory");
         }
         self.settle()
     }
@@ -288,7 +288,7 @@ impl<D: Disk> Membership<D> {
                 self.tolerate(written, file).map(drop)
             }
             Err(error) => {
-                tracing::error!(file = %file.display(), %error, "the configuration is not rewritten: mend it, and let it name {}", absolute.display());
+                tracing::error!(file = %file.display(), %error, "cannot rewrite the configuration file: correct the error and set dynamicConfigFile={}", absolute.display());
                 Ok(())
             }
         }
@@ -309,7 +309,8 @@ impl<D: Disk> Membership<D> {
                     || is_full(&error) && only_here() =>
             {
                 let path = path.display();
-                tracing::error!(%path, %error, "the members' configuration cannot be kept: let this server find, read and write this file");
+                tracing::error!(%path, %error, "cannot save the membership in the configuration directory: make the directory and zoo.cfg writable \
+                     for this server");
                 Ok(false)
             }
             Err(error) => Err(StoreError::io(path, "write the configuration")(error)),
@@ -319,7 +320,7 @@ impl<D: Disk> Membership<D> {
 
 /// A configuration that another server has accepted already.
 pub fn parse(text: &[u8]) -> Result<Ensemble, Flaw> {
-    let text = std::str::from_utf8(text).map_err(|_| Flaw::Unreadable("it is no text".into()))?;
+    let text = std::str::from_utf8(text).map_err(|_| Flaw::Unreadable("it is not valid UTF-8".into()))?;
     Ensemble::parse_text(text, false, true)
 }
 

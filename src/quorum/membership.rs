@@ -125,20 +125,20 @@ impl Membership {
         let rows = [("voters", voters(theirs), voters(ours)), ("observers", observers(theirs), observers(ours))];
         for (what, there, here) in rows {
             if there != here {
-                return Some(format!("its {what} are {}, and here they are {}", listed(there), listed(here)));
+                return Some(format!("its {what} are {}; this server's are {}", listed(there), listed(here)));
             }
         }
         let weights = |of: &Ensemble| of.members.keys().map(|id| of.weight(*id)).collect::<Vec<_>>();
         let groups = |of: &Ensemble| of.groups.iter().map(|(id, members)| (*id, members.clone())).collect::<Vec<_>>();
         (weights(theirs) != weights(ours) || groups(theirs) != groups(ours))
-            .then(|| "its groups and weights are others than here".to_owned())
+            .then(|| "its groups and weights differ from this server's".to_owned())
     }
 }
 
 /// Reads a text as it travels between servers. Without a participant it is none: a Java server that is told such a text
 /// never elects again.
 fn parse(text: &[u8]) -> Result<Ensemble, Flaw> {
-    let text = std::str::from_utf8(text).map_err(|_| Flaw::Unreadable("it is no text".into()))?;
+    let text = std::str::from_utf8(text).map_err(|_| Flaw::Unreadable("it is not valid UTF-8".into()))?;
     Ensemble::parse_text(text, false, true)
 }
 
@@ -160,10 +160,10 @@ mod tests {
         assert_eq!(here.compare(b""), Compared::Known);
         let five = format!("server.4=d:1:2\nserver.5=e:1:2\n{THREE}");
         let Compared::Differs(why) = here.compare(five.as_bytes()) else { panic!("taken for the same") };
-        assert_eq!(why, "its voters are 1, 2, 3, 4, 5, and here they are 1, 2, 3");
+        assert_eq!(why, "its voters are 1, 2, 3, 4, 5; this server's are 1, 2, 3");
         let observer = THREE.replace("c:1:2:participant", "c:1:2:observer");
         assert!(
-            matches!(here.compare(observer.as_bytes()), Compared::Differs(why) if why.contains("voters are 1, 2,"))
+            matches!(here.compare(observer.as_bytes()), Compared::Differs(why) if why.contains("voters are 1, 2;"))
         );
         let grouped = THREE.replace("version", "group.1=1:2:3\nweight.1=1\nweight.2=0\nweight.3=1\nversion");
         assert!(matches!(here.compare(grouped.as_bytes()), Compared::Differs(why) if why.contains("weights")));

@@ -84,7 +84,7 @@ fn resolve(host: &str, ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'stati
         Ok(found) if !found.is_empty() => found,
         _ => {
             if !remembered.is_empty() {
-                tracing::warn!(host, addresses = ?remembered, "no answer for this name; it is taken to be where it was");
+                tracing::warn!(host, addresses = ?remembered, "cannot resolve this host name; using its last known addresses");
             }
             remembered
         }

@@ -144,7 +144,7 @@ impl Known {
         }
         match parse(text) {
             Ok(next) => self.hear(|membership| membership.propose(next))?,
-            Err(flaw) => tracing::error!(%flaw, "the proposed configuration cannot be read; it is not kept"),
+            Err(flaw) => tracing::error!(%flaw, "cannot parse the proposed configuration; ignoring it"),
         }
         Ok(())
     }
@@ -179,7 +179,7 @@ impl Known {
         let next = match parse(text) {
             Ok(next) => next,
             Err(flaw) => {
-                tracing::error!(%flaw, "the configuration in force cannot be read; this server keeps its own");
+                tracing::error!(%flaw, "cannot parse the committed configuration; this server keeps its previous one");
                 return Ok(Activated::NOTHING);
             }
         };
@@ -192,7 +192,11 @@ impl Known {
         let activated = self.lock().activate(next, Some(leader))?;
         let version = self.version();
         if version > before {
-            tracing::info!(version = format_args!("{version:x}"), ?activated, "a configuration is in force");
+            tracing::info!(
+                version = format_args!("{version:x}"),
+                members_changed = activated.differs,
+                "new configuration is active"
+            );
             self.tell(&activated);
         }
         Ok(activated)

@@ -12,7 +12,7 @@ use super::{ServerError, thread};
 use crate::proto::Zxid;
 use crate::store::{self, Epochs, ReadOptions, RealDisk};
 use crate::zab::catch_up::{CatchUp, Next};
-use crate::zab::{Packet, ServerId};
+use crate::zab::{Packet, Plan, ServerId};
 use std::io::{self, BufWriter, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub fn lead(setup: &Arc<Setup>, epochs: Epochs) -> Result<String, ServerError> {
             && ends.get_or_insert_with(Instant::now).elapsed() >= setup.tick
             && setup.pipeline.owes_nothing()
         {
-            break "this server ends".into();
+            break "this server is shutting down".into();
         }
         if !begun && setup.pipeline.judges() {
             begun = true;
@@ -73,7 +73,7 @@ pub fn serve_observers(setup: &Arc<Setup>) -> Option<Port> {
     match open(setup, Some(port)).and_then(|listeners| Port::open(setup, "observer-port", true, listeners)) {
         Ok(port) => Some(port),
         Err(error) => {
-            tracing::error!(%error, "observers cannot learn from this follower (observerMasterPort)");
+            tracing::error!(%error, "cannot listen on observerMasterPort; observers connect to other members");
             None
         }
     }
@@ -122,7 +122,7 @@ fn open(setup: &Setup, port: Option<u16>) -> Result<Vec<TcpListener>, ServerErro
     places.sort_unstable();
     places.dedup();
     let Some(&address) = places.first().and_then(|place| place.first()) else {
-        return Err(ServerError::Unsupported("the address of this server's own server.N line is not known".into()));
+        return Err(ServerError::Unsupported("cannot resolve the host name in this server's own server.N line".into()));
     };
     let mut refused = io::Error::other("no address");
     let mut listeners = Vec::new();
@@ -163,7 +163,7 @@ impl Term {
             if self.connections.fetch_add(1, Ordering::Relaxed) >= CONNECTIONS_MAX {
                 self.connections.fetch_sub(1, Ordering::Relaxed);
                 if self.strangers.may_remark(Some(peer.ip())) {
-                    tracing::warn!(%peer, "too many connections of learners; closed");
+                    tracing::warn!(%peer, "closing a connection: too many followers and observers are connected");
                 }
                 continue;
             }
@@ -173,7 +173,7 @@ impl Term {
                 match term.serve(socket, &mut greeted) {
                     // One line for a member; of strangers in crowds not one each.
                     Err(error) if greeted || term.strangers.may_remark(Some(peer.ip())) => {
-                        tracing::warn!(%peer, %error, "the connection of a learner ends");
+                        tracing::warn!(%peer, %error, "closed a connection on the quorum port");
                     }
                     _ => {}
                 }
@@ -181,7 +181,7 @@ impl Term {
             });
             if let Err(error) = served {
                 self.connections.fetch_sub(1, Ordering::Relaxed);
-                tracing::error!(%error, "a learner cannot be served");
+                tracing::error!(%error, "cannot start a thread for a follower or observer");
             }
         }
     }
@@ -215,7 +215,7 @@ impl Term {
         thread("to-learner".into(), move || {
             outgoing.run(|member, peer, socket| {
                 bring_up_to_date(&setup, id, member, peer, socket).inspect_err(
-                    |error| tracing::warn!(member, %error, "a member was not brought up to date; it will try again"),
+                    |error| tracing::warn!(member, %error, "synchronizing a member failed; it will reconnect"),
                 )
             });
         })
@@ -270,20 +270,28 @@ fn bring_up_to_date(setup: &Setup, link: u64, member: ServerId, peer: Zxid, sock
             Next::Send(packets) => packets.into_iter().try_for_each(|packet| put(packet, &mut out))?,
             Next::Files { head: Some(_), from, to } if !in_files(setup, from, to) => learner.refused(),
             Next::Files { head, from, to } => {
-                tracing::info!(member, %from, %to, "a member gets what it lacks from the log files");
+                tracing::info!(member, %from, %to, "DIFF sync: sending transactions from the transaction log");
                 head.into_iter().try_for_each(|head| put(head, &mut out))?;
                 store::between(&RealDisk, &setup.dirs, options(setup), from, to, |zxid, record| {
                     Packet::history(zxid, record.to_vec()).into_iter().try_for_each(|packet| put(packet, &mut out))
                 })?;
             }
             Next::Copy(head) => {
-                tracing::info!(member, %peer, upto = %head.zxid, "a member gets a copy of everything");
+                tracing::info!(member, %peer, upto = %head.zxid, "SNAP sync: sending a snapshot");
                 put(head, &mut out)?;
                 setup.snapshotter.stream(&mut out)?;
             }
             Next::Joined(plan, head) => {
                 head.into_iter().try_for_each(|head| put(head, &mut out))?;
-                tracing::info!(member, %peer, ?plan, "a member gets in step");
+                match plan {
+                    Plan::Trunc(to) => {
+                        tracing::info!(member, %peer, %to, "TRUNC sync: the member must truncate its log")
+                    }
+                    Plan::Diff { from, to } => {
+                        tracing::info!(member, %peer, %from, %to, "DIFF sync: sending the latest transactions")
+                    }
+                    Plan::Snap => {}
+                }
                 out.flush()?;
                 syncing.iter().for_each(Syncing::is_done);
                 pipeline.brought(link);

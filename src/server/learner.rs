@@ -83,7 +83,7 @@ fn connect(setup: &Setup, leader: ServerId) -> Result<TcpStream, Ended> {
     let socket = persist(setup.connect, setup.redial, |patience| dial(setup.resolve(leader), patience, setup.redial));
     socket.or_else(|error| {
         setup.unreached.store(began.elapsed() >= setup.connect / 2, Ordering::Relaxed);
-        violation(format!("the leader cannot be reached: {error}"))
+        violation(format!("cannot connect to the leader's quorum port: {error}"))
     })
 }
 
@@ -112,7 +112,7 @@ fn connect_observer(setup: &Setup, leader: ServerId) -> Result<(TcpStream, Serve
     while !ports.is_empty() {
         for (follower, port) in &ports {
             if let Ok(socket) = TcpStream::connect_timeout(port, patience) {
-                tracing::info!(master = %port, "observing by way of a follower");
+                tracing::info!(master = %port, "connected to a follower's observerMasterPort");
                 return Ok((socket, *follower));
             }
         }
@@ -143,7 +143,7 @@ fn dial(addresses: Vec<SocketAddr>, patience: Duration, pause: Duration) -> io::
         .map_err(io::Error::other)?;
     }
     drop(to);
-    let mut error = io::Error::other("its address is not known");
+    let mut error = io::Error::other("its host name cannot be resolved");
     for answer in from {
         match answer {
             Ok(socket) => return Ok(socket),
@@ -171,7 +171,9 @@ fn term(setup: &Arc<Setup>, leader: ServerId, epochs: Epochs) -> Result<Never, E
     socket.set_write_timeout(Some(setup.init))?;
     let mut reader = PacketReader::new(socket.try_clone()?, setup.packet_max.max(FROM_LEADER_MAX));
     let (link, outgoing) = Link::new(LEADER, peer, socket, setup.queued.clone());
-    thread("to-leader".into(), move || outgoing.run(|_, _, _| Err(io::Error::other("nobody learns from a learner"))))?;
+    thread("to-leader".into(), move || {
+        outgoing.run(|_, _, _| Err(io::Error::other("the connection to the leader cannot synchronize a member")))
+    })?;
     let version = setup.known.version();
     let wants_copy = setup.wants_copy.swap(false, Ordering::Relaxed);
     setup.pipeline.begin_learning(leader, link.clone(), observes, version, wants_copy, epochs, setup.times());
@@ -193,12 +195,13 @@ fn outrun(setup: &Setup, epoch: i64, current: i64) -> Ended {
     if outrunning.get_or_insert_with(Instant::now).elapsed() < setup.sync {
         std::thread::sleep(setup.look);
         return Ended::Connection(format!(
-            "the leader's epoch {epoch} is older than that of this server's data, {current}"
+            "the leader's epoch {epoch} is older than this server's current epoch {current}"
         ));
     }
     Ended::Files(ServerError::Unsupported(format!(
-        "the data in {dirs} is of epoch {current}, and the ensemble is in epoch {epoch}: it is another ensemble's, or the others \
-         have lost theirs. If they have the right data, move {dirs} away (myid stays), and start this server again: it gets a copy",
+        "the data in {dirs} has epoch {current}, but the ensemble is in epoch {epoch}: either it is another \
+         ensemble's data, or the other members have lost theirs. If their data is right, move {dirs} away \
+         (keep myid) and restart this server; the leader then sends it a snapshot",
         dirs = setup.dirs
     )))
 }
@@ -251,7 +254,7 @@ fn converse(setup: &Setup, reader: &mut PacketReader, epochs: Epochs) -> Result<
 /// Takes back what never became history, and reads the files anew. When that cannot be, nothing has changed, and the leader
 /// is asked for everything.
 fn truncate(setup: &Setup, zxid: Zxid) -> Result<(), Ended> {
-    tracing::warn!(%zxid, "getting in step: what comes after is taken back");
+    tracing::warn!(%zxid, "TRUNC sync: truncating the transaction log to this zxid; later transactions were never committed");
     // None that holds what is taken back may be written any more.
     let _turn = setup.snapshotter.turn();
     let options = ReadOptions { body_max: setup.packet_max, accept_damage: false };
@@ -261,7 +264,7 @@ fn truncate(setup: &Setup, zxid: Zxid) -> Result<(), Ended> {
             setup.wants_copy.store(true, Ordering::Relaxed);
             // An election would take it to others who hope to lead, each with an epoch that it has to tell the truth in.
             setup.pipeline.learn_again();
-            return violation(format!("{error}; the leader is asked for a copy of everything"));
+            return violation(format!("{error}; requesting a SNAP sync instead"));
         }
         Err(error) => return Err(error.into()),
     }
@@ -270,7 +273,7 @@ fn truncate(setup: &Setup, zxid: Zxid) -> Result<(), Ended> {
     let tree = (setup.trees.reload)()?;
     let found = tree.zxid();
     if found != zxid {
-        return Err(Ended::Files(ServerError::Unsupported(format!("the files end at {found} after a cut at {zxid}"))));
+        return Err(Ended::Files(ServerError::Unsupported(format!("the data ends at {found} after TRUNC to {zxid}"))));
     }
     setup.pipeline.replace_tree(tree, store::is_incomplete(&RealDisk, &setup.dirs)?);
     Ok(())
@@ -278,7 +281,7 @@ fn truncate(setup: &Setup, zxid: Zxid) -> Result<(), Ended> {
 
 /// Takes everything from the leader.
 fn install(setup: &Setup, reader: &mut PacketReader, zxid: Zxid) -> Result<(), Ended> {
-    tracing::info!(%zxid, "getting in step: everything is copied from the leader");
+    tracing::info!(%zxid, "SNAP sync: receiving a snapshot from the leader");
     reader.socket().set_read_timeout(Some(setup.init))?;
     // There may be no room for two trees. From half of one no snapshot may be written.
     let _turn = setup.snapshotter.turn();
@@ -299,7 +302,7 @@ fn install(setup: &Setup, reader: &mut PacketReader, zxid: Zxid) -> Result<(), E
     store::forget_outdated(&RealDisk, &setup.dirs)?;
     let mut tree = replay.tree;
     for path in tree.restore_done() {
-        tracing::warn!(path, "the access list of this node has not come yet");
+        tracing::warn!(path, "the snapshot lacks the ACL of this node; a later transaction should set it");
     }
     tree.set_zxid(zxid);
     if !setup.known.reconfigures() {

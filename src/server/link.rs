@@ -76,7 +76,7 @@ impl PacketReader {
         if packet.is_some() {
             self.short = self.short.saturating_sub(1);
         } else if self.short > 0 && self.buffer.len() > CHUNK {
-            return Err(invalid(Violation::new("a greeting of an unreasonable length")));
+            return Err(invalid(Violation::new("handshake packet is longer than 64 KB")));
         }
         Ok(packet)
     }
@@ -310,7 +310,7 @@ impl Link {
             match sent {
                 _ if queue.closed => return,
                 Err(error) => {
-                    tracing::debug!(%error, peer = %self.peer, "the sending half of a link ends");
+                    tracing::debug!(%error, peer = %self.peer, "cannot send on a quorum connection");
                     return shared.close(&mut queue);
                 }
                 Ok(bytes) => shared.left(&mut queue, count - packets.len(), bytes),
@@ -321,7 +321,7 @@ impl Link {
             }
         }
         if shared.all.is_too_much(&queue) {
-            tracing::warn!(peer = %self.peer, waiting = queue.bytes, "a member reads too slowly and is cut off");
+            tracing::warn!(peer = %self.peer, waiting = queue.bytes, "disconnecting a member that reads too slowly");
             shared.close(&mut queue);
         } else if !queue.busy && !queue.items.is_empty() {
             shared.handed_over.notify_one();
@@ -418,7 +418,7 @@ impl Outgoing {
             _ if queue.closed => {}
             Ok(bytes) => shared.left(&mut queue, count, bytes),
             Err(error) => {
-                tracing::debug!(%error, "the sending half of a link ends");
+                tracing::debug!(%error, "cannot send on a quorum connection");
                 shared.close(&mut queue);
             }
         }

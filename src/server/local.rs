@@ -30,7 +30,7 @@ impl Pipeline {
             some.len() == PORTION
         });
         for session in expired {
-            tracing::info!("Expiring session 0x{session:x}, a local one: it was silent too long");
+            tracing::info!("Expiring session 0x{session:x} (local session), timeout exceeded");
         }
     }
 
@@ -84,7 +84,7 @@ impl Pipeline {
             state.member.role = Role::ReadOnly;
             self.read_only.store(true, Ordering::Relaxed);
             self.begin_statistics();
-            tracing::warn!("no leader is found: read-only clients are served what this server has");
+            tracing::warn!("no leader: entering read-only mode; reads may be stale");
         }
     }
 

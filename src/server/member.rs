@@ -289,7 +289,7 @@ impl Member {
 
 /// What was promised to others cannot be kept: a quorum survives one lost member better than one wrong member.
 fn give_up(error: StoreError) -> ! {
-    tracing::error!(%error, "the configuration cannot be written: this member cannot go on");
+    tracing::error!(%error, "cannot save the membership; stopping");
     super::give_up::give_up(&error.into())
 }
 
@@ -443,8 +443,8 @@ impl Pipeline {
                         state.member.successor = Some(state.member.leader);
                         let is_listed = known.configurations().last_seen.members.contains_key(&self.me);
                         let why = match is_listed {
-                            true => "a vote is to be given to this server: it comes back to acknowledge that",
-                            false => "this server is to be no member any more",
+                            true => "a reconfiguration makes this observer a voter; reconnecting as a follower",
+                            false => "a reconfiguration removes this server",
                         };
                         state.member.ended.get_or_insert(why.into());
                         self.term_changed.notify_all();
@@ -484,7 +484,7 @@ impl Pipeline {
             // What it proposed from here on would be more than who leads on has: that one could not take it back as a follower.
             Consequence::EndsBehindLearners => state.member.role = Role::Syncing,
             Consequence::Ends => {
-                state.member.ended.get_or_insert("the configuration gives this server another part".into());
+                state.member.ended.get_or_insert("a reconfiguration changed this server's role or its leader".into());
                 self.term_changed.notify_all();
             }
         }
@@ -601,8 +601,9 @@ impl Pipeline {
                 tracing::warn!(
                     version = format_args!("{version:x}"),
                     epoch,
-                    "the configuration of the members is later than their data: no reconfiguration is possible. To mend it, give the \
-                     file of dynamicConfigFile a name without a version on all members, and start them again"
+                    "reconfig is not possible: the configuration version is later than the epoch of the data. On every \
+                     member, rename the dynamicConfigFile to a name without a version, create the file \
+                     version-2/resetMembership in dataDir, and restart"
                 );
             }
         }
@@ -612,7 +613,7 @@ impl Pipeline {
         if let Some(duties) = &state.member.duties {
             (duties.settled)(epoch);
         }
-        tracing::info!(epoch, role = ?state.member.role, "clients are served");
+        tracing::info!(epoch, role = ?state.member.role, "serving clients");
     }
 
     /// A step of the machine, and what comes of it.
@@ -735,7 +736,7 @@ impl Pipeline {
         self.step(|machine, now_ms, out| match machine {
             Machine::Leading(leader) => leader.opened(id, now_ms),
             Machine::Learning(learner) => learner.observer_opened(id, now_ms, out),
-            Machine::Resting(_) => out.push(Output::Close { link: id, why: "between two terms".into() }),
+            Machine::Resting(_) => out.push(Output::Close { link: id, why: "this server is LOOKING".into() }),
         });
     }
 

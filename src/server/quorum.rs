@@ -219,12 +219,13 @@ pub fn duties(
     let settled = move |epoch| {
         settled(epoch);
         if let Err(error) = store::end_copy(&RealDisk, &copied) {
-            tracing::warn!(%error, "after its next start this member will not serve anybody without the others");
+            tracing::warn!(%error, "cannot record that the SNAP sync is complete; after a restart this server serves no clients until \
+                 it has synchronized with a leader");
         }
     };
     let write_epoch = move |which, epoch| {
         if let Err(error) = store::write_epoch(&RealDisk, &dirs, which, epoch) {
-            tracing::error!(%error, "the epoch cannot be written: this member cannot go on");
+            tracing::error!(%error, "cannot write the epoch file; stopping");
             give_up(&error.into());
         }
     };
@@ -244,7 +245,7 @@ pub fn start(setup: Arc<Setup>, mut electing: Box<dyn Electing>) -> Result<(), S
                 }
             }
             if let Err(error) = term(&setup, &mut *electing) {
-                tracing::error!(%error, "this member cannot go on");
+                tracing::error!(%error, "this server cannot continue as a member; stopping");
                 give_up(&error);
             }
         }
@@ -257,7 +258,7 @@ pub fn start(setup: Arc<Setup>, mut electing: Box<dyn Electing>) -> Result<(), S
 pub fn linger(longest: Duration) {
     let pause = longest.mul_f64(rand::random());
     if !pause.is_zero() {
-        tracing::info!(ms = pause.as_millis() as u64, "this observer waits, for there may be many");
+        tracing::info!(ms = pause.as_millis() as u64, "observer waits for a random delay before it reconnects");
         std::thread::sleep(pause);
     }
 }
@@ -274,8 +275,9 @@ fn offer_reading(setup: &Arc<Setup>) -> Result<(), ServerError> {
 }
 
 fn term(setup: &Arc<Setup>, electing: &mut dyn Electing) -> Result<(), ServerError> {
-    let stopped =
-        || ServerError::Unsupported("the log has stopped; what it holds is read again at the next start".into());
+    let stopped = || {
+        ServerError::Unsupported("the transaction log thread has stopped; the log is replayed at the next start".into())
+    };
     electing.rest();
     if setup.unreached.swap(false, Ordering::Relaxed) {
         // Who still says that it follows that leader would lead this server back to it.
@@ -283,7 +285,7 @@ fn term(setup: &Arc<Setup>, electing: &mut dyn Electing) -> Result<(), ServerErr
     }
     let last = setup.pipeline.stand_down().ok_or_else(stopped)?;
     let epochs = setup.epochs(last)?;
-    tracing::info!(%last, epoch = epochs.current, "looking for a leader");
+    tracing::info!(%last, epoch = epochs.current, "LOOKING: starting leader election");
     setup.pipeline.count_event(|readings| readings.add(metrics::LOOKING_COUNT, 1));
     let looking = Instant::now();
     let decision = match setup.pipeline.take_successor() {
@@ -319,15 +321,15 @@ fn term(setup: &Arc<Setup>, electing: &mut dyn Electing) -> Result<(), ServerErr
             tracing::info!("LEADING - LEADER ELECTION TOOK - {} MS", took.as_millis());
             *setup.outrunning.lock().unwrap_or_else(PoisonError::into_inner) = None;
             match leader::lead(setup, epochs) {
-                Ok(why) => tracing::warn!(why, "leading has ended"),
+                Ok(why) => tracing::warn!(why, "stepping down as leader"),
                 Err(ServerError::Store(error)) => return Err(error.into()),
-                Err(error) => tracing::warn!(%error, "leading has ended"),
+                Err(error) => tracing::warn!(%error, "stepping down as leader"),
             }
         }
         Decision::Follow(leader) => {
             tracing::info!(leader, "FOLLOWING - LEADER ELECTION TOOK - {} MS", took.as_millis());
             match learner::follow(setup, leader, epochs) {
-                Ended::Connection(why) => tracing::warn!(leader, why, "following has ended"),
+                Ended::Connection(why) => tracing::warn!(leader, why, "disconnected from the leader"),
                 Ended::Files(error) => return Err(error),
             }
         }

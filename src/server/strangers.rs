@@ -37,8 +37,8 @@ impl Strangers {
         }
         let from = socket.peer_addr().ok().map(|peer| peer.ip());
         if self.may_remark(from) {
-            let why = "the last file descriptors are kept for files (ulimit -n, LimitNOFILE)";
-            tracing::warn!(?from, "a connection to a port between members is closed: {why}");
+            let why = "the remaining file descriptors are reserved for data files (raise ulimit -n or LimitNOFILE)";
+            tracing::warn!(?from, "closing a connection on the quorum or election port: {why}");
         }
         if let Some(oldest) = locked(&self.pending).pop_front() {
             let _ = oldest.shutdown(Shutdown::Both);
@@ -50,7 +50,7 @@ impl Strangers {
     pub fn admit(&self, socket: Arc<TcpStream>) -> io::Result<Place<'_>> {
         // It is a second descriptor of the connection.
         if !self.may_keep(&socket) {
-            return Err(io::Error::other("the last file descriptors are kept for files"));
+            return Err(io::Error::other("the remaining file descriptors are reserved for data files"));
         }
         let mut pending = locked(&self.pending);
         if pending.len() >= HANDSHAKES_MAX

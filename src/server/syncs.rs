@@ -28,11 +28,15 @@ impl Pipeline {
                 return Ok(syncing);
             }
             if !std::mem::replace(&mut told, true) {
-                tracing::info!(max, by_copy, "an observer waits until fewer members are brought up to date");
+                tracing::info!(
+                    max,
+                    snap = by_copy,
+                    "an observer waits to synchronize (leader.maxConcurrentSnapSyncs, leader.maxConcurrentDiffSyncs)"
+                );
             }
             std::thread::sleep(LOOK);
         }
-        Err(io::Error::other("it went before it could be brought up to date"))
+        Err(io::Error::other("it disconnected while waiting to synchronize"))
     }
 
     pub(super) fn try_sync(&self, link: LinkId, by_copy: bool, max: i64) -> Option<Syncing<'_>> {

@@ -10,6 +10,7 @@ mod judge;
 mod model;
 mod network;
 mod outputs;
+mod packets;
 mod process;
 mod reconfigurations;
 mod requests;

@@ -201,35 +201,7 @@ impl World {
                     leader.opened(link, now);
                 }
             }
-            Input::Packet(link, packet) => match &mut p.role {
-                Role::Leading(leader) if p.wires.contains_key(&link) => {
-                    if packet.kind == kind::FOLLOWERINFO && leader.epoch().is_none() {
-                        p.heard_epoch = p.heard_epoch.max(packet.zxid.0 >> 32);
-                    }
-                    leader.receive(link, packet, now, &mut out);
-                    p.outputs.extend(out);
-                }
-                Role::Learning(learner) if p.wires.contains_key(&link) => {
-                    match packet.kind {
-                        kind::LEADERINFO => p.told_epoch = packet.zxid.0 >> 32,
-                        kind::NEWLEADER => p.in_sync_stream = false,
-                        kind::COMMIT | kind::INFORM | kind::TRUNC | kind::SNAP if p.in_sync_stream => {
-                            p.told_history = packet.zxid;
-                        }
-                        _ => {}
-                    }
-                    let received = learner.receive(packet, now, &mut out);
-                    p.outputs.extend(out);
-                    if let Err(violation) = received {
-                        // An old leader is possible; that a leader says what cannot be is a bug.
-                        if !violation.0.contains("is older than") {
-                            self.check.fail(format!("C2/C3: server {} hears: {violation}", n + 1));
-                        }
-                        self.stand_down(n, p, &violation.0);
-                    }
-                }
-                _ => {}
-            },
+            Input::Packet(link, packet) => self.receive_packet(n, p, link, packet),
             Input::Copy(bytes, end) => self.receive_copy(n, p, &bytes, end)?,
             Input::Closed(link) => {
                 if p.wires.remove(&link).is_some() {
@@ -357,10 +329,6 @@ impl World {
             Output::Close { link, why } => {
                 if self.verbose {
                     self.say(n, &format!("closes link {link}: {why}"));
-                }
-                // C4, C5: no member of this house ever says what cannot be.
-                if why.starts_with("an ACK") || why.starts_with("packet") {
-                    self.check.fail(format!("C4/C5: server {} closes a link: {why}", n + 1));
                 }
                 p.joining.remove(&link);
                 if let Some(wire) = p.wires.remove(&link) {

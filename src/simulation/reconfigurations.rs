@@ -137,7 +137,7 @@ impl World {
         }
         if matches!(&p.role, Role::Learning(learner) if learner.observes()) && !p.membership.observes() {
             p.successor = Some(p.leader as ServerId + 1);
-            let why = "a vote is to be given to this server: it comes back to acknowledge that";
+            let why = "a reconfiguration makes this observer a voter; reconnecting as a follower";
             p.outputs.push_back(Output::End(why.into()));
         }
         Ok(())
@@ -184,7 +184,7 @@ impl World {
             Consequence::EndsBehindLearners => p.serving = false,
             // Behind what came with it.
             Consequence::Ends => {
-                p.outputs.push_back(Output::End("the configuration gives this server another part".into()));
+                p.outputs.push_back(Output::End("a reconfiguration changed this server's role or its leader".into()));
             }
         }
         p.successor = designated;

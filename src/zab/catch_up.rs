@@ -88,7 +88,7 @@ impl CatchUp {
                 Next::Copy(Packet::bare(kind::SNAP, tree))
             }
             (Stage::Told, Lacks::Everything) => {
-                return Err(Violation(format!("what follows {} is not there any more", self.reached)));
+                return Err(Violation(format!("the transactions after {} are no longer available", self.reached)));
             }
             (Stage::New | Stage::Turn, lacks) if self.needs_copy(&lacks) => {
                 self.stage = Stage::CopyTurn(None);
@@ -113,8 +113,13 @@ impl CatchUp {
                 Some(plan @ Plan::Trunc(last)) if stage != Stage::Told => {
                     Next::Joined(plan, self.head(kind::TRUNC, last))
                 }
-                Some(plan) => return Err(Violation(format!("at {}, and then {plan:?}", self.reached))),
-                None => return Err(Violation::new("the term is over")),
+                Some(plan) => {
+                    return Err(Violation(format!(
+                        "the sync reached {} and cannot continue with {plan:?}",
+                        self.reached
+                    )));
+                }
+                None => return Err(Violation::new("the connection was closed or this server changed its role")),
             },
         })
     }

@@ -122,7 +122,7 @@ impl History {
     pub fn append(&mut self, zxid: Zxid, record: Bytes) -> Result<(), Violation> {
         let last = self.last();
         if !zxid.follows(last) {
-            return Err(Violation(format!("proposal {zxid} after {last}: there is a hole")));
+            return Err(Violation(format!("gap in the transactions: PROPOSAL {zxid} does not follow {last}")));
         }
         self.pending_bytes += record.len();
         self.pending.push_back((zxid, record));

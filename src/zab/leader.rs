@@ -4,9 +4,10 @@
 mod broadcast;
 mod discovery;
 mod doubts;
+mod shortfall;
 
 use super::packet::put_history;
-use super::{History, LinkId, Output, Packet, Plan, ServerId, Times, Violation, Voters, kind};
+use super::{History, LinkId, Output, Packet, Plan, Rejection, ServerId, Times, Violation, Voters, kind};
 use crate::jute::Reader;
 use crate::mutant::{self, Mutant};
 use crate::proto::{OpCode, Zxid};
@@ -91,6 +92,25 @@ enum Step {
     Ready,
     /// It serves.
     Serving,
+}
+
+impl Step {
+    /// What the leader waits for, for messages.
+    fn awaited(self) -> &'static str {
+        match self {
+            Step::Greeting => "FOLLOWERINFO or OBSERVERINFO",
+            Step::Waiting | Step::Accepted(_) => "a quorum to accept the epoch",
+            Step::Accepting => "ACKEPOCH",
+            Step::Joining => "the sync to be sent",
+            Step::Synchronizing(_) => "the ACK of NEWLEADER",
+            Step::Ready | Step::Serving => "a reply to PING",
+        }
+    }
+
+    /// The setting that limits this wait.
+    fn limit(self) -> &'static str {
+        if matches!(self, Step::Ready | Step::Serving) { "syncLimit" } else { "initLimit" }
+    }
 }
 
 /// Numbers of learners.
@@ -341,12 +361,22 @@ impl Leader {
 
     /// A packet has come. A violation ends the link, with a [`Output::Close`].
     pub fn receive(&mut self, link: LinkId, packet: Packet, now_ms: i64, out: &mut Vec<Output>) {
+        // The reason is in the output as well.
+        let _ = self.try_receive(link, packet, now_ms, out);
+    }
+
+    /// [`Leader::receive`], which also returns why the link was closed.
+    pub(crate) fn try_receive(
+        &mut self,
+        link: LinkId,
+        packet: Packet,
+        now_ms: i64,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Rejection> {
         if self.ended || !self.links.contains_key(&link) {
-            return;
+            return Ok(());
         }
-        if let Err(violation) = self.handle(link, packet, now_ms, out) {
-            self.close(link, violation.0, out);
-        }
+        self.handle(link, packet, now_ms, out).inspect_err(|rejection| self.close(link, rejection.to_string(), out))
     }
 
     fn close(&mut self, link: LinkId, why: String, out: &mut Vec<Output>) {
@@ -354,11 +384,11 @@ impl Leader {
         out.push(Output::Close { link, why });
     }
 
-    fn handle(&mut self, id: LinkId, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Violation> {
+    fn handle(&mut self, id: LinkId, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Rejection> {
         let step = self.links[&id].step;
         match (step, packet.kind) {
-            (Step::Greeting, kind::FOLLOWERINFO | kind::OBSERVERINFO) => self.greeted(id, &packet, now_ms, out),
-            (Step::Accepting, kind::ACKEPOCH) => self.epoch_accepted(id, &packet, now_ms, out),
+            (Step::Greeting, kind::FOLLOWERINFO | kind::OBSERVERINFO) => Ok(self.greeted(id, &packet, now_ms, out)?),
+            (Step::Accepting, kind::ACKEPOCH) => Ok(self.epoch_accepted(id, &packet, now_ms, out)?),
             // The original's learners before 3.8.5 and 3.9.2 log on another thread, which may be quicker (ZOOKEEPER-4685).
             (Step::Synchronizing(_), kind::ACK) if packet.zxid.counter() > 0 => {
                 self.acknowledged_early(id, packet.zxid)
@@ -386,7 +416,9 @@ impl Leader {
                         match Reader::unlimited(data.get(12..).unwrap_or_default()).int() {
                             Ok(op) if OpCode(op) == OpCode::SYNC => self.sync(id, out),
                             Ok(_) => out.push(Output::Request { link: id, data, ids: packet.ids.unwrap_or_default() }),
-                            Err(_) => return Err(Violation::new("a request of less than 16 bytes")),
+                            Err(_) => {
+                                return Err(Violation::new("REQUEST packet is shorter than its 16-byte header").into());
+                            }
                         }
                         Ok(())
                     }
@@ -394,7 +426,7 @@ impl Leader {
                     _ => Ok(()),
                 }
             }
-            (step, what) => Err(Violation(format!("packet {what} from a member in step {step:?}"))),
+            (step, kind) => Err(Rejection::UnexpectedPacket { kind, awaited: step.awaited() }),
         }
     }
 
@@ -442,11 +474,11 @@ impl Leader {
     }
 
     /// A learner has this on disk, and has not said yet that it is in step: it counts from then on, and is not said again.
-    fn acknowledged_early(&mut self, id: LinkId, zxid: Zxid) -> Result<(), Violation> {
+    fn acknowledged_early(&mut self, id: LinkId, zxid: Zxid) -> Result<(), Rejection> {
         let last = self.history.last();
         let link = self.links.get_mut(&id).filter(|link| !link.observer && zxid <= last);
         let Some(link) = link else {
-            return Err(Violation(format!("an ACK of {zxid} where a member should be in step")));
+            return Err(Rejection::UnexpectedAck { zxid, last });
         };
         link.acked = link.acked.max(zxid);
         Ok(())
@@ -460,9 +492,9 @@ impl Leader {
         packet: &Packet,
         now_ms: i64,
         out: &mut Vec<Output>,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), Rejection> {
         if packet.zxid != Zxid(self.epoch << 32) {
-            return Err(Violation(format!("an ACK of {} where a member should be in step", packet.zxid)));
+            return Err(Rejection::UnexpectedAck { zxid: packet.zxid, last: self.history.last() });
         }
         let link = self.links.get_mut(&id).expect("the caller has it");
         link.step = Step::Ready;
@@ -572,30 +604,30 @@ impl Leader {
         if self.ended {
             return;
         }
-        let late: Vec<(LinkId, String)> =
-            self.links
-                .iter()
-                .filter_map(|(id, link)| {
-                    let unacked = link
-                        .awaited
-                        .filter(|(_, since)| heard_ms - since > self.times.sync_ms && link.step == Step::Serving);
-                    match (link.step, unacked) {
-                        (_, Some((zxid, _))) => Some((*id, format!("{zxid} was not acknowledged in time"))),
-                        // Bringing up to date ends by itself, with its connection.
-                        (Step::Joining, _) => None,
-                        // It has nothing to say before a quorum is in step.
-                        (Step::Ready, _) if self.phase != Phase::Broadcast => None,
-                        (step, _) => (heard_ms >= link.deadline_ms)
-                            .then(|| (*id, format!("silent for too long in step {step:?}"))),
-                    }
-                })
-                .collect();
+        let late: Vec<(LinkId, String)> = self
+            .links
+            .iter()
+            .filter_map(|(id, link)| {
+                let unacked = link
+                    .awaited
+                    .filter(|(_, since)| heard_ms - since > self.times.sync_ms && link.step == Step::Serving);
+                match (link.step, unacked) {
+                    (_, Some((zxid, _))) => Some((*id, format!("no ACK of proposal {zxid} within syncLimit"))),
+                    // Bringing up to date ends by itself, with its connection.
+                    (Step::Joining, _) => None,
+                    // It has nothing to say before a quorum is in step.
+                    (Step::Ready, _) if self.phase != Phase::Broadcast => None,
+                    (step, _) => (heard_ms >= link.deadline_ms)
+                        .then(|| (*id, format!("{} expired while waiting for {}", step.limit(), step.awaited()))),
+                }
+            })
+            .collect();
         for (link, why) in late {
             self.close(link, why, out);
         }
         if self.phase != Phase::Broadcast {
             if now_ms >= self.phase_deadline_ms {
-                self.end(format!("no quorum in time, in phase {:?}", self.phase), out);
+                self.end(format!("no quorum within initLimit: {}", self.shortfall()), out);
             } else if now_ms >= self.next_ping_ms {
                 // Those that are in step wait no longer than `sync_ms` for a word.
                 self.ping(now_ms, |link| link.step == Step::Ready, out);
@@ -605,7 +637,7 @@ impl Leader {
         if let Some(since) = &mut self.retired {
             let since = *since.get_or_insert(now_ms);
             if self.links.is_empty() || now_ms - since >= self.times.sync_ms {
-                self.end("another leads on".into(), out);
+                self.end("a reconfiguration designated another leader".into(), out);
                 return;
             }
         }
@@ -615,7 +647,7 @@ impl Leader {
         }
         // Clients of this server wait for its disk; the others can do without both.
         if let Some(logged) = self.history.stuck(now_ms, self.times.sync_ms).filter(|_| !self.links.is_empty()) {
-            self.end(format!("the disk of this server has not written what comes after {logged}"), out);
+            self.end(format!("the transaction log is stalled: nothing after {logged} was fsynced within syncLimit; check the disk"), out);
             return;
         }
         let follows = |id: ServerId| {
@@ -630,10 +662,10 @@ impl Leader {
         {
             self.healthy_ms = now_ms;
         } else if now_ms - self.healthy_ms >= self.times.tick_ms {
-            self.end("no quorum follows any more".into(), out);
+            self.end(format!("lost the quorum: {}", self.shortfall()), out);
         }
         if self.history.last().counter() > u32::MAX - ZXIDS_LEFT {
-            self.end("the numbers of this epoch are used up: a new one begins".into(), out);
+            self.end("the zxid counter of this epoch is nearly exhausted; an election starts a new epoch".into(), out);
         }
     }
 }

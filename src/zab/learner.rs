@@ -5,7 +5,7 @@
 //! before it is on disk, and none before that answer.
 
 use super::observers::Observers;
-use super::{History, LinkId, Output, PROTOCOL, Packet, Plan, ServerId, Times, Violation, kind};
+use super::{History, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
 use crate::jute::{Encode, Reader};
 use crate::mutant::{self, Mutant};
 use crate::proto::session::SessionId;
@@ -37,6 +37,24 @@ enum Phase {
     InStep,
     /// Clients are served.
     Broadcast,
+}
+
+impl Phase {
+    /// What the learner waits for, for messages.
+    fn awaited(self) -> &'static str {
+        match self {
+            Phase::Discovery => "LEADERINFO",
+            Phase::Head => "DIFF, TRUNC or SNAP",
+            Phase::Files | Phase::Persisting(_) => "this server's disk",
+            Phase::Synchronization => "NEWLEADER",
+            Phase::InStep => "UPTODATE",
+            Phase::Broadcast => "PING",
+        }
+    }
+
+    fn unexpected(self, kind: i32) -> Rejection {
+        Rejection::UnexpectedPacket { kind, awaited: self.awaited() }
+    }
 }
 
 /// A follower or an observer.
@@ -170,6 +188,11 @@ impl Learner {
 
     /// A packet has come. A violation ends the term.
     pub fn receive(&mut self, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Violation> {
+        Ok(self.try_receive(packet, now_ms, out)?)
+    }
+
+    /// [`Learner::receive`] with a typed reason.
+    pub(crate) fn try_receive(&mut self, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Rejection> {
         let patience = match self.phase {
             Phase::InStep | Phase::Broadcast => self.times.sync_ms,
             _ => self.times.init_ms,
@@ -177,24 +200,23 @@ impl Learner {
         self.deadline_ms = now_ms + patience;
         match self.phase {
             Phase::Discovery => self.discovered(&packet, out),
-            Phase::Head => self.head(&packet, out),
-            Phase::Files => Err(Violation(format!("packet {} while the files are changed", packet.kind))),
-            Phase::Synchronization | Phase::Persisting(_) | Phase::InStep => self.synchronize(packet, now_ms, out),
-            Phase::Broadcast => self.broadcast(packet, out),
+            Phase::Head => Ok(self.head(&packet, out)?),
+            Phase::Files => Err(self.phase.unexpected(packet.kind)),
+            Phase::Synchronization | Phase::Persisting(_) | Phase::InStep => Ok(self.synchronize(packet, now_ms, out)?),
+            Phase::Broadcast => Ok(self.broadcast(packet, out)?),
         }
     }
 
-    fn discovered(&mut self, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Violation> {
+    fn discovered(&mut self, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Rejection> {
         if packet.kind != kind::LEADERINFO {
-            return Err(Violation(format!("packet {} where the leader should tell its epoch", packet.kind)));
+            return Err(self.phase.unexpected(packet.kind));
         }
         self.epoch = packet.zxid.0 >> 32;
         let late = mutant::is(Mutant::AcceptedEpochLate);
         self.copy_in.take_if(|epoch| *epoch != self.epoch);
         let current = match self.epoch.cmp(&self.epochs.accepted) {
             std::cmp::Ordering::Less => {
-                let accepted = self.epochs.accepted;
-                return Err(Violation(format!("the leader's epoch {} is older than {accepted}", self.epoch)));
+                return Err(Rejection::StaleLeader { epoch: self.epoch, accepted: self.epochs.accepted });
             }
             // It was promised before, perhaps to this leader: this server does not count a second time.
             std::cmp::Ordering::Equal => -1,
@@ -217,7 +239,7 @@ impl Learner {
     fn head(&mut self, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Violation> {
         match packet.kind {
             kind::DIFF | kind::TRUNC if self.copy_in.is_some() => {
-                return Err(Violation::new("the leader sends a part of what it was asked for as a whole"));
+                return Err(Violation::new("the leader sent DIFF or TRUNC, but this server needs a SNAP sync"));
             }
             kind::DIFF => self.phase = Phase::Synchronization,
             kind::TRUNC => {
@@ -229,7 +251,7 @@ impl Learner {
                 out.push(Output::Install(packet.zxid));
             }
             kind::PING => {}
-            what => return Err(Violation(format!("packet {what} where the leader should say how to get in step"))),
+            what => return Err(self.phase.unexpected(what).into()),
         }
         Ok(())
     }
@@ -269,7 +291,10 @@ impl Learner {
             }
             kind::NEWLEADER if self.phase == Phase::Synchronization => {
                 if zxid != Zxid(self.epoch << 32) {
-                    return Err(Violation(format!("NEWLEADER of {zxid} in epoch {}", self.epoch)));
+                    return Err(Violation(format!(
+                        "NEWLEADER {zxid} does not match the leader's epoch {}",
+                        self.epoch
+                    )));
                 }
                 if data.len() > 1 {
                     out.push(Output::Seen(data.clone()));
@@ -285,7 +310,7 @@ impl Learner {
             }
             kind::UPTODATE if self.phase == Phase::InStep => self.up_to_date(out)?,
             kind::NEWLEADER | kind::UPTODATE => {
-                return Err(Violation(format!("packet {what} in phase {:?}", self.phase)));
+                return Err(self.phase.unexpected(what).into());
             }
             // Without an answer, as in the original.
             _ => {}
@@ -307,7 +332,7 @@ impl Learner {
         }
         self.check(zxid, &record, out)?;
         if !zxid.follows(before) {
-            return Err(Violation(format!("proposal {zxid} after {before}: there is a hole")));
+            return Err(Violation(format!("gap in the transactions: PROPOSAL {zxid} does not follow {before}")));
         }
         self.proposals.push_back((zxid, record));
         Ok(())
@@ -315,9 +340,10 @@ impl Learner {
 
     /// Whether a record is what it is said to be; returns the configuration that it makes.
     fn check(&self, zxid: Zxid, record: &[u8], out: &mut Vec<Output>) -> Result<Option<Bytes>, Violation> {
-        let decoded = TxnRecord::decode(record).map_err(|error| Violation(format!("proposal {zxid}: {error}")))?;
+        let decoded = TxnRecord::decode(record)
+            .map_err(|error| Violation(format!("PROPOSAL {zxid} cannot be decoded: {error}")))?;
         if decoded.header.zxid() != zxid {
-            return Err(Violation(format!("proposal {zxid} holds {}", decoded.header.zxid())));
+            return Err(Violation(format!("PROPOSAL {zxid} contains transaction {}", decoded.header.zxid())));
         }
         let configuration = configuration_of(&decoded);
         if !mutant::is(Mutant::ProposedForgotten) {
@@ -334,7 +360,7 @@ impl Learner {
             // What a copy holds already is told once more.
             return match zxid <= self.committed {
                 true => Ok(()),
-                false => Err(Violation(format!("commit of {zxid} where {next:?} is next"))),
+                false => Err(misplaced_commit(zxid, next)),
             };
         }
         self.committed = zxid;
@@ -362,7 +388,7 @@ impl Learner {
 
     fn activates(&mut self, zxid: Zxid, data: &[u8]) -> Result<(), Violation> {
         let leader = Reader::unlimited(data).long();
-        let leader = leader.map_err(|_| Violation::new("an activation that does not say who leads"))?;
+        let leader = leader.map_err(|_| Violation::new("a reconfiguration commit lacks the designated leader"))?;
         // What a copy holds already is told once more.
         if zxid > self.committed {
             self.activations.push_back((zxid, leader));
@@ -479,7 +505,7 @@ impl Learner {
         let next = pending.get(pending.partition_point(|(zxid, _)| *zxid <= self.committed));
         if next.is_none_or(|(next, _)| *next != zxid) && !mutant::is(Mutant::PendingCommitted) {
             let next = next.map(|(zxid, _)| *zxid);
-            return Err(Violation(format!("commit of {zxid} where {next:?} is next")));
+            return Err(misplaced_commit(zxid, next));
         }
         if let (Some(observers), Some((_, record))) = (&mut self.observers, next) {
             let leads_on = self.activations.iter().find(|(at, _)| *at == zxid).map(|(_, leader)| *leader);
@@ -510,7 +536,8 @@ impl Learner {
     /// Time has passed: whether the leader is still heard.
     pub fn tick(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         if self.phase != Phase::Files && now_ms >= self.deadline_ms {
-            out.push(Output::End(format!("the leader was silent for too long in phase {:?}", self.phase)));
+            let limit = if matches!(self.phase, Phase::InStep | Phase::Broadcast) { "syncLimit" } else { "initLimit" };
+            out.push(Output::End(format!("{limit} expired while waiting for {}", self.phase.awaited())));
         }
         if let Some(observers) = &mut self.observers {
             observers.tick(self.committed, now_ms, out);
@@ -521,7 +548,9 @@ impl Learner {
     pub fn watch_disk(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         let stuck = self.history.stuck(now_ms, self.times.sync_ms);
         if let Some(logged) = stuck.filter(|_| self.phase == Phase::Broadcast) {
-            out.push(Output::End(format!("the disk of this server has not written what comes after {logged}")));
+            out.push(Output::End(format!(
+                "the transaction log is stalled: nothing after {logged} was fsynced within syncLimit; check the disk"
+            )));
         }
     }
 
@@ -529,7 +558,9 @@ impl Learner {
     pub fn observer_opened(&mut self, link: LinkId, now_ms: i64, out: &mut Vec<Output>) {
         match &mut self.observers {
             Some(observers) => observers.opened(link, now_ms),
-            None => out.push(Output::Close { link, why: "this server does not follow a leader yet".into() }),
+            None => {
+                out.push(Output::Close { link, why: "this follower has not synchronized with the leader yet".into() })
+            }
         }
     }
 
@@ -569,6 +600,13 @@ impl Learner {
     pub fn observers(&self) -> impl Iterator<Item = (LinkId, ServerId)> + '_ {
         self.observers.iter().flat_map(Observers::informed)
     }
+}
+
+fn misplaced_commit(zxid: Zxid, next: Option<Zxid>) -> Violation {
+    Violation(match next {
+        Some(next) => format!("unexpected COMMIT of {zxid}; the oldest uncommitted proposal is {next}"),
+        None => format!("unexpected COMMIT of {zxid}; no proposal is outstanding"),
+    })
 }
 
 /// The version of a configuration: the transaction that made it, or the start of an epoch.

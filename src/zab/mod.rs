@@ -14,12 +14,14 @@ mod learner;
 mod learner_tests;
 mod observers;
 pub mod packet;
+mod rejection;
 mod voters;
 
 pub use history::{History, Lacks, Plan};
 pub use leader::{Client, Leader, Learners, Membership, Pending};
 pub use learner::{LEADER, Learner};
 pub use packet::{PROTOCOL, Packet, kind};
+pub(crate) use rejection::Rejection;
 pub use voters::Voters;
 
 use crate::proto::Zxid;

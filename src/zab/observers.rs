@@ -4,7 +4,7 @@
 
 use super::learner::configuration_of;
 use super::packet::{greeting, put_history};
-use super::{History, LEADER, LinkId, Output, PROTOCOL, Packet, Plan, ServerId, Times, Violation, kind};
+use super::{History, LEADER, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
 use crate::jute::{Decode, Encode, Reader};
 use crate::proto::session::SessionId;
 use crate::proto::txn::{TxnHeader, TxnRecord};
@@ -25,6 +25,19 @@ enum Step {
     Synchronizing,
     /// It serves.
     Serving,
+}
+
+impl Step {
+    /// What the follower waits for, for messages.
+    fn awaited(self) -> &'static str {
+        match self {
+            Step::Greeting => "OBSERVERINFO",
+            Step::Accepting => "ACKEPOCH",
+            Step::Joining => "the sync to be sent",
+            Step::Synchronizing => "the ACK of NEWLEADER",
+            Step::Serving => "a reply to PING",
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -118,12 +131,12 @@ impl Observers {
                     kind::PING => out.push(Output::Touched(data)),
                     // The leader would hang up on this follower.
                     kind::REVALIDATE if data.len() < 12 => {
-                        return Err(Violation::new("a revalidation without a session or its timeout"));
+                        return Err(Violation::new("REVALIDATE packet lacks the session id or the timeout"));
                     }
                     kind::REVALIDATE => out.push(Output::Revalidate { link: id, data, sure: false }),
                     kind::REQUEST => {
                         let op = Reader::unlimited(data.get(12..).unwrap_or_default()).int();
-                        let op = op.map_err(|_| Violation::new("a request of less than 16 bytes"))?;
+                        let op = op.map_err(|_| Violation::new("REQUEST packet is shorter than its 16-byte header"))?;
                         if OpCode(op) == OpCode::SYNC {
                             out.push(Output::SyncOf(id));
                             out.push(Output::Send { link: LEADER, packet: packet.encode() });
@@ -136,7 +149,7 @@ impl Observers {
                 }
                 return Ok(());
             }
-            (step, what) => return Err(Violation(format!("packet {what} from an observer in step {step:?}"))),
+            (step, kind) => return Err(Rejection::UnexpectedPacket { kind, awaited: step.awaited() }.into()),
         }
         if link.step != Step::Serving {
             link.deadline_ms = now_ms + init_ms;
@@ -250,7 +263,7 @@ impl Observers {
         // Bringing up to date ends by itself, with its connection.
         let late = self.links.iter().filter(|(_, link)| link.step != Step::Joining && now_ms >= link.deadline_ms);
         let late: Vec<_> =
-            late.map(|(id, link)| (*id, format!("silent for too long in step {:?}", link.step))).collect();
+            late.map(|(id, link)| (*id, format!("timed out while waiting for {}", link.step.awaited()))).collect();
         late.into_iter().for_each(|(link, why)| self.close(link, why, out));
         if now_ms >= self.next_ping_ms {
             self.next_ping_ms = now_ms + self.times.tick_ms / 2;

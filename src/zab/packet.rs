@@ -120,7 +120,8 @@ impl Look<'_> {
             return Ok(Some(None));
         }
         let length = usize::try_from(length).ok().filter(|length| *length <= max);
-        let length = length.ok_or_else(|| Violation::new("a packet of an unreasonable length"))?;
+        let length =
+            length.ok_or_else(|| Violation::new("packet length is negative or above the limit (jute.maxbuffer)"))?;
         let range = self.at..self.at + length;
         if range.end > self.bytes.len() {
             return Ok(None);
@@ -139,7 +140,7 @@ impl Look<'_> {
         for _ in 0..i64::from(count) * 2 {
             let Some(_) = self.buffer(IDS_BYTES_MAX)? else { return Ok(None) };
             if self.at - begin > IDS_BYTES_MAX {
-                return Err(Violation::new("more identities than any client has"));
+                return Err(Violation::new("the authentication data of a packet exceeds 16 MB"));
             }
         }
         self.at = begin;
@@ -154,15 +155,15 @@ impl Look<'_> {
 /// version.
 pub(super) fn greeting(packet: &Packet, me: ServerId, version: i64) -> Result<ServerId, Violation> {
     let info = packet.data.as_deref().unwrap_or_default();
-    let member = long_of(info).ok_or_else(|| Violation::new("a member that does not say who it is"))?;
+    let member = long_of(info).ok_or_else(|| Violation::new("FOLLOWERINFO or OBSERVERINFO lacks the server id"))?;
     if info.len() < 12 {
-        return Err(Violation::new("a member older than this protocol"));
+        return Err(Violation::new("it uses a quorum protocol older than that of ZooKeeper 3.4"));
     }
     if info.get(12..).and_then(long_of).is_some_and(|newer| newer > version) {
-        return Err(Violation::new("a member with a newer configuration than this server's"));
+        return Err(Violation::new("it has a newer configuration version than this server"));
     }
     if member == me {
-        return Err(Violation(format!("a member with the id of this server, {member}: see its myid")));
+        return Err(Violation(format!("it uses this server's id {member}; check its myid file")));
     }
     Ok(member)
 }

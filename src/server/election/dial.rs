@@ -44,16 +44,17 @@ impl Shared {
                 Ok(Some(socket)) => conversation = shared.join(peer, socket),
                 Ok(None) => greeted = true,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData && shared.strangers.may_remark(None) => {
-                    tracing::warn!(peer, %error, "TLS or SASL fails between this member and another");
+                    tracing::warn!(peer, %error, "TLS or SASL handshake with a member failed on its election port");
                 }
-                Err(error) => tracing::debug!(peer, %error, "a peer cannot be reached"),
+                Err(error) => tracing::debug!(peer, %error, "cannot connect to a member's election port"),
             }
             if greeted && shared.peers.asked_in_vain(peer) {
                 let me = shared.me;
                 tracing::warn!(
                     peer,
-                    "this member is reached, and does not dial back: it hangs, or wants TLS or SASL (see its log), or cannot \
-                     reach the election address of its line server.{me}, or finds another server there, whose myid is {me} as well"
+                    "a member's election port accepts connections, but the member does not connect back. It may be down \
+                     behind a proxy, hang, require TLS or SASL (see its log), be unable to reach the election address \
+                     in its server.{me} line, or find another server with myid {me} there"
                 );
             }
             // Only now, or somebody else dials, and one of two good connections is dropped.
@@ -138,7 +139,7 @@ fn connect_to_any(found: Vec<SocketAddr>, timeout: Duration) -> io::Result<TcpSt
     if let [only] = found[..] {
         return TcpStream::connect_timeout(&only, timeout);
     }
-    let mut error = bad("its address is not known");
+    let mut error = bad("its host name cannot be resolved");
     let (to, outcomes) = channel();
     let mut tried = 0;
     let mut waiting = found.into_iter();

@@ -51,8 +51,8 @@ impl Listeners {
                 tracing::error!(
                     address,
                     %error,
-                    "cannot listen on the election address of the line server.{me}: is this host that server, is the \
-                     file myid right, is another server running on that port?"
+                    "cannot listen on the election address of server.{me}: check that the address belongs to this host, \
+                     that myid is correct, and that no other process uses the port"
                 );
                 if alive.fetch_sub(1, Ordering::Relaxed) == 1 {
                     std::process::exit(UNABLE_TO_BIND);
@@ -126,7 +126,7 @@ fn bind_patiently(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) 
             Ok(listener) => return Ok(Some(listener)),
             Err(_) if found.is_empty() => {
                 if !std::mem::replace(&mut unknown, true) {
-                    tracing::warn!(host, "the name of this server's own line is not known yet; trying until it is");
+                    tracing::warn!(host, "cannot resolve this server's own host name; retrying");
                 }
             }
             Err(error) => {
@@ -134,7 +134,7 @@ fn bind_patiently(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) 
                 if failed == attempts {
                     return Err(error);
                 }
-                tracing::warn!(address = bracketed(address), %error, "cannot listen for elections yet");
+                tracing::warn!(address = bracketed(address), %error, "cannot listen on the election port; retrying");
             }
         }
         std::thread::sleep(PAUSE);
@@ -149,14 +149,14 @@ impl Shared {
         let greeted = thread("election-peer".into(), move || {
             if let Err(error) = shared.greeted(socket, from) {
                 if error.kind() == io::ErrorKind::InvalidData && shared.strangers.may_remark(Some(from.ip())) {
-                    tracing::warn!(%from, %error, "what came to the election port was no member's; closed");
+                    tracing::warn!(%from, %error, "closing a connection on the election port: invalid handshake");
                 } else {
-                    tracing::debug!(%from, %error, "a connection to the election port ends");
+                    tracing::debug!(%from, %error, "a connection on the election port was closed");
                 }
             }
         });
         if let Err(error) = greeted {
-            tracing::debug!(%error, "a connection to the election port is not served");
+            tracing::debug!(%error, "cannot start a thread for a connection on the election port");
         }
     }
 
@@ -182,22 +182,22 @@ impl Shared {
             if self.strangers.may_remark(Some(from.ip())) {
                 tracing::error!(
                     %from,
-                    says = greeting.addresses.join("|"),
-                    "another server says it is server {peer}, as this one: the file myid of one of them is wrong, or a \
-                     server line has this server's address under another id. Refused"
+                    addresses = greeting.addresses.join("|"),
+                    "refusing a peer that says it is server {peer}, which is this server's id: one of the two has a \
+                     wrong myid, or a server line lists this server's address under another id"
                 );
             }
             return Ok(());
         }
         // An observer without an id of its own (`QuorumPeer.OBSERVER_ID`) cannot be dialled; so says the original, too.
         if !(0..i64::MAX).contains(&peer) {
-            return Err(bad(format!("a server says its id is {peer}; give it a file myid")));
+            return Err(bad(format!("invalid server id {peer}; give that server a myid file")));
         }
         if self.peers.dialled_from(peer, from.ip()) {
             tracing::error!(
                 peer,
                 %from,
-                "this id is used from several addresses in turns: two servers share it; see the file myid of both"
+                "this server id connects from alternating addresses; check whether two servers have the same myid"
             );
         }
         if peer < self.me {
@@ -237,10 +237,14 @@ fn read_greeting(socket: &mut TcpStream, patience: Duration) -> io::Result<Greet
         bytes.truncate(start + read);
         if read == 0 {
             // Who says nothing at all asks whether the port is open.
-            return Err(if start == 0 { io::ErrorKind::UnexpectedEof.into() } else { bad("half a greeting") });
+            return Err(if start == 0 {
+                io::ErrorKind::UnexpectedEof.into()
+            } else {
+                bad("the connection was closed during the handshake")
+            });
         }
         if bytes[0] == HANDSHAKE {
-            return Err(bad("it speaks TLS, and this server does not (sslQuorum)"));
+            return Err(bad("the peer uses TLS, but sslQuorum is false on this server"));
         }
     }
 }

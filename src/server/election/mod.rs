@@ -154,7 +154,8 @@ fn bracketed((host, port): &HostPort) -> String {
 fn no_line(ensemble: &Ensemble, me: ServerId) -> ServerError {
     let ids = ensemble.members.keys().map(i64::to_string).collect::<Vec<_>>().join(", ");
     ServerError::Unsupported(format!(
-        "myid says {me}, and there is no line server.{me}: the lines are for {ids}; one of both is wrong"
+        "myid says {me}, but the configuration has no server.{me} line (it lists {ids}); correct myid or \
+         the server list"
     ))
 }
 
@@ -268,7 +269,7 @@ impl Handle {
         if own != before {
             *locked(&shared.own_addresses) = own.iter().map(bracketed).collect();
             if let Err(error) = self.listeners.replace(shared, &own) {
-                tracing::error!(%error, "cannot listen where the new configuration says");
+                tracing::error!(%error, "cannot listen on the election address of the new configuration");
             }
         }
         shared.peers.close_all();
@@ -352,22 +353,22 @@ impl Shared {
                 Output::Newer(peer, ensemble) => {
                     let version = format!("{:x}", ensemble.version);
                     if self.options.reconfig {
-                        tracing::info!(peer, version, "a member has a later configuration, which is taken up");
+                        tracing::info!(peer, version, "adopting the newer configuration of another member");
                         self.tell(News::Newer(ensemble));
                     } else {
                         tracing::warn!(
                             peer,
                             version,
-                            "a member has a later configuration; this server keeps its own, because reconfigEnabled is not \
-                             set here, and must be on all members or on none"
+                            "ignoring the newer configuration of another member because reconfigEnabled is false here; set it \
+                             to the same value on all members"
                         );
                     }
                 }
                 Output::Differs(peer, why) => tracing::warn!(
                     peer,
                     why,
-                    "a member disagrees about who the members are: until the server lines are the same everywhere, \
-                     the ensemble may have no leader, or two"
+                    "a member disagrees about who the members are: make the server lines the same on all members, or \
+                     the ensemble may elect no leader or two"
                 ),
                 Output::Deserted(_) => patience_ms = self.options.epoch_patience_ms,
                 // Who has heard of the hand-over comes at once. The original waits for the others until `initLimit` is over.
@@ -429,18 +430,18 @@ impl Conversation {
         let Conversation { shared, peer, known, mut socket, writing } = self;
         let read = |socket: &mut TcpStream| {
             let frame = read_frame(socket)?;
-            Notification::decode(&frame).map_err(|error| bad(format!("a vote that cannot be read: {error}")))
+            Notification::decode(&frame).map_err(|error| bad(format!("cannot decode its notification: {error}")))
         };
         loop {
             match read(&mut socket) {
                 Ok(told) => {
-                    tracing::debug!(peer, state = ?told.state, vote = ?told.vote, "a vote");
+                    tracing::debug!(peer, state = ?told.state, vote = ?told.vote, "received a notification");
                     shared.step(|core, now_ms, out| core.receive(peer, &told, now_ms, out));
                 }
                 Err(error) => {
                     let from = socket.peer_addr().map(|from| from.ip()).ok();
                     if error.kind() == io::ErrorKind::InvalidData && shared.strangers.may_remark(from) {
-                        tracing::warn!(peer, ?from, %error, "the connection of the election to this member is closed");
+                        tracing::warn!(peer, ?from, %error, "closing the election connection to a member");
                     }
                     break;
                 }
@@ -462,7 +463,7 @@ fn read_frame(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
     socket.read_exact(&mut length)?;
     let length = usize::try_from(i32::from_be_bytes(length)).unwrap_or(0);
     if length == 0 || length > NOTIFICATION_MAX {
-        return Err(bad("a message of an unreasonable length"));
+        return Err(bad("invalid notification length"));
     }
     let mut frame = Vec::new();
     socket.take(length as u64).read_to_end(&mut frame)?;

@@ -233,7 +233,10 @@ fn a_server_with_the_same_id_is_refused_and_one_without_a_line_does_not_start() 
     );
     let config = Config::parse(text.as_bytes(), &_folder.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
     let refusal = Election::start(&config, 2).err().unwrap().to_string();
-    assert_eq!(refusal, "myid says 2, and there is no line server.2: the lines are for 1, 3; one of both is wrong");
+    assert_eq!(
+        refusal,
+        "myid says 2, but the configuration has no server.2 line (it lists 1, 3); correct myid or the server list"
+    );
 }
 
 #[test]

@@ -31,7 +31,8 @@ impl Pipeline {
                 return None;
             }
             tracing::error!(
-                "the disk has not answered for a minute; this member waits for it, and the others go on without it"
+                "the transaction log has not been fsynced for a minute; this server stays out of the ensemble until \
+                 the disk responds"
             );
         }
         let (mut state, mut wakes) = (self.lock(), Wakes::default());
@@ -77,7 +78,7 @@ impl Pipeline {
             .inspect(|session| {
                 tracing::info!(
                     session = format_args!("0x{session:x}"),
-                    "its ephemeral nodes go: there is no such session"
+                    "deleting the ephemeral nodes of a session that no longer exists"
                 )
             })
             .map(|session| (session, OpCode::CLOSE_SESSION, Vec::new()))
@@ -128,7 +129,7 @@ impl Pipeline {
     pub fn restore<E>(&self, mut tree: Tree, keep: impl FnOnce() -> Result<(), E>) -> Result<Zxid, E> {
         assert!(self.role() == Role::Alone, "only a server that is alone is restored while it runs");
         let Some(last) = self.stand_down() else {
-            tracing::error!("the log does not answer; what it holds is read again at the next start");
+            tracing::error!("the transaction log thread has stopped; exiting. The log is replayed at the next start");
             std::process::exit(1);
         };
         let last = last.max(self.gate.read(Tree::zxid));

@@ -45,7 +45,7 @@ impl Pipeline {
         wakes: &mut Wakes,
     ) -> Result<(), Violation> {
         let mut reader = Reader::unlimited(data);
-        let short = |_| Violation::new("a request of less than 16 bytes");
+        let short = |_| Violation::new("REQUEST packet is shorter than its 16-byte header");
         let (session, xid, op) =
             (reader.long().map_err(short)?, reader.int().map_err(short)?, OpCode(reader.int().map_err(short)?));
         let body = reader.rest();
@@ -89,7 +89,7 @@ impl Pipeline {
         wakes: &mut Wakes,
     ) -> Result<(), Violation> {
         let mut reader = Reader::unlimited(data);
-        let short = |_| Violation::new("a revalidation without a session or its timeout");
+        let short = |_| Violation::new("REVALIDATE packet lacks the session id or the timeout");
         let (session, timeout_ms) = (reader.long().map_err(short)?, reader.int().map_err(short)?);
         let sessions = &mut state.engine.sessions;
         // Who has waited may be elsewhere by now.
@@ -162,7 +162,7 @@ impl Pipeline {
     pub(super) fn revalidated(&self, state: &mut State, data: &[u8], wakes: &mut Wakes) {
         let mut reader = Reader::unlimited(data);
         let (Ok(session), Ok(valid)) = (reader.long(), reader.bool()) else {
-            state.member.ended.get_or_insert("a short answer to a revalidation".into());
+            state.member.ended.get_or_insert("the leader sent a truncated REVALIDATE packet".into());
             return;
         };
         let Some(askers) = state.member.resuming.get_mut(&session) else { return };

@@ -73,7 +73,7 @@ impl Pipeline {
         let (mut guard, mut wakes) = (self.lock(), Wakes::default());
         let state = &mut *guard;
         if state.closed {
-            return Err(Violation::new("this server ends").into());
+            return Err(Violation::new("this server is shutting down").into());
         }
         let (mut out, mut next, mut failed) = (Vec::new(), Some(first), None);
         while let Some(packet) = next.take() {

@@ -5,7 +5,7 @@ use super::{Leader, Membership, Phase, Step};
 use crate::jute::Encode;
 use crate::mutant::{self, Mutant};
 use crate::proto::Zxid;
-use crate::zab::{LinkId, Output, Packet, ServerId, Violation, kind};
+use crate::zab::{LinkId, Output, Packet, Rejection, ServerId, kind};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -16,14 +16,14 @@ impl Leader {
         zxid: Zxid,
         now_ms: i64,
         out: &mut Vec<Output>,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), Rejection> {
         // The start of an epoch is nobody's transaction.
         if zxid.counter() == 0 {
             return Ok(());
         }
         let last = self.history.last();
         if zxid > last {
-            return Err(Violation(format!("an ACK of {zxid}, and {last} was the last proposal")));
+            return Err(Rejection::UnexpectedAck { zxid, last });
         }
         let link = self.links.get_mut(&id).expect("the caller has it");
         // Whoever goes on acknowledging may be behind: its way may be narrow.
@@ -144,13 +144,17 @@ impl Leader {
         let Some(applied) = self.history.advance(self.committed, |_, _| {}) else { return };
         out.push(Output::Apply(applied));
         if let (Some(zxid), Some(leader)) = (reconfigured.filter(|zxid| *zxid <= applied), leader) {
-            tracing::info!(%zxid, leader, "another configuration of the ensemble is in force");
+            tracing::info!(%zxid, leader, "reconfiguration committed");
             self.activate(leader, out);
             // A follower of the original that is still getting in step was told the configuration before, and would keep it.
             let late =
                 self.links.iter().filter(|(_, link)| !link.observer && matches!(link.step, Step::Synchronizing(_)));
             for id in Vec::from_iter(late.map(|(id, _)| *id)) {
-                self.close(id, "the configuration that it was told is not in force any more".into(), out);
+                self.close(
+                    id,
+                    "a reconfiguration was committed while it was synchronizing; it must reconnect".into(),
+                    out,
+                );
             }
             // What follows may need only the new configuration.
             self.commit(alone, out);

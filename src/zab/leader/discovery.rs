@@ -22,7 +22,7 @@ impl Leader {
         let accepted = packet.zxid.0 >> 32;
         // The next epoch must be one that has transactions; the original would lead on in a negative one.
         if accepted >= i64::from(i32::MAX) {
-            return Err(Violation(format!("a member that has accepted {}: no epoch is left behind it", packet.zxid)));
+            return Err(Violation(format!("its accepted epoch (zxid {}) is the highest possible one", packet.zxid)));
         }
         let observer = packet.kind == kind::OBSERVERINFO;
         // A member has one connection: the newest. Whatever it said by an older one counts no more. Observers say nothing that counts, and
@@ -37,7 +37,7 @@ impl Leader {
         for older in older {
             self.close(
                 older,
-                format!("member {member} has connected again; if that goes on, two servers have this myid"),
+                format!("server.{member} opened a new connection; if this repeats, two servers have the same myid"),
                 out,
             );
         }
@@ -52,7 +52,8 @@ impl Leader {
             tracing::error!(
                 member,
                 accepted,
-                "this member has accepted an epoch far ahead of the ensemble's, and stays outside: its data may be another one's"
+                "a member cannot join: its accepted epoch is far ahead of the ensemble's. Check whether its data \
+                 directory belongs to another ensemble"
             );
         }
         if self.phase == Phase::Discovery {
@@ -78,13 +79,17 @@ impl Leader {
         if current.is_some_and(|current| current > self.epoch) {
             tracing::error!(
                 member,
-                "this member has data of a later epoch than the ensemble: it is another one's, or a quorum here has lost its own. It \
-                 stays outside; do not let it take part in an election before you know which data is right"
+                "a member cannot join: it has data of a later epoch than the ensemble. Either its data belongs to \
+                 another ensemble, or a quorum of this one has lost data. Stop that member until you know which \
+                 data is right: it would win the next election"
             );
             self.tell_epoch(id, now_ms, out);
         } else {
             out.push(Output::WriteEpoch(EpochFile::Accepted, accepted));
-            self.end(format!("member {member} has accepted epoch {accepted}: one behind it is needed"), out);
+            self.end(
+                format!("server.{member} has accepted the higher epoch {accepted}; an election starts a later one"),
+                out,
+            );
         }
     }
 
@@ -155,7 +160,7 @@ impl Leader {
         out: &mut Vec<Output>,
     ) -> Result<(), Violation> {
         let current = Reader::unlimited(packet.data.as_deref().unwrap_or_default()).int();
-        let current = i64::from(current.map_err(|_| Violation::new("an epoch that is not told"))?);
+        let current = i64::from(current.map_err(|_| Violation::new("ACKEPOCH packet lacks the current epoch"))?);
         let (peer, link) = (packet.zxid, self.links.get_mut(&id).expect("the caller has it"));
         link.step = Step::Accepted(peer);
         link.deadline_ms = now_ms + self.times.init_ms;
@@ -168,7 +173,9 @@ impl Leader {
         // It had accepted this epoch before: it is served, and does not count.
         if current != -1 || mutant::is(Mutant::AnyAckEpochCounts) {
             if (current, peer) > self.initial && !mutant::is(Mutant::LongerHistoryIgnored) {
-                return Err(Violation(format!("it has more history, epoch {current} to {peer}, than this leader")));
+                return Err(Violation(format!(
+                    "it is ahead of the leader (current epoch {current}, last zxid {peer})"
+                )));
             }
             // A server that lost its disk must not help to decide what history is.
             if peer.0 != -1 {
@@ -202,7 +209,7 @@ impl Leader {
         let since_ms = self.phase_deadline_ms - self.times.init_ms;
         let quits = !self.ended && self.phase == Phase::Discovery && now_ms - since_ms > patience_ms;
         if quits {
-            self.end("a voter looks for another leader, and no epoch is agreed on".into(), out);
+            self.end("a voter is LOOKING again and no quorum has agreed on an epoch".into(), out);
         }
         quits
     }

@@ -58,9 +58,9 @@ impl Leader {
     fn doubt(&mut self, id: LinkId, asked: &[u8], out: &mut Vec<Output>) {
         let Some(link) = self.links.get_mut(&id) else { return };
         match asked.first_chunk() {
-            None => self.close(id, "a revalidation without a session or its timeout".into(), out),
+            None => self.close(id, "REVALIDATE packet lacks the session id or the timeout".into(), out),
             Some(_) if self.doubts.learners.len() >= WAITING_MAX => {
-                self.close(id, "too many sessions are asked about while no quorum answers".into(), out);
+                self.close(id, "too many session revalidations are waiting for a quorum to answer a ping".into(), out);
             }
             Some(asked) => {
                 link.doubts += 1;

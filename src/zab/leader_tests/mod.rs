@@ -381,7 +381,7 @@ fn a_reconfiguration_needs_a_quorum_of_both_and_names_who_leads_on() {
     led.leader.closed(7);
     led.leader.closed(8);
     led.leader.tick(2, &mut led.out);
-    assert_eq!(led.out.pop(), Some(Output::End("another leads on".into())));
+    assert_eq!(led.out.pop(), Some(Output::End("a reconfiguration designated another leader".into())));
 }
 
 /// Everybody would dial a dead server, without an election.

@@ -1,0 +1,47 @@
+//! Delivers quorum packets to a simulated server, and checks that correct servers never violate the protocol.
+
+use super::process::{Process, Role};
+use super::world::World;
+use crate::zab::{LinkId, Packet, Rejection, kind};
+
+impl World {
+    /// A packet has arrived on a link of server `n`.
+    pub(super) fn receive_packet(&mut self, n: usize, p: &mut Process, link: LinkId, packet: Packet) {
+        if !p.wires.contains_key(&link) {
+            return;
+        }
+        let (now, mut out) = (self.clock(n), Vec::new());
+        match &mut p.role {
+            Role::Leading(leader) => {
+                if packet.kind == kind::FOLLOWERINFO && leader.epoch().is_none() {
+                    p.heard_epoch = p.heard_epoch.max(packet.zxid.0 >> 32);
+                }
+                let received = leader.try_receive(link, packet, now, &mut out);
+                p.outputs.extend(out);
+                if let Err(bug @ (Rejection::UnexpectedPacket { .. } | Rejection::UnexpectedAck { .. })) = received {
+                    self.check.fail(format!("C4/C5: server {} closes a link: {bug}", n + 1));
+                }
+            }
+            Role::Learning(learner) => {
+                match packet.kind {
+                    kind::LEADERINFO => p.told_epoch = packet.zxid.0 >> 32,
+                    kind::NEWLEADER => p.in_sync_stream = false,
+                    kind::COMMIT | kind::INFORM | kind::TRUNC | kind::SNAP if p.in_sync_stream => {
+                        p.told_history = packet.zxid;
+                    }
+                    _ => {}
+                }
+                let received = learner.try_receive(packet, now, &mut out);
+                p.outputs.extend(out);
+                if let Err(rejection) = received {
+                    // A deposed leader is possible. Every other rejection is a bug in the leader.
+                    if !matches!(rejection, Rejection::StaleLeader { .. }) {
+                        self.check.fail(format!("C2/C3: server {} rejects a packet: {rejection}", n + 1));
+                    }
+                    self.stand_down(n, p, &rejection.to_string());
+                }
+            }
+            _ => {}
+        }
+    }
+}
