@@ -14,10 +14,12 @@ pub mod dev;
 pub mod engine;
 pub mod guard;
 pub mod jute;
+mod logging;
 pub mod membership;
 pub mod metrics;
 #[doc(hidden)]
 pub mod mutant;
+mod printable;
 pub mod proto;
 pub mod quorum;
 pub mod reactor;
@@ -35,6 +37,8 @@ pub mod tools;
 pub mod top;
 pub mod tree;
 pub mod zab;
+
+pub use logging::log_to_stdout;
 
 #[cfg(test)]
 mod tidy;

@@ -102,7 +102,8 @@ fn rooms_know_only_whom_they_may() {
                 for (at, _) in line.match_indices("crate::") {
                     let rest = &line[at + "crate::".len()..];
                     let named: String = rest.chars().take_while(|c| c.is_ascii_lowercase() || *c == '_').collect();
-                    let fine = named.is_empty() || named == *room || allowed.contains(&named.as_str());
+                    let fine =
+                        named.is_empty() || named == *room || named == "printable" || allowed.contains(&named.as_str());
                     let macro_of_jute = named == "jute" && rest.starts_with("jute!");
                     assert!(fine || macro_of_jute, "{} names crate::{named}:\n{line}", file.display());
                 }

@@ -3,6 +3,7 @@
 
 use super::java_text::double;
 use super::json::Fields;
+use crate::printable;
 use serde_json::Value;
 
 /// The text of a document, without a newline at its end.
@@ -65,7 +66,8 @@ fn put_text(text: &str, out: &mut String) {
             '\n' => out.push_str("\\n"),
             '\u{c}' => out.push_str("\\f"),
             '\r' => out.push_str("\\r"),
-            c if c < ' ' => out.push_str(&format!("\\u{:04X}", u32::from(c))),
+            // Jackson escapes only C0 controls. Escaping more does not change the value.
+            c if printable::is_unsafe(c) => printable::push_json_escape(c, out),
             c => out.push(c),
         }
     }
@@ -84,7 +86,7 @@ mod tests {
         }
     }
 
-    /// As Jackson 2.18 printed them.
+    /// As Jackson 2.18 printed them, except that DEL is escaped.
     #[test]
     fn forms() {
         let value = json!({
@@ -93,7 +95,7 @@ mod tests {
         });
         let expected = "{\n  \"empty\" : { },\n  \"none\" : [ ],\n  \"list\" : [ 1, -1 ],\n  \"objects\" : [ {\n    \"a\" : 1\n  }, {\n    \
              \"b\" : [ {\n      \"c\" : null\n    } ]\n  } ],\n  \"real\" : 1.23456789E8,\n  \"small\" : 0.0,\n  \
-             \"text\" : \"a\\\"\\\\\\n\\t\\u001F/é\u{7f}\",\n  \"yes\" : true\n}";
+             \"text\" : \"a\\\"\\\\\\n\\t\\u001F/é\\u007F\",\n  \"yes\" : true\n}";
         assert_eq!(document(&fields(value)), expected);
     }
 }

@@ -3,6 +3,7 @@
 use super::java_text::{date, double, mean, socket_address};
 use super::version;
 use super::view::{Connection, ExpiryBuckets, Extent, Sessions, Statistics, View};
+use crate::printable::{escape, escape_except};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -132,7 +133,7 @@ pub(super) fn configuration(view: &View, out: &mut String) {
     line!(out, "quorumPort={}", ports(&member.quorum_ports));
     line!(out, "peerType={}", u8::from(member.observer));
     if let Some(membership) = &member.membership {
-        put!(out, "membership: \n{membership}");
+        put!(out, "membership: \n{}", escape_except(membership, &['\n']));
     }
 }
 
@@ -144,7 +145,7 @@ pub(super) fn dirs(view: &View, out: &mut String) {
 pub(super) fn environment(view: &View, out: &mut String) {
     out.push_str("Environment:\n");
     for (key, value) in &view.environment.entries {
-        line!(out, "{key}={value}");
+        line!(out, "{key}={}", escape(value));
     }
 }
 
@@ -156,7 +157,7 @@ pub(super) fn dump(view: &View, out: &mut String) {
     for (session, paths) in &view.ephemerals {
         line!(out, "0x{session:x}:");
         for path in paths {
-            line!(out, "\t{path}");
+            line!(out, "\t{}", escape(path));
         }
     }
     out.push_str("Connections dump:\n");
@@ -223,7 +224,7 @@ pub(super) fn watches(view: &View, out: &mut String) {
     for (session, paths) in &view.watches {
         line!(out, "0x{session:x}");
         for path in paths {
-            line!(out, "\t{path}");
+            line!(out, "\t{}", escape(path));
         }
     }
     out.push('\n');
@@ -237,7 +238,7 @@ pub(super) fn watches_by_path(view: &View, out: &mut String) {
         }
     }
     for (path, sessions) in paths {
-        line!(out, "{path}");
+        line!(out, "{}", escape(path));
         for session in sessions {
             line!(out, "\t0x{session:x}");
         }

@@ -234,7 +234,8 @@ fn ranked<K>(ranking: &Ranking<K>, name: impl Fn(&K) -> String, client: impl Fn(
 }
 
 pub(super) fn text(view: &View, out: &mut String) {
-    out.push_str(&serde_json::to_string_pretty(&Top::of(view)).expect("these types have only text keys"));
+    let document = serde_json::to_string_pretty(&Top::of(view)).expect("these types have only text keys");
+    out.push_str(&crate::printable::escape_json(&document));
     out.push('\n');
 }
 

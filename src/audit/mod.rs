@@ -6,6 +6,7 @@ mod request;
 
 pub use request::{Request, events, is_audited};
 
+use crate::printable;
 use crate::proto::session::SessionId;
 use serde_json::{Map, Value};
 
@@ -128,9 +129,7 @@ impl Event {
             }
             line.push_str(key);
             line.push('=');
-            for c in value.chars() {
-                if c.is_control() { line.extend(c.escape_unicode()) } else { line.push(c) }
-            }
+            line.push_str(&printable::escape(&value));
         }
         line
     }
@@ -139,7 +138,8 @@ impl Event {
     pub fn json(&self, time: &str) -> String {
         let head = [("time".to_owned(), time.into()), ("level".to_owned(), self.level().into())];
         let fields = self.fields().map(|(key, value)| (key.to_owned(), Value::String(value)));
-        Value::Object(head.into_iter().chain(fields).collect::<Map<_, _>>()).to_string()
+        let object = Value::Object(head.into_iter().chain(fields).collect::<Map<_, _>>());
+        printable::escape_json(&object.to_string()).into_owned()
     }
 }
 
