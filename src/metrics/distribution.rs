@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 
 /// Bits of a value that are kept.
 const KEPT_BITS: u32 = 8;
+/// Cells in one window of a compact distribution: 2 KB.
+const COMPACT_CELLS_MAX: usize = 128;
 /// Windows of a distribution that forgets (`io.prometheus.client.TimeWindowQuantiles`: five of them in ten minutes).
 const WINDOWS: usize = 5;
 
@@ -28,10 +30,21 @@ struct Cells {
     cells: Vec<(u16, u64)>,
     /// Where the last value went: the next one is often like it.
     last: usize,
+    /// Low bits of a cell's number that are ignored, since [`Cells::coarsen`] has joined neighbouring cells.
+    ignored_bits: u8,
 }
 
 impl Cells {
+    /// Halves the resolution until another cell fits a compact distribution.
+    fn coarsen(&mut self) {
+        while self.cells.len() >= COMPACT_CELLS_MAX {
+            self.ignored_bits += 1;
+            std::mem::take(&mut self.cells).into_iter().for_each(|(cell, times)| self.add(cell, times));
+        }
+    }
+
     fn add(&mut self, cell: u16, times: u64) {
+        let cell = cell >> self.ignored_bits << self.ignored_bits;
         if let Some((known, count)) = self.cells.get_mut(self.last)
             && *known == cell
         {
@@ -78,6 +91,8 @@ pub struct Distribution {
     /// Least and greatest; of no meaning without values.
     extremes: (i64, i64),
     spread: Spread,
+    /// Gives up precision rather than exceed [`COMPACT_CELLS_MAX`].
+    compact: bool,
     /// Takes no memory before the first value: most summaries never get one.
     newest: Cells,
     /// Windows before, the oldest first.
@@ -88,6 +103,11 @@ impl Distribution {
     /// An empty one.
     pub fn new(spread: Spread) -> Self {
         Distribution { spread, ..Distribution::default() }
+    }
+
+    /// An empty one whose size is bounded whatever is recorded. Quantiles lose precision only if the values vary widely.
+    pub(super) fn compact(spread: Spread) -> Self {
+        Distribution { compact: true, ..Distribution::new(spread) }
     }
 
     /// Adds a value. Among the quantiles, a value below 0 counts as 0.
@@ -115,6 +135,9 @@ impl Distribution {
         self.count += u64::from(times);
         if self.spread != Spread::None {
             self.newest.add(cell_of(u64::try_from(value).unwrap_or(0)), times.into());
+            if self.compact {
+                self.newest.coarsen();
+            }
         }
     }
 
@@ -154,7 +177,10 @@ impl Distribution {
         if self.spread == Spread::None {
             return;
         }
-        let add = |to: &mut Cells, from: &Cells| from.cells.iter().for_each(|(cell, times)| to.add(*cell, *times));
+        let add = |to: &mut Cells, from: &Cells| match to.cells.is_empty() {
+            true => to.clone_from(from),
+            false => from.cells.iter().for_each(|(cell, times)| to.add(*cell, *times)),
+        };
         add(&mut self.newest, &other.newest);
         while self.older.len() < other.older.len() {
             self.older.push_front(Cells::default());
@@ -211,7 +237,7 @@ impl Distribution {
 
     /// All windows as one, with the number of values.
     fn together(&self) -> Option<(Cells, u64)> {
-        let mut all = self.newest.clone();
+        let mut all = Cells { ignored_bits: 0, ..self.newest.clone() };
         for window in &self.older {
             window.cells.iter().for_each(|(cell, times)| all.add(*cell, *times));
         }
@@ -241,6 +267,15 @@ mod tests {
         let mut distribution = Distribution::new(Spread::Whole);
         values.iter().for_each(|value| distribution.record(*value));
         distribution
+    }
+
+    #[test]
+    fn a_compact_distribution_stays_small_and_keeps_its_totals() {
+        let mut values = Distribution::compact(Spread::Recent);
+        (1..=100_000).for_each(|value| values.record(value));
+        assert!(values.newest.cells.capacity() <= COMPACT_CELLS_MAX);
+        assert_eq!((values.count(), values.sum(), values.max()), (100_000, 5_000_050_000, 100_000));
+        assert!((43_750.0..=50_000.0).contains(&values.ranked(0.5).unwrap()));
     }
 
     #[test]

@@ -21,6 +21,7 @@ mod unused;
 pub use distribution::{Distribution, Spread};
 pub use histogram::Histogram;
 pub use own::*;
+pub(crate) use readings::key_of;
 pub use readings::{KEYS_MAX, Number, Readings, WINDOW_MS};
 pub use table::*;
 pub use unused::UNUSED;

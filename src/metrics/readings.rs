@@ -1,6 +1,6 @@
 //! What a thread has counted, or the sum of what all threads have.
 
-use super::{Counter, Distribution, Gauge, Histogram, Own, Provider, Spread, Summary};
+use super::{Counter, Distribution, Form, Gauge, Histogram, Own, Provider, Spread, Summary};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::BTreeMap;
@@ -38,6 +38,18 @@ impl From<f64> for Number {
 
 /// Keys of one metric that are kept apart; readings beyond go to the key `other`. Namespaces are the clients' choice.
 pub const KEYS_MAX: usize = 1_000;
+
+/// Bytes of a key.
+const KEY_BYTES_MAX: usize = 256;
+
+/// The key for names that cannot have their own.
+const OTHER: &str = "other";
+
+/// The key under which a client-chosen name is counted. Overlong names and names with control characters share `other`:
+/// escaping or cutting them could give two series the same label.
+pub(crate) fn key_of(name: &str) -> &str {
+    if name.len() > KEY_BYTES_MAX || name.contains(crate::printable::is_unsafe) { OTHER } else { name }
+}
 
 /// How often [`Readings::turn`] ends a window of quantiles, ms: five of them are ten minutes, as the original's exporter looks
 /// back.
@@ -80,7 +92,7 @@ impl<T> Keyed<T> {
         if let Some(place) = self.places.get(key) {
             return *place;
         }
-        let key = if self.all.len() < KEYS_MAX { key } else { "other" };
+        let key = if self.all.len() < KEYS_MAX { key_of(key) } else { OTHER };
         *self.places.entry_ref(key).or_insert_with(|| {
             self.all.push((key.into(), empty()));
             self.all.len() - 1
@@ -331,6 +343,8 @@ impl Readings {
 
 fn empty(provider: Provider, summary: Summary) -> Distribution {
     Distribution::new(match provider {
+        // Clients choose the keys and the values of these.
+        Provider::Prometheus if summary.form() == Form::Keyed => return Distribution::compact(Spread::Recent),
         Provider::Prometheus => Spread::Recent,
         Provider::Default if summary.form().has_percentiles() => Spread::Whole,
         Provider::Default | Provider::None => Spread::None,
@@ -408,6 +422,20 @@ mod tests {
         assert_eq!(keys.len(), KEYS_MAX + 1);
         assert!(keys.iter().any(|(_, key, values)| *key == "other" && values.count() == 10));
         assert!(keys.is_sorted_by_key(|(_, key, _)| *key));
+    }
+
+    #[test]
+    fn overlong_and_unprintable_names_get_no_key_of_their_own() {
+        let mut readings = Readings::new(Provider::Prometheus);
+        let longest = "n".repeat(super::KEY_BYTES_MAX);
+        for name in [&longest, &format!("{longest}1"), &"n".repeat(1 << 20), "a\nzk_forged\t1", "a\u{202e}"] {
+            readings.record_for(READ_PER_NAMESPACE, name, 1);
+            readings.add_for(QUOTA_EXCEEDED_ERROR_PER_NAMESPACE, name, 1);
+        }
+        let keyed = readings.summaries().filter(|(summary, ..)| *summary == READ_PER_NAMESPACE);
+        let counts: Vec<_> = keyed.map(|(_, key, values)| (key, values.count())).collect();
+        assert_eq!(counts, [(longest.as_str(), 1), ("other", 4)]);
+        assert_eq!(reading(&readings, QUOTA_EXCEEDED_ERROR_PER_NAMESPACE, "other"), Some(4));
     }
 
     #[test]

@@ -394,6 +394,17 @@ mod tests {
         assert_eq!(summary.prefixes.by[0].len(), 5);
     }
 
+    #[test]
+    fn bounded_keys_are_short_however_long_the_names() {
+        let mut ledger = Ledger::new(SETTINGS, 0);
+        let long = "é".repeat(100_000);
+        ledger.read(1, OpCode::GET_DATA, Some(format!("/{long}/{long}/x").as_bytes()), 10);
+        ledger.fold(None, ADDRESS, &format!("digest:{long}"), Tally { requests: 1, ..Tally::default() });
+        ledger.fade(0);
+        let summary = Summary::of(&[ledger], 1);
+        assert_eq!([summary.prefixes, summary.identities].map(|ranking| ranking.by[0][0].key.len()), [127, 127]);
+    }
+
     proptest! {
         #[test]
         fn a_run_of_reads_counts_where_each_alone_would(

@@ -287,7 +287,7 @@ impl Engine {
     }
 
     fn count_over_quota(&mut self, path: &str) {
-        let Some(namespace) = crate::metrics::namespace_of(path) else { return };
+        let Some(namespace) = crate::metrics::namespace_of(path).map(crate::metrics::key_of) else { return };
         if self.over_quota.len() < crate::metrics::KEYS_MAX || self.over_quota.contains_key(namespace) {
             *self.over_quota.entry(namespace.to_owned()).or_default() += 1;
         }
