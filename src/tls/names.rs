@@ -22,6 +22,8 @@ const WORDS: &[(&str, &str)] = &[
     ("0.9.2342.19200300.100.1.25", "DC"),
     ("0.9.2342.19200300.100.1.1", "UID"),
 ];
+/// Alternative names of a certificate that an error message lists.
+const NAMES_SHOWN: usize = 10;
 /// What a backslash stands before, besides blanks at both ends.
 const ESCAPED: &str = ",=+<>#;\"\\";
 
@@ -87,8 +89,32 @@ pub fn check_host(chain: Option<&[CertificateDer<'_>]>, hosts: &[String], rules:
     if certificate.is_some_and(|certificate| hosts.iter().any(|host| is_of(certificate, host, rules))) {
         return Ok(());
     }
-    let why = format!("the certificate is for somebody else than {} ({key})", hosts.join(", "));
+    let why = format!(
+        "host name verification failed: the peer's certificate ({}) is not valid for {}; reissue it with the peer's host name or \
+         IP address as a subject alternative name, or set {key}=false",
+        certificate.and_then(describe).unwrap_or_else(|| "missing or unreadable".into()),
+        hosts.join(" or "),
+    );
     Err(io::Error::new(io::ErrorKind::InvalidData, why))
+}
+
+/// The subject and the first alternative names of a certificate, for an error message.
+fn describe(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    let names = certificate.subject_alternative_name().ok().flatten();
+    let names = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some(format!("DNS:{name}")),
+        GeneralName::IPAddress(bytes) => {
+            let address =
+                <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+            Some(format!("IP:{}", address.ok()?))
+        }
+        _ => None,
+    });
+    let names = names.take(NAMES_SHOWN).collect::<Vec<_>>().join(", ");
+    let names = if names.is_empty() { "none" } else { &names };
+    let text = format!("subject {}; alternative names: {names}", rfc2253(certificate.subject()));
+    Some(crate::printable::escape(&text).into_owned())
 }
 
 /// Whether a certificate is for this host name or address.

@@ -30,8 +30,7 @@ pub struct Members {
     dials: bool,
     /// `portUnification`: plain connections are taken, too.
     takes_plain: bool,
-    /// Whether the names in the certificates of those are checked that this server dials, and of those that dial it. Never with
-    /// `fips-mode`, the default: so does the original, whatever `ssl.quorum.hostnameVerification` says.
+    /// Whether host names are verified on outgoing and on incoming connections. As in ZooKeeper 3.9.7, `fips-mode` makes no difference.
     checks_names: (bool, bool),
 }
 
@@ -41,7 +40,7 @@ impl Members {
         if !config.ssl_quorum && !config.port_unification {
             return Ok(None);
         }
-        let checks = !config.fips_mode && config.ssl_quorum_hostname_verification;
+        let checks = config.ssl_quorum_hostname_verification;
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("members-tls").enable_all().build();
         let runtime = runtime.map_err(|error| ServerError::System { what: "thread", error })?;
         let contexts = Arc::new(Mutex::new(contexts(config)?));
@@ -79,7 +78,7 @@ impl Members {
             connector.connect(any, tokio::net::TcpStream::from_std(socket)?).await
         })?;
         if self.checks_names.0 {
-            check_names(stream.get_ref().1.peer_certificates(), names, address)?;
+            check_names(stream.get_ref().1.peer_certificates(), names, address, "ssl.quorum.hostnameVerification")?;
         }
         self.twin(stream, address)
     }
@@ -106,7 +105,7 @@ impl Members {
         // By `ssl.quorum.clientAuth` a member may show no certificate; then there is no name to check (`ZKTrustManager`).
         let shown = stream.get_ref().1.peer_certificates();
         if self.checks_names.1 && shown.is_some() {
-            check_names(shown, names, address)?;
+            check_names(shown, names, address, "ssl.quorum.clientHostnameVerification")?;
         }
         self.twin(stream, address)
     }
@@ -160,10 +159,11 @@ fn contexts(config: &Config) -> Result<Contexts, ServerError> {
 }
 
 /// Refuses a certificate that is for none of these names, nor for the address.
-fn check_names(chain: Option<&[CertificateDer<'_>]>, names: &[String], address: IpAddr) -> io::Result<()> {
+fn check_names(chain: Option<&[CertificateDer<'_>]>, names: &[String], address: IpAddr, key: &str) -> io::Result<()> {
     let mut hosts: Vec<String> = names.iter().cloned().chain([address.to_canonical().to_string()]).collect();
+    hosts.sort_unstable();
     hosts.dedup();
-    check_host(chain, &hosts, Rules::Own, "ssl.quorum.hostnameVerification")
+    check_host(chain, &hosts, Rules::Own, key)
 }
 
 #[cfg(test)]
@@ -184,23 +184,34 @@ mod tests {
         Members::new(&config).unwrap().unwrap()
     }
 
-    /// Whether a member that is told to look at names takes another one, by its setting of `ssl.quorum.clientAuth`.
-    fn takes(auth: &str, names: &[&str]) -> bool {
-        let accepting = member(&format!("fips-mode=false\nssl.quorum.clientAuth={auth}"));
+    /// The results of a handshake for the connecting and the accepting member, which both expect `host`.
+    fn handshake(lines: &str, host: &str) -> [Result<(), String>; 2] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let dialling = std::thread::spawn(move || {
-            let _ = member("").dialled(TcpStream::connect(address).unwrap(), &[], PATIENCE);
-        });
-        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        let taken = accepting.accepted(listener.accept().unwrap().0, &names, PATIENCE).is_ok();
-        dialling.join().unwrap();
-        taken
+        let (address, names) = (listener.local_addr().unwrap(), [host.to_owned()]);
+        std::thread::scope(|scope| {
+            let connecting =
+                scope.spawn(|| member(lines).dialled(TcpStream::connect(address).unwrap(), &names, PATIENCE));
+            let accepted = member(lines).accepted(listener.accept().unwrap().0, &names, PATIENCE);
+            [connecting.join().unwrap(), accepted].map(|result| result.map(drop).map_err(|error| error.to_string()))
+        })
     }
 
     #[test]
-    fn only_a_certificate_that_was_asked_for_has_to_name_its_member() {
-        assert!(takes("none", &["zk1"]));
-        assert!(takes("need", &["localhost"]) && !takes("need", &["zk1"]) && !takes("want", &["zk1"]));
+    fn host_names_are_verified_in_both_directions_whatever_the_fips_mode() {
+        for lines in ["", "fips-mode=false", "ssl.quorum.clientAuth=want"] {
+            assert_eq!(handshake(lines, "localhost"), [Ok(()), Ok(())]);
+            let keys = ["ssl.quorum.hostnameVerification=false", "ssl.quorum.clientHostnameVerification=false"];
+            for (error, key) in handshake(lines, "zk1").map(Result::unwrap_err).iter().zip(keys) {
+                assert!(["CN=localhost", "zk1", key].iter().all(|part| error.contains(part)), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn host_name_verification_can_be_turned_off() {
+        let passes = |lines| handshake(lines, "zk1").map(|result| result.is_ok());
+        assert_eq!(passes("ssl.quorum.hostnameVerification=false"), [true, true]);
+        assert_eq!(passes("ssl.quorum.clientHostnameVerification=false"), [false, true]);
+        assert_eq!(passes("ssl.quorum.clientAuth=none"), [false, true], "there is no certificate to verify");
     }
 }
