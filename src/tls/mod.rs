@@ -136,10 +136,12 @@ impl<'a> Settings<'a> {
             prefix: "ssl.",
             key,
             trust,
-            // By default one alone, the newest.
             versions: match config.ssl_enabled_protocols.is_empty() {
-                true => std::slice::from_ref(&config.ssl_protocol),
-                false => &config.ssl_enabled_protocols,
+                // Java clients up to 3.9.1 offer only TLS 1.2, so only an explicit setting restricts the versions.
+                true if config.is_said("ssl.protocol") || config.ssl_protocol != "TLSv1.3" => {
+                    std::slice::from_ref(&config.ssl_protocol)
+                }
+                _ => &config.ssl_enabled_protocols,
             },
             suites: &config.ssl_cipher_suites,
             auth: config.ssl_client_auth,
@@ -331,6 +333,20 @@ pub fn for_clients(config: &Config) -> Result<Arc<ServerConfig>, Flaw> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_client_port_accepts_tls_1_2_unless_a_setting_excludes_it() {
+        let versions = |lines: &str, properties: &[(&str, &str)]| {
+            let system = crate::config::SystemProperties::of(properties.iter().copied());
+            let config = Config::parse(format!("dataDir=/nowhere\n{lines}").as_bytes(), Path::new("zoo.cfg"), &system);
+            Settings::of_clients(&config.unwrap()).versions().unwrap()
+        };
+        assert_eq!(versions("", &[]), [&version::TLS13, &version::TLS12]);
+        assert_eq!(versions("ssl.protocol=TLSv1.2", &[]), [&version::TLS12]);
+        assert_eq!(versions("ssl.protocol=TLSv1.3", &[]), [&version::TLS13]);
+        assert_eq!(versions("", &[("zookeeper.ssl.protocol", "TLSv1.3")]), [&version::TLS13]);
+        assert_eq!(versions("ssl.enabledProtocols=TLSv1.3", &[]), [&version::TLS13]);
+    }
 
     /// Rustls would end it after 2^24 records.
     #[test]
