@@ -302,12 +302,19 @@ impl SessionTable {
     /// Sessions by the instant at which they expire if they are not heard, in order.
     pub fn by_expiry(&self) -> BTreeMap<i64, Vec<SessionId>> {
         let mut buckets: BTreeMap<i64, Vec<SessionId>> = BTreeMap::new();
-        for (id, session) in self.sessions.iter().filter(|(_, session)| !session.touch.is_closing()) {
-            let due = self.due_after(session.touch.last_ms.load(Ordering::Relaxed), session.timeout_ms);
-            buckets.entry(due).or_default().push(*id);
+        for (due, id) in self.expiries() {
+            buckets.entry(due).or_default().push(id);
         }
         buckets.values_mut().for_each(|ids| ids.sort_unstable());
         buckets
+    }
+
+    /// The expiry time and id of each session that is not closing, in no order.
+    pub(crate) fn expiries(&self) -> impl Iterator<Item = (i64, SessionId)> {
+        let open = self.sessions.iter().filter(|(_, session)| !session.touch.is_closing());
+        open.map(|(id, session)| {
+            (self.due_after(session.touch.last_ms.load(Ordering::Relaxed), session.timeout_ms), *id)
+        })
     }
 
     /// Sessions known.

@@ -238,6 +238,11 @@ impl Connection {
         self.secure
     }
 
+    /// Its address, and the identities that it has authenticated.
+    pub(crate) fn identities(&self) -> &[Id] {
+        &self.identities
+    }
+
     /// Negotiated session timeout; 0 before.
     pub fn timeout_ms(&self) -> i32 {
         self.timeout_ms

@@ -6,20 +6,18 @@ use super::known::Known;
 use super::measures::Measures;
 use super::member::Role;
 use super::pipeline::Pipeline;
+use super::words::{Output, Worker, listing};
 use crate::admin::process::{Process, open_fds};
 use crate::admin::prometheus;
 use crate::config::Config;
 use crate::metrics::{self, Provider, Readings};
 use crate::reactor::{Reactor, ReactorStats};
-use crate::tree::Tree;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
+use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
-
-/// Quotas that are looked at for one scrape: the writer waits meanwhile.
-const QUOTAS_MAX: usize = 10_000;
 
 /// How long reactors are waited for. One that writes a lone record itself hears nobody while the disk stalls, and that is when
 /// operators look.
@@ -42,7 +40,7 @@ pub struct Monitor {
     /// `metricsProvider.exportJvmInfo`.
     shows_process: bool,
     /// `memoryBudgetInMb`, bytes.
-    memory_budget: Option<u64>,
+    pub(super) memory_budget: Option<u64>,
     /// Clients may come by TLS.
     speaks_tls: bool,
     /// `observerMasterPort`.
@@ -54,6 +52,8 @@ pub struct Monitor {
     keys: Mutex<Readings>,
     /// By reactor.
     told_last: Mutex<Vec<Option<Arc<Told>>>>,
+    /// Runs scrapes and `mntr`.
+    pub(super) worker: Worker,
 }
 
 /// What one reactor tells.
@@ -87,11 +87,17 @@ impl Monitor {
             known,
             keys: Mutex::new(Readings::new(provider_of(config))),
             told_last,
+            worker: Worker::new("admin-metrics"),
         })
     }
 
     /// The text of a scrape; only samples with these names, unless there are none.
-    pub async fn scrape(&self, names: &HashSet<String>) -> String {
+    pub(super) async fn scrape(self: &Arc<Self>, names: HashSet<String>) -> io::Result<Output> {
+        let monitor = self.clone();
+        self.worker.run(async move { monitor.scrape_text(&names).await }).await
+    }
+
+    async fn scrape_text(&self, names: &HashSet<String>) -> String {
         let started = Instant::now();
         let process = self.process();
         let mut readings = self.readings().await;
@@ -215,11 +221,10 @@ impl Monitor {
     }
 
     fn put_tree(&self, readings: &mut Readings) {
-        let (nodes, ephemerals, bytes, sessions, quotas) = self.pipeline.gate.read(|tree| {
-            let quotas = quotas(tree);
-            (tree.node_count(), tree.ephemeral_count(), tree.approximate_data_size(), tree.sessions().len(), quotas)
+        let (nodes, ephemerals, bytes, sessions) = self.pipeline.gate.read(|tree| {
+            (tree.node_count(), tree.ephemeral_count(), tree.approximate_data_size(), tree.sessions().len())
         });
-        for (namespace, [count_limit, bytes_limit, count, bytes]) in quotas {
+        for (namespace, [count_limit, bytes_limit, count, bytes]) in listing::quotas(&self.pipeline.gate) {
             readings.set_for(metrics::QUOTA_COUNT_LIMIT_PER_NAMESPACE, &namespace, count_limit);
             readings.set_for(metrics::QUOTA_BYTES_LIMIT_PER_NAMESPACE, &namespace, bytes_limit);
             readings.set_for(metrics::QUOTA_COUNT_USAGE_PER_NAMESPACE, &namespace, count);
@@ -282,25 +287,6 @@ fn count_start(loaded: LoadTimes, readings: &mut Readings) {
     }
     readings.record(metrics::DBINITTIME, snapshot_ms + replay.map_or(0, |(ms, _)| ms));
     readings.add(metrics::DIGEST_MISMATCHES_COUNT, digest_mismatches);
-}
-
-/// Limits and usage of each namespace that has quotas, summed: nodes allowed, bytes allowed, nodes, bytes. A hard limit
-/// counts before a soft one (`QuotaMetricsUtils`).
-fn quotas(tree: &Tree) -> BTreeMap<String, [i64; 4]> {
-    let mut all = BTreeMap::<String, [i64; 4]>::new();
-    for (prefix, limit, usage) in tree.quotas().take(QUOTAS_MAX) {
-        let Some(namespace) = metrics::namespace_of(prefix) else { continue };
-        if all.len() >= metrics::KEYS_MAX && !all.contains_key(namespace) {
-            continue;
-        }
-        let hard_first = |hard: i64, soft: i64| if hard > -1 { hard } else { soft };
-        let sums = all.entry(namespace.to_owned()).or_default();
-        sums[0] += hard_first(limit.count_hard_limit, limit.count);
-        sums[1] += hard_first(limit.byte_hard_limit, limit.bytes);
-        sums[2] += usage.count;
-        sums[3] += usage.bytes;
-    }
-    all
 }
 
 /// The provider of metrics that a configuration names (`metricsProvider.className`).

@@ -4,18 +4,16 @@
 use super::addresses::{bind, look_up, place_of};
 use super::limits::{Callers, Connections};
 use super::monitor::Monitor;
+use super::words::Output;
 use super::{ServerError, thread};
 use crate::admin::prometheus::CONTENT_TYPE;
 use crate::config::Config;
-use bytes::Bytes;
-use http_body_util::Full;
 use hyper::header::{ALLOW, CONTENT_TYPE as TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::collections::HashSet;
-use std::convert::Infallible;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -103,12 +101,12 @@ async fn accept(listener: TcpListener, monitor: Arc<Monitor>) {
     }
 }
 
-async fn respond<B>(request: Request<B>, monitor: &Monitor) -> Result<Response<Full<Bytes>>, Infallible> {
-    let mut response = Response::new(Full::default());
+async fn respond<B>(request: Request<B>, monitor: &Arc<Monitor>) -> io::Result<Response<Output>> {
+    let mut response = Response::new(Output::from(String::new()));
     match answer(request.method(), request.uri().path(), request.uri().query().unwrap_or("")) {
         Answer::Readings(names) => {
             response.headers_mut().insert(TYPE, HeaderValue::from_static(CONTENT_TYPE));
-            *response.body_mut() = Full::from(monitor.scrape(&names).await);
+            *response.body_mut() = monitor.scrape(names).await?;
         }
         Answer::Options => {
             response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD, POST, TRACE, OPTIONS"));

@@ -1,5 +1,14 @@
-//! Answers four-letter words: gathers what the command's table entry says it needs from the rooms that know it, and
-//! lets `admin` make the text. The numbers of connections are asked of each reactor in its own thread.
+//! Answers four-letter words and admin commands: gathers what the command's table entry needs, and lets `admin` render it.
+//! Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
+
+pub(super) mod listing;
+mod viewer;
+mod watches;
+mod worker;
+
+pub(super) use listing::Allowance;
+pub(super) use viewer::Viewer;
+pub(super) use worker::{Output, Worker};
 
 use super::http::Row;
 use super::known::Known;
@@ -11,19 +20,17 @@ use super::pipeline::Pipeline;
 use crate::admin::top::{TALKERS_SHOWN, Talk};
 use crate::admin::view::Extent;
 use crate::admin::view::{
-    ConnectedSession, Connection, Endpoints, Ensemble, Latency, MemberSettings, Mode, Observer, Sessions, Settings,
-    Sizes, Statistics, Voter, WatchSummary,
+    ConnectedSession, Connection, Endpoints, Ensemble, Latency, MemberSettings, Mode, Observer, Settings, Sizes,
+    Statistics, Voter,
 };
 use crate::admin::{Effect, Part, View, environment::Environment, four_letter};
 use crate::config::{self, Config, PeerType};
-use crate::engine::SessionTable;
 use crate::metrics::Readings;
 use crate::reactor::{Reactor, ReactorStats};
 use crate::store::{Dirs, size_below};
 use crate::talkers::{Ledger, Summary};
 use crate::zab::ServerId;
-use std::collections::HashSet;
-use std::hash::BuildHasher;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,6 +39,9 @@ use tokio::sync::oneshot;
 
 /// The default of ZooTrace's mask.
 pub const TRACE_MASK: i64 = 306;
+
+/// Ends a listing that exceeds its [`Allowance`].
+const TRUNCATED: &str = "The listing is incomplete because it exceeds the size limit for admin responses";
 
 /// The operator's four-letter words.
 pub struct Words {
@@ -49,6 +59,10 @@ pub struct Words {
     moved_to: Mutex<Option<IpAddr>>,
     /// Where clients are served, if that is what this member's own line says when it says nothing (`QuorumPeerConfig.setupClientPort`).
     client_address: Option<String>,
+    /// Runs the commands that list paths. They can take seconds, so no other command queues behind them.
+    listings: Worker,
+    /// Runs the other commands that are too expensive for the caller's thread.
+    pub(super) reports: Worker,
 }
 
 /// What one reactor tells of itself.
@@ -57,10 +71,6 @@ struct Told {
     stats: ReactorStats,
     connections: Vec<Connection>,
     secure_connections: Vec<Connection>,
-    watches: Vec<(i64, Vec<String>)>,
-    summary: WatchSummary,
-    /// Hashes of the watched paths: reactors may watch the same.
-    watched: HashSet<u64>,
 }
 
 impl Words {
@@ -92,6 +102,8 @@ impl Words {
             monitor,
             client_port: AtomicI32::new(port),
             moved_to: Mutex::default(),
+            listings: Worker::new("admin-listing"),
+            reports: Worker::new("admin-report"),
             client_address: (port >= 0 && !config.reconfig_enabled).then(|| {
                 let address = config.client_port_address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
                 SocketAddr::new(address, port as u16).to_string()
@@ -126,22 +138,69 @@ impl Words {
     }
 
     /// The text of a word that came to the port for TLS, or the plain one; the connection is closed behind it.
-    pub async fn answer(&self, word: [u8; 4], argument: &[u8], secure: bool) -> String {
+    pub(super) async fn answer(
+        self: &Arc<Self>,
+        word: [u8; 4],
+        argument: &[u8],
+        secure: bool,
+        viewer: Viewer,
+    ) -> Output {
         // What a telnet client says when it hangs up is known and answered by nothing.
-        let Some(command) = four_letter::command(word) else { return String::new() };
+        let Some(command) = four_letter::command(word) else { return String::new().into() };
         if !self.allowed.contains(&command.word) {
-            return four_letter::not_whitelisted(command);
+            return four_letter::not_whitelisted(command).into();
         }
         // Words come by the client port. What is not served there is seen by the admin server alone.
         let serving = self.pipeline.serves_clients();
         if let Some(effect) = command.effect(serving, argument) {
             self.perform(effect).await;
         }
-        let mut view = View { serving, ..self.view(command.parts).await };
-        if secure {
-            view.connections = std::mem::take(&mut view.secure_connections);
+        let output = self.report(command.parts.to_vec(), viewer, move |view, warning| {
+            let mut view = View { serving, ..view };
+            if secure {
+                view.connections = std::mem::take(&mut view.secure_connections);
+            }
+            let mut text = command.text(&view);
+            text.extend(warning.map(|warning| format!("{warning}\n")));
+            text
+        });
+        output.await.unwrap_or_else(|error| format!("{} cannot start a thread: {error}\n", command.word).into())
+    }
+
+    /// Gathers these parts for a caller and renders them, on a worker unless they are cheap. `render` also receives a warning if
+    /// a listing is incomplete.
+    pub(super) async fn report(
+        self: &Arc<Self>,
+        parts: Vec<Part>,
+        viewer: Viewer,
+        render: impl FnOnce(View, Option<&'static str>) -> String + Send + 'static,
+    ) -> io::Result<Output> {
+        let (worker, words) = (self.worker_for(&parts), self.clone());
+        let command = async move {
+            let mut allowance = Allowance::new(words.monitor.memory_budget);
+            let mut view = words.view(&parts, &mut allowance).await;
+            if parts.contains(&Part::Talk) {
+                viewer.redact(&words.pipeline.gate, &mut view.talk.talkers);
+            }
+            render(view, allowance.is_exceeded().then_some(TRUNCATED))
+        };
+        match worker {
+            Some(worker) => worker.run(command).await,
+            None => Ok(command.await.into()),
         }
-        command.text(&view)
+    }
+
+    /// `None` for the commands of health checks, such as `ruok` and `srvr`: they take constant time and never queue.
+    fn worker_for(&self, parts: &[Part]) -> Option<&Worker> {
+        let is_cheap = |part: &Part| {
+            matches!(part, Part::Statistics | Part::Settings | Part::Ensemble | Part::Environment | Part::Properties)
+        };
+        match parts {
+            // The other workers wait for a stalled reactor; metrics must not.
+            [Part::Metrics] => Some(&self.monitor.worker),
+            _ if parts.contains(&Part::Sessions) || parts.contains(&Part::Watches) => Some(&self.listings),
+            _ => (!parts.iter().all(is_cheap)).then_some(&self.reports),
+        }
     }
 
     /// Whether there is a leader, and this server does not end.
@@ -203,8 +262,8 @@ impl Words {
         answers
     }
 
-    /// The parts that a command needs.
-    pub async fn view(&self, parts: &[Part]) -> View {
+    /// The parts that a command needs, without redaction.
+    async fn view(&self, parts: &[Part], allowance: &mut Allowance) -> View {
         let wants = |part: Part| parts.contains(&part);
         let role = self.pipeline.role();
         let mut view = View {
@@ -214,15 +273,19 @@ impl Words {
             ..View::not_serving()
         };
         let mut all = Told::default();
-        if [Part::Connections, Part::Watches, Part::Statistics, Part::WatchSummary].into_iter().any(wants) {
+        if wants(Part::Connections) || wants(Part::Statistics) {
             let parts = parts.to_vec();
             for told in self.ask(move |reactor, pipeline| tell(reactor, pipeline, &parts)).await {
                 all.add(told);
             }
         }
         (view.connections, view.secure_connections) = (all.connections, all.secure_connections);
-        view.watches = all.watches;
-        view.watch_summary = all.summary;
+        if wants(Part::Watches) {
+            view.watches = watches::listing(self, allowance).await;
+        }
+        if wants(Part::WatchSummary) {
+            view.watch_summary = watches::summary(self).await;
+        }
         let latency = Latency {
             min: all.stats.min_latency_ms.unwrap_or(0),
             max: all.stats.max_latency_ms,
@@ -261,33 +324,8 @@ impl Words {
             };
         }
         if wants(Part::Sessions) {
-            let offset = self.pipeline.clock.wall_ms() - self.pipeline.clock.now_ms();
-            let shown = |sessions: &SessionTable| -> Vec<_> {
-                sessions.by_expiry().into_iter().map(|(due, ids)| (due + offset, ids)).collect()
-            };
-            let (local, global) = self.pipeline.engine(|engine| {
-                (engine.opens_local_sessions().then(|| shown(&engine.local_sessions)), shown(&engine.sessions))
-            });
-            view.sessions = if role.learns() || role == Role::ReadOnly {
-                let mut global: Vec<_> = self
-                    .pipeline
-                    .gate
-                    .read(|tree| tree.sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)).collect());
-                global.sort_unstable();
-                Sessions::Learned { local, global }
-            } else {
-                Sessions::Tracked { local, global }
-            };
-            view.ephemerals = self.pipeline.gate.read(|tree| {
-                let mut owners: Vec<_> = tree.ephemeral_owners().collect();
-                owners.sort_unstable();
-                let paths = |owner| {
-                    let mut paths: Vec<_> = tree.ephemerals(owner).map(|id| tree.path(id)).collect();
-                    paths.sort_unstable();
-                    paths
-                };
-                owners.into_iter().map(|owner| (owner, paths(owner))).collect()
-            });
+            view.sessions = listing::sessions(&self.pipeline, !role.learns() && role != Role::ReadOnly);
+            view.ephemerals = listing::ephemerals(&self.pipeline.gate, allowance);
         }
         if wants(Part::Sizes) {
             view.sizes = Sizes { data_dir: size_below(&self.dirs.snapshots), log_dir: size_below(&self.dirs.logs) };
@@ -363,11 +401,6 @@ impl Told {
         self.stats.merge(&other.stats);
         self.connections.extend(other.connections);
         self.secure_connections.extend(other.secure_connections);
-        self.watches.extend(other.watches);
-        self.summary.connections += other.summary.connections;
-        self.watched.extend(other.watched);
-        self.summary.paths = self.watched.len();
-        self.summary.total += other.summary.total;
     }
 }
 
@@ -394,30 +427,6 @@ fn tell(reactor: &Reactor, pipeline: &Pipeline, parts: &[Part]) -> Told {
             port.push(shown(connection, offset));
         }
     }
-    let watching = parts.contains(&Part::Watches);
-    // Clients wait while all watches are looked at.
-    if !watching && !parts.contains(&Part::WatchSummary) {
-        return told;
-    }
-    let mut by_session = std::collections::BTreeMap::<i64, Vec<String>>::new();
-    let session = |number| reactor.connection(number).and_then(|connection| connection.session());
-    for number in reactor.watches().data_connections() {
-        told.summary.connections += 1;
-        if watching && let Some(session) = session(number) {
-            by_session.entry(session).or_default();
-        }
-    }
-    for (path, numbers) in reactor.watches().data_watches() {
-        told.watched.insert(foldhash::fast::FixedState::default().hash_one(path));
-        for number in numbers {
-            told.summary.total += 1;
-            if watching && let Some(session) = session(number) {
-                by_session.entry(session).or_default().push(path.to_owned());
-            }
-        }
-    }
-    told.summary.paths = told.watched.len();
-    told.watches = by_session.into_iter().collect();
     told
 }
 

@@ -285,10 +285,27 @@ impl Tree {
 
     /// Subtrees with a quota: their top, what they may hold, what they hold.
     pub fn quotas(&self) -> impl Iterator<Item = (&str, Quota, Quota)> {
-        let text = |prefix: &str, name| self.get(&format!("{}{prefix}/{name}", path::QUOTA)).and_then(Node::data);
-        let quota = move |prefix: &str, name| text(prefix, name).map_or(Quota::UNSET, Quota::parse);
-        let prefixes = self.quotas.prefixes();
-        prefixes.map(move |prefix| (prefix, quota(prefix, path::QUOTA_LIMITS), quota(prefix, path::QUOTA_STATS)))
+        self.quota_prefixes().map(|prefix| {
+            let (limits, usage) = self.quota(prefix);
+            (prefix, limits, usage)
+        })
+    }
+
+    /// The paths of the subtrees that have a quota.
+    pub(crate) fn quota_prefixes(&self) -> impl Iterator<Item = &str> {
+        self.quotas.prefixes()
+    }
+
+    /// The limits and the usage of one of these subtrees.
+    pub(crate) fn quota(&self, prefix: &str) -> (Quota, Quota) {
+        let text = |name| self.get(&format!("{}{prefix}/{name}", path::QUOTA)).and_then(Node::data);
+        let quota = |name| text(name).map_or(Quota::UNSET, Quota::parse);
+        (quota(path::QUOTA_LIMITS), quota(path::QUOTA_STATS))
+    }
+
+    /// Whether an id, possibly from before the lock was last released, belongs to an ephemeral node of this session.
+    pub(crate) fn is_ephemeral_of(&self, session: SessionId, id: NodeId) -> bool {
+        self.ephemerals.get(&session).is_some_and(|owned| owned.contains(&id))
     }
 
     /// The quota that a change at `path` by so many nodes and bytes would exceed, judged on what is applied.

@@ -1,12 +1,13 @@
 //! Requests below `admin.commandURL`: finds the command, asks who may run it, runs it, and sends its fields as JSON
 //! (`org.apache.zookeeper.server.admin.Commands`, `JettyAdminServer`).
 
-use super::routes::{ASTRAY, Peer, is_led_astray, text};
+use super::super::words::Viewer;
+use super::routes::{ASTRAY, Peer, body, is_led_astray, text};
 use super::{Running, Shared, query, restore, snapshot};
 use crate::admin::commands::{COMMANDS, named};
 use crate::admin::json::{self, Fields};
-use crate::admin::{Command, Work, jackson};
-use crate::auth::{AuthOutcome, Policy};
+use crate::admin::{Command, View, Work, jackson};
+use crate::auth::{self, AuthOutcome, Policy};
 use crate::proto::acl::{self, Id};
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -83,14 +84,15 @@ async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -
     match (command.work, serving) {
         (Work::Snapshot, Some(running)) => snapshot::send(shared, running, command, &parameters).await,
         (Work::Restore, Some(_)) => restore::take(shared, command, request.into_body()).await,
-        _ => fields(shared, command, &parameters).await,
+        _ => fields(shared, command, &parameters, viewer(shared, &request)).await,
     }
 }
 
 async fn fields(
     shared: &Shared,
-    command: &Command,
+    command: &'static Command,
     parameters: &std::collections::BTreeMap<String, String>,
+    viewer: Viewer,
 ) -> Response {
     let running = shared.running.get();
     let serving = shared.serving().is_some();
@@ -108,12 +110,27 @@ async fn fields(
         }
         Ok(None) => {}
     }
-    let mut view = match running {
-        Some(running) => running.words.view(&command.needs()).await,
-        None => shared.unloaded(),
+    let properties = shared.settings.properties.clone();
+    let render = move |view: View, warning: Option<&str>| {
+        let mut fields = command.answer(&View { properties, ..view });
+        fields.extend(warning.map(|warning| ("error".to_owned(), warning.into())));
+        jackson::document(&fields)
     };
-    view.properties.clone_from(&shared.settings.properties);
-    document(StatusCode::OK, &command.answer(&view))
+    let output = match running {
+        Some(running) => running.words.report(command.needs(), viewer, render).await,
+        None => Ok(render(shared.unloaded(), None).into()),
+    };
+    ([(header::CONTENT_TYPE, "application/json")], body(output)).into_response()
+}
+
+/// The caller, with the identities of its address and of its `Authorization` header. Invalid credentials add no identity.
+pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
+    let policy = shared.settings.policy.clone();
+    let mut identities = proven(&policy, request).unwrap_or_default();
+    identities.extend(peer(request).map(auth::ip_identity));
+    let moved_to = shared.running.get().and_then(|running| running.words.moved_to());
+    let may_connect = shared.settings.visitors.include(request.extensions().get(), moved_to) && !is_led_astray(request);
+    Viewer { policy, identities, may_connect }
 }
 
 /// Whether the caller has every permission on the root node, by the one identity that the header proves.
@@ -126,15 +143,13 @@ fn authorize(shared: &Shared, running: &Running, request: &Request) -> Result<()
     }
     let policy = &shared.settings.policy;
     let identities = proven(policy, request).ok_or((StatusCode::UNAUTHORIZED, "Not authenticated"))?;
-    let permitted = running.pipeline.gate.read(|tree| {
-        let list = tree.get("/").and_then(|root| tree.acl(root.acl()));
-        policy.permits_each(list.map(|list| &**list), acl::ALL, &identities)
-    });
+    let list = running.pipeline.gate.read(|tree| tree.get("/").and_then(|root| tree.acl(root.acl())).cloned());
+    let permitted = policy.permits_each(list.as_deref(), acl::ALL, &identities);
     if permitted { Ok(()) } else { Err((StatusCode::FORBIDDEN, "Not authorized")) }
 }
 
 /// Where the caller is: the other end of the connection, whatever headers say.
-pub(super) fn peer(request: &Request) -> Option<IpAddr> {
+fn peer(request: &Request) -> Option<IpAddr> {
     request.extensions().get::<Peer>().map(|peer| peer.address)
 }
 

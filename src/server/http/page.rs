@@ -1,14 +1,16 @@
 //! The web page at the root of the admin port, and what it asks for below `/api`: everything is in the program, nothing
 //! comes from elsewhere. It only looks. The tree is shown with the permissions of the identity that the request proves.
 
-use super::commands::{peer, proven};
-use super::routes::{ASTRAY, is_led_astray, text};
+use super::super::words::Viewer;
+use super::commands::{proven, viewer};
+use super::routes::{ASTRAY, body, is_led_astray, text};
 use super::{Shared, query};
 use crate::admin::commands::named;
 use crate::admin::{Part, View};
 use crate::auth;
-use crate::proto::acl::{self, Id};
-use crate::tree::{Node, Owner, Tree};
+use crate::printable;
+use crate::proto::acl;
+use crate::tree::{AclList, Node, Owner, Tree};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderName, StatusCode, header};
@@ -18,11 +20,14 @@ use axum::routing::get;
 use base64::Engine;
 use serde_json::{Map, Value, json};
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 /// Children in one answer.
 const CHILDREN_MAX: usize = 200;
+/// Bytes of names that are sorted, and that one response holds. A response has at least one name, however long.
+const NAME_BYTES_MAX: usize = 1 << 20;
 /// Connections in one answer.
 pub(super) const CONNECTIONS_MAX: usize = 200;
 /// Children that are sorted; of more, each answer has some, in the order of the tree: sorting holds up writers.
@@ -80,8 +85,21 @@ fn asset(kind: &'static str, content: impl IntoResponse) -> Response {
         .into_response()
 }
 
-fn answer(value: &Value) -> Response {
-    asset("application/json", value.to_string())
+fn json_text(value: &Value) -> String {
+    printable::escape_json(&value.to_string()).into_owned()
+}
+
+/// Gathers these parts for the caller, and responds with what `render` makes of them.
+async fn report(
+    shared: &Shared,
+    request: Request,
+    parts: Vec<Part>,
+    render: impl FnOnce(View) -> Value + Send + 'static,
+) -> Response {
+    let Some(running) = shared.running.get() else { return not_loaded() };
+    let viewer = viewer(shared, &request);
+    let output = running.words.report(parts, viewer, |view, _| json_text(&render(view))).await;
+    asset("application/json", body(output))
 }
 
 fn not_loaded() -> Response {
@@ -94,21 +112,24 @@ fn fields(name: &str, view: &View) -> Value {
 }
 
 async fn overview(State(shared): State<Arc<Shared>>, request: Request) -> Response {
-    let Some(running) = shared.running.get() else { return not_loaded() };
     let since = query::parameters(request.uri().query()).get("since").and_then(|since| since.parse().ok());
-    let parts = [Part::Statistics, Part::Sizes, Part::Settings, Part::Ensemble, Part::Snapshot];
-    let view = running.words.view(&parts).await;
+    let parts = vec![Part::Statistics, Part::Sizes, Part::Settings, Part::Ensemble, Part::Snapshot];
+    let server = shared.clone();
+    report(&shared, request, parts, move |view| overview_of(&view, server.history.since(since.unwrap_or(0)))).await
+}
+
+fn overview_of(view: &View, history: Value) -> Value {
     let mut out = Map::new();
     out.insert("serving".into(), view.serving.into());
     out.insert("zxid".into(), format!("0x{:x}", view.statistics.zxid.0).into());
     out.insert("peer_state".into(), view.statistics.peer_state.clone().into());
     for name in ["server_stats", "voting_view", "observers", "leader", "last_snapshot", "configuration"] {
-        out.insert(name.into(), fields(name, &view));
+        out.insert(name.into(), fields(name, view));
     }
     let (free, total) = space(Path::new(&view.settings.data_dir));
     out.insert("disk".into(), json!({ "free": free, "total": total }));
-    out.insert("history".into(), shared.history.since(since.unwrap_or(0)));
-    answer(&Value::Object(out))
+    out.insert("history".into(), history);
+    Value::Object(out)
 }
 
 /// Free and all bytes of the disk that holds a folder; 0 where the system does not say.
@@ -119,14 +140,16 @@ fn space(folder: &Path) -> (u64, u64) {
 /// The first connections that have the text `filter`, by the field `sort`. Session ids have more digits than a browser's numbers:
 /// they are texts here.
 async fn connections(State(shared): State<Arc<Shared>>, request: Request) -> Response {
-    let Some(running) = shared.running.get() else { return not_loaded() };
     let parameters = query::parameters(request.uri().query());
+    report(&shared, request, vec![Part::Connections], move |view| connections_of(view, &parameters)).await
+}
+
+fn connections_of(mut view: View, parameters: &BTreeMap<String, String>) -> Value {
     let parameter = |name: &str| parameters.get(name).map_or("", String::as_str);
     let (filter, sort) = (parameter("filter").to_lowercase(), parameter("sort"));
-    let mut view = running.words.view(&[Part::Connections]).await;
     view.connections.append(&mut view.secure_connections);
     let total = view.connections.len();
-    let Value::Array(mut found) = fields("connections", &view)["connections"].take() else { return not_loaded() };
+    let Value::Array(mut found) = fields("connections", &view)["connections"].take() else { return Value::Null };
     for connection in &mut found {
         let session = connection["session_id"].as_i64().filter(|session| *session != 0);
         connection["session_id"] = session.map(|session| format!("0x{session:x}")).into();
@@ -140,7 +163,7 @@ async fn connections(State(shared): State<Arc<Shared>>, request: Request) -> Res
     }
     let number = found.len();
     found.truncate(CONNECTIONS_MAX);
-    answer(&json!({ "connections": found, "found": number, "total": total }))
+    json!({ "connections": found, "found": number, "total": total })
 }
 
 /// The most first; texts as in a dictionary.
@@ -148,58 +171,77 @@ fn falling_numbers(one: &Value, other: &Value) -> Ordering {
     other.as_i64().cmp(&one.as_i64()).then_with(|| one.as_str().cmp(&other.as_str()))
 }
 
-async fn watches(State(shared): State<Arc<Shared>>) -> Response {
-    let Some(running) = shared.running.get() else { return not_loaded() };
-    answer(&fields("watch_summary", &running.words.view(&[Part::WatchSummary]).await))
+async fn watches(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    report(&shared, request, vec![Part::WatchSummary], |view| fields("watch_summary", &view)).await
 }
 
 /// Who loads the server.
-async fn top(State(shared): State<Arc<Shared>>) -> Response {
-    let Some(running) = shared.running.get() else { return not_loaded() };
-    let Some(command) = named("top") else { return text(StatusCode::NOT_FOUND, "talkers are not counted\n") };
-    answer(&Value::Object(command.answer(&running.words.view(&command.needs()).await)))
+async fn top(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let Some(command) = named("top") else { return text(StatusCode::NOT_FOUND, "top talkers are not available\n") };
+    report(&shared, request, command.needs(), |view| Value::Object(command.answer(&view))).await
 }
 
 async fn node(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let Some(running) = shared.serving() else {
-        return text(StatusCode::SERVICE_UNAVAILABLE, "clients are not served\n");
+        return text(StatusCode::SERVICE_UNAVAILABLE, "this server is not serving clients\n");
     };
-    if !shared.settings.visitors.include(request.extensions().get(), running.words.moved_to()) {
+    let viewer = viewer(&shared, &request);
+    if !viewer.may_connect {
         return text(StatusCode::FORBIDDEN, NO_VISITOR);
     }
-    let parameters = query::parameters(request.uri().query());
-    let path = parameters.get("path").map_or("/", String::as_str);
-    let offset = parameters.get("offset").and_then(|offset| offset.parse().ok()).unwrap_or(0);
-    let policy = &shared.settings.policy;
-    let mut identities = match request.headers().get(header::AUTHORIZATION).map(|_| proven(policy, &request)) {
-        None => Vec::new(),
-        Some(Some(identities)) => identities,
-        Some(None) => return text(StatusCode::UNAUTHORIZED, "these credentials prove nothing\n"),
-    };
-    // Every client is its address.
-    identities.extend(peer(&request).map(auth::ip_identity));
-    if !policy.admits(&identities) {
-        return text(StatusCode::FORBIDDEN, "this server asks every client who it is: give credentials\n");
+    if request.headers().contains_key(header::AUTHORIZATION) && proven(&viewer.policy, &request).is_none() {
+        return text(StatusCode::UNAUTHORIZED, "authentication failed: check the scheme and the credentials\n");
     }
-    match running.pipeline.gate.read(|tree| shown(&shared, tree, path, offset, &identities)) {
-        Some(shown) => answer(&shown),
-        None => text(StatusCode::NOT_FOUND, "there is no such node\n"),
+    if !viewer.policy.admits(&viewer.identities) {
+        return text(StatusCode::FORBIDDEN, "this server requires authentication: enter credentials\n");
+    }
+    let mut parameters = query::parameters(request.uri().query());
+    let path = parameters.remove("path").unwrap_or_else(|| "/".into());
+    let offset = parameters.get("offset").and_then(|offset| offset.parse().ok()).unwrap_or(0);
+    let pipeline = running.pipeline.clone();
+    let output = running.words.reports.run_with(async move {
+        let Some((mut fields, list)) = pipeline.gate.read(|tree| shown(tree, &path, offset, &viewer)) else {
+            return (false, String::new());
+        };
+        fields.extend(list.map(|list| ("acl".to_owned(), list.into_json())));
+        (true, json_text(&Value::Object(fields)))
+    });
+    match output.await {
+        Ok((false, _)) => text(StatusCode::NOT_FOUND, "the znode does not exist\n"),
+        output => asset("application/json", body(output.map(|(_, output)| output))),
     }
 }
 
-/// A node as far as these identities may see it: as for any client, its data and the names of its children are for readers, its
-/// stat and access list for readers and administrators.
-fn shown(shared: &Shared, tree: &Tree, path: &str, offset: usize, identities: &[Id]) -> Option<Value> {
-    let policy = &shared.settings.policy;
+/// A node's ACL, which may be long and is therefore rendered after the tree's lock is released.
+struct ShownAcl {
+    list: Option<AclList>,
+    /// As in getACL, only administrators see password digests.
+    with_digests: bool,
+}
+
+impl ShownAcl {
+    fn into_json(self) -> Value {
+        let list = match self.list {
+            Some(list) if self.with_digests => list.to_vec(),
+            Some(list) => auth::redact(&list),
+            None => acl::Acl::open_unsafe(),
+        };
+        list.iter().map(|entry| json!({"perms": entry.perms, "scheme": entry.id.scheme, "id": entry.id.id})).collect()
+    }
+}
+
+/// A node as far as the caller may see it: as for any client, its data and the names of its children need READ, its stat and
+/// ACL need READ or ADMIN.
+fn shown(tree: &Tree, path: &str, offset: usize, viewer: &Viewer) -> Option<(Map<String, Value>, Option<ShownAcl>)> {
     let node = tree.get(path)?;
     let list = tree.acl(node.acl());
-    let may = |wanted| policy.permits(list.map(|list| &**list), wanted, identities);
+    let may = |wanted| viewer.policy.permits(list.map(|list| &**list), wanted, &viewer.identities);
     let (readable, administrates) = (may(acl::READ), may(acl::ADMIN));
     let mut out = Map::new();
     out.insert("path".into(), path.into());
     out.insert("readable".into(), readable.into());
     if !readable && !administrates {
-        return Some(Value::Object(out));
+        return Some((out, None));
     }
     let stat = tree.stat(node);
     let zxid = |zxid: i64| format!("0x{zxid:x}");
@@ -220,27 +262,29 @@ fn shown(shared: &Shared, tree: &Tree, path: &str, offset: usize, identities: &[
         out.insert("data_truncated".into(), (node.data_len() > DATA_MAX).into());
         let text = data.map(|data| base64::engine::general_purpose::STANDARD.encode(data));
         out.insert("data".into(), text.into());
-        let children = node.children();
-        let names = children.iter().map(|id| tree.node(*id).name());
-        let names: Vec<&str> = if children.len() <= SORTED_MAX {
-            let mut names: Vec<&str> = names.collect();
-            names.sort_unstable();
-            names.into_iter().skip(offset).take(CHILDREN_MAX).collect()
-        } else {
-            names.skip(offset).take(CHILDREN_MAX).collect()
-        };
-        out.insert("children_total".into(), children.len().into());
-        out.insert("children".into(), json!(names));
+        out.insert("children_total".into(), node.children().len().into());
+        out.insert("children".into(), json!(children(tree, node, offset)));
     }
-    // As getACL: who may not administrate sees no digests of passwords.
-    let list = match list {
-        Some(list) if administrates => list.to_vec(),
-        Some(list) => auth::redact(list),
-        None => acl::Acl::open_unsafe(),
+    Some((out, Some(ShownAcl { list: list.cloned(), with_digests: administrates })))
+}
+
+/// One page of the names of a node's children.
+fn children<'t>(tree: &'t Tree, node: &'t Node, offset: usize) -> Vec<&'t str> {
+    let all = node.children();
+    let name = |id: &_| tree.node(*id).name();
+    if all.len() <= SORTED_MAX && all.iter().map(|id| name(id).len()).sum::<usize>() <= NAME_BYTES_MAX {
+        let mut names: Vec<&str> = all.iter().map(name).collect();
+        names.sort_unstable();
+        return names.into_iter().skip(offset).take(CHILDREN_MAX).collect();
+    }
+    let mut bytes = 0;
+    let names = all.get(offset..).unwrap_or_default().iter().map(name).take(CHILDREN_MAX);
+    let fits = |name: &&str| {
+        let is_first = bytes == 0;
+        bytes += name.len();
+        is_first || bytes <= NAME_BYTES_MAX
     };
-    let entry = |entry: &acl::Acl| json!({"perms": entry.perms, "scheme": entry.id.scheme, "id": entry.id.id});
-    out.insert("acl".into(), list.iter().map(entry).collect());
-    Some(Value::Object(out))
+    names.take_while(fits).collect()
 }
 
 fn kind(tree: &Tree, node: &Node) -> &'static str {

@@ -1,15 +1,18 @@
 //! Which address is answered by what: the commands below `admin.commandURL`, probes beside them.
 
 use super::super::scrape;
+use super::super::words::Output;
 use super::{Shared, commands, page};
 use crate::admin::environment::host_name;
 use crate::admin::prometheus;
 use axum::Router;
+use axum::body::Body;
 use axum::extract::{RawQuery, Request, State};
 use axum::http::uri::Authority;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -70,7 +73,16 @@ async fn metrics(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) -
         return text(StatusCode::SERVICE_UNAVAILABLE, "nothing is counted yet: the data is being loaded\n");
     };
     let names = scrape::names(query.as_deref().unwrap_or(""));
-    ([(header::CONTENT_TYPE, prometheus::CONTENT_TYPE)], running.monitor.scrape(&names).await).into_response()
+    ([(header::CONTENT_TYPE, prometheus::CONTENT_TYPE)], body(running.monitor.scrape(names).await)).into_response()
+}
+
+/// The output of a worker as a response without a content type.
+pub(super) fn body(output: io::Result<Output>) -> Response {
+    match output {
+        Ok(output) => Response::new(Body::new(output)),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("cannot start a thread for the command: {error}\n"))
+            .into_response(),
+    }
 }
 
 /// A short plain answer.

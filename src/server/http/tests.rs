@@ -1,9 +1,10 @@
 //! The admin server as its callers see it: real sockets on loopback, a real server behind it.
 
+use super::super::words::Viewer;
 use super::super::{Server, ServerError};
 use super::{AdminServer, restore};
-use crate::admin::Part;
 use crate::admin::commands::named;
+use crate::admin::{Part, View};
 use crate::auth::Policy;
 use crate::client::{Client, CreateMode, Options};
 use crate::config::{Config, SystemProperties};
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
+mod exposure;
 mod page;
 
 fn config(data: &Path, more: &str) -> Config {
@@ -220,8 +222,14 @@ fn what_an_answer_does_not_show_is_not_gathered() {
     fixture.client(async |client| {
         client.get_data("/a", true).await.unwrap();
         let gathered = async |parts: &[Part]| {
-            let view = words.view(parts).await;
-            (view.watch_summary.total, view.sizes.log_dir > 0, view.statistics.connections)
+            let viewer = Viewer { policy: Arc::default(), identities: Vec::new(), may_connect: true };
+            let (sender, receiver) = std::sync::mpsc::channel();
+            let render = move |view: View, _| {
+                sender.send((view.watch_summary.total, view.sizes.log_dir > 0, view.statistics.connections)).unwrap();
+                String::new()
+            };
+            words.report(parts.to_vec(), viewer, render).await.unwrap();
+            receiver.recv().unwrap()
         };
         let srvr = named("srvr").unwrap();
         assert_eq!(gathered(srvr.parts).await, (0, false, 1));

@@ -13,11 +13,14 @@ use super::log_thread::Log;
 use super::mailbox::Arrival;
 use super::pipeline::Pipeline;
 use super::tls::{SecurePort, Secured};
-use super::words::Words;
+use super::words::{Viewer, Words};
+use crate::auth::Policy;
 use crate::metrics;
-use crate::reactor::{Connection, Number, Reactor, Settings};
+use crate::reactor::{Number, Reactor, Settings};
 use crate::throttle::LogLimiter;
 use desk::Ready;
+use std::cell::RefCell;
+use std::collections::HashMap;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -124,7 +127,13 @@ struct Shell {
     desk: Arc<Mutex<Desk>>,
     /// Wakes [`Shell::submit_gathered`].
     gathered: Notify,
+    policy: Arc<Policy>,
+    /// Four-letter words that the tasks of their connections have not picked up yet.
+    words: RefCell<HashMap<Number, Word>>,
 }
+
+/// A four-letter word and its argument.
+type Word = ([u8; 4], Vec<u8>);
 
 /// Runs a reactor on this thread for ever.
 /// The first one also accepts connections and deals them out; a new listener takes the place of the one before.
@@ -135,10 +144,10 @@ pub fn run(
     listeners: Option<Listeners>,
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let throttle = settings.throttle;
+    let (throttle, policy) = (settings.throttle, settings.policy.clone());
     let desk = Arc::new(Mutex::new(Desk::new(id, shared.pipeline.clone(), Reactor::new(id as u16, settings))));
     Desk::lend(&desk);
-    let shell = Rc::new(Shell { id, shared, desk, gathered: Notify::new() });
+    let shell = Rc::new(Shell { id, shared, desk, gathered: Notify::new(), policy, words: RefCell::default() });
     LocalSet::new().block_on(&runtime, async move {
         spawn_local(shell.clone().sweep());
         spawn_local(shell.clone().submit_gathered());
@@ -166,8 +175,9 @@ impl Shell {
         if !desk.turn.submissions.is_empty() {
             self.gathered.notify_one();
         }
-        for (number, word, argument) in desk.turn.words.drain(..) {
-            spawn_local(self.clone().answer_word(number, word, argument));
+        for (number, word, argument) in std::mem::take(&mut desk.turn.words) {
+            self.words.borrow_mut().insert(number, (word, argument));
+            desk.close(number);
         }
         result
     }
@@ -311,6 +321,8 @@ impl Shell {
             }
             mailbox.connections.fetch_sub(1, Ordering::Relaxed);
         });
+        // A word that arrived with the client's last bytes.
+        self.words.borrow_mut().remove(&number);
     }
 
     async fn converse(self: &Rc<Self>, number: Number) {
@@ -327,21 +339,36 @@ impl Shell {
                 Ready::Read => return,
             }
         }
-        // Last words are sent as long as the client takes them.
+        let word = self.words.borrow_mut().remove(&number);
+        match word {
+            Some(word) => self.answer_word(number, word).await,
+            None => drop(self.drain(number).await),
+        }
+    }
+
+    /// Sends a closing connection's output for as long as the client reads. Returns whether all of it was sent.
+    async fn drain(&self, number: Number) -> bool {
         let takes_more = || poll_fn(|context| self.desk().poll_last_words(number, context));
         while tokio::time::timeout(LINGER, takes_more()).await == Ok(true) {
             self.desk().flush(number);
         }
+        self.desk().reactor.connection(number).is_some_and(|connection| !connection.has_output())
     }
 
-    async fn answer_word(self: Rc<Self>, number: Number, word: [u8; 4], argument: Vec<u8>) {
-        let secure = self.desk().reactor.connection(number).is_some_and(Connection::is_secure);
-        let answer = self.shared.words.answer(word, &argument, secure).await;
-        let mut desk = self.desk();
-        if let Some(output) = desk.reactor.output(number) {
-            output.end().extend_from_slice(answer.as_bytes());
+    async fn answer_word(&self, number: Number, (word, argument): Word) {
+        let caller =
+            self.desk().reactor.connection(number).map(|caller| (caller.is_secure(), caller.identities().to_vec()));
+        let Some((secure, identities)) = caller else { return };
+        let viewer = Viewer { policy: self.policy.clone(), identities, may_connect: true };
+        for chunk in self.shared.words.answer(word, &argument, secure, viewer).await.map_while(Result::ok) {
+            if let Some(output) = self.desk().reactor.output(number) {
+                output.end().extend_from_slice(&chunk);
+            }
+            self.desk().flush(number);
+            if !self.drain(number).await {
+                return;
+            }
+            tokio::task::yield_now().await;
         }
-        desk.flush(number);
-        desk.close(number);
     }
 }
