@@ -222,14 +222,14 @@ try:
         browser.until("the filter leaves one", lambda: rows_are(1))
         need(session in browser.text("#connections tbody"), "a session id keeps all its digits")
         browser.fill("#connections-filter", "nobody at all")
-        browser.until("no connection", lambda: "No connection has that" in browser.text("#connections tbody"))
+        browser.until("no connection", lambda: "No connection matches" in browser.text("#connections tbody"))
         browser.fill("#connections-filter", "")
         browser.click("#connections th[data-key=remote_socket_address]")
         return rows and "7 rows, sorted and filtered"
 
     def disk():
         shown = browser.text("#disk-body")
-        need("free of" in shown and "newest snapshot" in shown, shown)
+        need("free of" in shown and "latest snapshot" in shown, shown)
 
     def watches():
         shown = browser.until("watches", lambda: "watched paths" in browser.text("#watches-body") and browser.text("#watches-body"))
@@ -237,7 +237,7 @@ try:
 
     def talkers():
         shown = browser.until("talkers", lambda: browser.text("#talkers-body"))
-        if "does not count" in shown:
+        if "not available" in shown:
             return "this server does not count them"
         browser.run("[...document.querySelectorAll('#talkers-of button')].find(b => b.innerText === 'prefixes').click()")
         need("/app" in browser.text("#talkers-body"), browser.text("#talkers-body"))
@@ -261,11 +261,11 @@ try:
         browser.until("the row of an opened path, marked", lambda: browser.text(".twig[aria-selected=true]").endswith("limits"))
         need("00 01 02 03" in open_node("/app/config/key"), browser.text("#node pre"))
         need("[[[[" in open_node("/app/config/deep"), "brackets in brackets stay in one line")
-        need("the first bytes of" in open_node("/app/config/large"), "large data is cut")
+        need("truncated" in open_node("/app/config/large"), "large data is cut")
         need("ephemeral" in open_node("/kafka/brokers/1"), browser.text("#node"))
         browser.fill("#path", "/nowhere")
         browser.submit("#tree-path")
-        browser.until("no such node", lambda: "no such node" in browser.text("#node"))
+        browser.until("no such node", lambda: "does not exist" in browser.text("#node"))
 
     def many():
         browser.run("[...document.querySelectorAll('.twig')].find(t => t.dataset.path === '/many').click()")
@@ -277,12 +277,12 @@ try:
 
     def permissions():
         shown = open_node("/secret")
-        need("may not read the node" in shown and "for me alone" not in shown and "digest" not in shown, shown)
+        need("no READ permission" in shown and "for me alone" not in shown and "digest" not in shown, shown)
         shown = open_node("/half")
         need("readable" in shown and "digest:me:x" in shown, shown)
         browser.fill("#identity-auth", "me:wrong")
         browser.submit("#identity")
-        need("may not read the node" in open_node("/secret"), "a wrong password")
+        need("no READ permission" in open_node("/secret"), "a wrong password")
         browser.fill("#identity-auth", "me:pw")
         browser.submit("#identity")
         browser.until("the identity", lambda: browser.text("#identity-shown") == "digest:me")
@@ -294,7 +294,7 @@ try:
         browser.submit("#identity")
         browser.until("anyone", lambda: browser.text("#identity-shown") == "anyone")
         open_node("/secret")
-        browser.until("and anyone again does not", lambda: "may not read the node" in browser.text("#node"))
+        browser.until("and anyone again does not", lambda: "no READ permission" in browser.text("#node"))
 
     def hostile_names():
         open_node("/app/<img src=x onerror=document.title='pwned'>")
@@ -344,8 +344,8 @@ try:
     def no_answer():
         load.stopping = True
         os.kill(SERVER_PID, signal.SIGTERM)
-        browser.until("the trouble", lambda: "does not answer" in browser.text("#trouble"))
-        need(browser.text("#mode") == "no answer", browser.text("#mode"))
+        browser.until("the trouble", lambda: "not responding" in browser.text("#trouble"))
+        need(browser.text("#mode") == "no response", browser.text("#mode"))
     check("no-answer", no_answer)
 finally:
     browser.end()

@@ -1,6 +1,6 @@
 // The page of the admin server: asks the server what it knows and draws it. No library, nothing from elsewhere.
 import { Chart } from "./chart.js";
-import { bytes, clear, count, duration, el, fixed, get, moment, pairs, table } from "./parts.js";
+import { bytes, clear, count, credentials, duration, el, fixed, get, moment, pairs, table } from "./parts.js";
 import { startTree } from "./tree.js";
 
 const commands = document.querySelector("meta[name=commands]").content;
@@ -15,9 +15,9 @@ $("commands-link").href = commands || "/";
 
 const charts = {
   rate: new Chart($("c-rate"), [["requests", color("--blue")], ["replies", color("--teal")]], count),
-  latency: new Chart($("c-latency"), [["request", color("--blue")], ["log sync", color("--amber")]], (v) => fixed(v) + " ms"),
+  latency: new Chart($("c-latency"), [["request", color("--blue")], ["fsync", color("--amber")]], (v) => fixed(v) + " ms"),
   bytes: new Chart($("c-bytes"), [["received", color("--violet")]], bytes, 1024),
-  connections: new Chart($("c-connections"), [["connections", color("--blue")], ["in work", color("--amber")]], count),
+  connections: new Chart($("c-connections"), [["connections", color("--blue")], ["outstanding", color("--amber")]], count),
 };
 let samples = [];
 
@@ -82,7 +82,7 @@ function drawEnsemble({ serving, voting_view: view, observers: { observers }, le
   const body = clear($("ensemble-body"));
   const voters = Object.entries(view.current_config ?? {});
   if (!voters.length) {
-    body.append(el("p", { class: "none" }, serving ? "A standalone server: there are no other members." : "There is no leader; members and roles show once there is one."));
+    body.append(el("p", { class: "none" }, serving ? "This is a standalone server." : "There is no leader. Members and roles appear after the election."));
   } else {
     const rows = voters.map(([id, member]) => {
       const leads = Number(id) === leader.leader_id;
@@ -90,12 +90,12 @@ function drawEnsemble({ serving, voting_view: view, observers: { observers }, le
       return [id, leads ? el("span", { class: "star" }, "leader") : "voter", self ? "this server" : "", member.server_addresses.join(", "), member.election_addresses.join(", ")];
     });
     // Only those that learn from this server are known to it, by where they connect from.
-    rows.push(...observers.map((observer) => [observer.sid, "observer", "learns from this server", observer.remote_socket_address, ""]));
+    rows.push(...observers.map((observer) => [observer.sid, "observer", "connected to this server", observer.remote_socket_address, ""]));
     body.append(el("div", { class: "scroll" }, table(["id", "role", "", "quorum", "election"], rows)));
   }
   const c = configuration;
   body.append(el("p"), pairs([
-    ["tick", `${c.tick_time} ms`], ["session timeouts", `${duration(c.min_session_timeout)} to ${duration(c.max_session_timeout)}`],
+    ["tickTime", `${c.tick_time} ms`], ["session timeouts", `${duration(c.min_session_timeout)} to ${duration(c.max_session_timeout)}`],
     ["client port", c.client_port], ["connections per address", c.max_client_cnxns || "no limit"],
   ]));
 }
@@ -106,9 +106,9 @@ function drawDisk({ server_stats: srvr, last_snapshot: snapshot, disk, configura
   const body = clear($("disk-body"));
   body.append(pairs([
     ["dataDir", bytes(stats.data_dir_size)], ["dataLogDir", bytes(stats.log_dir_size)],
-    ["newest snapshot", snapshot.timestamp < 0 ? "none yet" : `0x${snapshot.zxid}, ${moment(snapshot.timestamp * 1000)}`],
-    ["slow log syncs", count(stats.fsync_threshold_exceed_count)],
-    ["folders", [...new Set([configuration.data_dir, configuration.data_log_dir])].join(", ")],
+    ["latest snapshot", snapshot.timestamp < 0 ? "none yet" : `0x${snapshot.zxid}, ${moment(snapshot.timestamp * 1000)}`],
+    ["slow fsyncs", count(stats.fsync_threshold_exceed_count)],
+    ["directories", [...new Set([configuration.data_dir, configuration.data_log_dir])].join(", ")],
     ["disk", `${bytes(disk.free)} free of ${bytes(disk.total)}`],
   ]), el("div", { class: used > 0.9 ? "meter full" : "meter", title: `${fixed(used * 100)} % used` }, el("i", { style: `width:${used * 100}%` })));
 }
@@ -117,9 +117,9 @@ function drawDisk({ server_stats: srvr, last_snapshot: snapshot, disk, configura
 
 const COLUMNS = [
   ["remote_socket_address", "client", (v) => v, "mono"], ["session_id", "session", (v) => v ?? "–", "mono"],
-  ["last_operation", "last operation"], ["outstanding_requests", "in work", count, "num"], ["packets_received", "received", count, "num"],
-  ["packets_sent", "sent", count, "num"], ["avg_latency", "latency mean, ms", count, "num"], ["max_latency", "max", count, "num"],
-  ["session_timeout", "timeout", (v) => (v ? duration(v) : "–"), "num"], ["established", "since", moment],
+  ["last_operation", "last operation"], ["outstanding_requests", "outstanding", count, "num"], ["packets_received", "received", count, "num"],
+  ["packets_sent", "sent", count, "num"], ["avg_latency", "mean latency, ms", count, "num"], ["max_latency", "max", count, "num"],
+  ["session_timeout", "timeout", (v) => (v ? duration(v) : "–"), "num"], ["established", "established", moment],
 ];
 let sortBy = "packets_received", reversed = false;
 
@@ -142,7 +142,7 @@ function drawConnections({ connections, found, total }) {
     return head;
   })));
   clear(section.querySelector("tbody")).append(...connections.map((one) => el("tr", {}, ...COLUMNS.map(([key, , show, kind]) => el("td", { class: kind ?? "" }, show ? show(one[key]) : one[key])))));
-  if (!found) section.querySelector("tbody").append(el("tr", {}, el("td", { class: "none", colspan: COLUMNS.length }, total ? "No connection has that." : "Nobody is connected.")));
+  if (!found) section.querySelector("tbody").append(el("tr", {}, el("td", { class: "none", colspan: COLUMNS.length }, total ? "No connection matches the filter." : "No clients are connected.")));
   $("connections-count").textContent = found > connections.length ? `${connections.length} of ${count(found)}` : count(found);
 }
 $("connections-filter").oninput = lookAgain;
@@ -166,10 +166,10 @@ function drawTalkers() {
   choices($("talkers-of"), DIMENSIONS, () => dimension, (name) => { dimension = name; });
   const [name, key] = MEASURES[measure];
   const rows = top?.talkers?.[dimension]?.["by_" + name] ?? [];
-  if (top?.refused) body.append(el("p", { class: "denied" }, `${count(top.refused)} requests were refused for a budget or a rate since the start.`));
-  if (!rows.length) return void body.append(el("p", { class: "none" }, top ? "Nobody talks." : "This server does not count who talks."));
+  if (top?.refused) body.append(el("p", { class: "denied" }, `${count(top.refused)} requests were rejected by a budget or a rate limit since startup.`));
+  if (!rows.length) return void body.append(el("p", { class: "none" }, top ? "No recent requests." : "Top talkers are not available."));
   const most = Math.max(...rows.map((row) => row[key]), 1e-9);
-  const shown = table(["who", ...MEASURES.map(([one]) => one)], rows.slice(0, 12).map((row) => [
+  const shown = table(["name", ...MEASURES.map(([one]) => one)], rows.slice(0, 12).map((row) => [
     el("div", { class: "bar" }, el("i", { style: `width:${(100 * row[key]) / most}%` }), el("span", { class: "mono" }, row.name + (row.client ? `  ${row.client}` : ""))),
     ...MEASURES.map(([, field, show]) => el("div", { class: "num" }, show(row[field]))),
   ]));
@@ -179,11 +179,12 @@ function drawTalkers() {
     head.onclick = () => { measure = at; drawTalkers(); };
   });
   body.append(el("div", { class: "scroll" }, shown));
+  if (rows.some((row) => row.name.endsWith("(hidden)"))) body.append(el("p", { class: "none" }, "ACLs hide some names. To see them, authenticate as an administrator in the Tree section."));
 }
 
 function drawWatches(summary) {
   const body = clear($("watches-body"));
-  body.append(pairs([["watches", count(summary.num_total_watches)], ["watched paths", count(summary.num_paths)], ["connections that have watched", count(summary.num_connections)]]));
+  body.append(pairs([["watches", count(summary.num_total_watches)], ["watched paths", count(summary.num_paths)], ["connections with watches", count(summary.num_connections)]]));
   const sessions = top?.watches?.sessions ?? [];
   if (sessions.length) {
     body.append(el("p"), el("div", { class: "scroll" }, table(["session", "client", "paths"], sessions.slice(0, 10).map((one) => [
@@ -206,9 +207,9 @@ async function look() {
     drawDisk(now);
     $("trouble").hidden = true;
   } catch (error) {
-    $("trouble").textContent = `The server does not answer: ${error.message}`;
+    $("trouble").textContent = `The server is not responding: ${error.message}`;
     $("trouble").hidden = false;
-    $("mode").textContent = "no answer";
+    $("mode").textContent = "no response";
     $("mode").className = "badge down";
   }
 }
@@ -216,7 +217,7 @@ async function look() {
 async function lookCloser() {
   try {
     await lookAtConnections();
-    top = await get("api/top").catch(() => null);
+    top = await get("api/top", credentials).catch(() => null);
     drawTalkers();
     drawWatches(await get("api/watches"));
   } catch { /* `look` says it. */ }

@@ -1,5 +1,11 @@
 // Small parts of the page: elements, numbers, requests.
 
+/** Request headers with the identity that the visitor has entered. */
+export const credentials = {};
+
+/** Shows control characters, which could reorder the text around them, as the server's other outputs do. */
+const printable = (text) => text.replace(/(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu, (c) => `\\u{${c.codePointAt(0).toString(16)}}`);
+
 export async function get(path, headers = {}) {
   const answer = await fetch(path, { headers, cache: "no-store" });
   const text = await answer.text();
@@ -10,7 +16,7 @@ export async function get(path, headers = {}) {
 export function el(name, attributes = {}, ...children) {
   const element = document.createElement(name);
   for (const [key, value] of Object.entries(attributes)) key === "style" ? (element.style.cssText = value) : element.setAttribute(key, value);
-  element.append(...children.filter((child) => child !== null && child !== undefined));
+  element.append(...children.filter((child) => child !== null && child !== undefined).map((child) => (typeof child === "string" ? printable(child) : child)));
   return element;
 }
 

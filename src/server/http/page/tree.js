@@ -1,16 +1,15 @@
 // The tree browser: reads what the chosen identity may read, a page of children at a time.
-import { bytes, clear, count, el, get, moment } from "./parts.js";
+import { bytes, clear, count, credentials, el, get, moment } from "./parts.js";
 
 const PERMISSIONS = [[1, "read"], [2, "write"], [4, "create"], [8, "delete"], [16, "admin"]];
 
 export function startTree($) {
-  let authorization = null;
   let selected = null;
   /** What opens and closes the rows that are there, by path. */
   const toggles = new Map();
 
   const ask = (path, offset = 0) =>
-    get(`api/node?path=${encodeURIComponent(path)}&offset=${offset}`, authorization ? { Authorization: authorization } : {});
+    get(`api/node?path=${encodeURIComponent(path)}&offset=${offset}`, credentials);
   const join = (path, name) => (path === "/" ? "/" + name : `${path}/${name}`);
 
   /** A node in the tree on the left: its row, and below it its children once it is open. */
@@ -47,7 +46,7 @@ export function startTree($) {
       below.append(el("li", { class: "none denied" }, error.message));
       return;
     }
-    if (!node.readable) return void below.append(el("li", { class: "none denied" }, "may not be read"));
+    if (!node.readable) return void below.append(el("li", { class: "none denied" }, "no READ permission"));
     below.append(...node.children.map((name) => twig(join(path, name), name).item));
     if (!node.children_total) mark.textContent = "·";
     const next = offset + node.children.length;
@@ -83,23 +82,23 @@ export function startTree($) {
   function draw(body, node) {
     body.append(el("div", { class: "path mono" }, node.path));
     const stat = node.stat;
-    if (!stat) return void body.append(el("p", { class: "denied" }, "This identity may not read the node."));
+    if (!stat) return void body.append(el("p", { class: "denied" }, "This identity has no READ permission on the znode."));
     const facts = [
-      ["kind", node.kind], ["children", count(stat.num_children)], ["data", bytes(stat.data_length)], ["version", stat.version],
+      ["type", node.kind], ["children", count(stat.num_children)], ["data", bytes(stat.data_length)], ["version", stat.version],
       ["created", `${moment(stat.ctime)} · ${stat.czxid}`], ["modified", `${moment(stat.mtime)} · ${stat.mzxid}`],
       ["children changed", `${count(stat.cversion)} · ${stat.pzxid}`], ["ACL version", stat.aversion],
     ];
     if (node.owner) facts.push(["owner", node.owner]);
     body.append(el("dl", { class: "stat" }, ...facts.map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, String(value))))));
     body.append(el("h3", {}, "Data"));
-    if (!node.readable) body.append(el("p", { class: "denied" }, "This identity may not read the node."));
+    if (!node.readable) body.append(el("p", { class: "denied" }, "This identity has no READ permission on the znode."));
     else if (node.data === null) body.append(el("p", { class: "none" }, "null"));
     else if (stat.data_length === 0) body.append(el("p", { class: "none" }, "empty"));
-    else body.append(el("pre", {}, shown(node.data, node.data_truncated)), node.data_truncated ? el("p", { class: "none" }, `the first bytes of ${bytes(stat.data_length)}`) : "");
-    body.append(el("h3", {}, "Access list"));
+    else body.append(el("pre", {}, shown(node.data, node.data_truncated)), node.data_truncated ? el("p", { class: "none" }, `truncated; the znode holds ${bytes(stat.data_length)}`) : "");
+    body.append(el("h3", {}, "ACL"));
     body.append(el("dl", { class: "pairs" }, ...node.acl.flatMap(({ scheme, id, perms }) => [
       el("dt", { class: "mono" }, `${scheme}:${id}`),
-      el("dd", {}, PERMISSIONS.filter(([bit]) => perms & bit).map(([, name]) => name).join(", ") || "nothing"),
+      el("dd", {}, PERMISSIONS.filter(([bit]) => perms & bit).map(([, name]) => name).join(", ") || "none"),
     ])));
   }
 
@@ -153,7 +152,8 @@ export function startTree($) {
   $("identity").onsubmit = (event) => {
     event.preventDefault();
     const [scheme, auth] = [$("identity-scheme").value.trim(), $("identity-auth").value];
-    authorization = auth ? `${scheme} ${auth}` : null;
+    if (auth) credentials.Authorization = `${scheme} ${auth}`;
+    else delete credentials.Authorization;
     $("identity-shown").textContent = auth ? `${scheme}:${auth.split(":")[0]}` : "anyone";
     $("identity-auth").value = "";
     restart(selected ?? "/");
