@@ -2,6 +2,7 @@
 
 use crate::admin::top::Top;
 use crate::cli::four_letter;
+use crate::printable;
 use crate::tls::Dialler;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -46,10 +47,10 @@ pub fn word(server: &str, tls: Option<&Dialler>) -> Result<Top, AskError> {
     parse(server, &answer)
 }
 
-/// By the admin server's command `top`.
-pub fn admin(server: &str) -> Result<Top, AskError> {
+/// By the admin server's command `top`. `authorization` is the value of that header.
+pub fn admin(server: &str, authorization: Option<&str>) -> Result<Top, AskError> {
     let connection = |error| AskError::Connection { server: server.into(), error };
-    let answer = get(server, "/commands/top").map_err(connection)?;
+    let answer = get(server, "/commands/top", authorization).map_err(connection)?;
     let end = answer.windows(4).position(|window| window == b"\r\n\r\n");
     let body = end.map_or(&answer[..0], |end| &answer[end + 4..]);
     match answer.starts_with(b"HTTP/1.0 200 ") || answer.starts_with(b"HTTP/1.1 200 ") {
@@ -64,11 +65,12 @@ fn parse(server: &str, answer: &[u8]) -> Result<Top, AskError> {
 
 fn beginning(answer: &[u8]) -> String {
     let text = String::from_utf8_lossy(&answer[..answer.len().min(200)]).into_owned();
-    text.lines().next().unwrap_or_default().to_owned()
+    printable::escape(text.lines().next().unwrap_or_default()).into_owned()
 }
 
 /// HTTP/1.0: the answer ends with the connection, and comes in one piece.
-fn get(server: &str, path: &str) -> io::Result<Vec<u8>> {
+fn get(server: &str, path: &str, authorization: Option<&str>) -> io::Result<Vec<u8>> {
+    let authorization = authorization.map(|value| format!("Authorization: {}\r\n", value.trim())).unwrap_or_default();
     let mut last = io::Error::other("no address");
     for address in server.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, PATIENCE) {
@@ -76,7 +78,8 @@ fn get(server: &str, path: &str) -> io::Result<Vec<u8>> {
                 stream.set_read_timeout(Some(PATIENCE))?;
                 stream.set_write_timeout(Some(PATIENCE))?;
                 // In one write: who answers the first piece and closes must not be mistaken for a broken connection.
-                let request = format!("GET {path} HTTP/1.0\r\nHost: {server}\r\nConnection: close\r\n\r\n");
+                let request =
+                    format!("GET {path} HTTP/1.0\r\nHost: {server}\r\n{authorization}Connection: close\r\n\r\n");
                 stream.write_all(request.as_bytes())?;
                 let mut answer = Vec::new();
                 stream.take(ANSWER_MAX).read_to_end(&mut answer)?;
@@ -106,15 +109,26 @@ mod tests {
     }
 
     #[test]
+    fn credentials_are_sent_to_the_admin_server() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let asking = std::thread::spawn(move || admin(&address, Some("digest bob:secret")).is_ok());
+        let lines = io::BufRead::lines(io::BufReader::new(listener.accept().unwrap().0)).map(Result::unwrap);
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        assert!(head.contains(&"Authorization: digest bob:secret".to_owned()), "{head:?}");
+        assert!(!asking.join().unwrap(), "the connection was closed without a response");
+    }
+
+    #[test]
     fn an_answer_that_is_no_datum_is_shown_as_it_is() {
         let refused = b"otop is not executed because it is not in the whitelist.\n";
         let error = word(&answering(refused), None).unwrap_err().to_string();
         assert!(error.ends_with("says: otop is not executed because it is not in the whitelist."), "{error}");
         let error = word(&answering(b""), None).unwrap_err().to_string();
         assert!(error.contains("only Oxkeeper has"), "{error}");
-        let error = admin(&answering(b"HTTP/1.1 404 Not Found\r\n\r\n{}")).unwrap_err().to_string();
+        let error = admin(&answering(b"HTTP/1.1 404 Not Found\r\n\r\n{}"), None).unwrap_err().to_string();
         assert!(error.ends_with("says: HTTP/1.1 404 Not Found"), "{error}");
-        let error = admin(&answering(b"HTTP/1.1 200 OK\r\n\r\n{\"error\": null}")).unwrap_err().to_string();
+        let error = admin(&answering(b"HTTP/1.1 200 OK\r\n\r\n{\"error\": null}"), None).unwrap_err().to_string();
         assert!(error.ends_with("says: {\"error\": null}"), "{error}");
         assert!(matches!(word("127.0.0.1:1", None), Err(AskError::Connection { .. })));
     }

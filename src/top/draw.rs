@@ -2,6 +2,7 @@
 
 use super::model::{Dimension, Model, Step};
 use crate::admin::top::{Ranked, Row, Top};
+use crate::printable;
 use crate::talkers::Measure;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -131,10 +132,7 @@ fn ranked(top: &Top, dimension: Dimension) -> &Ranked {
 /// Clients choose paths and identities: control characters are shown as `\u{..}`, as in the audit log, and never reach the
 /// terminal.
 fn name(row: &Row) -> String {
-    let mut name = String::with_capacity(row.name.len());
-    for c in row.name.chars() {
-        if c.is_control() { name.extend(c.escape_unicode()) } else { name.push(c) }
-    }
+    let name = printable::escape(&row.name).into_owned();
     match row.client {
         Some(client) => format!("{name}  {client}"),
         None => name,
@@ -367,11 +365,11 @@ pub mod tests {
     #[test]
     fn a_name_says_nothing_to_the_terminal() {
         let mut top = top();
-        top.talkers.prefixes.by_requests[0].name = "/é\u{1b}]0;x\u{7}\n\u{9b}2J".into();
+        top.talkers.prefixes.by_requests[0].name = "/é\u{1b}]0;x\u{7}\n\u{9b}2J\u{202e}".into();
         let mut model = Model::new("zk1:2181".into(), Dimension::Prefixes, Measure::Requests);
         model.take(top);
         for shown in [text(&model), screen(&model, 110, 30)] {
-            assert!(shown.contains("/é\\u{1b}]0;x\\u{7}\\u{a}\\u{9b}2J "), "{shown}");
+            assert!(shown.contains("/é\\u{1b}]0;x\\u{7}\\u{a}\\u{9b}2J\\u{202e} "), "{shown}");
         }
     }
 

@@ -8,6 +8,7 @@ mod model;
 
 use crate::admin::top::Top;
 use crate::cli::{Configuration, four_letter};
+use crate::printable;
 use crate::talkers::Measure;
 use crate::tls::Dialler;
 use clap::{Parser, ValueEnum};
@@ -20,7 +21,12 @@ use std::time::Duration;
 
 /// Who loads a live server.
 #[derive(Debug, Parser)]
-#[command(name = "oxkeeper top", about = "Shows who loads a live server: throughput, latency, talkers, watches")]
+#[command(
+    name = "oxkeeper top",
+    about = "Show a running server's throughput, latency, top talkers and watches",
+    after_help = "Paths and user names that ACLs hide from you appear as (hidden). To authenticate, use --admin and set\n\
+                  OXKEEPER_ADMIN_AUTH='digest user:password'."
+)]
 pub struct Args {
     /// Client port of the server; it must allow the four-letter word otop (4lw.commands.whitelist)
     #[arg(default_value = "127.0.0.1:2181")]
@@ -46,6 +52,9 @@ pub struct Args {
     /// As CLIENT_JVMFLAGS say
     #[arg(skip)]
     tls: Option<Dialler>,
+    /// From `OXKEEPER_ADMIN_AUTH`. Not a flag, because other users can read a command line.
+    #[arg(skip)]
+    authorization: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -74,6 +83,7 @@ enum Format {
 /// Runs it; the exit code is 0, or 1 when the server does not answer. `variable` looks a variable of the environment up.
 pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
     let mut args = Args::parse_from(words);
+    args.authorization = variable("OXKEEPER_ADMIN_AUTH");
     args.tls = match Configuration::of(&four_letter::properties(variable)) {
         Ok(configuration) => configuration.tls,
         Err(why) => {
@@ -98,7 +108,7 @@ impl Args {
 
     fn look(&self) -> Result<Top, ask::AskError> {
         match &self.admin {
-            Some(admin) => ask::admin(admin),
+            Some(admin) => ask::admin(admin, self.authorization.as_deref()),
             None => ask::word(&self.server, self.tls.as_ref()),
         }
     }
@@ -126,7 +136,7 @@ fn once(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
     let text = match (args.format, model.latest()) {
         (Format::Json, Some((top, step))) => {
             let once = Once { server: model.server(), step, top };
-            format!("{}\n", serde_json::to_string_pretty(&once)?)
+            format!("{}\n", printable::escape_json(&serde_json::to_string_pretty(&once)?))
         }
         _ => draw::text(&model),
     };
