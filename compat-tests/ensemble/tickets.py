@@ -74,7 +74,7 @@ class Kerberized(scenario.Ensemble):
 
     def granted(self, id, other):
         """How many tickets one member has got for another."""
-        return self.read(f"{id}/log").count(f"has a ticket for zkquorum/127.0.0.{other}@")
+        return self.read(f"{id}/log").count(f"obtained a ticket for zkquorum/127.0.0.{other}@")
 
     def keytab(self, name):
         return f"{self.folder}/{name.replace('/', '-')}.keytab"
@@ -147,7 +147,7 @@ def kdc_is_away(kinds):
             ensemble.enrol(id)
         ensemble.stop_kdc()
         ensemble.start(3, 1)
-        wait_for(lambda: all("no KDC answers" in ensemble.read(f"{id}/log") for id in (1, 3)))
+        wait_for(lambda: all("no KDC is reachable" in ensemble.read(f"{id}/log") for id in (1, 3)))
         assert not any(ensemble.modes().values())
         ensemble.start_kdc()
         ensemble.leader()
@@ -161,7 +161,7 @@ def kdc_is_away(kinds):
         ensemble.admin("ktadd", "-k", f"{keytab}.wrong", "zkquorum/127.0.0.2")
         os.replace(f"{keytab}.wrong", keytab)
         ensemble.kill(3)
-        wait_for(lambda: "does not take a ticket" in ensemble.read("1/log"))
+        wait_for(lambda: "rejected the ticket" in ensemble.read("1/log"))
         time.sleep(3)
         os.replace(f"{keytab}.right", keytab)
         ensemble.leader()
@@ -239,7 +239,7 @@ def strangers(kinds):
         for name in ("learner/elsewhere", "bob"):
             ensemble.enrol(3, learner=name)
             ensemble.start(3)
-            wait_for(lambda: f"does not let {name}@{REALM} in" in ensemble.read("3/log"))
+            wait_for(lambda: f"does not authorize {name}@{REALM}" in ensemble.read("3/log"))
             assert not ensemble.modes()[3], f"{name} got in"
             ensemble.kill(3)
         ensemble.enrol(3)

@@ -102,10 +102,15 @@ impl Process {
             ("process_max_fds", "Maximum number of open file descriptors.", None, self.max_fds as f64),
             ("process_virtual_memory_bytes", "Virtual memory size in bytes.", None, self.virtual_bytes as f64),
             ("process_resident_memory_bytes", "Resident memory size in bytes.", None, self.resident_bytes as f64),
-            ("jvm_memory_bytes_used", "Bytes that the allocator has handed out.", heap, self.heap_used as f64),
-            ("jvm_memory_bytes_committed", "Bytes on pages that the allocator uses.", heap, self.heap_committed as f64),
-            ("jvm_memory_bytes_max", "Bytes that it may have; -1 if nobody says it.", heap, heap_max),
-            ("jvm_threads_current", "Threads of this process.", None, self.threads as f64),
+            ("jvm_memory_bytes_used", "Heap memory allocated, in bytes.", heap, self.heap_used as f64),
+            (
+                "jvm_memory_bytes_committed",
+                "Memory in the allocator's active pages, in bytes.",
+                heap,
+                self.heap_committed as f64,
+            ),
+            ("jvm_memory_bytes_max", "Memory limit in bytes; -1 if unknown.", heap, heap_max),
+            ("jvm_threads_current", "Number of threads in this process.", None, self.threads as f64),
         ]
         .into_iter()
     }

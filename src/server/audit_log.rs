@@ -104,7 +104,7 @@ fn write_all(from: &Receiver<Message>, mut file: Option<Rolling>, format: AuditF
         let text: String = events.iter().map(|event| line(event, format, time_ms)).collect();
         match file.write(text.as_bytes()) {
             Ok(()) if lost > 0 => {
-                tracing::warn!(lost, "the audit log is written again; these events are not in it");
+                tracing::warn!(lost, "the audit log is writable again; events were lost in the meantime");
                 lost = 0;
             }
             Ok(()) => {}
@@ -211,7 +211,7 @@ impl Rolling {
         self.reopen()?;
         self.size = 0;
         if !std::mem::replace(&mut self.stuck, true) {
-            tracing::warn!(%error, file = %self.path.display(), "the audit log cannot be rolled; its file grows");
+            tracing::warn!(%error, file = %self.path.display(), "cannot rotate the audit log; the current file keeps growing");
         }
         Ok(())
     }

@@ -115,7 +115,7 @@ impl Credentials {
     pub fn prove(&self, socket: &TcpStream, host: &str, patience: Duration) -> io::Result<()> {
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.proves) else { return Ok(()) };
         within(socket, patience, || match &sasl.identity {
-            None => Err(refused("this member has no login of its own")),
+            None => Err(refused("quorum SASL: the learner section of the JAAS file has no credentials")),
             Some(Identity::Password(user, password)) => say_password(socket, user, password),
             Some(Identity::Tickets(tickets)) => show_ticket(socket, tickets, &sasl.name_of(host)),
         })
@@ -129,7 +129,7 @@ impl Credentials {
         match within(socket, first, || tries(socket, first)) {
             Ok(true) => {}
             Ok(false) if sasl.demands => {
-                return Err(refused("a member does not say who it is (quorum.auth.serverRequireSasl)"));
+                return Err(refused("the peer did not authenticate, which quorum.auth.serverRequireSasl requires"));
             }
             Ok(false) => return Ok(()),
             Err(error) if !sasl.demands && matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
@@ -147,7 +147,7 @@ impl Credentials {
             Err(error) if error.kind() == ErrorKind::InvalidData => {
                 // It may be gone: the reason matters more.
                 let _ = say(socket, Status::Error, b"");
-                Err(refused(format!("a member's login: {error}")))
+                Err(refused(format!("the peer failed quorum SASL authentication: {error}")))
             }
             Err(error) => Err(error),
         }
@@ -166,8 +166,12 @@ fn say_password(socket: &TcpStream, user: &str, password: &str) -> io::Result<()
     let (answer, last) = digest_md5::answer(MEMBERS, &challenge, user, password, &nonce()).map_err(refused)?;
     match ask(socket, answer.as_bytes())? {
         (Status::Success, said) if said == last.as_bytes() => Ok(()),
-        (Status::Success, _) => Err(refused("the other member does not know this one's password")),
-        _ => Err(refused(format!("the other member does not take the login {user}"))),
+        (Status::Success, _) => Err(refused(
+            "quorum SASL: the peer could not prove that it knows this server's password; compare the JAAS files",
+        )),
+        _ => Err(refused(format!(
+            "quorum SASL: the peer rejected the user {user} or its password; compare the JAAS files"
+        ))),
     }
 }
 
@@ -187,14 +191,16 @@ fn show_ticket(socket: &TcpStream, tickets: &Tickets, host: &str) -> io::Result<
     let (initiator, token) = Initiator::begin(&ticket, &fresh()).map_err(refused)?;
     let (Status::InProgress, offer) = ask(socket, &token)? else {
         tickets.refused(&service);
-        return Err(refused(format!("the other member does not take a ticket for {service}; its log says why")));
+        return Err(refused(format!("quorum SASL: the peer rejected the ticket for {service}; see the peer's log")));
     };
-    let choice = initiator.choose(&offer).map_err(|_| refused(format!("the other member is not {service}")))?;
+    let choice = initiator
+        .choose(&offer)
+        .map_err(|_| refused(format!("quorum SASL: the peer could not prove that it is {service}")))?;
     match ask(socket, &choice)? {
         (Status::Success, _) => Ok(()),
-        _ => {
-            Err(refused(format!("the other member does not let {own} in: its host must be one of a server line there")))
-        }
+        _ => Err(refused(format!(
+            "quorum SASL: the peer does not authorize {own}: its host must appear in one of the peer's server.N lines"
+        ))),
     }
 }
 
@@ -206,7 +212,10 @@ fn ask_ticket(socket: &TcpStream, world: &dyn Surroundings, is_member: impl Fn(&
     }
     match context.client.split(['/', '@']).collect::<Vec<_>>()[..] {
         [_, host, _] if is_member(host) => Ok(Vec::new()),
-        _ => Err(refused(format!("{} is not name/host@REALM with the host of a server line", context.client))),
+        _ => Err(refused(format!(
+            "the principal {} is not authorized: it must be name/host@REALM with the host of a server.N line",
+            context.client
+        ))),
     }
 }
 
@@ -263,7 +272,7 @@ fn hear(mut socket: &TcpStream) -> io::Result<(Status, Vec<u8>)> {
     };
     let length = int(12);
     if head[..8] != MAGIC || length > TOKEN_MAX {
-        return Err(refused("an answer that is none of SASL's"));
+        return Err(refused("the peer sent an invalid quorum SASL message"));
     }
     let mut token = vec![0; usize::try_from(length).unwrap_or(0)];
     socket.read_exact(&mut token)?;

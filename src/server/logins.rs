@@ -84,7 +84,7 @@ fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, Serv
     let flawed = |why: String| ServerError::Unsupported(format!("the JAAS file {}: {why}", file.display()));
     let text = std::fs::read_to_string(&file).map_err(|error| flawed(error.to_string()))?;
     let mut sections = jaas::parse(&text).map_err(|line| {
-        flawed(format!("what begins on line {line} is no section `Name {{ Module required name=\"value\"; }};`"))
+        flawed(format!("syntax error in the section that begins on line {line}; expected `Name {{ Module required name=\"value\"; }};`"))
     })?;
     let Some(mut modules) = sections.remove(name) else { return Ok(None) };
     // What a JVM knows by itself: user.home, java.io.tmpdir and so on.
@@ -96,15 +96,14 @@ fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, Serv
     };
     for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
         *value = jaas::expand(value, property).map_err(|named| {
-            flawed(format!(
-                "{named} stands for nothing: there is no such system property, -Dname=value, or it is empty"
-            ))
+            flawed(format!("cannot expand {named}: the system property is empty or not set (-Dname=value)"))
         })?;
     }
     match modules.iter().find(|module| ![DIGEST, KERBEROS].contains(&module.class.as_str())) {
-        Some(other) => {
-            Err(flawed(format!("the section {name} asks for {}; it may ask for {DIGEST} or {KERBEROS}", other.class)))
-        }
+        Some(other) => Err(flawed(format!(
+            "the section {name} uses the unsupported login module {}; use {DIGEST} or {KERBEROS}",
+            other.class
+        ))),
         None => Ok(Some(modules)),
     }
 }
@@ -116,7 +115,7 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
             tracing::warn!(
                 ?file,
                 section = config.sasl_server_config,
-                "no client can log in by SASL: there is no such section"
+                "SASL authentication of clients is disabled: the JAAS file has no such section"
             );
         }
         return Ok(None);
@@ -130,7 +129,7 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
     if let (Some(password), Some(own)) = (&config.sasl_super_password, users.get_mut("super")) {
         password.expose().clone_into(own);
     }
-    tracing::info!(users = users.len(), "clients may log in by SASL");
+    tracing::info!(users = users.len(), "SASL DIGEST-MD5 authentication is enabled");
     Ok(Some(Arc::new(Logins::new(Mechanism::Passwords { users, seed: rand::random() }, tolerant))))
 }
 
@@ -191,7 +190,7 @@ mod tests {
         let kerberos = |more: &str| logins(&format!("Server {{ {KERBEROS} required keyTab=\"/none\" {more}; }};"), "");
         assert!(kerberos("principal=\"zookeeper/h@A.COM\"").unwrap_err().contains("/none"));
         for anybody in ["", "principal=\"*\""] {
-            assert!(kerberos(anybody).unwrap_err().contains("has to name the service"));
+            assert!(kerberos(anybody).unwrap_err().contains("must name the service"));
         }
         assert!(logins("Server { com.acme.Login required; };", "").unwrap_err().contains("com.acme.Login"));
         assert!(logins("Server {", "").unwrap_err().contains("line 1"));

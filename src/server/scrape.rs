@@ -48,7 +48,7 @@ pub fn listen(config: &Config) -> Result<Option<(TcpListener, SocketAddr)>, Serv
     }
     let (host, port) = (config.metrics_http_host.as_str(), config.metrics_http_port);
     let Some(address) = look_up(host, port).into_iter().next() else {
-        let error = io::Error::other(format!("the host {host} (metricsProvider.httpHost) has no address"));
+        let error = io::Error::other(format!("cannot resolve {host} (metricsProvider.httpHost)"));
         return Err(ServerError::Listen { address: SocketAddr::new([0, 0, 0, 0].into(), port), error });
     };
     let open = || {
@@ -61,17 +61,17 @@ pub fn listen(config: &Config) -> Result<Option<(TcpListener, SocketAddr)>, Serv
 
 /// Answers on a thread of its own; returns where.
 pub fn start((listener, address): (TcpListener, SocketAddr), monitor: Arc<Monitor>) -> Result<SocketAddr, ServerError> {
-    let failed = |error| ServerError::System { what: "metrics page", error };
+    let failed = |error| ServerError::System { what: "metrics endpoint", error };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
     listener.set_nonblocking(true).map_err(failed)?;
-    tracing::info!(%address, "metrics are shown at /metrics");
+    tracing::info!(%address, "serving Prometheus metrics at /metrics");
     thread("metrics".into(), move || runtime.block_on(accept(listener, monitor))).map(|_| address)
 }
 
 async fn accept(listener: TcpListener, monitor: Arc<Monitor>) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "the page of metrics cannot be served"),
+        Err(error) => return tracing::error!(%error, "cannot listen on the metrics port"),
     };
     let places = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
     loop {
@@ -79,13 +79,13 @@ async fn accept(listener: TcpListener, monitor: Arc<Monitor>) {
             // IPv4 callers of a dual-stack socket are IPv4 callers.
             Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
             Err(error) => {
-                tracing::warn!(%error, "accept failed on the port of metrics");
+                tracing::warn!(%error, "accept failed on the metrics port");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
         let Some(place) = places.admit(peer.ip()).filter(|_| Callers::Pages.may_keep(&socket)) else {
-            tracing::debug!(%peer, "too many connections to the page of metrics");
+            tracing::debug!(%peer, "too many connections to the metrics port");
             continue;
         };
         let monitor = monitor.clone();
@@ -94,7 +94,7 @@ async fn accept(listener: TcpListener, monitor: Arc<Monitor>) {
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX).max_buf_size(HEAD_MAX);
             if let Err(error) = server.serve_connection(TokioIo::new(socket), service).await {
-                tracing::debug!(%error, "a connection to the page of metrics ends");
+                tracing::debug!(%error, "a connection to the metrics port failed");
             }
             drop(place);
         });

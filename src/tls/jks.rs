@@ -23,7 +23,7 @@ pub enum Entry {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Flaw {
     /// It begins with other bytes.
-    #[error("this is no JKS file")]
+    #[error("not a JKS file")]
     NoStore,
     /// It ends early, or says what cannot be.
     #[error("the file is damaged")]

@@ -169,7 +169,7 @@ impl<'a> Settings<'a> {
             kind: config.ssl_quorum_trust_store_type,
         });
         Settings {
-            whom: "members",
+            whom: "the quorum",
             prefix: "ssl.quorum.",
             key,
             trust,
@@ -198,13 +198,18 @@ impl<'a> Settings<'a> {
                 "TLSv1.2" => versions.push(&version::TLS12),
                 // Java's word for whatever it has.
                 "TLS" | "Default" => versions.extend([&version::TLS13, &version::TLS12]),
-                other => tracing::warn!(version = other, "this version of TLS is broken and is not spoken here"),
+                other => tracing::warn!(
+                    version = other,
+                    "ignoring an unsupported TLS version; only TLSv1.3 and TLSv1.2 are supported"
+                ),
             }
         }
         match (versions.is_empty(), self.versions.is_empty()) {
             (false, _) => Ok(versions),
             (true, true) => Ok(vec![&version::TLS13, &version::TLS12]),
-            (true, false) => Err(self.flawed("no version is left that is spoken here: TLSv1.3 and TLSv1.2 are")),
+            (true, false) => {
+                Err(self.flawed("none of the configured protocol versions is supported; enable TLSv1.3 or TLSv1.2"))
+            }
         }
     }
 
@@ -220,7 +225,7 @@ impl<'a> Settings<'a> {
             if provider.cipher_suites.is_empty() {
                 let known: Vec<String> = known.iter().map(name).collect();
                 let (prefix, known) = (self.prefix, known.join(", "));
-                return Err(self.flawed(format!("none of {prefix}ciphersuites is known here; there are {known}")));
+                return Err(self.flawed(format!("none of {prefix}ciphersuites is supported; choose from {known}")));
             }
         }
         Ok(Arc::new(provider))
@@ -231,7 +236,7 @@ impl<'a> Settings<'a> {
         let prefix = self.prefix;
         if self.revocation {
             return Err(self.flawed(format!(
-                "{prefix}crl and {prefix}ocsp are not supported: nobody would be asked whether a certificate is revoked"
+                "{prefix}crl and {prefix}ocsp are not supported: certificate revocation cannot be checked; remove these settings"
             )));
         }
         let provider = self.provider()?;
@@ -265,7 +270,7 @@ impl<'a> Settings<'a> {
             let (from, until) = (certificate.validity().not_before, certificate.validity().not_after);
             tracing::warn!(
                 %from, %until, key = format!("{}keyStore.location", self.prefix),
-                "this server's own certificate is not valid today: the others will refuse it"
+                "the certificate in the key store is expired or not yet valid; peers will reject it"
             );
         }
     }
@@ -275,7 +280,7 @@ impl<'a> Settings<'a> {
         let prefix = self.prefix;
         let key = self.key(parts, Side::Server)?;
         let key =
-            key.ok_or_else(|| self.flawed(format!("{prefix}keyStore.location is missing, the file with the own key")))?;
+            key.ok_or_else(|| self.flawed(format!("{prefix}keyStore.location is missing; set it to the file with this server's private key and certificate")))?;
         let builder = ServerConfig::builder_with_provider(parts.provider.clone());
         let builder = builder.with_protocol_versions(&parts.versions).map_err(|error| self.flawed(error))?;
         let builder = match (self.auth, &parts.trust) {
@@ -283,7 +288,7 @@ impl<'a> Settings<'a> {
             (_, Some(trust)) => builder.with_client_cert_verifier(trust.clone()),
             (_, None) => {
                 return Err(self.flawed(format!(
-                    "{prefix}trustStore.location is missing: the others are asked for certificates, and nobody is trusted; or \
+                    "{prefix}trustStore.location is missing: it is needed to verify client certificates; set it, or \
                      set {prefix}clientAuth=none"
                 )));
             }
@@ -302,7 +307,9 @@ impl<'a> Settings<'a> {
         let prefix = self.prefix;
         let trust = parts.trust.clone();
         let trust = trust.ok_or_else(|| {
-            self.flawed(format!("{prefix}trustStore.location is missing, the file with whom to trust"))
+            self.flawed(format!(
+                "{prefix}trustStore.location is missing; set it to the file with the trusted CA certificates"
+            ))
         })?;
         let builder = ClientConfig::builder_with_provider(parts.provider.clone());
         let builder = builder.with_protocol_versions(&parts.versions).map_err(|error| self.flawed(error))?;
@@ -325,7 +332,7 @@ pub struct Parts {
 pub fn for_clients(config: &Config) -> Result<Arc<ServerConfig>, Flaw> {
     let settings = Settings::of_clients(config);
     if config.ssl_client_hostname_verification && config.ssl_hostname_verification {
-        return Err(settings.flawed("ssl.clientHostnameVerification is not supported; leave it out"));
+        return Err(settings.flawed("ssl.clientHostnameVerification is not supported; remove the setting"));
     }
     settings.accepting(&settings.parts()?)
 }

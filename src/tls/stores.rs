@@ -36,7 +36,7 @@ pub struct Store {
 
 /// Why a store is of no use.
 #[derive(Debug, thiserror::Error)]
-#[error("the store {}: {why}", file.display())]
+#[error("cannot load {}: {why}", file.display())]
 pub struct StoreFlaw {
     file: PathBuf,
     why: String,
@@ -60,7 +60,9 @@ impl Store {
             _ => None,
         };
         self.kind.or_else(by_name).ok_or_else(|| {
-            self.flaw("its name says no kind: it must end in .jks, .pem or .p12, or the key .type says which it is")
+            self.flaw(
+                "unknown store type: use the extension .jks, .pem or .p12, or set keyStore.type or trustStore.type",
+            )
         })
     }
 
@@ -69,7 +71,7 @@ impl Store {
         let bytes = std::fs::read(&self.file).map_err(|error| self.flaw(error))?;
         let password = match &self.password_file {
             Some(file) => std::fs::read_to_string(file)
-                .map_err(|error| self.flaw(format!("its password in {}: {error}", file.display())))?
+                .map_err(|error| self.flaw(format!("cannot read the password file {}: {error}", file.display())))?
                 .trim_end_matches(['\r', '\n'])
                 .to_owned(),
             None => self.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default(),
@@ -98,7 +100,7 @@ impl Store {
                     )),
                     _ => None,
                 });
-                best(identities, side).ok_or_else(|| self.flaw("there is no key in it"))?
+                best(identities, side).ok_or_else(|| self.flaw("the store contains no private key"))?
             }
             StoreType::Jks => {
                 let entries = jks::read(&bytes, Some(&password)).map_err(|flaw| self.flaw(flaw))?;
@@ -106,15 +108,15 @@ impl Store {
                     jks::Entry::Key(key, chain) => Some((key, chain.into_iter().map(CertificateDer::from).collect())),
                     jks::Entry::Trusted(_) => None,
                 });
-                let (sealed, chain) = best(keys, side).ok_or_else(|| self.flaw("there is no key in it"))?;
+                let (sealed, chain) = best(keys, side).ok_or_else(|| self.flaw("the store contains no private key"))?;
                 let key = jks::open_key(&sealed, &password).map_err(|flaw| self.flaw(flaw))?;
                 (pkcs8(&key), chain)
             }
             StoreType::Bcfks => {
-                return Err(self.flaw("BCFKS is a format of a Java library; make a PKCS12 or PEM file of it"));
+                return Err(self.flaw("BCFKS stores are not supported; convert the file to PKCS12 or PEM"));
             }
         };
-        let own = chain.first().ok_or_else(|| self.flaw("there is no certificate for the key"))?;
+        let own = chain.first().ok_or_else(|| self.flaw("the store contains no certificate for its private key"))?;
         Ok((with_public_half(&key, own).unwrap_or(key), chain))
     }
 
@@ -127,11 +129,13 @@ impl Store {
                 let end = sealed.find(SEALED_END).map_or(sealed.len(), |end| end + SEALED_END.len());
                 let (_, sealed) = pkcs8::Document::from_pem(&sealed[..end]).map_err(|error| self.flaw(error))?;
                 let opened = Pkcs12Archive::from_pkcs12(&boxed(sealed.as_bytes()), password);
-                let keys =
-                    opened.map_err(|error| self.flaw(format!("its password does not open the key: {error}")))?.keys;
-                pkcs8(keys.first().ok_or_else(|| self.flaw("there is no key in it"))?.key.as_der())
+                let keys = opened
+                    .map_err(|error| self.flaw(format!("cannot decrypt the private key; check the password: {error}")))?
+                    .keys;
+                pkcs8(keys.first().ok_or_else(|| self.flaw("the store contains no private key"))?.key.as_der())
             }
-            None => PrivateKeyDer::from_pem_slice(bytes).map_err(|error| self.flaw(format!("no key: {error}")))?,
+            None => PrivateKeyDer::from_pem_slice(bytes)
+                .map_err(|error| self.flaw(format!("cannot read a private key: {error}")))?,
         };
         Ok((key, self.pem_certificates(bytes)?))
     }
@@ -171,11 +175,11 @@ impl Store {
                 entries.into_iter().filter_map(of_entry).collect()
             }
             StoreType::Bcfks => {
-                return Err(self.flaw("BCFKS is a format of a Java library; make a PKCS12 or PEM file of it"));
+                return Err(self.flaw("BCFKS stores are not supported; convert the file to PKCS12 or PEM"));
             }
         };
         if found.is_empty() {
-            Err(self.flaw("it trusts nobody: certificates of keys do not count (keytool -importcert adds others)"))
+            Err(self.flaw("the store contains no trusted certificate (certificates of key entries do not count); add one with keytool -importcert"))
         } else {
             Ok(found)
         }

@@ -81,7 +81,7 @@ impl Trust {
         // One that cannot be read vouches for nobody.
         let (taken, _) = all.add_parsable_certificates(trusted.iter().cloned());
         if taken == 0 {
-            return Err("no certificate of the trust store can be read".into());
+            return Err("the trust store contains no readable certificate".into());
         }
         // A client that stands in the store itself must not make others: webpki would let it.
         roots.add_parsable_certificates(

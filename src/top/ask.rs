@@ -25,7 +25,7 @@ pub enum AskError {
         error: io::Error,
     },
     /// It answered with something else: that it does not serve, that the word is not allowed.
-    #[error("{server} says: {text}")]
+    #[error("unexpected response from {server}: {text}")]
     Answer {
         /// Which.
         server: String,
@@ -41,7 +41,7 @@ pub fn word(server: &str, tls: Option<&Dialler>) -> Result<Top, AskError> {
     let (host, port) = address.unwrap_or((server, 2181));
     let answer = four_letter::ask(host, port, "otop", tls).map_err(connection)?;
     if answer.is_empty() {
-        let text = "nothing; it does not know the word otop, which only Oxkeeper has".into();
+        let text = "empty; the server may not support the four-letter word otop, which only Oxkeeper has".into();
         return Err(AskError::Answer { server: server.into(), text });
     }
     parse(server, &answer)
@@ -71,7 +71,7 @@ fn beginning(answer: &[u8]) -> String {
 /// HTTP/1.0: the answer ends with the connection, and comes in one piece.
 fn get(server: &str, path: &str, authorization: Option<&str>) -> io::Result<Vec<u8>> {
     let authorization = authorization.map(|value| format!("Authorization: {}\r\n", value.trim())).unwrap_or_default();
-    let mut last = io::Error::other("no address");
+    let mut last = io::Error::other("the host name has no address");
     for address in server.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, PATIENCE) {
             Ok(mut stream) => {
@@ -123,13 +123,13 @@ mod tests {
     fn an_answer_that_is_no_datum_is_shown_as_it_is() {
         let refused = b"otop is not executed because it is not in the whitelist.\n";
         let error = word(&answering(refused), None).unwrap_err().to_string();
-        assert!(error.ends_with("says: otop is not executed because it is not in the whitelist."), "{error}");
+        assert!(error.ends_with(": otop is not executed because it is not in the whitelist."), "{error}");
         let error = word(&answering(b""), None).unwrap_err().to_string();
         assert!(error.contains("only Oxkeeper has"), "{error}");
         let error = admin(&answering(b"HTTP/1.1 404 Not Found\r\n\r\n{}"), None).unwrap_err().to_string();
-        assert!(error.ends_with("says: HTTP/1.1 404 Not Found"), "{error}");
+        assert!(error.ends_with(": HTTP/1.1 404 Not Found"), "{error}");
         let error = admin(&answering(b"HTTP/1.1 200 OK\r\n\r\n{\"error\": null}"), None).unwrap_err().to_string();
-        assert!(error.ends_with("says: {\"error\": null}"), "{error}");
+        assert!(error.ends_with(": {\"error\": null}"), "{error}");
         assert!(matches!(word("127.0.0.1:1", None), Err(AskError::Connection { .. })));
     }
 }

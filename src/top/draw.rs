@@ -56,7 +56,7 @@ fn figure_lines(top: &Top, step: Step) -> [String; 3] {
         if step.refused_per_s > 0.0 { format!("   REFUSED {}/s", amount(step.refused_per_s)) } else { String::new() };
     [
         format!(
-            " requests {}/s   replies and events {}/s   {}B/s in   latency {:.2} ms (greatest {} ms){refused}",
+            " requests {}/s   replies and events {}/s   {}B/s in   latency {:.2} ms (max {} ms){refused}",
             amount(step.received_per_s),
             amount(step.sent_per_s),
             amount(step.bytes_received_per_s),
@@ -64,18 +64,18 @@ fn figure_lines(top: &Top, step: Step) -> [String; 3] {
             top.latency.max_ms
         ),
         format!(
-            " connections {}   sessions {}   requests in work {}   znodes {}",
+            " connections {}   sessions {}   outstanding requests {}   znodes {}",
             top.connections, top.sessions, top.outstanding, top.znodes
         ),
         format!(
-            " watches {} on {} paths   connections that have watched {}",
+            " watches {} on {} paths   connections with watches {}",
             top.watches.total, top.watches.paths, top.watches.connections
         ),
     ]
 }
 
 fn draw_chart(model: &Model, step: Step, frame: &mut Frame<'_>, area: Rect) {
-    let block = Block::bordered().title(format!(" requests each second: {} ", amount(step.received_per_s)));
+    let block = Block::bordered().title(format!(" requests per second: {} ", amount(step.received_per_s)));
     let width = usize::from(block.inner(area).width);
     // The newest at the right edge.
     let mut newest: Vec<_> = model.history().rev().take(width).collect();
@@ -96,14 +96,18 @@ fn draw_list(model: &Model, top: &Top, frame: &mut Frame<'_>, area: Rect) {
     }
     let rows = ranked(top, model.dimension()).by(model.measure());
     if rows.is_empty() {
-        let text = if top.talkers.half_life_ms == 0 { " not counted: topTalkers.enabled is false" } else { " nobody" };
+        let text = if top.talkers.half_life_ms == 0 {
+            " not counted: topTalkers.enabled is false"
+        } else {
+            " no recent requests"
+        };
         return frame.render_widget(Paragraph::new(text).dim(), area);
     }
     let cells = rows.iter().map(|row| {
         let figures = figures(row).map(|figure| Cell::from(right(&figure, 10)));
         Cells::new(std::iter::once(Cell::from(name(row))).chain(figures))
     });
-    let titles = ["requests/s", "bytes/s", "time/s", "sure to"].into_iter().zip([
+    let titles = ["requests/s", "bytes/s", "time/s", "max error"].into_iter().zip([
         Some(Measure::Requests),
         Some(Measure::Bytes),
         Some(Measure::Time),
@@ -208,7 +212,7 @@ pub fn text(model: &Model) -> String {
             }
             continue;
         }
-        let [a, b, c, d] = ["requests/s", "bytes/s", "time/s", "sure to"];
+        let [a, b, c, d] = ["requests/s", "bytes/s", "time/s", "max error"];
         put(&mut out, format_args!("\n{:<46}{a:>12}{b:>12}{c:>12}{d:>12}", dimension.name()));
         for row in ranked(top, dimension).by(model.measure()) {
             let [a, b, c, d] = figures(row);
@@ -306,10 +310,10 @@ pub mod tests {
             "zxid 0x1f",
             "requests 1.50k/s",
             "REFUSED 3.00/s",
-            "greatest 17 ms",
+            "max 17 ms",
             "connections 3",
             "sessions 4",
-            "requests in work 2",
+            "outstanding requests 2",
             "znodes 44",
             "watches 3 on 2 paths",
             "1 sessions",

@@ -28,25 +28,25 @@ use std::time::Duration;
                   OXKEEPER_ADMIN_AUTH='digest user:password'."
 )]
 pub struct Args {
-    /// Client port of the server; it must allow the four-letter word otop (4lw.commands.whitelist)
+    /// Client address of the server, host:port; 4lw.commands.whitelist must allow otop
     #[arg(default_value = "127.0.0.1:2181")]
     server: String,
-    /// Ask the admin server there instead, host:port
+    /// Query the admin server at this host:port instead
     #[arg(long)]
     admin: Option<String>,
-    /// Seconds between two looks
+    /// Seconds between samples
     #[arg(long, default_value_t = 1.0)]
     interval: f64,
-    /// What is listed first
+    /// The list to show first
     #[arg(long, value_enum, default_value_t = Dimension::Sessions)]
     by: Dimension,
-    /// What the list is sorted by
+    /// The column to sort by
     #[arg(long, value_enum, default_value_t = Sort::Requests)]
     sort: Sort,
-    /// Two looks, one answer, no terminal
+    /// Take two samples, print one report and exit
     #[arg(long)]
     once: bool,
-    /// How --once answers
+    /// Output format of --once
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
     /// As CLIENT_JVMFLAGS say

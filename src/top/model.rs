@@ -16,9 +16,9 @@ pub enum Dimension {
     Sessions,
     /// Client addresses.
     Addresses,
-    /// What clients have proven to be.
+    /// Authenticated identities.
     Identities,
-    /// Places in the tree.
+    /// Path prefixes.
     Prefixes,
     /// Operations.
     Operations,

@@ -22,7 +22,7 @@ pub fn bind(host: &str, port: u16) -> Result<Bound, Refused> {
         let address = place_of(&listener, address.ip())?;
         Ok((listener, address))
     };
-    let mut failure = io::Error::other("the host has no address");
+    let mut failure = io::Error::other("cannot resolve the host name");
     for address in look_up(host, port) {
         match open(address) {
             Ok(bound) => return Ok(bound),
@@ -40,7 +40,10 @@ mod tests {
     fn localhost_is_where_java_has_it() {
         assert_eq!(bind("localhost", 0).unwrap().1.ip().to_string(), "127.0.0.1");
         assert!(
-            bind("nobody.invalid", 0).unwrap_err().to_string().ends_with("nobody.invalid:0: the host has no address")
+            bind("nobody.invalid", 0)
+                .unwrap_err()
+                .to_string()
+                .ends_with("nobody.invalid:0: cannot resolve the host name")
         );
     }
 }

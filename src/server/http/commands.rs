@@ -23,7 +23,7 @@ pub(super) async fn answer(State(shared): State<Arc<Shared>>, request: Request) 
     let path = request.uri().path();
     let below =
         path.strip_prefix(shared.settings.command_url.as_str()).filter(|rest| rest.is_empty() || rest.starts_with('/'));
-    let Some(below) = below else { return text(StatusCode::NOT_FOUND, "there is nothing here\n") };
+    let Some(below) = below else { return text(StatusCode::NOT_FOUND, "not found\n") };
     let post = match *request.method() {
         Method::GET | Method::HEAD => false,
         Method::POST => true,
@@ -42,7 +42,7 @@ pub(super) async fn answer(State(shared): State<Arc<Shared>>, request: Request) 
 const ALLOWED: &str = "GET, HEAD, POST, OPTIONS";
 
 fn not_allowed(allowed: &'static str) -> Response {
-    (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)], "the method is not allowed here\n").into_response()
+    (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)], "method not allowed\n").into_response()
 }
 
 /// The names of all commands as links. The original names no content type, and so does this.
@@ -73,7 +73,7 @@ async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -
     if command.work != Work::Answer {
         let Some(running) = serving else { return document(absent, &json::not_serving(called)) };
         if let Err((status, why)) = authorize(shared, running, &request) {
-            tracing::warn!(command = command.name, why, "a command of the admin server is refused");
+            tracing::warn!(command = command.name, why, "rejected an admin command");
             return document(status, &json::refusal(called, why));
         }
     }

@@ -38,7 +38,7 @@ pub async fn accept(listener: TcpListener, limits: Connections, idle: Option<Dur
             // IPv4 callers of a dual-stack socket are IPv4 callers.
             Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
             Err(error) => {
-                tracing::debug!(%error, "a connection to the admin server was not accepted");
+                tracing::debug!(%error, "accept failed on the admin port");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
@@ -67,7 +67,7 @@ pub async fn accept(listener: TcpListener, limits: Connections, idle: Option<Dur
             builder.max_buf_size(HEAD_MAX).max_headers(HEADERS_MAX).timer(TokioTimer::new());
             builder.header_read_timeout(idle.unwrap_or(Duration::from_secs(3600)));
             if let Err(error) = builder.serve_connection(TokioIo::new(socket), service).await {
-                tracing::debug!(%peer, %error, "a connection to the admin server ends");
+                tracing::debug!(%peer, %error, "a connection to the admin server failed");
             }
             drop(place);
         });

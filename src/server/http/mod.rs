@@ -153,19 +153,21 @@ impl AdminServer {
         }
         if config.admin_force_https {
             tracing::error!(
-                "admin.forceHttps is set, and TLS comes with a later version: the admin server stays off rather than \
-                 answer in the clear"
+                "admin.forceHttps is set, but the admin server does not support TLS: it is disabled, so that it does not \
+                 serve plain HTTP"
             );
             return Ok(None);
         }
         if config.admin_port_unification {
-            tracing::warn!("admin.portUnification is set, and TLS comes with a later version: only HTTP is answered");
+            tracing::warn!(
+                "admin.portUnification is set, but the admin server does not support TLS: it serves only plain HTTP"
+            );
         }
         let bound = address::bind(&config.admin_server_address, config.admin_server_port);
         let (listener, address) = match bound {
             Ok(bound) => bound,
             Err(error) if config.is_quorum() || config.is_embedded_admin_port() => {
-                tracing::warn!(%error, "the admin server is off");
+                tracing::warn!(%error, "continuing without the admin server");
                 return Ok(None);
             }
             Err(error) => return Err(ServerError::Admin(error)),
@@ -195,7 +197,7 @@ impl AdminServer {
             });
             runtime.shutdown_background();
         })?;
-        tracing::info!(%address, url = config.admin_command_url, "admin server");
+        tracing::info!(%address, url = config.admin_command_url, "admin server started");
         Ok(Some(AdminServer { shared, address, end }))
     }
 

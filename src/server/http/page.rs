@@ -39,8 +39,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
                       img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
 /// Said to who asks for a node and could be no client.
-const NO_VISITOR: &str = "nodes are shown to those who could be clients without a certificate, and by the way you came nobody \
-                          can: admin.page.enabled=true in zoo.cfg shows them all the same\n";
+const NO_VISITOR: &str = "znodes are hidden because the server has no plain-text client port on this address; \
+                          set admin.page.enabled=true in zoo.cfg to show them\n";
 
 /// Files of the page: address, type, content.
 const FILES: [(&str, &str, &str); 5] = [
@@ -103,7 +103,7 @@ async fn report(
 }
 
 fn not_loaded() -> Response {
-    text(StatusCode::SERVICE_UNAVAILABLE, "the data is being loaded\n")
+    text(StatusCode::SERVICE_UNAVAILABLE, "the server is loading its data\n")
 }
 
 /// The fields of a command, of a view that has its parts.

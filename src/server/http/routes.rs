@@ -25,8 +25,7 @@ pub struct Peer {
 }
 
 /// Said to who is led astray.
-pub(super) const ASTRAY: &str =
-    "callers on the server's own machine are answered by its own names alone: ask localhost, or by its address";
+pub(super) const ASTRAY: &str = "Host header rejected to prevent DNS rebinding: on the server's own machine, use localhost, its host name or an IP address";
 
 /// Whether a browser on this machine may have been led here by a website whose name means this machine now (DNS rebinding): to
 /// the browser the answers are that site's. Tools need not name a host.
@@ -61,16 +60,16 @@ async fn ready(State(shared): State<Arc<Shared>>) -> Response {
     match (shared.serving(), shared.running.get()) {
         (Some(_), _) => text(StatusCode::OK, "ok\n"),
         (None, Some(_)) => {
-            text(StatusCode::SERVICE_UNAVAILABLE, "not serving: there is no leader, or the server ends\n")
+            text(StatusCode::SERVICE_UNAVAILABLE, "not serving: there is no leader, or the server is shutting down\n")
         }
-        (None, None) => text(StatusCode::SERVICE_UNAVAILABLE, "not serving: the data is being loaded\n"),
+        (None, None) => text(StatusCode::SERVICE_UNAVAILABLE, "not serving: the server is loading its data\n"),
     }
 }
 
 /// What the port of metrics shows, whichever provider is configured.
 async fn metrics(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) -> Response {
     let Some(running) = shared.running.get() else {
-        return text(StatusCode::SERVICE_UNAVAILABLE, "nothing is counted yet: the data is being loaded\n");
+        return text(StatusCode::SERVICE_UNAVAILABLE, "no metrics yet: the server is loading its data\n");
     };
     let names = scrape::names(query.as_deref().unwrap_or(""));
     ([(header::CONTENT_TYPE, prometheus::CONTENT_TYPE)], body(running.monitor.scrape(names).await)).into_response()

@@ -25,14 +25,14 @@ impl Keytab {
     /// Its keys, newest first.
     pub fn current(&self) -> Arc<[Key]> {
         self.load().unwrap_or_else(|why| {
-            tracing::error!(why, "the keytab cannot be read; the keys from before count");
+            tracing::error!(why, "cannot reload the keytab; keeping the previous keys");
             let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
             read.as_ref().map_or_else(|| [].into(), |(_, keys)| keys.clone())
         })
     }
 
     fn load(&self) -> Result<Arc<[Key]>, String> {
-        let flawed = |error: std::io::Error| format!("the keytab {}: {error}", self.path.display());
+        let flawed = |error: std::io::Error| format!("cannot read the keytab {}: {error}", self.path.display());
         let changed = std::fs::metadata(&self.path).and_then(|file| file.modified()).map_err(flawed)?;
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, keys)) = read.as_ref().filter(|(at, _)| *at == changed) {
@@ -47,13 +47,13 @@ impl Keytab {
 /// The keys of a principal in a keytab, newest first. To Java it does not matter which letters are capitals.
 fn keys_in(bytes: &[u8], principal: &str, path: &Path) -> Result<Arc<[Key]>, String> {
     let path = path.display();
-    let entries = entries(bytes).ok_or_else(|| format!("{path} is no keytab, or a damaged one"))?;
+    let entries = entries(bytes).ok_or_else(|| format!("{path} is not a keytab, or is damaged"))?;
     let (mut fitting, others): (Vec<_>, Vec<_>) =
         entries.into_iter().partition(|entry| entry.principal.eq_ignore_ascii_case(principal));
     if fitting.is_empty() {
         let mut others: Vec<_> = others.into_iter().map(|entry| entry.principal).collect();
         others.dedup();
-        return Err(format!("{path} has no key of {principal}, but of {}", others.join(", ")));
+        return Err(format!("{path} has no key for {principal}; it has keys for {}", others.join(", ")));
     }
     fitting.sort_by_key(|entry| std::cmp::Reverse(entry.version));
     Ok(fitting.into_iter().map(|entry| entry.key).collect())
@@ -131,7 +131,7 @@ pub(super) mod tests {
             keys_in(&file, principal, "k".as_ref()).map(|keys| keys.iter().map(|key| key.bytes[0]).collect())
         };
         assert_eq!(keys("zookeeper/h@A.COM"), Ok(vec![1, 2]));
-        assert!(keys("x@A.COM").unwrap_err().contains("but of zookeeper/h@A.COM, bob@A.COM"));
+        assert!(keys("x@A.COM").unwrap_err().contains("keys for zookeeper/h@A.COM, bob@A.COM"));
         for length in 0..file.len() {
             let _ = keys_in(&file[..length], "x@A.COM", "k".as_ref());
         }

@@ -32,14 +32,14 @@ fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, String), Serv
     let conf = Krb5Conf::read(file);
     let realm = config.krb5_realm.as_deref().or_else(|| conf.default_of("default_realm"));
     if realm.is_none() && config.require_kerberos_config {
-        return Err(refused(format!("{} names no default_realm (requireKerberosConfig)", file.display())));
+        return Err(refused(format!("{} has no default_realm, which requireKerberosConfig requires", file.display())));
     }
     let realm = realm.unwrap_or_default().to_owned();
     let path = module.options.get("keyTab").map(String::as_str).or_else(|| conf.default_of("default_keytab_name"));
-    let path = path.ok_or_else(|| refused("the login module has no option keyTab"))?;
+    let path = path.ok_or_else(|| refused("the JAAS login module needs the option keyTab"))?;
     // Without one, a ticket for any other service that has a key here would do. The login of the original fails.
     let principal = module.options.get("principal").filter(|principal| *principal != "*");
-    let unnamed = || refused("the option principal has to name the service, as zookeeper/host@REALM");
+    let unnamed = || refused("the JAAS option principal must name the service, for example zookeeper/host@REALM");
     let principal = principal.ok_or_else(unnamed)?;
     let principal = if principal.contains('@') { principal.clone() } else { format!("{principal}@{realm}") };
     let path =
@@ -53,8 +53,8 @@ pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, Ser
     let (names, removes) =
         (&config.kerberos_auth_to_local, (config.kerberos_remove_host, config.kerberos_remove_realm));
     let names = NameRules::new(names, realm, removes.0, removes.1)
-        .map_err(|rule| refused(format!("security.auth_to_local makes no sense from here on: {rule}")))?;
-    tracing::info!(keytab = %keytab.path.display(), keys = keytab.current().len(), "clients may log in by Kerberos");
+        .map_err(|rule| refused(format!("invalid rule in security.auth_to_local, starting at: {rule}")))?;
+    tracing::info!(keytab = %keytab.path.display(), keys = keytab.current().len(), "Kerberos authentication is enabled");
     Ok(Mechanism::Kerberos { world: Arc::new(World(keytab)), names })
 }
 

@@ -68,7 +68,7 @@ pub struct Tickets {
 enum Failure {
     #[error(transparent)]
     Denied(#[from] Denial),
-    #[error("no KDC answers by TCP: {0}")]
+    #[error("no KDC is reachable over TCP: {0}")]
     Unreached(String),
 }
 
@@ -89,7 +89,7 @@ impl Tickets {
         let (service, of) = service.split_once('@').unwrap_or((service, &realm));
         if of != realm {
             let own = &keytab.principal;
-            return Err(refused(format!("quorum.auth.kerberos.servicePrincipal must be of the same realm as {own}")));
+            return Err(refused(format!("quorum.auth.kerberos.servicePrincipal must be in the same realm as {own}")));
         }
         let tickets = Tickets {
             service: service.to_owned(),
@@ -103,7 +103,7 @@ impl Tickets {
         if tickets.kdcs().is_empty() {
             let (file, realm) = (config.krb5_config_file.display(), &tickets.realm);
             return Err(refused(format!(
-                "members need a KDC, and DNS is not asked for one: name it in {file}, as `kdc = host` of {realm} in [realms]"
+                "quorum authentication needs a KDC, and DNS discovery is not supported: add `kdc = host` for {realm} under [realms] in {file}"
             )));
         }
         Ok(tickets)
@@ -159,12 +159,12 @@ impl Tickets {
         let own = self.principal();
         let kept = match self.grant(&mut login, service) {
             Ok(ticket) => {
-                tracing::info!(seconds = ticket.until_s - now_s(), "{own} has a ticket for {service}");
+                tracing::info!(seconds = ticket.until_s - now_s(), "{own} obtained a ticket for {service}");
                 let due_s = now_s().midpoint(ticket.until_s);
                 Kept { asked: Instant::now(), pause: PAUSE, ticket: Ok(ticket), due_s, refused: false }
             }
             Err(failure) => {
-                let why = format!("{own} gets no ticket for {service}: {failure}");
+                let why = format!("{own} cannot obtain a ticket for {service}: {failure}");
                 let pause = before.as_ref().map_or(PAUSE, |before| PAUSE_MAX.min(2 * before.pause));
                 if before.as_ref().is_none_or(|before| before.pause < pause || before.asked.elapsed() >= PAUSE_MAX) {
                     tracing::warn!("{why}");
@@ -222,7 +222,7 @@ impl Tickets {
         let (mut kdcs, mut silent) = (self.kdcs(), Vec::new());
         kdcs.sort_by_key(|kdc| Some(kdc) != login.answering.as_ref());
         for (host, port) in kdcs {
-            let mut why = "its name is not known".to_owned();
+            let mut why = "cannot resolve the host name".to_owned();
             for address in look_up(&host, port) {
                 match talk(address, &request.message).map(|reply| request.read(&reply)) {
                     Ok(Err(denial)) if denial.is_of_kdc() => why = denial.to_string(),
@@ -242,7 +242,7 @@ impl Tickets {
 /// A message and its reply, each behind its length (RFC 4120, 7.2.2).
 fn talk(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
     let deadline = Instant::now() + PATIENCE;
-    let late = || io::Error::other(format!("no answer within {PATIENCE:?}"));
+    let late = || io::Error::other(format!("no response within {PATIENCE:?}"));
     let mut socket = TcpStream::connect_timeout(&address, PATIENCE)?;
     socket.set_write_timeout(Some(PATIENCE))?;
     socket.write_all(&[&(message.len() as u32).to_be_bytes(), message].concat())?;

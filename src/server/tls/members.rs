@@ -93,7 +93,7 @@ impl Members {
             return Ok(socket);
         }
         if !speaks_tls {
-            let why = "it does not speak TLS: sslQuorum=true belongs on every member, and portUnification=true until all have it";
+            let why = "the peer does not use TLS: set sslQuorum=true on every member, with portUnification=true during the change";
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         let address = socket.peer_addr()?.ip();
@@ -133,7 +133,7 @@ impl Members {
                 {
                     tracing::warn!(
                         %address, %error,
-                        "another member ends the connection: does it trust this one's certificate (ssl.quorum.keyStore.location)?"
+                        "quorum TLS connection failed; check that the peer trusts this server's certificate (ssl.quorum.keyStore.location)"
                     );
                 }
                 let _ = said.shutdown().await;

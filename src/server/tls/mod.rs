@@ -27,11 +27,13 @@ async fn reload(files: Vec<PathBuf>, mut take_up: impl FnMut() -> Result<(), sup
         let is_news = refused.replace(now.clone()) != Some(now.clone());
         match take_up() {
             Ok(()) => {
-                tracing::info!("the key and trust stores have changed: new connections use them");
+                tracing::info!("reloaded the key store and trust store; new connections use them");
                 known = now;
             }
             // Somebody may still write it: it is tried again.
-            Err(error) if is_news => tracing::warn!(%error, "the changed stores are not taken up"),
+            Err(error) if is_news => {
+                tracing::warn!(%error, "cannot reload the changed key store or trust store; keeping the previous ones")
+            }
             Err(_) => {}
         }
     }

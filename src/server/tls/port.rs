@@ -267,11 +267,11 @@ impl Shared {
         let error = match secured {
             Ok(Ok(secured)) => return self.hand_over(socket, peer, place, Some(secured)),
             Ok(Err(error)) => error,
-            Err(_) => io::Error::other("it takes too long"),
+            Err(_) => io::Error::other("timed out"),
         };
         // Probes only look whether the port is open.
         if error.kind() != io::ErrorKind::UnexpectedEof {
-            tracing::warn!(%peer, why = %error, "closing: the TLS handshake failed");
+            tracing::warn!(%peer, why = %error, "closing the connection: the TLS handshake failed");
         }
         self.reactors.pipeline.auth_failed.fetch_add(1, Ordering::Relaxed);
         count(metrics::UNSUCCESSFUL_HANDSHAKE);
@@ -280,7 +280,7 @@ impl Shared {
     fn hand_over(&self, socket: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {
         match socket.into_std() {
             Ok(socket) => self.reactors.give(Arrival { socket, peer, place, secured }),
-            Err(error) => tracing::warn!(%peer, %error, "closing: the socket cannot be served"),
+            Err(error) => tracing::warn!(%peer, %error, "closing the connection: cannot register the socket"),
         }
     }
 }
