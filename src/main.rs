@@ -99,7 +99,7 @@ fn complain(text: &str) {
 
 fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
     oxkeeper::dev::end_with_parent();
-    log_to_stdout();
+    oxkeeper::log_to_stdout();
     take_descriptors();
     oxkeeper::signals::answer_quit();
     let ending = Ending::watch();
@@ -191,16 +191,6 @@ fn run(server: Server, ending: &Ending) -> Result<u8, ServerError> {
     ending.state().close = Some(Box::new(server.closer()));
     server.wait()?;
     Ok(ending.state().code)
-}
-
-fn log_to_stdout() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("OXKEEPER_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).log_internal_errors(false);
-    match std::env::var("OXKEEPER_LOG_FORMAT").as_deref() {
-        Ok("json") => builder.json().init(),
-        _ => builder.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stdout())).init(),
-    }
 }
 
 #[cfg(test)]

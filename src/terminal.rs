@@ -1,6 +1,6 @@
 //! Escapes control characters in output that goes to a terminal. Clients choose znode data and ACL ids, and an escape
 //! sequence in them could rewrite the operator's screen or clipboard. Output to a pipe or a file stays byte for byte what
-//! Apache ZooKeeper's tools print. Depends on no other module.
+//! Apache ZooKeeper's tools print. `printable` defines the characters.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -43,7 +43,7 @@ impl<W: Write> Write for TerminalSafe<W> {
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {
-        if c.is_control() && !matches!(c, '\t' | '\n') && !text[at..].starts_with("\r\n") {
+        if crate::printable::is_unsafe(c) && !matches!(c, '\t' | '\n') && !text[at..].starts_with("\r\n") {
             escaped.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {
             escaped.push(c);
