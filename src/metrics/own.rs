@@ -32,22 +32,22 @@ macro_rules! own {
 
 own! {
     COMMIT_SECONDS = "oxkeeper_commit_seconds", Histogram, "",
-        "Time from the moment a write of a client of this server gets its zxid (on a follower: is sent to the leader) until it is applied here";
-    FSYNC_SECONDS = "oxkeeper_fsync_seconds", Histogram, "", "Time to append a group of transactions to the log and to sync it";
+        "Time from proposing a local client's write (on a follower or observer: forwarding it) until this server applies it";
+    FSYNC_SECONDS = "oxkeeper_fsync_seconds", Histogram, "", "Time to append a group of transactions to the transaction log and fsync it";
     GATE_WAIT_SECONDS = "oxkeeper_gate_wait_seconds", Histogram, "side",
-        "Time that a visit of the tree waits: of readers for the writer, of the writer for readers";
+        "Time that readers and the writer wait for the tree lock";
     QUEUE_LENGTH = "oxkeeper_queue_length", Gauge, "queue",
-        "What waits: writes for their commit, records for the log, deliveries for the reactors, requests in the lanes of connections";
-    LOG_BYTES_TOTAL = "oxkeeper_log_bytes_total", Counter, "", "Bytes that were made durable in transaction logs";
-    REFUSED_TOTAL = "oxkeeper_refused_total", Counter, "limit", "Requests refused: for a budget of memory or disk, or above a rate";
+        "Length of internal queues: uncommitted writes, records to be logged, deliveries to client threads, and requests queued on connections";
+    LOG_BYTES_TOTAL = "oxkeeper_log_bytes_total", Counter, "", "Bytes made durable in transaction logs";
+    REFUSED_TOTAL = "oxkeeper_refused_total", Counter, "limit", "Requests rejected by a memory or disk budget, or by a rate limit";
     AUTH_REFUSED_TOTAL = "oxkeeper_auth_refused_total", Counter, "",
-        "Identities that clients could not prove: by digest, by SASL, or of another ensemble";
+        "Failed client authentications: digest, SASL, or a wrong ensemble name";
     ZXIDS_LEFT = "oxkeeper_zxids_left", Gauge, "",
-        "Zxids left in this epoch; at none, a leader stands down for a new epoch, and clients wait for an election";
-    SCRAPE_SECONDS = "oxkeeper_scrape_seconds", Gauge, "", "Time to gather these readings";
-    HEAP_BYTES = "oxkeeper_heap_bytes", Gauge, "state", "Memory of the allocator: what it has handed out, and the pages in use for that";
-    THREADS = "oxkeeper_threads", Gauge, "", "Threads of this process";
-    BUILD_INFO = "oxkeeper_build_info", Gauge, "version", "Always 1; the label tells the version";
+        "Zxids left in this epoch; at 0 the leader steps down, and an election starts a new epoch";
+    SCRAPE_SECONDS = "oxkeeper_scrape_seconds", Gauge, "", "Time taken to collect these metrics";
+    HEAP_BYTES = "oxkeeper_heap_bytes", Gauge, "state", "Heap memory: allocated bytes, and bytes in the allocator's active pages";
+    THREADS = "oxkeeper_threads", Gauge, "", "Number of threads in this process";
+    BUILD_INFO = "oxkeeper_build_info", Gauge, "version", "Always 1; the label holds the Oxkeeper version";
 }
 
 impl Own {
