@@ -1,6 +1,7 @@
 //! The machine and the account a server runs with, as `envi` shows them. The keys are the original's; those that name a
 //! Java machine have no value here.
 
+use super::memory::{Memory, kilobytes};
 use super::version;
 use std::path::Path;
 
@@ -31,7 +32,7 @@ pub struct Facts {
     pub temporary_dir: Option<String>,
     /// Memory that could be had, bytes.
     pub memory_free: u64,
-    /// Memory of the machine, bytes.
+    /// The most memory that this process can have, bytes.
     pub memory_max: u64,
     /// Memory this process has, bytes.
     pub memory_total: u64,
@@ -70,7 +71,7 @@ impl Environment {
     pub fn of_this_process() -> Self {
         let variable = |name| std::env::var(name).ok();
         let shown = |path: &Path| path.display().to_string();
-        let memory = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let memory = Memory::of_this_process();
         let process = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         Environment::new(Facts {
             host_name: host_name(),
@@ -79,22 +80,16 @@ impl Environment {
             user_home: variable("HOME"),
             user_dir: std::env::current_dir().ok().map(|path| shown(&path)),
             temporary_dir: Some(shown(&std::env::temp_dir())),
-            memory_free: kilobytes(&memory, "MemAvailable:") << 10,
-            memory_max: memory_of_machine().unwrap_or(0),
-            memory_total: kilobytes(&process, "VmRSS:") << 10,
+            memory_free: memory.available.unwrap_or(0),
+            memory_max: memory.limit.unwrap_or(0),
+            memory_total: kilobytes(&process, "VmRSS:").unwrap_or(0),
         })
     }
 }
 
-/// Memory that could be had, bytes; 0 where the system does not say.
+/// Memory that this process can still allocate within its limits, bytes; 0 where the system does not say.
 pub fn memory_available() -> u64 {
-    kilobytes(&std::fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemAvailable:") << 10
-}
-
-/// All memory of this machine, bytes, if the system says it.
-pub(super) fn memory_of_machine() -> Option<u64> {
-    let memory = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    Some(kilobytes(&memory, "MemTotal:") << 10).filter(|bytes| *bytes > 0)
+    Memory::of_this_process().available.unwrap_or(0)
 }
 
 /// The name of this machine.
@@ -105,12 +100,6 @@ pub fn host_name() -> Option<String> {
 fn first_line(file: &str) -> Option<String> {
     let text = std::fs::read_to_string(file).ok()?;
     text.lines().next().map(str::to_owned)
-}
-
-/// The number behind a name in a file of `name: number kB` lines; 0 if it is not there.
-fn kilobytes(text: &str, name: &str) -> u64 {
-    let line = text.lines().find_map(|line| line.strip_prefix(name));
-    line.and_then(|rest| rest.split_whitespace().next()).and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
 /// As Java names the system.
@@ -133,13 +122,6 @@ fn os_arch() -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn memory_is_read_from_its_line() {
-        let text = "MemTotal:       16315412 kB\nMemAvailable:    1024 kB\n";
-        assert_eq!(kilobytes(text, "MemAvailable:"), 1024);
-        assert_eq!(kilobytes(text, "VmRSS:"), 0);
-    }
 
     #[test]
     fn this_process_has_an_environment() {

@@ -1,8 +1,7 @@
 //! This process as the system and the allocator see it, in the families that the original's exporter has for it
 //! (`io.prometheus.client.hotspot.StandardExports`, `MemoryPoolsExports`, `ThreadExports`).
 
-use super::environment::memory_of_machine;
-use std::path::Path;
+use super::memory::Memory;
 use tikv_jemalloc_ctl::{epoch, stats};
 
 /// Families that the original's exporter has and this server has not.
@@ -77,7 +76,7 @@ impl Process {
         let mut process = Process {
             open_fds: open_fds(),
             max_fds: max_fds(&read("limits")),
-            heap_max: memory_max(Path::new("/sys/fs/cgroup"), &read("cgroup"), memory_of_machine()),
+            heap_max: Memory::of_this_process().limit,
             ..of_stat(&read("stat"), ticks, rustix::param::page_size() as u64, boot)
         };
         // Its statistics are those of its last epoch.
@@ -142,45 +141,9 @@ fn max_fds(limits: &str) -> u64 {
     soft.map_or(0, |soft| soft.parse().unwrap_or(u64::MAX))
 }
 
-/// What the machine has, or less where a control group of this process allows less: a group's limit holds for those in it.
-fn memory_max(root: &Path, groups: &str, machine: Option<u64>) -> Option<u64> {
-    let mut least = machine;
-    for line in groups.lines() {
-        let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", group] => (root.to_owned(), "memory.max", group),
-            [_, "memory", group] => (root.join("memory"), "memory.limit_in_bytes", group),
-            _ => continue,
-        };
-        let group = root.join(group.trim_start_matches('/'));
-        for folder in group.ancestors().take_while(|folder| folder.starts_with(&root)) {
-            let limit = std::fs::read_to_string(folder.join(file)).ok().and_then(|limit| limit.trim().parse().ok());
-            least = least.into_iter().chain(limit).min();
-        }
-    }
-    least
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_least_limit_of_memory_counts() {
-        let root = tempfile::tempdir().unwrap();
-        let write = |file: &str, limit: &str| {
-            let file = root.path().join(file);
-            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-            std::fs::write(file, limit).unwrap();
-        };
-        let max = |groups| memory_max(root.path(), groups, Some(9_000));
-        write("system/memory.max", "7000\n");
-        write("system/zookeeper/memory.max", "max\n");
-        assert_eq!(max("0::/system/zookeeper\n"), Some(7_000));
-        assert_eq!((max("0::/\n"), max("")), (Some(9_000), Some(9_000)));
-        // Of version 1; a container sees its own group at the root.
-        write("memory/memory.limit_in_bytes", "5000\n");
-        assert_eq!(max("3:cpu:/a\n2:memory:/docker/a\n"), Some(5_000));
-    }
 
     #[test]
     fn the_numbers_stand_behind_the_name() {

@@ -11,6 +11,7 @@ mod query;
 mod restore;
 mod routes;
 mod snapshot;
+mod upload;
 
 #[cfg(test)]
 mod tests;

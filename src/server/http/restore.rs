@@ -3,16 +3,12 @@
 
 use super::Shared;
 use super::commands::document;
-use crate::admin::environment::memory_available;
+use super::upload;
 use crate::admin::json::{self, Fields};
+use crate::admin::memory::Memory;
 use crate::admin::{Command, View};
-use crate::engine::Replay;
 use crate::metrics;
 use crate::proto::Zxid;
-use crate::proto::acl::Acl;
-use crate::proto::txn::{TxnDigest, TxnRecord};
-use crate::store::{BadSnapshot, Compression, Decompress, NodeRefused, Restore, SnapshotNode, read_snapshot};
-use crate::tree::{OwnerRules, Tree};
 use axum::body::{Body, Bytes};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
@@ -27,10 +23,29 @@ const PIECES_MAX: usize = 8;
 /// Bytes that a sender must manage in each [`PACE_TIME`], or it is cut off.
 const PACE_BYTES: u64 = 256 << 10;
 const PACE_TIME: Duration = Duration::from_secs(30);
-/// A tree takes up to so many times the bytes of its snapshot.
-const TREE_SIZE_RATIO: u64 = 3;
-/// What may be restored whatever the system says of its memory.
-const BYTES_MIN: u64 = 64 << 20;
+/// The share of the available memory that a restore may use; the rest stays for the clients.
+const MEMORY_PERCENT_MAX: u64 = 66;
+/// The available memory that is assumed where the system does not say.
+const MEMORY_UNKNOWN_BYTES: u64 = 256 << 20;
+/// Longer reasons for a refusal are cut.
+const ERROR_CHARS_MAX: usize = 1000;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Runs a job on the one restore thread of the process. Concurrent restores would each count on the same free memory,
+/// and a new thread might get another allocator arena and not reuse what the last restore has freed.
+fn enqueue(job: Job) -> io::Result<()> {
+    static QUEUE: Mutex<Option<std::sync::mpsc::Sender<Job>>> = Mutex::new(None);
+    let mut queue = QUEUE.lock().unwrap_or_else(PoisonError::into_inner);
+    if queue.is_none() {
+        let (sender, jobs) = std::sync::mpsc::channel::<Job>();
+        std::thread::Builder::new().name("restore".into()).spawn(move || jobs.into_iter().for_each(|job| job()))?;
+        *queue = Some(sender);
+    }
+    queue.as_ref().and_then(|queue| queue.send(job).ok()).ok_or_else(|| io::Error::other(THREAD_ENDED))
+}
+
+const THREAD_ENDED: &str = "the restore thread has ended";
 
 /// One call in an interval (`RateLimiter`).
 #[derive(Debug)]
@@ -93,16 +108,16 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
     let (pieces, source) = mpsc::channel(PIECES_MAX);
     let (to, from) = oneshot::channel();
     let shared = shared.clone();
-    let spawned = std::thread::Builder::new().name("restore".into()).spawn(move || {
+    let queued = enqueue(Box::new(move || {
         let started = Instant::now();
         // Nobody waits any more when the caller hung up; what was whole is restored all the same.
         let _ = to.send(restore(&shared, source, started));
-    });
-    if let Err(error) = spawned {
+    }));
+    if let Err(error) = queued {
         return failed(&error.to_string());
     }
     pass_on(&mut body, pieces).await;
-    match from.await.unwrap_or_else(|_| Err("the thread of the restore is gone".into())) {
+    match from.await.unwrap_or_else(|_| Err(THREAD_ENDED.into())) {
         Ok(zxid) => {
             let mut fields = Fields::new();
             fields.insert("last_zxid".into(), zxid.0.into());
@@ -143,10 +158,11 @@ async fn pass_on(body: &mut Body, pieces: mpsc::Sender<io::Result<Bytes>>) {
 
 fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: Instant) -> Result<Zxid, String> {
     let Some(running) = shared.running.get() else { return Err("the server is not loaded".into()) };
-    let limit = (memory_available() / TREE_SIZE_RATIO).max(BYTES_MIN);
+    let limit = Memory::of_this_process().available.unwrap_or(MEMORY_UNKNOWN_BYTES) / 100 * MEMORY_PERCENT_MAX;
     let pieces = Pieces { source, piece: Bytes::new() };
-    let restored = read(pieces, limit, running.owners, running.digest);
-    let put = restored.map_err(|error| error.to_string()).and_then(|tree| {
+    let restored = upload::read(pieces, limit, running.owners, running.digest);
+    // The error may quote a path of any length.
+    let put = restored.map_err(|error| error.to_string().chars().take(ERROR_CHARS_MAX).collect()).and_then(|tree| {
         tracing::warn!(nodes = tree.node_count(), zxid = %tree.zxid(), "all data is replaced by a snapshot");
         running.snapshotter.restore(tree).map_err(|error| error.to_string())
     });
@@ -163,83 +179,6 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
         }
     }
     put
-}
-
-/// Reads a snapshot of at most `limit` bytes, compressed or not, into a new tree.
-pub(super) fn read(source: impl Read, limit: u64, owners: OwnerRules, digest: bool) -> Result<Tree, BadSnapshot> {
-    let mut source = source;
-    let mut head = [0; 8];
-    let refused = |why: String| BadSnapshot { offset: 0, why };
-    let mut filled = 0;
-    while filled < head.len() {
-        match source.read(&mut head[filled..]) {
-            Ok(0) => break,
-            Ok(count) => filled += count,
-            Err(error) => return Err(refused(error.to_string())),
-        }
-    }
-    let head = &head[..filled];
-    let compression = Compression::of_content(head);
-    let whole = Decompress::new(io::Cursor::new(head).chain(source), compression);
-    // One byte more than allowed shows that there is more.
-    let mut bounded = Bounded { source: whole, left: limit };
-    let mut replay = Restored { replay: Replay::new(Tree::new(owners, digest)), zxid: None };
-    replay.clear();
-    let summary = read_snapshot(&mut bounded, Zxid::ZERO, &mut replay)?;
-    let mut rest = [0; 1];
-    let more = bounded.read(&mut rest).map_err(|error| refused(error.to_string()))?;
-    if more > 0 || limit - bounded.left != summary.bytes {
-        return Err(BadSnapshot { offset: summary.bytes, why: "there is more behind its end".into() });
-    }
-    let Some(zxid) = replay.zxid else {
-        let why = "it does not say its last transaction: it was written without serializeLastProcessedZxid.enabled";
-        return Err(BadSnapshot { offset: summary.bytes, why: why.into() });
-    };
-    if replay.replay.digest_mismatches > 0 {
-        tracing::warn!(%zxid, "the digest of the restored data is another than its file says: it was written under load");
-    }
-    let mut tree = replay.replay.tree;
-    for path in tree.restore_done() {
-        tracing::error!(path, "the access list of this node is lost: only a super user may use it");
-    }
-    for session in tree.orphaned_sessions() {
-        tree.drop_ephemerals(session);
-    }
-    tree.set_zxid(zxid);
-    Ok(tree)
-}
-
-/// A snapshot without a file name: its transaction stands in it.
-struct Restored {
-    replay: Replay,
-    zxid: Option<Zxid>,
-}
-
-impl Restore for Restored {
-    fn clear(&mut self) {
-        self.replay.clear();
-    }
-
-    fn session(&mut self, id: i64, timeout_ms: i32) {
-        self.replay.session(id, timeout_ms);
-    }
-
-    fn acl(&mut self, key: i64, acl: Vec<Acl>) {
-        self.replay.acl(key, acl);
-    }
-
-    fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
-        self.replay.node(node)
-    }
-
-    fn snapshot_done(&mut self, _: Zxid, digest: Option<(Zxid, TxnDigest)>, last_zxid: Option<Zxid>) {
-        self.zxid = last_zxid.or(digest.map(|(zxid, _)| zxid)).filter(|zxid| zxid.0 >= 0);
-        self.replay.snapshot_done(self.zxid.unwrap_or_default(), digest, last_zxid);
-    }
-
-    fn replay(&mut self, record: &TxnRecord<'_>, body: &[u8]) {
-        self.replay.replay(record, body);
-    }
 }
 
 /// The body as the reading thread sees it.
@@ -259,19 +198,5 @@ impl Read for Pieces {
         let count = buffer.len().min(self.piece.len());
         buffer[..count].copy_from_slice(&self.piece.split_to(count));
         Ok(count)
-    }
-}
-
-/// Fails where more comes than allowed.
-struct Bounded<R> {
-    source: R,
-    left: u64,
-}
-
-impl<R: Read> Read for Bounded<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.source.read(buffer)? as u64;
-        self.left = self.left.checked_sub(count).ok_or_else(|| io::Error::other("it is larger than memory allows"))?;
-        Ok(count as usize)
     }
 }

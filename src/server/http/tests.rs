@@ -2,7 +2,7 @@
 
 use super::super::words::Viewer;
 use super::super::{Server, ServerError};
-use super::{AdminServer, restore};
+use super::{AdminServer, upload};
 use crate::admin::commands::named;
 use crate::admin::{Part, View};
 use crate::auth::Policy;
@@ -438,9 +438,9 @@ fn more_than_memory_allows_is_refused_while_it_comes() {
     let fixture = Fixture::start("");
     let good = snapshot_of(&fixture).body;
     let owners = OwnerRules { extended_types: false, emulate_353: false };
-    let read = |limit: usize| restore::read(&good[..], limit as u64, owners, true);
-    assert!(read(good.len()).is_ok());
-    let error = read(good.len() - 1).unwrap_err().to_string();
+    let read = |limit: usize| upload::read(&good[..], limit as u64, owners, true);
+    assert!(read(1 << 20).is_ok());
+    let error = read(good.len()).unwrap_err().to_string();
     assert!(error.contains("larger than memory allows"), "{error}");
 }
 

@@ -1,0 +1,160 @@
+//! How much memory this process may use: the least of what the machine, its cgroups and its resource limits allow.
+
+use rustix::process::{Resource, getrlimit};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// Memory in bytes; `None` where the system does not say.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Memory {
+    /// The most that the process can have.
+    pub(crate) limit: Option<u64>,
+    /// What it can still allocate.
+    pub(crate) available: Option<u64>,
+}
+
+/// The file names of one cgroup version.
+struct Cgroup {
+    limits: &'static [&'static str],
+    usage: &'static str,
+    /// The keys of `memory.stat` for the page cache, which counts as usage but can be reclaimed.
+    cache: [&'static str; 2],
+    default_mount: &'static str,
+}
+
+const V1: Cgroup = Cgroup {
+    limits: &["memory.limit_in_bytes"],
+    usage: "memory.usage_in_bytes",
+    cache: ["total_active_file", "total_inactive_file"],
+    default_mount: "/sys/fs/cgroup/memory",
+};
+const V2: Cgroup = Cgroup {
+    limits: &["memory.max", "memory.high"],
+    usage: "memory.current",
+    cache: ["active_file", "inactive_file"],
+    default_mount: "/sys/fs/cgroup",
+};
+
+impl Memory {
+    /// Asks the system. Reads a few small files.
+    pub(crate) fn of_this_process() -> Self {
+        let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
+        Self::of(read, getrlimit(Resource::As).current, getrlimit(Resource::Data).current)
+    }
+
+    fn of(read: impl Fn(&Path) -> String, address_space_max: Option<u64>, data_max: Option<u64>) -> Self {
+        let [machine, status, groups, mounts] = ["meminfo", "self/status", "self/cgroup", "self/mountinfo"]
+            .map(|name| read(&Path::new("/proc").join(name)));
+        let mut memory =
+            Memory { limit: kilobytes(&machine, "MemTotal:"), available: kilobytes(&machine, "MemAvailable:") };
+        memory.restrict(address_space_max, kilobytes(&status, "VmSize:"));
+        memory.restrict(data_max, kilobytes(&status, "VmData:"));
+        for (version, dir) in cgroup_directories(&groups, &mounts) {
+            let number = |name: &str| read(&dir.join(name)).trim().parse::<u64>().ok();
+            let stat = read(&dir.join("memory.stat"));
+            // Version 1 also shows the limit of ancestors that a container cannot see.
+            let limits = version.limits.iter().filter_map(|name| number(name));
+            let limit = limits.chain(field(&stat, "hierarchical_memory_limit")).min();
+            let cache: u64 = version.cache.iter().filter_map(|key| field(&stat, key)).sum();
+            let used = number(version.usage).map(|used| used.saturating_sub(cache));
+            memory.restrict(limit, used.or(kilobytes(&status, "VmRSS:")));
+        }
+        memory
+    }
+
+    fn restrict(&mut self, limit: Option<u64>, used: Option<u64>) {
+        let left = limit.map(|limit| limit.saturating_sub(used.unwrap_or(0)));
+        self.limit = self.limit.into_iter().chain(limit).min();
+        self.available = self.available.into_iter().chain(left).min();
+    }
+}
+
+/// The directories of this process's memory cgroups and of their visible ancestors, whose limits hold too.
+fn cgroup_directories(groups: &str, mounts: &str) -> Vec<(&'static Cgroup, PathBuf)> {
+    let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
+    let mut directories = Vec::new();
+    for line in groups.lines() {
+        let (version, file_system, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => (&V2, "cgroup2", Path::new(group)),
+            [_, controllers, group] if has_memory(controllers) => (&V1, "cgroup", Path::new(group)),
+            _ => continue,
+        };
+        // A line of mountinfo: id, parent, device, root, mount point, ..., "-", type, source, options.
+        let mounted = mounts.lines().filter_map(|line| {
+            let (mount, source) = line.split_once(" - ")?;
+            let (mut mount, mut source) = (mount.split(' '), source.split(' '));
+            let is_ours = source.next()? == file_system && (file_system == "cgroup2" || has_memory(source.nth(1)?));
+            is_ours.then_some((mount.nth(3)?, mount.next()?))
+        });
+        for (root, mount_point) in mounted.chain([("/", version.default_mount)]).collect::<BTreeSet<_>>() {
+            let below = group.strip_prefix(root).unwrap_or(Path::new(""));
+            directories.extend(below.ancestors().map(|below| (version, Path::new(mount_point).join(below))));
+        }
+    }
+    directories
+}
+
+/// The number after `key` in a file of `key number` lines.
+fn field(text: &str, key: &str) -> Option<u64> {
+    let mut lines = text.lines().map(str::split_whitespace);
+    lines.find_map(|mut words| if words.next()? == key { words.next()?.parse().ok() } else { None })
+}
+
+/// The same for `key number kB` lines, in bytes.
+pub(super) fn kilobytes(text: &str, key: &str) -> Option<u64> {
+    field(text, key).map(|kilobytes| kilobytes << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limit and the available bytes, on a machine with 100 kB of which 80 kB are available.
+    fn memory(files: &[(&str, &str)], address_space_max: Option<u64>) -> (u64, u64) {
+        let machine = [
+            ("/proc/meminfo", "MemTotal:  100 kB\nMemAvailable:  80 kB\n"),
+            ("/proc/self/status", "VmSize:\t4 kB\nVmRSS:\t1 kB\n"),
+        ];
+        let read = |path: &Path| {
+            let found = files.iter().chain(&machine).find(|(name, _)| Path::new(name) == path);
+            found.map(|(_, text)| (*text).to_owned()).unwrap_or_default()
+        };
+        let memory = Memory::of(read, address_space_max, None);
+        (memory.limit.unwrap(), memory.available.unwrap())
+    }
+
+    #[test]
+    fn without_a_cgroup_the_machine_and_the_address_space_count() {
+        assert_eq!(memory(&[], None), (102_400, 81_920));
+        assert_eq!(memory(&[], Some(10_000)), (10_000, 10_000 - 4096));
+        assert_eq!(Memory::of(|_| String::new(), None, None), Memory::default());
+    }
+
+    #[test]
+    fn nested_v2_groups_count_without_their_page_cache() {
+        let files = [
+            ("/proc/self/cgroup", "0::/pod/server\n"),
+            ("/sys/fs/cgroup/pod/memory.max", "9000\n"),
+            ("/sys/fs/cgroup/pod/memory.current", "8500\n"),
+            ("/sys/fs/cgroup/pod/memory.stat", "anon 7000\ninactive_file 1000\nactive_file 500\n"),
+            ("/sys/fs/cgroup/pod/server/memory.max", "max\n"),
+            ("/sys/fs/cgroup/pod/server/memory.high", "7000\n"),
+            ("/sys/fs/cgroup/pod/server/memory.current", "1000\n"),
+        ];
+        assert_eq!(memory(&files, None), (7_000, 2_000));
+    }
+
+    #[test]
+    fn a_v1_group_is_found_where_it_is_mounted() {
+        let files = [
+            ("/proc/self/cgroup", "3:cpu:/a\n2:blkio,memory:/docker/a/inner\n"),
+            ("/proc/self/mountinfo", "30 25 0:26 /docker/a /groups rw shared:9 - cgroup cgroup rw,blkio,memory\n"),
+            ("/groups/inner/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("/groups/inner/memory.stat", "hierarchical_memory_limit 5000\ntotal_inactive_file 300\n"),
+            ("/groups/inner/memory.usage_in_bytes", "1300\n"),
+        ];
+        assert_eq!(memory(&files, None), (5_000, 4_000));
+        let at_the_root = [files[0], ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "5000\n")];
+        assert_eq!(memory(&at_the_root, None), (5_000, 5_000 - 1024));
+    }
+}
