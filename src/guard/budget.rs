@@ -107,6 +107,11 @@ impl Budget {
         Shortage::ALL.into_iter().filter(move |one| bits & one.bit() != 0)
     }
 
+    /// Whether the disk budget or the disk reserve is used up.
+    pub(crate) fn lacks_disk(&self) -> bool {
+        self.shortages().any(|shortage| matches!(shortage, Shortage::Disk | Shortage::Reserve))
+    }
+
     /// Whether a request is refused.
     pub fn refuses(&self, op: OpCode, body: &[u8], field_max: usize) -> bool {
         self.short.load(Ordering::Relaxed) != 0 && grows(op, body, field_max)

@@ -85,7 +85,7 @@ fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
     };
     let (began, ended) = budget.measured(&usage);
     // Also what a copy replaces during a shortage.
-    if budget.shortages().any(|shortage| matches!(shortage, Shortage::Disk | Shortage::Reserve)) {
+    if budget.lacks_disk() {
         forget_superseded(dirs);
     }
     let mb = |bytes: u64| bytes >> 20;

@@ -1,7 +1,7 @@
 //! The end of a process that cannot go on. A full disk heals, so then it starts over; from everything else it ends with the
 //! exit code of the original.
 
-use super::{ServerError, budgets};
+use super::{ServerError, autopurge, budgets};
 use crate::config::Config;
 use crate::store::{self, Dirs, Disk, FolderLock, RealDisk, SPACE_TO_RESTART, StoreError, WRITE_SNAPSHOT};
 use std::path::{Path, PathBuf};
@@ -9,8 +9,12 @@ use std::time::{Duration, Instant};
 
 /// Tells the program, in its environment, that it has ended because a disk was full, and what it could not do: it then waits for space.
 const DISK_WAS_FULL: &str = "OXKEEPER_DISK_WAS_FULL";
-/// After so long a snapshot is tried again in the space that was too little for it: the tree may be smaller by now.
-const SNAPSHOT_PAUSE: Duration = Duration::from_secs(60);
+/// After this time a start is tried with less space than was wanted: the tree may be smaller by now, or the volume small.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// No start is tried unless this many bytes can be written.
+const RETRY_BYTES_MIN: u64 = 1 << 20;
+/// The free space that a start waits for is at most the size of the volume divided by this.
+const VOLUME_PER_MARGIN: u64 = 16;
 
 /// A full disk heals: this program starts over in the same process, which ends all connections and gives up what memory
 /// holds beyond the disk, and then waits for space. Returns if there was another reason, or it cannot be started.
@@ -22,40 +26,67 @@ pub fn start_over(error: &ServerError) {
     let name = words.next().unwrap_or_default();
     tracing::error!(
         %error,
-        "the disk is full: no client is served; the server starts again by itself once there is space"
+        "the disk is full: disconnecting all clients; the server starts again by itself when there is free space"
     );
     let error = std::process::Command::new(program).arg0(name).args(words).env(DISK_WAS_FULL, doing).exec();
-    tracing::error!(%error, "cannot start again");
+    tracing::error!(%error, "cannot restart the process");
 }
 
-/// In a program that has started over: returns when there is space. A snapshot that did not fit has given its own back, which is too
-/// little: a member would ask its leader for a copy of everything once a second.
+/// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
+/// when a start is worth trying.
 pub fn wait_for_space(config: &Config) {
-    let Some(doing) = std::env::var_os(DISK_WAS_FULL) else { return };
     let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-    let free = || RealDisk.free_space(&dirs.snapshots).unwrap_or(0);
-    let given_back = if doing == WRITE_SNAPSHOT { free() } else { 0 };
-    let (began, wanted_bytes) = (Instant::now(), given_back + SPACE_TO_RESTART);
-    tracing::warn!(wanted_bytes, "waiting for free space in {dirs}");
-    if let Err(error) = make_room(&dirs) {
-        tracing::warn!(%error, "no room was made");
-    }
+    let retain = autopurge::retain_count(config);
+    let Some(doing) = std::env::var_os(DISK_WAS_FULL) else {
+        if let Some(retain) = retain.filter(|_| autopurge::is_space_short(&dirs)) {
+            autopurge::purge(&dirs, retain);
+        }
+        return;
+    };
+    let margin = margin(&dirs);
+    // A snapshot that did not fit has given its space back. That alone is too little: a member would ask its leader for a
+    // SNAP sync once a second.
+    let given_back = if doing == WRITE_SNAPSHOT { RealDisk.free_space(&dirs.snapshots).unwrap_or(0) } else { 0 };
     loop {
-        std::thread::sleep(Duration::from_secs(1));
-        let is_enough = free() >= wanted_bytes;
-        if (is_enough || began.elapsed() >= SNAPSHOT_PAUSE) && dirs.have_space(&RealDisk) {
-            let said = if is_enough { "there is space again" } else { "trying again with the space that there is" };
-            return tracing::info!("{said}");
+        let advice = if retain.is_some() { "" } else { "; autopurge is off (autopurge.purgeInterval)" };
+        tracing::warn!(wanted_bytes = given_back + margin, "waiting for free space in {dirs}{advice}");
+        let has_purged = make_room(&dirs, retain);
+        // Whatever a purge has freed is worth using at once.
+        let retry_at = Instant::now() + if has_purged { Duration::ZERO } else { RETRY_PAUSE };
+        while Instant::now() < retry_at {
+            std::thread::sleep(Duration::from_secs(1));
+            if has_space(&dirs, given_back, margin) {
+                return tracing::info!("there is enough free space; starting again");
+            }
+        }
+        if dirs.can_write(&RealDisk, RETRY_BYTES_MIN) {
+            return tracing::info!("starting again with little free space");
         }
     }
 }
 
-/// Gives up what no server will read, unless another one has taken the folder meanwhile.
-fn make_room(dirs: &Dirs) -> Result<(), StoreError> {
-    let _lock = FolderLock::take(dirs)?;
-    store::remove_unfinished(&RealDisk, dirs)?;
-    budgets::forget_superseded(dirs);
-    Ok(())
+/// Free bytes that each directory should have before a start. A small volume may never have [`SPACE_TO_RESTART`].
+fn margin(dirs: &Dirs) -> u64 {
+    let sizes = [&dirs.snapshots, &dirs.logs].into_iter().filter_map(|dir| rustix::fs::statvfs(dir).ok());
+    let shares = sizes.map(|size| size.f_blocks.saturating_mul(size.f_frsize) / VOLUME_PER_MARGIN);
+    shares.fold(SPACE_TO_RESTART, u64::min).max(RETRY_BYTES_MIN)
+}
+
+/// A directory that cannot be measured ends the wait: the start creates it, or reports what is wrong with it.
+fn has_space(dirs: &Dirs, given_back: u64, margin: u64) -> bool {
+    let has = |dir, bytes| RealDisk.free_space(dir).ok().is_none_or(|free| free >= bytes);
+    has(&dirs.snapshots, given_back + margin) && has(&dirs.logs, margin) && dirs.can_write(&RealDisk, margin)
+}
+
+/// Removes the files that no server will read, unless another server has taken the directories. Returns whether autopurge
+/// removed any.
+fn make_room(dirs: &Dirs, retain: Option<usize>) -> bool {
+    let removed = FolderLock::take(dirs).and_then(|_lock| {
+        store::remove_unfinished(&RealDisk, dirs)?;
+        budgets::forget_superseded(dirs);
+        Ok(retain.is_some_and(|retain| autopurge::purge(dirs, retain)))
+    });
+    removed.inspect_err(|error| tracing::warn!(%error, "cannot remove obsolete files")).unwrap_or(false)
 }
 
 /// An upgrade has replaced the program: its file has no name any more, and Linux still has it.
@@ -72,6 +103,16 @@ pub(super) fn give_up(error: &ServerError) -> ! {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_wait_for_space_ends_when_the_directory_is_removed() {
+        let top = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(top.path(), None);
+        dirs.open(&RealDisk, true).unwrap();
+        assert!(!has_space(&dirs, u64::MAX / 2, RETRY_BYTES_MIN));
+        std::fs::remove_dir(&dirs.snapshots).unwrap();
+        assert!(has_space(&dirs, u64::MAX / 2, RETRY_BYTES_MIN));
+    }
 
     #[test]
     fn a_program_that_was_replaced_can_start_again() {

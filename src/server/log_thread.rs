@@ -69,7 +69,7 @@ impl Log {
                 self.write(&mut held, &batch)?;
                 self.snapshot_when_due(&mut held)?;
             } else if let Some(waiting) = self.pipeline.take_roll() {
-                held.writer.roll()?;
+                self.roll(&mut held)?;
                 // Whoever waited has given up, and ends the process.
                 let _ = waiting.send(());
             }
@@ -77,7 +77,7 @@ impl Log {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         match held.failure.take() {
             Some(error) => Err(error),
-            None => held.writer.roll(),
+            None => self.roll(&mut held),
         }
     }
 
@@ -102,6 +102,13 @@ impl Log {
         }
     }
 
+    /// Closes the current log file.
+    fn roll(&self, held: &mut Held) -> Result<(), StoreError> {
+        held.writer.roll()?;
+        self.snapshotter.files.log_closed();
+        Ok(())
+    }
+
     fn write(&self, held: &mut Held, mut batch: &[ToLog]) -> Result<(), StoreError> {
         while !batch.is_empty() {
             let group;
@@ -113,7 +120,7 @@ impl Log {
 
     /// One group: on disk first, then acknowledged (DURABLE).
     fn write_group(&self, held: &mut Held, batch: &[ToLog]) -> Result<(), StoreError> {
-        let Some((last, ..)) = batch.last() else { return Ok(()) };
+        let (Some((first, ..)), Some((last, ..))) = (batch.first(), batch.last()) else { return Ok(()) };
         let taken_us = self.pipeline.clock.now_us();
         batch.iter().for_each(|(zxid, record, _)| held.writer.append(*zxid, record));
         let appended_us = self.pipeline.clock.now_us();
@@ -122,6 +129,7 @@ impl Log {
         held.transactions += batch.len() as u64;
         self.pipeline.logged(*last);
         let stats = held.writer.stats();
+        self.snapshotter.files.logged((*first, *last), stats.files, held.writer.current_bytes());
         let synced = (stats.syncs > held.syncs).then_some(stats.sync_time_last);
         let (member, wall_ms) = (self.pipeline.role() != Role::Alone, self.pipeline.clock.wall_ms());
         self.measures.with(|readings| {
@@ -142,7 +150,7 @@ impl Log {
         let is_due = held.policy.is_due(held.transactions, bytes - held.bytes_before);
         if is_due && !matches!(self.pipeline.role(), Role::Looking | Role::Syncing) {
             // The roll stands even if the last snapshot is still being written and this one is left out.
-            held.writer.roll()?;
+            self.roll(held)?;
             (held.transactions, held.bytes_before) = (0, bytes);
             held.policy.taken((rand::random(), rand::random()));
             self.snapshotter.start();
@@ -224,7 +232,8 @@ pub(super) mod tests {
         let throttle = ConnectionThrottle::new(ConnectionThrottleSettings::default(), 0);
         let pipeline = Arc::new(Pipeline::new(tree, engine, 1, 1 << 20, throttle, Clock::default(), None, 0));
         let measures = Arc::new(Measures::new(Provider::Default));
-        let options = SnapshotOptions { compression: Compression::None, digest: true, last_zxid: true };
+        let options =
+            SnapshotOptions { compression: Compression::None, digest: true, last_zxid: true, purge_retain: None };
         let snapshotter = Snapshotter::new(pipeline.clone(), dirs.clone(), options, measures.clone());
         let writer = LogWriter::new(&RealDisk, dirs, LogOptions::default());
         Log { quick: Duration::MAX, ..Log::new(pipeline, measures, snapshotter, writer, (100_000, -1), behind) }
@@ -338,7 +347,7 @@ pub(super) mod tests {
             log.pipeline.lock().member.role = role;
             log.pipeline.gate.write(|tree| tree.set_zxid(zxid));
             log.snapshot_when_due(&mut held).unwrap();
-            drop(log.snapshotter.turn());
+            drop(log.snapshotter.lock());
             let snapshots = dirs.list_snapshots(&RealDisk).unwrap();
             assert_eq!(snapshots.len(), expected, "{behind} {role:?} {zxid}");
             assert!(

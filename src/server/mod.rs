@@ -3,6 +3,7 @@
 
 mod addresses;
 mod audit_log;
+mod autopurge;
 mod batch;
 mod budgets;
 mod client_port;
@@ -32,6 +33,7 @@ mod own;
 mod pipeline;
 mod quorum;
 mod reactor_thread;
+mod rescue;
 mod resume;
 mod scrape;
 mod snapshots;
@@ -71,6 +73,7 @@ use measures::Measures;
 use monitor::Monitor;
 use pipeline::Pipeline;
 use reactor_thread::ReactorShared;
+use rescue::Rescue;
 use snapshots::{SnapshotOptions, Snapshotter};
 use std::io;
 use std::net::SocketAddr;
@@ -147,7 +150,8 @@ pub struct Server {
     /// How long what was accepted may take to be committed once the server ends.
     patience: Duration,
     /// Keeps other servers and tools away from the folders.
-    _lock: FolderLock,
+    lock: FolderLock,
+    rescue: Arc<Rescue>,
 }
 
 /// Refuses a configuration that [`Server::start`] would refuse; touches nothing.
@@ -257,9 +261,11 @@ impl Server {
             },
             digest: config.digest_enabled,
             last_zxid: config.serialize_last_processed_zxid_enabled,
+            purge_retain: autopurge::retain_count(config),
         };
         let measures = Arc::new(Measures::new(monitor::provider_of(config)));
         let snapshotter = Snapshotter::new(pipeline.clone(), dirs.clone(), snapshot_options, measures.clone());
+        let rescue = Rescue::new(config, &dirs, pipeline.clone(), snapshotter.clone())?;
         let replayed = loaded.replay.map_or(0, |(_, replayed)| replayed);
         match fresh {
             // Without it a Java server would not trust the logs that follow.
@@ -345,7 +351,7 @@ impl Server {
                 capacity: TALKERS_MAX,
             }),
             audit: audit.is_some(),
-            budget,
+            budget: budget.clone(),
             rates: budgets::rates(config, clock),
             prefix_rates: Arc::new(PrefixRates::new(config.prefix_rates())),
             slow_request_ms: config.slow_request_threshold_ms.max(0),
@@ -424,7 +430,8 @@ impl Server {
         // Their clients could not speak until now, and the snapshot before may have taken longer than they last.
         pipeline.engine(|engine| engine.sessions.touch_all(clock.now_ms()));
         start_ticking(config, pipeline.clone(), measures)?;
-        start_purging(config, dirs, purging)?;
+        autopurge::start(config, dirs, purging, budget)?;
+        rescue.start()?;
         tracing::info!(
             version = env!("CARGO_PKG_VERSION"),
             address = (address.port() > 0).then(|| tracing::field::display(address)),
@@ -435,7 +442,7 @@ impl Server {
             "ready"
         );
         let patience = Duration::from_millis(u64::try_from(config.tick_time_ms).unwrap_or(0));
-        Ok(Server { pipeline, address, log_thread, admin, metrics, patience, _lock: lock })
+        Ok(Server { pipeline, address, log_thread, admin, metrics, patience, lock, rescue })
     }
 
     /// Where the admin server listens, if there is one.
@@ -455,30 +462,28 @@ impl Server {
 
     /// Takes no more writes, and returns when everything that was accepted is on disk and, within one tick, committed.
     pub fn stop(self) -> Result<(), ServerError> {
-        self.pipeline.close();
+        self.rescue.request_stop();
         self.wait()
     }
 
     /// Waits until the log ends, by [`Pipeline::close`] or by a failure.
     pub fn wait(self) -> Result<(), ServerError> {
-        let ended = self.log_thread.join();
-        if matches!(ended, Ok(Ok(()))) {
+        let Ok(ended) = self.log_thread.join() else { std::process::abort() };
+        if ended.is_ok() {
             self.pipeline.settle(self.patience);
         }
+        let saved = self.rescue.save_if_lost(self.lock);
         if let Some(audit) = &self.pipeline.audit {
             audit.server(Operation::ServerStop, AuditResult::Invoked);
             audit.flush();
         }
-        match ended {
-            Ok(result) => Ok(result?),
-            Err(_) => std::process::abort(),
-        }
+        Ok(saved.and(ended)?)
     }
 
     /// A handle that closes the server from another thread, a signal's.
     pub fn closer(&self) -> impl Fn() + Send + Sync + 'static {
-        let pipeline = self.pipeline.clone();
-        move || pipeline.close()
+        let rescue = self.rescue.clone();
+        move || rescue.request_stop()
     }
 }
 
@@ -599,27 +604,6 @@ fn start_ticking(config: &Config, pipeline: Arc<Pipeline>, measures: Arc<Measure
                 reaping.submit_own(&[(0, OpCode::DELETE_CONTAINER, body)]);
                 std::thread::sleep(pause);
             }
-        }
-    })
-    .map(drop)
-}
-
-fn start_purging(config: &Config, dirs: Dirs, snapshotter: Arc<Snapshotter>) -> Result<(), ServerError> {
-    let Some(hours) = u64::try_from(config.autopurge_purge_interval_hours).ok().filter(|hours| *hours > 0) else {
-        return Ok(());
-    };
-    let keep = usize::try_from(config.autopurge_snap_retain_count).unwrap_or(3);
-    thread("purge".into(), move || {
-        loop {
-            // Not while a copy of everything takes the place of what is here.
-            let turn = snapshotter.turn();
-            let purged = store::purge(&RealDisk, &dirs, keep);
-            drop(turn);
-            match purged {
-                Ok(purged) => tracing::info!(?purged, "old snapshots and logs purged"),
-                Err(error) => tracing::error!(%error, "autopurge failed"),
-            }
-            std::thread::sleep(Duration::from_secs(hours * 3600));
         }
     })
     .map(drop)

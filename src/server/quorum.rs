@@ -244,7 +244,9 @@ pub fn start(setup: Arc<Setup>, mut electing: Box<dyn Electing>) -> Result<(), S
                     std::thread::park();
                 }
             }
-            if let Err(error) = term(&setup, &mut *electing) {
+            if let Err(error) = term(&setup, &mut *electing)
+                && !setup.snapshotter.close_if_files_lost()
+            {
                 tracing::error!(%error, "this server cannot continue as a member; stopping");
                 give_up(&error);
             }

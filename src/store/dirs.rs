@@ -1,8 +1,10 @@
 //! The layout of the data folders: which file is called what, and what a name says about its content. Opens no file;
 //! the readers and writers of [`super::log`] and [`super::snapshot`] do.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::compress::Compression;
@@ -245,10 +247,44 @@ impl Dirs {
 
     /// Whether there is room to go on after a full disk.
     pub fn have_space<D: Disk>(&self, disk: &D) -> bool {
-        [&self.snapshots, &self.logs].into_iter().all(|dir| {
-            disk.free_space(dir).is_ok_and(|free| free >= SPACE_TO_RESTART)
-                && !fill(disk, dir).is_err_and(|error| is_full(&error))
-        })
+        [&self.snapshots, &self.logs]
+            .into_iter()
+            .all(|dir| disk.free_space(dir).is_ok_and(|free| free >= SPACE_TO_RESTART))
+            && self.can_write(disk, SPACE_TO_RESTART)
+    }
+
+    /// Whether a file of this size fits into each directory.
+    pub(crate) fn can_write<D: Disk>(&self, disk: &D, bytes: u64) -> bool {
+        [&self.snapshots, &self.logs].into_iter().all(|dir| !fill(disk, dir, bytes).is_err_and(|error| is_full(&error)))
+    }
+
+    /// Makes the paths of the directories durable. A script may have created them without an fsync, and a power cut
+    /// would then remove them with all their files.
+    pub(crate) fn sync_parents(&self) {
+        for parent in self.parents() {
+            match super::RealDisk.sync_dir(&parent) {
+                // This user cannot have created anything in such a directory.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+                Err(error) => {
+                    tracing::warn!(dir = %parent.display(), %error, "cannot fsync a parent of the data directory")
+                }
+                Ok(()) => {}
+            }
+        }
+    }
+
+    /// The ancestors of both directories up to their mount points, and those of symbolic links on the way.
+    fn parents(&self) -> BTreeSet<PathBuf> {
+        let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+        let mut parents = BTreeSet::new();
+        for dir in [&self.snapshots, &self.logs].into_iter().filter_map(|dir| std::path::absolute(dir).ok()) {
+            let links = dir.ancestors().filter(|path| path.is_symlink()).filter_map(Path::parent);
+            let real = dir.canonicalize().ok().and_then(|real| Some(real.parent()?.to_owned()));
+            for start in links.filter_map(|holder| holder.canonicalize().ok()).chain(real) {
+                parents.extend(start.ancestors().take_while(|path| device(path) == device(&start)).map(Path::to_owned));
+            }
+        }
+        parents
     }
 
     /// How much the files take, with those that a copy has replaced.
@@ -276,12 +312,12 @@ pub fn size_below(folder: &Path) -> u64 {
     files.map(|(path, file)| if file.is_dir() { size_below(&path) } else { file.len() }).sum()
 }
 
-/// Tries [`SPACE_TO_RESTART`]: free bytes tell nothing of quotas, nor of how many files there may be.
-fn fill<D: Disk>(disk: &D, dir: &Path) -> io::Result<()> {
+/// Writes a test file: free bytes tell nothing of quotas, nor of how many files there may be.
+fn fill<D: Disk>(disk: &D, dir: &Path, size: u64) -> io::Result<()> {
     let path = dir.join(SPACE_TEST);
     let file = disk.create(&path)?;
     let bytes = vec![0; 1 << 20];
-    let mut offsets = (0..SPACE_TO_RESTART).step_by(bytes.len());
+    let mut offsets = (0..size).step_by(bytes.len());
     let filled = offsets.try_for_each(|offset| file.write_all_at(&bytes, offset)).and_then(|()| file.sync_data());
     disk.remove(&path)?;
     filled
@@ -410,6 +446,21 @@ mod tests {
             std::fs::write(folder.path().join(name), "12").unwrap();
         }
         assert_eq!((size_below(folder.path()), size_below(Path::new("/nowhere"))), (8, 0));
+    }
+
+    #[test]
+    fn the_parents_to_fsync_include_those_of_symbolic_links() {
+        let top = tempfile::tempdir().unwrap();
+        let top = top.path().canonicalize().unwrap();
+        for dir in ["disk/data", "links"] {
+            std::fs::create_dir_all(top.join(dir)).unwrap();
+        }
+        std::os::unix::fs::symlink(top.join("disk/data"), top.join("links/data")).unwrap();
+        let dirs = Dirs::new(&top.join("links/data"), Some(&top.join("logs")));
+        dirs.open(&RealDisk, true).unwrap();
+        let parents = dirs.parents();
+        let below: Vec<_> = parents.iter().filter_map(|path| path.strip_prefix(&top).ok()?.to_str()).collect();
+        assert_eq!(below, ["", "disk", "disk/data", "links", "logs"]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod folder_lock;
 #[cfg(test)]
 pub(crate) mod golden_tests;
 pub mod holder;
+mod live_files;
 mod log;
 mod log_fill;
 mod log_pages;
@@ -43,6 +44,7 @@ pub use disk::{Disk, DiskFile, folder_of, is_full, read_small, replace_small, re
 pub use epoch::{EpochFile, Epochs, examine_epochs, forget_logs, read_epoch, settle_epochs, write_epoch};
 pub use error::{MEMBER_REMEDY, StoreError};
 pub use folder_lock::FolderLock;
+pub(crate) use live_files::{LiveFiles, Loss};
 pub use log::{LogOptions, LogStats, LogWriter};
 pub use log_fill::Filling;
 pub use log_reader::{LogEnd, LogReader, LogRecord, ReadOptions};

@@ -53,6 +53,7 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     }
     drop(held);
     dirs.open(&RealDisk, true)?;
+    dirs.sync_parents();
     let write = |path: &Path, text: &str| {
         replace_small(&RealDisk, path, text.as_bytes())
             .map_err(|error| Failure::new(format!("{}: cannot write: {error}", path.display())))
