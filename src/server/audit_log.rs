@@ -11,9 +11,13 @@ use crossbeam_channel::{Receiver, Sender};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Batches that may wait to be written.
 const BATCHES_MAX: usize = 1024;
+/// Bytes of events that may wait. A rejected request can have a path or an ACL as large as the packet limit.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
 /// The logger of the original, in full and as its pattern `%c{2}` shortens it.
 const LOGGER: &str = "org.apache.zookeeper.audit.Slf4jAuditLogger";
 const LOGGER_SHORT: &str = "o.a.z.a.Slf4jAuditLogger";
@@ -29,6 +33,8 @@ enum Message {
 /// The audit log of a server.
 pub struct AuditLog {
     to: Sender<Message>,
+    /// Bytes of the events in the queue.
+    queued: Arc<AtomicUsize>,
     clock: Clock,
     user: String,
 }
@@ -49,14 +55,21 @@ impl AuditLog {
         };
         let (to, from) = crossbeam_channel::bounded(BATCHES_MAX);
         let (format, clock_of_thread) = (config.audit_format, clock);
-        super::thread("audit".into(), move || write_all(&from, file, format, &clock_of_thread))?;
-        Ok(Some(AuditLog { to, clock, user: account() }))
+        let queued = Arc::new(AtomicUsize::new(0));
+        let counter = queued.clone();
+        super::thread("audit".into(), move || write_all(&from, &counter, file, format, &clock_of_thread))?;
+        Ok(Some(AuditLog { to, queued, clock, user: account() }))
     }
 
     /// Takes events of clients.
     pub fn write(&self, events: Vec<Event>) {
+        let bytes = size(&events);
+        let queued_before = self.queued.fetch_add(bytes, Ordering::Relaxed);
         // The thread ends with this sender, not before.
         let _ = self.to.send(Message::Events(self.clock.wall_ms(), events));
+        if queued_before > QUEUED_BYTES_MAX {
+            self.flush();
+        }
     }
 
     /// Something of the server itself.
@@ -87,7 +100,19 @@ impl AuditLog {
     }
 }
 
-fn write_all(from: &Receiver<Message>, mut file: Option<Rolling>, format: AuditFormat, clock: &Clock) {
+/// The memory that these events take.
+fn size(events: &[Event]) -> usize {
+    let texts = events.iter().flat_map(|event| [&event.user, &event.ip, &event.znode, &event.acl]);
+    size_of_val(events) + texts.flatten().map(String::len).sum::<usize>()
+}
+
+fn write_all(
+    from: &Receiver<Message>,
+    queued: &AtomicUsize,
+    mut file: Option<Rolling>,
+    format: AuditFormat,
+    clock: &Clock,
+) {
     let (mut lost, mut complaints) = (0u64, LogLimiter::new(COMPLAINT_INTERVAL_MS));
     for message in from {
         let (time_ms, events) = match message {
@@ -97,6 +122,7 @@ fn write_all(from: &Receiver<Message>, mut file: Option<Rolling>, format: AuditF
             }
             Message::Events(time_ms, events) => (time_ms, events),
         };
+        queued.fetch_sub(size(&events), Ordering::Relaxed);
         let Some(file) = &mut file else {
             events.iter().for_each(|event| to_server_log(event, format, time_ms));
             continue;
@@ -241,6 +267,18 @@ mod tests {
 
     fn read(path: &Path) -> String {
         std::fs::read_to_string(path).unwrap_or_else(|_| "-".into())
+    }
+
+    #[test]
+    fn a_writer_waits_once_the_queue_is_full_in_bytes() {
+        let (to, from) = crossbeam_channel::bounded(BATCHES_MAX);
+        let log = AuditLog { to, queued: Arc::default(), clock: Clock::default(), user: String::new() };
+        let large =
+            Event { znode: Some("n".repeat(QUEUED_BYTES_MAX)), ..Event::new(Operation::Create, Result::Failure) };
+        let writer = std::thread::spawn(move || (0..2).for_each(|_| log.write(vec![large.clone()])));
+        let waits: Vec<_> = from.iter().map(|message| matches!(message, Message::Flush(_))).collect();
+        writer.join().unwrap();
+        assert_eq!(waits, [false, false, true]);
     }
 
     #[test]
