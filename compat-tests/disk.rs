@@ -16,8 +16,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The exit code for an unusable data directory, after which a service manager restarts the server.
-const DATA_DIRECTORY_ERROR: Option<i32> = Some(3);
+const RESTARTED: &str = "starting again from the saved state";
 
 async fn create(client: &Client, path: &str) -> bool {
     client.create(path, None, &Acl::open_unsafe(), CreateMode::Persistent).await.is_ok()
@@ -73,7 +72,8 @@ fn durable_writes_acknowledged_into_lost_files_survive_a_restart() {
             damage(home.path());
             write_until_refused(client).await
         });
-        assert_eq!(server.exit_code(), DATA_DIRECTORY_ERROR, "{}", server.log());
+        server.wait_for_log(RESTARTED);
+        assert_has(&server, &acknowledged);
         server.restart();
         assert_has(&server, &acknowledged);
     }
@@ -103,7 +103,7 @@ fn durable_an_idle_server_waits_until_it_can_save_and_keeps_foreign_files() {
     server.wait_for_log("cannot save the state yet");
     fs::remove_file(&data).unwrap();
     fs::rename(other, &data).unwrap();
-    assert_eq!(server.exit_code(), DATA_DIRECTORY_ERROR);
+    server.wait_for_log(RESTARTED);
     let entries = fs::read_dir(data.join("version-2")).unwrap().map(|entry| entry.unwrap().path());
     assert_eq!(entries.filter(|entry| entry.join("log.ffff").is_file()).count(), 1);
     server.restart();
@@ -137,10 +137,7 @@ fn durable_an_ensemble_survives_the_removal_of_all_its_data_directories() {
         members.iter().for_each(|member| fs::rename(member.home.join("data"), member.home.join("gone")).unwrap());
         write_until_refused(client).await
     });
-    for member in &mut members {
-        assert_eq!(member.exit_code(), DATA_DIRECTORY_ERROR, "{}", member.log());
-        assert!(member.log().contains("The state is saved"), "{}", member.log());
-    }
+    members.iter().for_each(|member| member.wait_for_log(RESTARTED));
     members.iter_mut().for_each(Server::restart);
     members.iter().for_each(|member| assert_has(member, &acknowledged));
 }

@@ -1,6 +1,7 @@
-//! The end of a process that cannot go on. A full disk heals, so then it starts over; from everything else it ends with the
-//! exit code of the original.
+//! The end of a process that cannot go on. After a full disk or lost data files it starts over; after any other failure it exits
+//! with the code that Apache ZooKeeper uses.
 
+use super::rescue::USE_LOST_FILE;
 use super::{ServerError, autopurge, budgets};
 use crate::config::Config;
 use crate::store::{self, Dirs, Disk, FolderLock, RealDisk, SPACE_TO_RESTART, StoreError, WRITE_SNAPSHOT};
@@ -16,19 +17,28 @@ const RETRY_BYTES_MIN: u64 = 1 << 20;
 /// The free space that a start waits for is at most the size of the volume divided by this.
 const VOLUME_PER_MARGIN: u64 = 16;
 
-/// A full disk heals: this program starts over in the same process, which ends all connections and gives up what memory
-/// holds beyond the disk, and then waits for space. Returns if there was another reason, or it cannot be started.
+/// After a full disk, or after lost files whose state is saved: executes this program again in the same process, which ends all
+/// connections and gives up what memory holds beyond the disk. Returns if there was another reason, or it cannot be started.
 pub fn start_over(error: &ServerError) {
     use std::os::unix::process::CommandExt;
-    let ServerError::Store(StoreError::DiskFull { doing, .. }) = error else { return };
     let Ok(program) = std::env::current_exe().map(still_there) else { return };
     let mut words = std::env::args_os();
-    let name = words.next().unwrap_or_default();
-    tracing::error!(
-        %error,
-        "the disk is full: disconnecting all clients; the server starts again by itself when there is free space"
-    );
-    let error = std::process::Command::new(program).arg0(name).args(words).env(DISK_WAS_FULL, doing).exec();
+    let mut command = std::process::Command::new(program);
+    command.arg0(words.next().unwrap_or_default()).args(words).env_remove(DISK_WAS_FULL);
+    match error {
+        ServerError::Store(StoreError::DiskFull { doing, .. }) => {
+            command.env(DISK_WAS_FULL, doing);
+            tracing::error!(
+                %error,
+                "the disk is full: disconnecting all clients; the server starts again by itself when there is free space"
+            );
+        }
+        ServerError::Store(StoreError::Io { doing: USE_LOST_FILE, .. }) => {
+            tracing::warn!(%error, "starting again from the saved state");
+        }
+        _ => return,
+    }
+    let error = command.exec();
     tracing::error!(%error, "cannot restart the process");
 }
 

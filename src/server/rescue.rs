@@ -1,7 +1,7 @@
 //! Reacts when another process removes or replaces data files under the running server.
 //!
 //! A lost snapshot or closed log is repaired by a new snapshot. A lost data directory or open log stops the server,
-//! which then saves its state from memory to the configured directories, so that the next start finds it.
+//! which saves its state from memory to the configured directories and starts again from there.
 
 use super::member::{Machine, Role};
 use super::pipeline::{Pipeline, Wakes};
@@ -10,12 +10,14 @@ use super::{ServerError, locked, thread};
 use crate::config::Config;
 use crate::proto::Zxid;
 use crate::store::{self, Dirs, Disk, EpochFile, FolderLock, Loss, RealDisk, StoreError, folder_of};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
+/// The `doing` of the error that ends a server whose state is saved. [`super::start_over`] restarts after it.
+pub(super) const USE_LOST_FILE: &str = "use a file or directory that was removed, renamed or replaced";
 /// Time between two checks of the files.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time between two snapshots that repair a lost closed file.
@@ -113,7 +115,7 @@ impl Rescue {
     }
 
     /// Saves the state if files are lost. The log thread must have ended. Returns an error if the state could not be
-    /// saved, or if the loss is what stopped the server: a service manager then restarts it.
+    /// saved, or if the loss is what stopped the server.
     pub(super) fn save_if_lost(&self, lock: FolderLock) -> Result<(), StoreError> {
         let Some(Loss::Active(path) | Loss::Closed(path)) = self.check() else { return Ok(()) };
         tracing::error!(
@@ -127,7 +129,10 @@ impl Rescue {
         drop(lock);
         let outcome = match self.save_with_retries() {
             Ok(_) if self.stop_requested.load(Ordering::Relaxed) => return Ok(()),
-            Ok(snapshot) => format!("The state is saved in {}; start the server again", snapshot.display()),
+            Ok(snapshot) => {
+                let source = io::Error::other(format!("the state is saved in {}", snapshot.display()));
+                return Err(StoreError::Io { path, doing: USE_LOST_FILE, source });
+            }
             Err(why) if self.my_id.is_some() => format!("The state is not saved ({why}). {}", store::MEMBER_REMEDY),
             Err(why) => format!("The state is NOT saved ({why}); restore a backup before you start the server again"),
         };

@@ -39,6 +39,15 @@ impl Expected {
         Expected { path, open: None, bytes_min, last }
     }
 
+    fn opened(path: PathBuf, file: Option<File>, last: Zxid) -> Self {
+        let mut expected = Expected { path, open: file.map(Arc::new), bytes_min: 0, last };
+        // Some FUSE file systems have no stable inode numbers. Only the name can be checked there.
+        if expected.is_lost() {
+            expected.open = None;
+        }
+        expected
+    }
+
     /// Errors that do not prove a loss, such as EIO, are left to the writers.
     fn is_lost(&self) -> bool {
         use io::ErrorKind::{NotADirectory, NotFound, StaleNetworkFileHandle};
@@ -95,8 +104,9 @@ impl LiveFiles {
     /// Expects the directories that are at the configured paths now.
     pub(crate) fn expect_directories(&self) -> Result<(), StoreError> {
         for path in [&self.dirs.snapshots, &self.dirs.logs] {
-            let open = Some(Arc::new(File::open(path).map_err(StoreError::io(path, "open the directory"))?));
-            self.state().directories.push(Expected { path: path.clone(), open, bytes_min: 0, last: Zxid::ZERO });
+            let file = File::open(path).map_err(StoreError::io(path, "open the directory"))?;
+            let directory = Expected::opened(path.clone(), Some(file), Zxid::ZERO);
+            self.state().directories.push(directory);
         }
         Ok(())
     }
@@ -135,9 +145,9 @@ impl LiveFiles {
         if state.logs_begun != logs_begun {
             drop(state);
             let path = self.dirs.log_path(first);
-            let open = File::open(&path).ok().map(Arc::new);
+            let log = Expected::opened(path.clone(), File::open(path).ok(), last);
             state = self.state();
-            (state.logs_begun, state.open_log) = (logs_begun, Some(Expected { path, open, bytes_min: 0, last }));
+            (state.logs_begun, state.open_log) = (logs_begun, Some(log));
         }
         if let Some(log) = &mut state.open_log {
             (log.last, log.bytes_min) = (last, log.bytes_min.max(open_bytes));
