@@ -270,7 +270,10 @@ fn restored_data_goes_on_with_its_sequence_counters() {
     for words in [vec!["restore", name(&data), name(&data)], vec!["init", name(&data), "--force"]] {
         let output = oxkeeper(&words);
         let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(!output.status.success() && complaint.contains("a server holds this folder"), "{words:?}: {complaint}");
+        assert!(
+            !output.status.success() && complaint.contains("a server holds this directory"),
+            "{words:?}: {complaint}"
+        );
     }
     done(&["backup", name(&data), name(&backup)]);
     server.stop().unwrap();

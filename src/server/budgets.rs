@@ -36,12 +36,12 @@ pub fn start(config: &Config, dirs: &Dirs, pipeline: Arc<Pipeline>) -> Result<Ar
             ("diskReserveInMb", config.disk_reserve_mb, latest.free),
         ] {
             if limit > 0 && measured.is_none() {
-                tracing::warn!(key, "what it limits cannot be measured here: it has no effect until it can");
+                tracing::warn!(key, "cannot measure the usage that this setting limits; the limit is not enforced");
             }
         }
         // The allocator gives pages back by and by; without this, only while its threads ask it for something.
         if let Err(error) = background_thread::write(true) {
-            tracing::debug!(%error, "the allocator has no thread of its own");
+            tracing::debug!(%error, "cannot start the allocator's background thread");
         }
         super::thread("budgets".into(), move || {
             loop {
@@ -95,7 +95,7 @@ fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
             memory_mb = latest.memory.map(mb),
             disk_mb = latest.disk.map(mb),
             free_mb = latest.free.map(mb),
-            "a limit is reached: {}; reads, deletes and sessions go on",
+            "a limit is reached: {}; reads, deletes and sessions still work",
             advice(shortage)
         );
     }
@@ -105,7 +105,7 @@ fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
             memory_mb = latest.memory.map(mb),
             disk_mb = latest.disk.map(mb),
             free_mb = latest.free.map(mb),
-            "below the limit again: writes are taken"
+            "below the limit again: accepting writes"
         );
     }
 }
@@ -115,22 +115,20 @@ pub(super) fn forget_superseded(dirs: &Dirs) {
     match store::forget_superseded(&RealDisk, dirs) {
         Ok(files) if files.is_empty() => {}
         Ok(files) => {
-            tracing::warn!(?files, "there is little space: what a copy of the leader's data had replaced was removed")
+            tracing::warn!(?files, "disk space is short: removed the files that a SNAP or TRUNC sync had superseded")
         }
-        Err(error) => tracing::error!(%error, "what a copy of the leader's data had replaced could not be removed"),
+        Err(error) => tracing::error!(%error, "cannot remove the files that a SNAP or TRUNC sync superseded"),
     }
 }
 
 fn advice(shortage: Shortage) -> &'static str {
     match shortage {
-        Shortage::Memory => "writes that add something are refused until nodes are deleted (memoryBudgetInMb)",
+        Shortage::Memory => "writes that add data are refused until nodes are deleted (memoryBudgetInMb)",
         Shortage::Disk => {
-            "writes that add something are refused until old snapshots and logs are purged (diskBudgetInMb; \
-             the admin server's command snapshot makes new ones, and older ones can go)"
+            "writes that add data are refused until old snapshots and logs are purged (diskBudgetInMb; \
+             the admin server's snapshot command writes a new snapshot, which lets a purge remove older files)"
         }
-        Shortage::Reserve => {
-            "writes that add something are refused until the disk has more free space (diskReserveInMb)"
-        }
+        Shortage::Reserve => "writes that add data are refused until the disk has more free space (diskReserveInMb)",
     }
 }
 

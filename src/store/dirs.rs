@@ -115,7 +115,7 @@ impl Dirs {
                 let parent = dir.ancestors().find(|parent| disk.is_dir(parent)).unwrap_or(Path::new("."));
                 disk.check_writable(parent).map_err(refused(dir, "cannot be created"))?;
             } else {
-                let why = "the data folder is missing, and datadir.autocreate is off: create it or switch it on";
+                let why = "the data directory is missing, and datadir.autocreate is off: create the directory, or enable datadir.autocreate";
                 return Err(StoreError::Folder { path: dir.clone(), why: why.into() });
             }
         }
@@ -130,8 +130,8 @@ impl Dirs {
         }
         let Some(newest) = self.list_snapshots(disk)?.into_iter().next() else { return Ok(None) };
         let why = format!(
-            "the folder of the transaction logs is missing, and without them the data goes back to {}. Mount the disk (in a container, the \
-             volume) of dataLogDir, or move the logs there. If there are none any more, create the folder",
+            "the transaction log directory is missing; without it, all writes after {} are lost. Mount the disk (in a container, the \
+             volume) of dataLogDir, or move the logs there. If the logs no longer exist, create the directory",
             newest.name,
         );
         Ok(Some(StoreError::Folder { path: self.logs.clone(), why }))
@@ -144,9 +144,7 @@ impl Dirs {
         ] {
             let names = if disk.is_dir(dir) { list(disk, dir)? } else { Vec::new() };
             if let Some(name) = names.iter().find(|name| name.starts_with(prefix)) {
-                let why = format!(
-                    "the folder of {role} holds {kind} ({name}); check whether dataDir and dataLogDir are swapped"
-                );
+                let why = format!("{role} contains {kind} ({name}); check whether dataDir and dataLogDir are swapped");
                 return Err(StoreError::Folder { path: dir.clone(), why });
             }
         }
@@ -332,7 +330,7 @@ pub(super) fn given_up(log: &Path) -> PathBuf {
 pub(super) fn length<D: Disk>(disk: &D, path: &Path) -> Result<u64, StoreError> {
     match disk.open(path).and_then(|file| DiskFile::len(&file)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
-        result => result.map_err(StoreError::io(path, "measure the file")),
+        result => result.map_err(StoreError::io(path, "read the file size")),
     }
 }
 
@@ -359,18 +357,18 @@ fn refused(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> StoreEr
     move |error| {
         let why = match error.kind() {
             io::ErrorKind::ReadOnlyFilesystem => {
-                "the data folder is on a file system that is read-only for this process; under systemd, name dataDir and \
+                "the data directory is on a file system that is read-only for this process; under systemd, list dataDir and \
                  dataLogDir in ReadWritePaths= (systemctl edit oxkeeper)"
                     .into()
             }
-            _ => format!("the data folder {what}: {error}"),
+            _ => format!("the data directory {what}: {error}"),
         };
         StoreError::Folder { path, why }
     }
 }
 
 fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<String>, StoreError> {
-    disk.list(dir).map_err(StoreError::io(dir, "list the folder"))
+    disk.list(dir).map_err(StoreError::io(dir, "list the directory"))
 }
 
 fn is_temporary(name: &str) -> bool {
@@ -501,7 +499,7 @@ mod tests {
         assert!(dirs.lost_logs(&disk).unwrap().is_none(), "nothing was ever written");
         // The only one until the first 50,000 transactions are there.
         disk.create(&dirs.snapshots.join("snapshot.0")).unwrap();
-        assert!(dirs.lost_logs(&disk).unwrap().unwrap().to_string().contains("back to snapshot.0"));
+        assert!(dirs.lost_logs(&disk).unwrap().unwrap().to_string().contains("after snapshot.0"));
         create_durably(&disk, &dirs.logs).unwrap();
         assert!(dirs.lost_logs(&disk).unwrap().is_none());
     }

@@ -39,7 +39,7 @@ impl FolderLock {
         while let Some(sign) = holder::apache_server(dirs) {
             if started.elapsed() > PATIENCE {
                 let why = format!(
-                    "another server holds this folder: {sign}. Two would destroy each other's data: stop it first"
+                    "another server is using this directory: {sign}. Two servers would corrupt the data; stop the other one first"
                 );
                 return Err(StoreError::Held { path: dirs.snapshots.clone(), why });
             }
@@ -56,7 +56,7 @@ impl FolderLock {
 }
 
 fn take(dir: &Path) -> Result<Option<File>, StoreError> {
-    let file = File::open(dir).map_err(StoreError::io(dir, "open the folder"))?;
+    let file = File::open(dir).map_err(StoreError::io(dir, "open the directory"))?;
     let started = Instant::now();
     loop {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
@@ -65,15 +65,14 @@ fn take(dir: &Path) -> Result<Option<File>, StoreError> {
                 std::thread::sleep(Duration::from_millis(20));
             }
             Err(rustix::io::Errno::WOULDBLOCK) => {
-                let why =
-                    "another server or tool holds this folder: two would destroy each other's data. Stop the other";
+                let why = "another server or tool has locked this directory. Two writers would corrupt the data; stop the other one first";
                 // Not `Held`: a lock may outlive its holder, one that hangs in the kernel or whose machine died, and a service is to
                 // come up once it is gone.
                 return Err(StoreError::Folder { path: dir.to_owned(), why: why.into() });
             }
             Err(error) => {
                 let error = io::Error::from(error);
-                tracing::warn!(dir = %dir.display(), %error, "this file system has no locks: nothing keeps a second server away");
+                tracing::warn!(dir = %dir.display(), %error, "this file system does not support locks: a second server on this directory would not be detected");
                 return Ok(None);
             }
         }

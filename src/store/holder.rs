@@ -93,7 +93,7 @@ impl<'a> Held<'a> {
         };
         // `port dataDir` is the short form.
         if let Some(dir) = arguments.get(1).filter(|dir| names(dir)) {
-            return Some(format!("the folder {dir}"));
+            return Some(format!("the data directory {dir}"));
         }
         let file = arguments.first()?;
         let config = Properties::parse(&small_file(&seen(file))?).ok()?;

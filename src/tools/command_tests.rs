@@ -135,7 +135,7 @@ fn nothing_is_written_where_a_server_holds_the_folder() {
     ] {
         let (code, _, complaint) = text(&words);
         assert_eq!(code, 1, "{words:?}");
-        assert!(complaint.contains("a server holds this folder") && complaint.contains("locked"), "{complaint}");
+        assert!(complaint.contains("a server holds this directory") && complaint.contains("locked"), "{complaint}");
     }
     // Looking is allowed.
     assert_eq!(text(&["txnlog", "verify", &data]).0, 0);

@@ -14,22 +14,22 @@ use crate::store::{Dirs, Disk, RealDisk};
 /// Arguments of `init`.
 #[derive(Debug, Args)]
 pub struct Init {
-    /// The data folder (dataDir).
+    /// The data directory (dataDir).
     #[arg(required_unless_present = "configfile", conflicts_with = "configfile")]
     data_dir: Option<PathBuf>,
-    /// The folder of the logs, where it is another one.
+    /// The transaction log directory (dataLogDir), if it is separate.
     #[arg(long, conflicts_with = "configfile")]
     log_dir: Option<PathBuf>,
-    /// Take the folders from a zoo.cfg.
+    /// Read the directories from this zoo.cfg.
     #[arg(long)]
     configfile: Option<PathBuf>,
-    /// The number of this member in the ensemble.
+    /// The server id to write to the myid file.
     #[arg(long)]
     myid: Option<u8>,
-    /// Remove what the folders hold.
+    /// Delete existing data in the directories.
     #[arg(long)]
     force: bool,
-    /// Leave the marker out: the member then takes its data from the others.
+    /// Do not create the `initialize` marker: the member then gets its data from the leader.
     #[arg(long)]
     no_initialize: bool,
 }
@@ -41,7 +41,7 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     let full: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| dir.is_dir()).collect();
     if let Some(dir) = full.first().filter(|_| !args.force) {
         let hint = "it may hold data. Use --force to remove it";
-        return Err(Failure::new(format!("{}: the folder exists, and {hint}", dir.display())));
+        return Err(Failure::new(format!("{}: the directory exists, and {hint}", dir.display())));
     }
     // One of them may be new in the configuration.
     let held = match full[..] {

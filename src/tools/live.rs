@@ -26,7 +26,7 @@ pub fn refuse_if_held(dirs: &Dirs) -> Result<(), Failure> {
     match holder(dirs) {
         None => Ok(()),
         Some(sign) => Err(Failure::new(format!(
-            "{}: a server holds this folder: {sign}. Stop it first; nothing was changed",
+            "{}: a server holds this directory: {sign}. Stop it first; nothing was changed",
             dirs.snapshots.display()
         ))),
     }
@@ -40,5 +40,5 @@ fn locked(dir: &Path) -> Option<String> {
 fn pid_file(dirs: &Dirs) -> Option<String> {
     let path = folder_of(&dirs.snapshots).join("zookeeper_server.pid");
     let pid: u32 = std::fs::read_to_string(&path).ok()?.trim().parse().ok()?;
-    processes::is_server(pid).then(|| format!("{} names process {pid}, which runs", path.display()))
+    processes::is_server(pid).then(|| format!("{} names the running process {pid}", path.display()))
 }

@@ -19,11 +19,11 @@ PurgeTxnLog dataLogDir [snapDir] -n count
 /// Arguments of `purge`.
 #[derive(Debug, Args)]
 pub struct Purge {
-    /// The folder of the logs (dataLogDir, or dataDir where there is no other).
+    /// The transaction log directory (dataLogDir, or dataDir if that is not set).
     data_log_dir: PathBuf,
-    /// The folder of the snapshots, where it is another one.
+    /// The snapshot directory (dataDir), if it is separate.
     snap_dir: Option<PathBuf>,
-    /// How many snapshots are kept, with the logs behind them; at least 3.
+    /// How many snapshots to keep, with the transaction logs that they need; at least 3.
     #[arg(short = 'n', long = "count", allow_negative_numbers = true)]
     count: i64,
 }
@@ -37,7 +37,7 @@ pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
     let dirs = Dirs::new(args.snap_dir.as_ref().unwrap_or(&args.data_log_dir), Some(&args.data_log_dir));
     for dir in [&dirs.snapshots, &dirs.logs] {
         if !dir.is_dir() {
-            return Err(Failure::new(format!("{}: there is no such folder", dir.display())));
+            return Err(Failure::new(format!("{}: no such directory", dir.display())));
         }
     }
     // Also beside a running server, as scheduled jobs do it with the original's zkCleanup.sh: what goes is older than anything

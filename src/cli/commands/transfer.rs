@@ -23,13 +23,13 @@ use std::fs::OpenOptions;
 use std::io::{BufWriter, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
-pub(super) const EXPORT: Options = Options::any(&[valued("o", "file to write, readable for its owner only")]);
+pub(super) const EXPORT: Options = Options::any(&[valued("o", "file to write, readable only by its owner")]);
 pub(super) const EXPORT_USAGE: &str = "[-o file] [path]";
 pub(super) const IMPORT: Options = Options::any(&[
-    flag("skip", "nodes that are there stay as they are"),
-    flag("overwrite", "nodes that are there get data and ACL of the file"),
-    flag("p", "create what is missing above the path"),
-    flag("n", "only say what would be done"),
+    flag("skip", "leave existing nodes unchanged"),
+    flag("overwrite", "replace the data and ACL of existing nodes"),
+    flag("p", "create missing parents of the path"),
+    flag("n", "dry run: only print what would be done"),
 ]);
 pub(super) const IMPORT_USAGE: &str = "file|- [path] [-skip|-overwrite] [-p] [-n]";
 
@@ -89,7 +89,8 @@ fn write_export(cx: &Context, top: &str, write: &mut dyn FnMut(&str) -> Result<(
     walk(cx.session, top, (Order::Depth, AHEAD), ask, |node| {
         let found = node.answer?;
         if found.acl.iter().any(is_redacted) {
-            let why = "its access list is shown without secrets to who may not set it; addauth helps";
+            let why =
+                "the server hides this ACL's digests from clients without ADMIN permission; authenticate with addauth";
             return Err(Failure::Said(format!("{}: {why}", node.path)));
         }
         if first {
@@ -142,10 +143,10 @@ struct Step<'d> {
 pub(super) fn import(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let (skip, overwrite) = (args.has("skip"), args.has("overwrite"));
     if skip && overwrite {
-        return Err(Failure::Said("-skip and -overwrite do not go together".into()));
+        return Err(Failure::Said("-skip and -overwrite cannot be combined".into()));
     }
     if args.path() == "-" && cx.scripted {
-        return Err(Failure::Said("-: the commands come from standard input; name a file".into()));
+        return Err(Failure::Said("-: standard input is already used for commands; give a file name".into()));
     }
     // All of it is read and judged before anything is changed.
     let document = read_document(args.path()).map_err(Failure::Said)?;
@@ -157,7 +158,7 @@ pub(super) fn import(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     if let Some(step) = there.first().filter(|_| !skip && !overwrite) {
         let more = there.len();
         return Err(Failure::Said(format!(
-            "Node already exists: {} ({more} of {} do); -skip keeps them, -overwrite does what it says",
+            "Node already exists: {} ({more} of {} exist); -skip keeps them, -overwrite replaces them",
             step.path,
             steps.len()
         )));
@@ -280,7 +281,10 @@ fn carry_out(cx: &Context, steps: &[Step], overwrite: bool) -> Result<(), Failur
     let broken = done.is_err();
     let mut lists = lists_later.into_iter().rev().filter(|step| !broken || !step.exists);
     let left = |step: &Step| {
-        cx.remark(&format!("{}: its access list is not that of the file yet; import -overwrite sets it", step.path))
+        cx.remark(&format!(
+            "{}: the ACL from the file has not been set yet; run import -overwrite to set it",
+            step.path
+        ))
     };
     while let Some(step) = lists.next() {
         let Err(failure) = cx.session.set_acl(&step.path, &step.entry.acl, -1) else { continue };

@@ -68,8 +68,8 @@ impl Rate {
             return None;
         };
         let (seconds, each) = (wait.as_secs() + 1, self.interval.as_millis());
-        let why = format!("one call in {each} ms (admin.rateLimiterIntervalInMS): the next in {seconds} s");
-        tracing::warn!(command = command.name, why, "a command of the admin server is refused");
+        let why = format!("limited to one call in {each} ms (admin.rateLimiterIntervalInMS); the next in {seconds} s");
+        tracing::warn!(command = command.name, why, "admin command refused by the rate limit");
         let mut response = document(StatusCode::TOO_MANY_REQUESTS, &json::refusal(command.name, &why));
         response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
         Some(response)
@@ -89,16 +89,16 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
     let plain = |status| document(status, &command.answer(&View::not_serving()));
     let failed = |why: &str| document(StatusCode::INTERNAL_SERVER_ERROR, &json::refusal(command.name, why));
     if !shared.settings.restore_enabled {
-        tracing::warn!("a restore was asked for, and admin.restore.enabled is off");
+        tracing::warn!("restore refused: admin.restore.enabled is off");
         return plain(StatusCode::SERVICE_UNAVAILABLE);
     }
     if !shared.settings.last_zxid {
-        tracing::warn!("a restore was asked for, and serializeLastProcessedZxid.enabled is off");
+        tracing::warn!("restore refused: serializeLastProcessedZxid.enabled is off");
         return plain(StatusCode::INTERNAL_SERVER_ERROR);
     }
     if running.ensemble {
         return failed(
-            "a member of an ensemble takes no foreign data: stop all members, and restore the file with oxkeeper restore --new-ensemble",
+            "a member of an ensemble cannot be restored while it runs: stop all members, and restore the file with oxkeeper restore --new-ensemble",
         );
     }
     if let Some(limited) = shared.settings.restores.too_early(command) {
@@ -163,7 +163,7 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
     let restored = upload::read(pieces, limit, running.owners, running.digest);
     // The error may quote a path of any length.
     let put = restored.map_err(|error| error.to_string().chars().take(ERROR_CHARS_MAX).collect()).and_then(|tree| {
-        tracing::warn!(nodes = tree.node_count(), zxid = %tree.zxid(), "all data is replaced by a snapshot");
+        tracing::warn!(nodes = tree.node_count(), zxid = %tree.zxid(), "replacing all data with the uploaded snapshot");
         running.snapshotter.restore(tree).map_err(|error| error.to_string())
     });
     match &put {
@@ -175,7 +175,7 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
         Err(why) => {
             shared.settings.restores.give_back();
             running.measures.with(|readings| readings.add(metrics::RESTORE_ERROR_COUNT, 1));
-            tracing::warn!(why, "a restore was refused; nothing has changed");
+            tracing::warn!(why, "restore failed; the data is unchanged");
         }
     }
     put

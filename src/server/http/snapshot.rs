@@ -26,11 +26,11 @@ pub(super) async fn send(
 ) -> Response {
     let plain = |status| document(status, &command.answer(&View::not_serving()));
     if !shared.settings.snapshot_enabled {
-        tracing::warn!("a snapshot was asked for, and admin.snapshot.enabled is off");
+        tracing::warn!("snapshot command refused: admin.snapshot.enabled is off");
         return plain(StatusCode::SERVICE_UNAVAILABLE);
     }
     if !shared.settings.last_zxid {
-        tracing::warn!("a snapshot was asked for, and serializeLastProcessedZxid.enabled is off");
+        tracing::warn!("snapshot command refused: serializeLastProcessedZxid.enabled is off");
         return plain(StatusCode::INTERNAL_SERVER_ERROR);
     }
     if let Some(limited) = shared.settings.snapshots.too_early(command) {
@@ -58,7 +58,7 @@ pub(super) async fn send(
         }
         Err(why) => {
             running.measures.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
-            tracing::error!(why, "the snapshot that the admin server was asked for failed");
+            tracing::error!(why, "the admin server's snapshot command failed");
             plain(StatusCode::INTERNAL_SERVER_ERROR)
         }
     }
@@ -79,5 +79,5 @@ async fn taken(running: &Running) -> Result<(Zxid, File, u64), String> {
         let _ = to.send(open().map_err(|error| error.to_string()));
     });
     spawned.map_err(|error| error.to_string())?;
-    from.await.unwrap_or_else(|_| Err("the thread of the snapshot is gone".into()))
+    from.await.unwrap_or_else(|_| Err("the snapshot thread has ended".into()))
 }
