@@ -3,7 +3,7 @@
 #   zkServer.sh [--config DIR] start|start-foreground|stop|restart|status|version|print-cmd [CONFIGURATION]
 #
 #   ZOOPIDFILE                      where the process id is kept (default dataDir/zookeeper_server.pid)
-#   ZOO_DATADIR_AUTOCREATE_DISABLE  refuse to start without the data folders
+#   ZOO_DATADIR_AUTOCREATE_DISABLE  refuse to start without the data directories
 #   ZOO_NOEXEC                      start-foreground keeps the shell
 # There is no JMX here: JMXDISABLE and its like have no effect. zkEnv.sh has the other variables.
 
@@ -38,7 +38,23 @@ ZOOPIDFILE="${ZOOPIDFILE:-$ZOO_DATADIR/zookeeper_server.pid}"
 OUT="$ZOO_LOG_DIR/zookeeper-$(id -un)-server-${HOSTNAME:-$(uname -n)}.out"
 
 # alive PID: there is such a process. One of ours that has ended does not count.
-alive() { [ -n "$1" ] && kill -0 "$1" 2>/dev/null && ! grep -qs '^State:[[:space:]]*Z' "/proc/$1/status"; }
+alive() {
+    [[ $1 =~ ^[1-9][0-9]*$ ]] && { [ -d "/proc/$1" ] || kill -0 "$1" 2>/dev/null; } && ! grep -qs '^State:[[:space:]]*Z' "/proc/$1/status"
+}
+
+# is_server PID: the process is a server. A stale or forged pid file must not get another process killed.
+is_server() {
+    alive "$1" && { [ ! -r "/proc/$1/cmdline" ] || grep -qa -e QuorumPeerMain -e ZooKeeperServerMain -e oxkeeper "/proc/$1/cmdline"; }
+}
+
+# write_pid PID: root does not follow a link that the owner of dataDir has put there.
+write_pid() (
+    if [ "$EUID" = 0 ] && { [ -L "$ZOOPIDFILE" ] || [ ! -c "$ZOOPIDFILE" ]; }; then
+        rm -f "$ZOOPIDFILE"
+        set -o noclobber
+    fi
+    echo -n "$1" >"$ZOOPIDFILE"
+)
 
 start() {
     echo -n "Starting zookeeper ... "
@@ -51,7 +67,7 @@ start() {
     mkdir -p "$ZOO_LOG_DIR" "$(dirname "$ZOOPIDFILE")"
     nohup "$OXKEEPER" server "${flags[@]}" "$ZOOCFG" "$class" >>"$OUT" 2>&1 </dev/null &
     local pid=$! tenth
-    if ! echo -n "$pid" >"$ZOOPIDFILE"; then
+    if ! write_pid "$pid"; then
         echo FAILED TO WRITE PID
         exit 1
     fi
@@ -73,7 +89,13 @@ stop() {
     fi
     local pid tenth
     pid="$(cat "$ZOOPIDFILE")"
-    kill "$pid"
+    if ! is_server "$pid"; then
+        echo "$ZOOPIDFILE names no running server" >&2
+        pid=""
+    elif ! kill "$pid"; then
+        echo "FAILED TO STOP: process $pid belongs to another user; stop it with: sudo kill $pid"
+        exit 1
+    fi
     rm "$ZOOPIDFILE"
     # Half a minute at most; it is gone at once, but for a disk that hangs.
     for ((tenth = 0; tenth < 300; tenth++)); do

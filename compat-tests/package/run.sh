@@ -81,6 +81,9 @@ CONTAIN
     else
         fail package/server "$(tail -n 3 "$WORK/server.log")"
     fi
+    local problem
+    problem="$(unshare --mount --pid --fork chroot "$tree" /usr/bin/env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin \
+        bash -c 'mount -t proc proc /proc && exec bash -s' <"$HERE/privileges.sh" 2>&1)" && pass package/privileges || fail package/privileges "$(tail -n 3 <<<"$problem")"
     # Changed configuration and data outlive what comes and goes.
     chroot "$tree" dpkg -i --force-confold /oxkeeper.deb >"$WORK/again.log" 2>&1 && grep -q "clientPort=$port" "$tree/etc/zookeeper/zoo.cfg" &&
         pass package/again || fail package/again "$(tail -n 2 "$WORK/again.log")"
