@@ -52,7 +52,7 @@ deb() {
     cp -a "$BASE" "$tree" && cp "$file" "$tree/oxkeeper.deb"
     [ -e "$tree/etc/hosts" ] || echo "127.0.0.1 localhost" >"$tree/etc/hosts"
     if ! chroot "$tree" dpkg -i /oxkeeper.deb >"$WORK/dpkg.log" 2>&1; then fail package/install "$(tail -n 2 "$WORK/dpkg.log")"; return; fi
-    grep -q "not started by itself" "$WORK/dpkg.log" && pass package/install || fail package/install "$(cat "$WORK/dpkg.log")"
+    grep -q "not started automatically" "$WORK/dpkg.log" && pass package/install || fail package/install "$(cat "$WORK/dpkg.log")"
     [ "$(stat -c '%a' "$tree/var/lib/zookeeper")" = 750 ] && [ "$(chroot "$tree" stat -c %U:%G /var/lib/zookeeper)" = zookeeper:zookeeper ] &&
         pass package/user || fail package/user "$(chroot "$tree" stat -c '%U:%G %a' /var/lib/zookeeper)"
     [ ! -e "$tree/etc/systemd/system/multi-user.target.wants/oxkeeper.service" ] && pass package/not-enabled || fail package/not-enabled "it is"

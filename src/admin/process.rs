@@ -21,7 +21,7 @@ pub const ABSENT: &[(&str, &str)] = &[
     ("jvm_memory_pool_bytes_max", "there are no pools and generations"),
     ("jvm_memory_pool_bytes_used", "there are no pools and generations"),
     ("jvm_threads_daemon", "no thread keeps this process alive"),
-    ("jvm_threads_deadlocked", "nobody looks for deadlocks at run time"),
+    ("jvm_threads_deadlocked", "there is no deadlock detection at run time"),
     ("jvm_threads_deadlocked_monitor", "there are no monitors"),
     ("jvm_threads_peak", "the system does not remember it"),
     ("jvm_threads_started_total", "the system does not count them"),
