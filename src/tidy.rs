@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const ROOMS: &[(&str, &[&str])] = &[
     ("jute", &[]),
     ("proto", &["jute"]),
-    ("tree", &["jute", "proto"]),
+    ("tree", &["jute", "proto", "auth"]),
     ("auth", &["jute", "proto"]),
     ("throttle", &["proto"]),
     ("talkers", &["jute", "proto"]),

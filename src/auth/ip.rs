@@ -2,6 +2,7 @@
 //! Knows nothing of connections. Numbers are read as Java's `Integer.parseInt` reads ASCII: a sign is allowed.
 
 use crate::proto::acl::Id;
+use hashbrown::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 
 /// The identity that each connection has from the start: its address as Java writes it, IPv6 without `::`.
@@ -22,7 +23,7 @@ fn v6_text(address: Ipv6Addr) -> String {
 }
 
 /// An address in an ACL. The two families never match each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Address {
     V4(u32),
     V6(u128),
@@ -73,6 +74,31 @@ pub(super) fn matches(id: &str, acl: &str) -> bool {
     match Address::parse(id) {
         Some(address) if address.bits() == wanted.bits() => address.masked(bits) == wanted.masked(bits),
         _ => false,
+    }
+}
+
+/// The `ip` entries of an ACL, parsed once.
+#[derive(Debug, Default)]
+pub(super) struct Networks {
+    permissions: HashMap<(Address, u32), i32>,
+    /// The distinct prefix lengths, 129 at most.
+    lengths: Vec<u32>,
+}
+
+impl Networks {
+    pub(super) fn insert(&mut self, acl: &str, permissions: i32) {
+        let Some((address, bits)) = expression(acl) else { return };
+        *self.permissions.entry((address.masked(bits), bits)).or_default() |= permissions;
+        if let Err(at) = self.lengths.binary_search(&bits) {
+            self.lengths.insert(at, bits);
+        }
+    }
+
+    /// The union over all networks that contain this address.
+    pub(super) fn permissions(&self, id: &str) -> i32 {
+        let Some(address) = Address::parse(id) else { return 0 };
+        let lengths = self.lengths.iter().take_while(|bits| **bits <= address.bits());
+        lengths.filter_map(|bits| self.permissions.get(&(address.masked(*bits), *bits))).fold(0, |all, one| all | one)
     }
 }
 

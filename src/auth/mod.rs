@@ -4,6 +4,7 @@
 
 mod digest;
 pub mod digest_md5;
+mod index;
 mod ip;
 pub mod kerberos;
 pub mod names;
@@ -15,6 +16,7 @@ mod x500;
 mod tests;
 
 pub use digest::{Algorithm, UnknownAlgorithm};
+pub(crate) use index::IndexedAcl;
 pub use ip::identity as ip_identity;
 pub use verdicts::Verdicts;
 

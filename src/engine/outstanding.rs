@@ -1,8 +1,8 @@
 //! Changes that have a zxid and are not applied yet: an overlay over the tree, so that a pipelined request is judged by
 //! the state it will meet (`outstandingChanges` of the original).
 
+use crate::auth::IndexedAcl;
 use crate::proto::Zxid;
-use crate::proto::acl::Acl;
 use crate::proto::records::StatPersisted;
 use crate::proto::session::SessionId;
 use crate::tree::{AclId, Tree};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub(super) enum AclOf {
     Stored(AclId),
-    Pending(Arc<[Acl]>),
+    Pending(IndexedAcl),
 }
 
 /// What prepare needs to know of a node.

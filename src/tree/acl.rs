@@ -1,6 +1,7 @@
 //! Interned access lists: each distinct list is stored once and counted. An id is not used again before all others had their
 //! turn, so a snapshot in progress can name them while the tree changes.
 
+use crate::auth::IndexedAcl;
 use crate::proto::acl::Acl;
 use hashbrown::HashMap;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub type AclList = Arc<[Acl]>;
 
 #[derive(Debug)]
 struct Entry {
-    list: AclList,
+    acl: IndexedAcl,
     nodes: u32,
     /// Union of the permissions of `world:anyone`: most checks end here.
     world: i32,
@@ -40,14 +41,17 @@ struct Entry {
 pub(super) struct AclTable {
     lists: HashMap<AclId, Entry>,
     ids: HashMap<AclList, AclId>,
+    /// By the address of the list, for a caller that has the list and not its id.
+    by_address: HashMap<usize, AclId>,
     last: u32,
     /// Stands for a list that is lost. It is not empty, since an empty list is open to all.
-    lost: AclList,
+    lost: IndexedAcl,
 }
 
 impl AclTable {
     pub(super) fn new() -> Self {
-        AclTable { lists: HashMap::new(), ids: HashMap::new(), last: 0, lost: [Acl::new(0, "world", "anyone")].into() }
+        let lost = IndexedAcl::new([Acl::new(0, "world", "anyone")].into());
+        AclTable { lists: HashMap::new(), ids: HashMap::new(), by_address: HashMap::new(), last: 0, lost }
     }
 
     /// The id of a list, for one more node.
@@ -66,7 +70,8 @@ impl AclTable {
         let world = list.iter().filter(|acl| is_world_anyone(acl)).fold(0, |perms, acl| perms | acl.perms);
         let list: AclList = list.into();
         self.ids.insert(list.clone(), id);
-        self.lists.insert(id, Entry { list, nodes: 0, world });
+        self.by_address.insert(list.as_ptr() as usize, id);
+        self.lists.insert(id, Entry { acl: IndexedAcl::new(list), nodes: 0, world });
         id
     }
 
@@ -92,7 +97,8 @@ impl AclTable {
         entry.nodes -= 1;
         if entry.nodes == 0 {
             let entry = self.lists.remove(&id).expect("just found");
-            self.ids.remove(&entry.list);
+            self.ids.remove(entry.acl.list());
+            self.by_address.remove(&(entry.acl.list().as_ptr() as usize));
         }
     }
 
@@ -105,20 +111,29 @@ impl AclTable {
 
     /// Forgets lists that no node has.
     pub(super) fn purge_unused(&mut self) {
-        let ids = &mut self.ids;
-        self.lists.retain(|_, entry| {
+        let AclTable { lists, ids, by_address, .. } = self;
+        lists.retain(|_, entry| {
             if entry.nodes == 0 {
-                ids.remove(&entry.list);
+                ids.remove(entry.acl.list());
+                by_address.remove(&(entry.acl.list().as_ptr() as usize));
             }
             entry.nodes > 0
         });
     }
 
     pub(super) fn list(&self, id: AclId) -> Option<&AclList> {
+        self.indexed(id).map(IndexedAcl::list)
+    }
+
+    pub(super) fn find(&self, list: &AclList) -> Option<&IndexedAcl> {
+        self.indexed(*self.by_address.get(&(list.as_ptr() as usize))?)
+    }
+
+    pub(super) fn indexed(&self, id: AclId) -> Option<&IndexedAcl> {
         match id {
             AclId::OPEN => None,
             // What is not known, for whatever reason, is not open.
-            id => Some(self.lists.get(&id).map_or(&self.lost, |entry| &entry.list)),
+            id => Some(self.lists.get(&id).map_or(&self.lost, |entry| &entry.acl)),
         }
     }
 
@@ -127,7 +142,7 @@ impl AclTable {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (AclId, &AclList)> {
-        self.lists.iter().map(|(id, entry)| (*id, &entry.list))
+        self.lists.iter().map(|(id, entry)| (*id, entry.acl.list()))
     }
 }
 

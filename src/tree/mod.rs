@@ -21,6 +21,7 @@ pub use quota::{Exceeded, Quota};
 pub use restore::RestoreError;
 pub use walk::{SnapshotWalk, Walk};
 
+use crate::auth::IndexedAcl;
 use crate::proto::records::{Stat, StatPersisted};
 use crate::proto::session::SessionId;
 use crate::proto::{Zxid, path};
@@ -222,22 +223,22 @@ impl Tree {
 
     /// All nodes below `id`, itself not counted.
     pub fn descendant_count(&self, id: NodeId) -> usize {
-        if id == NodeId::ROOT {
-            return self.pages.len() - 1;
-        }
-        let mut stack = vec![id];
-        let mut count = 0;
-        while let Some(id) = stack.pop() {
-            let children = self.node(id).children();
-            count += children.len();
-            stack.extend(children);
-        }
-        count
+        self.node(id).children.as_ref().map_or(0, |children| children.descendants)
     }
 
     /// The access list of a node; `None` for a node that is open to all. An unresolved list gives nobody anything.
     pub fn acl(&self, id: AclId) -> Option<&AclList> {
         self.acls.list(id)
+    }
+
+    /// The same with its index, for a permission check.
+    pub(crate) fn indexed_acl(&self, id: AclId) -> Option<&IndexedAcl> {
+        self.acls.indexed(id)
+    }
+
+    /// The index of a list that was taken from this tree, while a node still has the list.
+    pub(crate) fn find_acl(&self, list: &AclList) -> Option<&IndexedAcl> {
+        self.acls.find(list)
     }
 
     /// Permissions that a list gives to everybody.
@@ -368,7 +369,7 @@ impl Tree {
         acl: AclId,
         stat: StatPersisted,
     ) -> NodeId {
-        let siblings = self.pages.get_mut(parent).children.get_or_insert_default();
+        let siblings = &self.pages.get_mut(parent).children.get_or_insert_default().ids;
         let slot = u32::try_from(siblings.len()).expect("a node has fewer than 2^32 children");
         let node = Node {
             stat,
@@ -384,7 +385,8 @@ impl Tree {
         self.data_size += (path.len() + node.data_len()) as u64;
         let id = self.pages.insert(node);
         self.quotas.grown(&self.pages, parent, held);
-        self.pages.get_mut(parent).children.as_mut().expect("made above").push(id);
+        self.pages.get_mut(parent).children.as_mut().expect("made above").ids.push(id);
+        self.pages.count_descendant(parent, 1);
         self.index.insert(self.index.hash(path), id);
         self.add_digest(path, id);
         match self.rules.owner(stat.ephemeral_owner) {
@@ -432,8 +434,9 @@ impl Tree {
             }
         }
         self.acls.drop_node(acl);
+        self.pages.count_descendant(parent, -1);
         let parent = self.pages.get_mut(parent);
-        let siblings = parent.children.as_mut().expect("a parent has children");
+        let siblings = &mut parent.children.as_mut().expect("a parent has children").ids;
         siblings.swap_remove(slot as usize);
         let moved = siblings.get(slot as usize).copied();
         if siblings.is_empty() {

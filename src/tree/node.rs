@@ -85,14 +85,21 @@ pub struct Node {
     /// Data; `None` is null, which is not empty.
     pub(super) data: Option<Box<[u8]>>,
     // A leaf pays one word, not three.
-    #[allow(clippy::box_collection)]
-    pub(super) children: Option<Box<Vec<NodeId>>>,
+    pub(super) children: Option<Box<Children>>,
     pub(super) parent: NodeId,
     /// Position in the parent's children.
     pub(super) slot: u32,
     pub(super) acl: AclId,
     /// CRC-32 of path and data, from which the digest is finished with the 60 bytes of the stat.
     pub(super) content_crc: u32,
+}
+
+/// What only a node with children has.
+#[derive(Debug, Default)]
+pub(super) struct Children {
+    pub ids: Vec<NodeId>,
+    /// All nodes below, so that getAllChildrenNumber walks nothing.
+    pub descendants: usize,
 }
 
 // A million nodes make a hundred megabytes: growth of this struct is a decision, not an accident.
@@ -116,12 +123,17 @@ impl Node {
 
     /// Direct children, in no order.
     pub fn children(&self) -> &[NodeId] {
-        self.children.as_ref().map_or(&[], |children| children)
+        self.children.as_ref().map_or(&[], |children| &children.ids)
     }
 
     /// Last component of the path.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The parent; not valid for the root.
+    pub(crate) fn parent(&self) -> NodeId {
+        self.parent
     }
 
     /// The interned access list.
@@ -186,6 +198,16 @@ impl Pages {
 
     pub(super) fn get_mut(&mut self, id: NodeId) -> &mut Node {
         &mut self.pages[(id.0 >> PAGE_BITS) as usize][id.0 as usize & (PAGE_LEN - 1)]
+    }
+
+    /// Counts one descendant more or less for `id` and its ancestors. Looking up a path has just visited the same nodes.
+    pub(super) fn count_descendant(&mut self, mut id: NodeId, change: isize) {
+        while id != NodeId::NONE {
+            let node = self.get_mut(id);
+            let children = node.children.as_mut().expect("an ancestor has children");
+            children.descendants = children.descendants.wrapping_add_signed(change);
+            id = node.parent;
+        }
     }
 
     pub(super) fn len(&self) -> usize {

@@ -29,7 +29,33 @@ fn apply(tree: &mut Tree, zxid: i64, op: OpCode, txn: &Txn<'_>) -> Vec<Change> {
     let mut changes = Vec::new();
     tree.apply(&header(zxid, op), txn, Some(&mut changes));
     assert_eq!(tree.digest(), tree.digest_from_scratch());
+    assert_eq!(tree.descendant_count(NodeId::ROOT), tree.pages.len() - 1);
     changes
+}
+
+#[test]
+fn descendants_are_counted_as_nodes_come_and_go() {
+    let mut tree = tree();
+    let counts = |tree: &Tree| ["/a", "/a/b", "/a/d"].map(|path| tree.find(path).map(|id| tree.descendant_count(id)));
+    for (zxid, path) in (1..).zip(["/a", "/a/b", "/a/b/c", "/a/b/c/e", "/a/d"]) {
+        apply(&mut tree, zxid, OpCode::CREATE, &create(path, b"", -1));
+    }
+    assert_eq!(counts(&tree), [Some(4), Some(2), Some(0)]);
+    // Replay over a fuzzy snapshot may delete a node that has children.
+    apply(&mut tree, 6, OpCode::DELETE, &Txn::Delete { path: Some("/a/b/c".into()) });
+    assert_eq!(counts(&tree), [Some(2), Some(0), Some(0)]);
+}
+
+#[test]
+fn the_acl_of_a_change_has_its_index_while_a_node_has_the_acl() {
+    let mut tree = tree();
+    let Txn::Create(open) = create("/a", b"", -1) else { unreachable!() };
+    let acl = Some((0..100).map(|n| Acl::new(31, "ip", &format!("10.0.0.{n}"))).collect());
+    let changes = apply(&mut tree, 1, OpCode::CREATE, &Txn::Create(CreateTxn { acl, ..open }));
+    let Audience::List(list) = &changes[0].audience else { panic!("the node is not open to everyone") };
+    assert!(tree.find_acl(list).is_some_and(|acl| std::sync::Arc::ptr_eq(acl.list(), list)));
+    apply(&mut tree, 2, OpCode::DELETE, &Txn::Delete { path: Some("/a".into()) });
+    assert!(tree.find_acl(list).is_none());
 }
 
 #[test]

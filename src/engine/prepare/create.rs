@@ -2,7 +2,8 @@
 //! ephemeral and sequential.
 
 use super::fatal::is_fatal_to_create;
-use super::{AclOf, Engine, NodeView, Refusal, Request, Txnal, Undecodable, new_stat};
+use super::{AclOf, Engine, NodeView, Refusal, Request, Txnal, Undecodable, new_stat, quota_text_fits};
+use crate::auth::IndexedAcl;
 use crate::jute::{Buffer, Decode, List, Reader, Text};
 use crate::proto::acl::{self, AclEntry};
 use crate::proto::records::{CreateRequest, CreateTtlRequest};
@@ -118,6 +119,7 @@ impl Engine {
             return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
         }
         let data_len = create.data.map_or(0, <[u8]>::len);
+        quota_text_fits(&full, data_len)?;
         self.within_quota(at, &full, 1, data_len as i64)?;
 
         let (kind, owner) = match create.op {
@@ -137,7 +139,7 @@ impl Engine {
         let node = NodeView {
             stat: new_stat(at, owner),
             children: 0,
-            acl: AclOf::Pending(acl.as_slice().into()),
+            acl: AclOf::Pending(IndexedAcl::new(acl.as_slice().into())),
             content_crc: self.content_crc(&full, create.data),
             data_len,
         };

@@ -24,7 +24,7 @@ use crate::proto::records::{
 };
 use crate::proto::session::SessionId;
 use crate::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader};
-use crate::proto::{ErrorCode, OpCode, Zxid};
+use crate::proto::{ErrorCode, OpCode, Zxid, path};
 use crate::tree::{Exceeded, Tree, digest};
 
 /// A write as it comes from a connection, or from the server itself (session 0).
@@ -239,12 +239,12 @@ impl Engine {
     }
 
     fn permit(&self, at: &Txnal<'_>, node: &NodeView, permission: i32) -> Result<(), Refusal> {
-        let list = match &node.acl {
+        let acl = match &node.acl {
             AclOf::Stored(id) if at.tree.world_permissions(*id) & permission != 0 => return Ok(()),
-            AclOf::Stored(id) => at.tree.acl(*id),
-            AclOf::Pending(list) => Some(list),
+            AclOf::Stored(id) => at.tree.indexed_acl(*id),
+            AclOf::Pending(acl) => Some(acl),
         };
-        match at.verdicts.permits(&self.rules.policy, list, permission, at.request.identities) {
+        match acl.is_none_or(|acl| at.verdicts.check(&self.rules.policy, acl, permission, at.request.identities)) {
             true => Ok(()),
             false => Err(ErrorCode::NO_AUTH),
         }
@@ -309,6 +309,15 @@ impl Engine {
     fn content_crc(&self, path: &str, data: Option<&[u8]>) -> u32 {
         if self.rules.digest { digest::content_crc(path, data) } else { 0 }
     }
+}
+
+/// Bytes of a quota's limits or statistics; all four values at their longest take 130. Every write below the quota parses them.
+const QUOTA_TEXT_MAX: usize = 256;
+
+fn quota_text_fits(full: &str, data_len: usize) -> Result<(), Refusal> {
+    let name = || full.strip_prefix(path::QUOTA).filter(|below| below.starts_with('/'))?.rsplit('/').next();
+    let is_too_long = data_len > QUOTA_TEXT_MAX && matches!(name(), Some(path::QUOTA_LIMITS | path::QUOTA_STATS));
+    if is_too_long { Err(ErrorCode::BAD_ARGUMENTS) } else { Ok(()) }
 }
 
 /// Only -1 is a wildcard.

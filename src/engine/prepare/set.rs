@@ -1,7 +1,8 @@
 //! setData, setACL, and check, which sets nothing and stands only inside a multi.
 
 use super::fatal::is_fatal_to_set;
-use super::{AclOf, Engine, NodeView, Refusal, Txnal, next_version};
+use super::{AclOf, Engine, NodeView, Refusal, Txnal, next_version, quota_text_fits};
+use crate::auth::IndexedAcl;
 use crate::proto::records::{PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::proto::txn::Txn;
 use crate::proto::{ErrorCode, OpCode, acl, path};
@@ -20,6 +21,7 @@ impl Engine {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         let data_len = request.data.map_or(0, <[u8]>::len);
+        quota_text_fits(full, data_len)?;
         self.within_quota(at, full, 0, data_len as i64 - node.data_len as i64)?;
         let version = next_version(node.stat.version, request.version)?;
         let mut after = node.clone();
@@ -47,7 +49,7 @@ impl Engine {
         let version = next_version(node.stat.aversion, request.version)?;
         let mut after = node.clone();
         after.stat.aversion = version;
-        after.acl = AclOf::Pending(list.as_slice().into());
+        after.acl = AclOf::Pending(IndexedAcl::new(list.as_slice().into()));
         let start = out.len();
         Txn::SetAcl { path: Some(full.into()), acl: Some(list), version }.encode(OpCode::SET_ACL, out);
         self.within_record(at, out.len() - start)?;
