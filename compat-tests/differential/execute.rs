@@ -2,7 +2,7 @@
 //! side there is an order only where a step makes one: one client writes, the others wait; see `plan`.
 
 use crate::describe;
-use crate::normalize::long;
+use crate::normalize::{int, long};
 use crate::plan::{Connect, Password, Request, Step};
 use crate::side::{Item, Kind, Side, Socket, encode};
 use crate::words;
@@ -48,6 +48,18 @@ pub struct Pair {
 }
 
 type Outcome = Result<(), Difference>;
+
+/// ZooKeeper before 3.9.7 replays events for setWatches without checking the node's ACL. Drops the reference's replayed events
+/// for the paths for which the candidate replays none. NodeDeleted is never filtered, so it is always compared.
+fn drop_unfiltered_replays([reference, candidate]: &mut [Vec<Item>; 2]) {
+    const NODE_DELETED: i32 = 2;
+    fn replayed_path(item: &Item) -> Option<&[u8]> {
+        let is_replay = item.kind == Kind::Event && long(&item.raw, 4) == -1 && int(&item.raw, 16) != NODE_DELETED;
+        item.raw.get(24..).filter(|_| is_replay)
+    }
+    let readable: HashSet<_> = candidate.iter().filter_map(replayed_path).collect();
+    reference.retain(|item| replayed_path(item).is_none_or(|path| readable.contains(path)));
+}
 
 impl Pair {
     /// Two fresh servers.
@@ -366,6 +378,7 @@ impl Pair {
                 _ => {}
             }
         }
+        drop_unfiltered_replays(&mut heard);
         if !self.unordered.is_empty() {
             heard.iter_mut().for_each(|items| self.order(items));
         }

@@ -76,6 +76,11 @@ impl Budget {
         self.budgets != Budgets::default()
     }
 
+    /// The memory budget in bytes, if there is one.
+    pub(crate) fn memory(&self) -> Option<u64> {
+        Some(self.budgets.memory).filter(|bytes| *bytes > 0)
+    }
+
     /// Takes a measurement; returns what began and what ended to be short.
     pub fn measured(&self, usage: &Usage) -> (Vec<Shortage>, Vec<Shortage>) {
         let before = self.short.load(Ordering::Relaxed);

@@ -3,7 +3,7 @@
 /// Capacity that is kept while nothing waits.
 const KEEP: usize = 512;
 /// Capacity that is worth giving back while something waits.
-const SPARE_MAX: usize = 256 << 10;
+const SPARE_MAX: usize = 8 << 10;
 
 /// Bytes that are taken off the front. What was taken stays there until it is half of all: a long backlog goes in many small pieces,
 /// and to move the rest behind each would keep everybody waiting.
@@ -27,6 +27,11 @@ impl Buffer {
     /// How much that is.
     pub fn len(&self) -> usize {
         self.bytes.len() - self.taken
+    }
+
+    /// The bytes in memory, including those that are taken and not yet removed: less than twice its length.
+    pub(super) fn footprint(&self) -> usize {
+        self.bytes.len()
     }
 
     /// Whether everything is taken.

@@ -19,6 +19,7 @@ pub(super) struct Complaints {
     pub writer: LogLimiter,
     pub ahead: LogLimiter,
     pub header: LogLimiter,
+    pub evicted: LogLimiter,
     length: LogLimiter,
     large: LogLimiter,
 }
@@ -34,6 +35,7 @@ impl Default for Complaints {
             writer: limiter(),
             ahead: limiter(),
             header: limiter(),
+            evicted: limiter(),
             length: limiter(),
             large: limiter(),
         }
@@ -42,11 +44,11 @@ impl Default for Complaints {
 
 impl Reactor {
     /// Ends a connection whose next frame begins with a length that is not allowed.
-    pub(super) fn refuse_length(&mut self, number: Number, head: &[u8; 4], now_ms: i64, turn: &mut Turn) {
+    pub(super) fn refuse_length(&mut self, number: Number, head: &[u8; 4], max: usize, now_ms: i64, turn: &mut Turn) {
         if let Some(connection) = self.connections.get(&number)
             && let Some(withheld) = self.complaints.length.pass(now_ms)
         {
-            let (length, max, hint) = (i32::from_be_bytes(*head), self.settings.frame_max, hint_of(head));
+            let (length, hint) = (i32::from_be_bytes(*head), hint_of(head));
             tracing::warn!(peer = %connection.remote, length, max, hint, withheld, "closing: no frame of that length is allowed");
         }
         self.hang_up(number, turn);

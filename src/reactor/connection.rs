@@ -3,6 +3,10 @@
 
 use super::auditing::Audited;
 use super::buffer::Buffer;
+use super::limits::Resource;
+use super::pool::Share;
+use super::set_watches::{Cursor, EVENT_GROWTH, is_set_watches};
+use super::work::identity_bytes;
 use crate::auth::sasl::Exchange;
 use crate::engine::Touch;
 use crate::guard::Rate;
@@ -11,7 +15,7 @@ use crate::proto::session::SessionId;
 use crate::proto::{ErrorCode, OpCode};
 use crate::talkers::{Ledger, Place, Tally, path_of};
 use crate::throttle::{Entry, LargeCharge, RequestThrottle, WaitingRequest};
-use crate::tree::{NodeId, Tree};
+use crate::tree::Tree;
 use compact_str::CompactString;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -21,28 +25,33 @@ use std::sync::Arc;
 /// tree, and before the client can take any of the answers.
 const READS_AHEAD_MAX: usize = 32;
 
-/// Whether a read may look at any number of nodes for a few bytes.
-pub(super) fn walks(op: OpCode) -> bool {
-    matches!(op, OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::GET_EPHEMERALS)
-}
+/// Memory for a read in the lane, in addition to its record.
+const QUEUED_BYTES: usize = 128;
+/// Entries for which a lane keeps its memory.
+const LANE_KEPT: usize = 128;
+/// The estimate for a reply that may have any size. It is too large to travel with a write.
+const ANY_SIZE: usize = 16 << 20;
+/// Names and ACL entries that an estimate looks at.
+const ESTIMATED_MAX: usize = 1_000;
 
-/// Bytes and names in an answer above which it counts as many.
-const LARGE_ANSWER: (usize, usize) = (1 << 20, 1_000);
-
-/// As how many reads one counts: a multiRead has the answers of many, and a node may have as many children.
-fn weight(tree: &Tree, op: OpCode, body: &[u8]) -> usize {
-    let (bytes, names) = LARGE_ANSWER;
+/// The size of a read's reply without its header, if the tree stays as it is.
+fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], identities: &[Id]) -> usize {
     let node = || path_of(op, body).and_then(|path| tree.get(path));
-    let is_large = match op {
-        OpCode::MULTI_READ => true,
-        OpCode::GET_DATA => node().is_some_and(|node| node.data_len() > bytes),
-        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => node().is_some_and(|node| {
-            let length = |child: &NodeId| tree.node(*child).name().len();
-            node.children().len() > names || node.children().iter().map(length).sum::<usize>() > bytes
-        }),
-        op => walks(op),
-    };
-    if is_large { READS_AHEAD_MAX } else { 1 }
+    match op {
+        OpCode::MULTI_READ | OpCode::GET_EPHEMERALS => ANY_SIZE,
+        OpCode::GET_DATA => node().map_or(0, |node| node.data_len()),
+        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => match node().map_or(&[][..], |node| node.children()) {
+            children if children.len() > ESTIMATED_MAX => ANY_SIZE,
+            children => children.iter().map(|child| 4 + tree.node(*child).name().len()).sum(),
+        },
+        OpCode::GET_ACL => match node().and_then(|node| tree.acl(node.acl())).map_or(&[][..], |list| list) {
+            list if list.len() > ESTIMATED_MAX => ANY_SIZE,
+            list => list.iter().map(|acl| identity_bytes(std::slice::from_ref(&acl.id))).sum(),
+        },
+        OpCode::WHO_AM_I => identity_bytes(identities),
+        op if is_set_watches(op) => EVENT_GROWTH * body.len(),
+        _ => body.len(),
+    }
 }
 
 /// How far a connection has come.
@@ -72,8 +81,8 @@ pub struct WaitingRead {
     /// Refused in its turn: it waited too long at the entry, is over a limit, or is no read while there is no leader.
     pub refused: Option<ErrorCode>,
     pub(super) since_ms: i64,
-    /// As how many it counts while it travels with a write.
-    pub(super) weight: usize,
+    /// The estimated size of its reply.
+    pub(super) reply_bytes: usize,
 }
 
 impl WaitingRead {
@@ -91,6 +100,8 @@ pub(super) struct Running<'a> {
     pub since_ms: i64,
     /// Of one that has waited.
     pub identities: Option<&'a [Id]>,
+    /// The client has sent nothing behind it.
+    pub is_last: bool,
 }
 
 /// The head of a lane is what runs next (ORDER-2). Reads stand behind the last write only: those in front of one travel with it.
@@ -106,6 +117,8 @@ pub(super) enum Waiting {
         place: Option<Place>,
         /// For the log of slow requests.
         path: Option<CompactString>,
+        /// Its estimated work.
+        work: usize,
     },
     Read(WaitingRead),
     /// Writes that the session asked for by another connection, at the head of the lane.
@@ -161,9 +174,34 @@ pub struct Connection {
     pub(super) seen_ahead: i64,
     pub(super) lane: VecDeque<Waiting>,
     pub(super) writes_in_flight: usize,
+    /// Their estimated work.
+    pub(super) write_work: usize,
+    /// The largest write since none was in flight: a read behind it may find that much more.
+    largest_write: usize,
+    /// Memory for the reads in the lane.
     pub(super) lane_bytes: usize,
-    /// Weights of the reads that travel with writes in flight.
+    /// Estimated replies of the reads that travel with writes in flight, and their sum.
     reads_ahead: VecDeque<usize>,
+    pub(super) carried_bytes: usize,
+    /// How far the setWatches at the head of the lane has come.
+    pub(super) set_watches: Option<Box<Cursor>>,
+    /// What it holds of each pool, by [`Resource`].
+    pub(super) shares: [Share; 3],
+    /// Its next request waits for this much room.
+    pub(super) waits_for: Option<(Resource, usize)>,
+    /// Room that is reserved for its next request.
+    pub(super) granted: Option<(Resource, usize)>,
+    /// The size of the large frame that it may receive now.
+    pub(super) frame_reserved: usize,
+    /// Its part of the bytes that were read while replies wait.
+    pub(super) read_ahead: usize,
+    /// Bytes sent and received since it last made progress, and when that was, ms.
+    pub(super) moved: usize,
+    pub(super) progress_ms: i64,
+    /// Until when it counts as heavy, ms.
+    pub(super) heavy_until_ms: Option<i64>,
+    /// The last turn that an event has added it to.
+    pub(super) flushed_turn: u64,
     /// The client is gone, and what it had said is still heard.
     pub(super) left: bool,
     pub(super) input: Buffer,
@@ -172,6 +210,8 @@ pub struct Connection {
     pub(super) backlog: bool,
     /// Bytes of the output that are watch events, at most.
     pub(super) events_waiting: usize,
+    /// Those of them that were added since the socket last took anything.
+    pub(super) events_stalled: usize,
     pub(super) heard_ms: i64,
     /// The input was left with frames in it, because the connection had to be held back.
     pub(super) held_back: bool,
@@ -211,7 +251,21 @@ impl Connection {
             lane: VecDeque::new(),
             writes_in_flight: 0,
             lane_bytes: 0,
+            write_work: 0,
+            largest_write: 0,
             reads_ahead: VecDeque::new(),
+            carried_bytes: 0,
+            set_watches: None,
+            shares: Default::default(),
+            waits_for: None,
+            granted: None,
+            frame_reserved: 0,
+            read_ahead: 0,
+            moved: 0,
+            progress_ms: now_ms,
+            heavy_until_ms: None,
+            flushed_turn: 0,
+            events_stalled: 0,
             left: false,
             input: Buffer::default(),
             output: Buffer::default(),
@@ -285,7 +339,7 @@ impl Connection {
         }
     }
 
-    /// A read waits for its turn, or its refusal does.
+    /// A read waits for its turn, or its refusal does. Returns the estimated size of its reply.
     pub(super) fn put_off(
         &mut self,
         tree: &Tree,
@@ -294,17 +348,76 @@ impl Connection {
         body: &[u8],
         refused: Option<ErrorCode>,
         since_ms: i64,
-    ) {
-        self.lane_bytes += body.len();
-        let weight = weight(tree, op, body);
+    ) -> usize {
+        self.lane_bytes += QUEUED_BYTES + body.len();
+        let reply_bytes = reply_bytes(tree, op, body, &self.identities) + self.largest_write;
         let (body, identities) = (body.into(), self.identities.clone());
-        self.lane.push_back(Waiting::Read(WaitingRead { xid, op, body, identities, refused, since_ms, weight }));
+        self.lane.push_back(Waiting::Read(WaitingRead { xid, op, body, identities, refused, since_ms, reply_bytes }));
+        reply_bytes
+    }
+
+    /// The read at the head of the lane.
+    pub(super) fn take_read(&mut self) -> Option<WaitingRead> {
+        let Waiting::Read(read) = self.lane.pop_front_if(|waiting| matches!(waiting, Waiting::Read(_)))? else {
+            return None;
+        };
+        self.lane_bytes -= QUEUED_BYTES + read.body.len();
+        self.shrink_lane();
+        Some(read)
+    }
+
+    /// It could not be completed, and stays at the head.
+    pub(super) fn put_back(&mut self, read: WaitingRead) {
+        self.lane_bytes += QUEUED_BYTES + read.body.len();
+        self.lane.push_front(Waiting::Read(read));
+    }
+
+    pub(super) fn drop_reads(&mut self) {
+        self.lane.retain(|waiting| !matches!(waiting, Waiting::Read(_)));
+        (self.lane_bytes, self.set_watches) = (0, None);
+    }
+
+    /// The limits count requests, so a short lane does not keep the memory of a long one.
+    fn shrink_lane(&mut self) {
+        if self.lane.capacity() > LANE_KEPT + 4 * self.lane.len() {
+            self.lane.shrink_to(2 * self.lane.len());
+        }
+    }
+
+    /// A write of this many bytes is submitted.
+    pub(super) fn put_write(&mut self, write: Waiting, bytes: usize) {
+        if let Waiting::Write { work, .. } = write {
+            self.write_work += work;
+        }
+        self.lane.push_back(write);
+        self.writes_in_flight += 1;
+        self.largest_write = self.largest_write.max(bytes);
+    }
+
+    /// It may receive a large frame of this size.
+    pub(super) fn reserve_frame(&mut self, bytes: usize) {
+        (self.frame_reserved, self.granted) = (bytes, None);
+        self.count_progress();
+    }
+
+    /// It has just got room in a pool, and is not stalled before it had time to use it.
+    pub(super) fn count_progress(&mut self) {
+        self.moved = usize::MAX;
     }
 
     /// The oldest write is done. A place in front of it stays: it has a word of its own, and what takes it twice would wait for ever.
     pub(super) fn take_write(&mut self) -> Option<Waiting> {
         let at = self.lane.iter().position(|waiting| matches!(waiting, Waiting::Write { .. }))?;
-        self.lane.remove(at)
+        let write = self.lane.remove(at)?;
+        if let Waiting::Write { work, .. } = write {
+            self.write_work -= work;
+        }
+        self.writes_in_flight -= 1;
+        if self.writes_in_flight == 0 {
+            self.largest_write = 0;
+        }
+        self.shrink_lane();
+        Some(write)
     }
 
     /// Reads are at the head of the lane: they wait until the client has taken the answers before.
@@ -317,14 +430,16 @@ impl Connection {
         self.writes_in_flight - usize::from(matches!(self.lane.front(), Some(Waiting::Place)))
     }
 
-    /// More reads stand behind the last write than may travel with another one now.
-    pub(super) fn is_crowded(&self) -> bool {
-        let weight_of = |waiting: &Waiting| match waiting {
-            Waiting::Read(read) => Some(read.weight),
+    /// More reads stand behind the last write than may travel with another one now, or their replies would exceed `bytes_max`.
+    pub(super) fn is_crowded(&self, bytes_max: usize) -> bool {
+        let reply_bytes = |waiting: &Waiting| match waiting {
+            Waiting::Read(read) => Some(read.reply_bytes),
             _ => None,
         };
-        let waiting = || self.lane.iter().rev().map_while(weight_of).take(READS_AHEAD_MAX + 1).sum::<usize>();
-        !self.left && self.writes_in_flight > 0 && self.reads_ahead.iter().sum::<usize>() + waiting() > READS_AHEAD_MAX
+        let waiting = self.lane.iter().rev().map_while(reply_bytes).take(READS_AHEAD_MAX + 1);
+        let carried = (self.reads_ahead.len(), self.carried_bytes);
+        let (count, bytes) = waiting.fold(carried, |(count, bytes), more| (count + 1, bytes + more));
+        !self.left && self.writes_in_flight > 0 && (count > READS_AHEAD_MAX || bytes > bytes_max)
     }
 
     /// The reads behind the last write leave with another one.
@@ -332,18 +447,21 @@ impl Connection {
         let mut reads = Vec::new();
         let is_read = |waiting: &mut Waiting| matches!(waiting, Waiting::Read(_));
         while let Some(Waiting::Read(read)) = self.lane.pop_back_if(is_read) {
-            self.lane_bytes -= read.body.len();
+            self.lane_bytes -= QUEUED_BYTES + read.body.len();
+            self.carried_bytes += read.reply_bytes;
             reads.push(read);
         }
         reads.reverse();
-        self.reads_ahead.extend(reads.iter().map(|read| read.weight));
+        self.reads_ahead.extend(reads.iter().map(|read| read.reply_bytes));
         reads
     }
 
-    /// The first of them has its answer.
-    pub(super) fn answered_ahead(&mut self, answer: &[u8]) {
-        self.reads_ahead.pop_front();
+    /// The first of them has its answer. Returns the size that was estimated for it.
+    pub(super) fn answered_ahead(&mut self, answer: &[u8]) -> usize {
+        let estimate = self.reads_ahead.pop_front().unwrap_or(0);
+        self.carried_bytes -= estimate;
         self.put(answer);
+        estimate
     }
 
     /// Tells the ledger what this connection cost since the last time.
@@ -355,8 +473,7 @@ impl Connection {
 
     /// Whether a request may enter, by the operator's throttle.
     pub(super) fn entry(&self, throttle: &RequestThrottle, frame: &[u8], load: usize, now_ms: i64) -> Entry {
-        let Some(op) = frame.get(4..8).and_then(|op| op.try_into().ok()) else { return Entry::Submit };
-        let op = OpCode(i32::from_be_bytes(op));
+        let Some(op) = super::op_of(frame) else { return Entry::Submit };
         if self.left || !matches!(self.state, State::Open { .. }) || matches!(op, OpCode::AUTH | OpCode::SASL) {
             return Entry::Submit;
         }

@@ -3,7 +3,7 @@
 
 use super::connection::{Connection, ConnectionStats, State};
 use super::{Reactor, ReadRequest, Submission, Wanted};
-use crate::jute::{Decode, List, Reader, Text};
+use crate::jute::{Decode, Reader};
 use crate::metrics::{self, Provider, Readings};
 use crate::proto::records::{GetDataResponse, MultiHeader, PathWatchRequest};
 use crate::proto::{Class, OpCode};
@@ -137,6 +137,14 @@ pub(super) fn count_answer(
     count_reply(readings, stats, op, reply.len(), latency_ms, now_ms);
 }
 
+/// Counts the events of a batch of a setWatches that has no reply yet.
+pub(super) fn count_events(readings: &mut Readings, stats: &mut ReactorStats, events: &[u8], now_ms: i64) {
+    for frame in frames(events) {
+        stats.sent += 1;
+        count_event(readings, stats, frame, now_ms);
+    }
+}
+
 /// Counts a reply whose frame has so many bytes.
 pub(super) fn count_reply(
     readings: &mut Readings,
@@ -233,8 +241,11 @@ fn count_parts(
                 count_path(readings, path.as_bytes(), data.map_or(0, <[u8]>::len));
             }
             OpCode::GET_CHILDREN => {
-                let names = List::<Text<'_>>::decode(&mut answered)?.unwrap_or_default();
-                count_path(readings, path.as_bytes(), names.iter().flatten().map(|name| name.len()).sum());
+                let mut bytes = 0;
+                for _ in 0..answered.int()? {
+                    bytes += answered.buffer()?.map_or(0, <[u8]>::len);
+                }
+                count_path(readings, path.as_bytes(), bytes);
             }
             _ => drop(answered.int()?),
         }

@@ -3,52 +3,35 @@
 
 use super::connection::{Connection, State};
 use super::read::{event, put_event};
-use super::{EVENTS_MAX, EVENTS_OF_ALL_MAX, Number, Reactor, Turn};
+use super::{Number, Reactor, Turn};
 use crate::metrics::{self, Summary};
 use crate::proto::Zxid;
-use crate::tree::{Audience, Change, ChangeKind};
+use crate::proto::acl::READ;
+use crate::tree::{Audience, Change, ChangeKind, Tree};
 
-/// Watch events that the clients of a reactor have not taken yet.
-#[derive(Debug, Default)]
-pub(super) struct Unread {
-    bytes: usize,
-    /// For how many clients they wait.
-    clients: usize,
-}
-
-impl Unread {
-    /// So many bytes wait for a client from here on.
-    pub(super) fn set(&mut self, waiting: &mut usize, now: usize) {
-        self.bytes = self.bytes + now - *waiting;
-        self.clients = self.clients + usize::from(now > 0) - usize::from(*waiting > 0);
-        *waiting = now;
-    }
-
-    /// Whether a client for which so much waits has to go. One that keeps up, and leaves nothing in front of its socket, does not pay for
-    /// those that do not: one transaction may have a million events. Those of many clients have a bound all the same.
-    fn is_too_much(&self, waiting: usize, keeps_up: bool) -> bool {
-        let most = if keeps_up { 2 * EVENTS_OF_ALL_MAX } else { EVENTS_OF_ALL_MAX };
-        let share = EVENTS_OF_ALL_MAX / self.clients.max(1);
-        waiting > EVENTS_MAX || self.bytes > most && waiting > share
-    }
+struct Event<'a> {
+    zxid: Zxid,
+    kind: i32,
+    path: &'a str,
+    audience: &'a Audience,
 }
 
 impl Reactor {
     /// As if so much waited for so many others.
     #[cfg(test)]
     pub fn leave_unread(&mut self, bytes: usize, clients: usize) {
-        self.unread.bytes += bytes;
-        self.unread.clients += clients;
+        self.limits.events.bytes += bytes;
+        self.limits.events.clients += clients;
     }
 
     /// What waits for how many.
     #[cfg(test)]
     pub fn unread(&self) -> (usize, usize) {
-        (self.unread.bytes, self.unread.clients)
+        (self.limits.events.bytes, self.limits.events.clients)
     }
 
     /// Tells the watchers of one change: of the node, then of its parent's children, each only if it may read.
-    pub(super) fn notify(&mut self, change: &Change, turn: &mut Turn) {
+    pub(super) fn notify(&mut self, tree: &Tree, change: &Change, now_ms: i64, turn: &mut Turn) {
         if self.watches.is_empty() {
             return;
         }
@@ -60,15 +43,16 @@ impl Reactor {
         };
         let mut frame = Vec::new();
         let path: &str = if change.path.is_empty() { "/" } else { &change.path };
+        let node_event = Event { zxid: change.zxid, kind, path, audience: &change.audience };
         self.watches.trigger_data(path, &mut told);
         self.count_triggered(counted, &told);
-        self.tell(&told, change.zxid, kind, path, &change.audience, &mut frame, turn);
+        self.tell(tree, &told, &node_event, &mut frame, now_ms, turn);
         if change.kind == ChangeKind::Deleted {
             let already = std::mem::take(&mut told);
             self.watches.trigger_child(path, &mut told);
             self.count_triggered(counted, &told);
             told.retain(|number| already.binary_search(number).is_err());
-            self.tell(&told, change.zxid, kind, path, &change.audience, &mut frame, turn);
+            self.tell(tree, &told, &node_event, &mut frame, now_ms, turn);
         }
         if change.kind != ChangeKind::DataSet
             && let Some((parent, _)) = path.rsplit_once('/')
@@ -77,7 +61,8 @@ impl Reactor {
             self.watches.trigger_child(parent, &mut told);
             self.count_triggered(metrics::NODE_CHILDREN_WATCH_COUNT, &told);
             frame.clear();
-            self.tell(&told, change.zxid, event::CHILDREN_CHANGED, parent, &change.parent_audience, &mut frame, turn);
+            let (kind, audience) = (event::CHILDREN_CHANGED, &change.parent_audience);
+            self.tell(tree, &told, &Event { kind, path: parent, audience, ..node_event }, &mut frame, now_ms, turn);
         }
         self.told = told;
     }
@@ -89,50 +74,58 @@ impl Reactor {
         }
     }
 
-    #[allow(clippy::too_many_arguments)]
     fn tell(
         &mut self,
+        tree: &Tree,
         told: &[Number],
-        zxid: Zxid,
-        kind: i32,
-        path: &str,
-        audience: &Audience,
+        event: &Event<'_>,
         frame: &mut Vec<u8>,
+        now_ms: i64,
         turn: &mut Turn,
     ) {
         if told.is_empty() {
             return;
         }
         if frame.is_empty() {
-            put_event(frame, zxid.0, kind, path);
+            put_event(frame, event.zxid.0, event.kind, event.path);
         }
+        let list = match event.audience {
+            Audience::Everyone => None,
+            Audience::List(list) => Some(list),
+        };
+        // The tree has no index for the ACL of a node that is gone.
+        let indexed = list.and_then(|list| tree.find_acl(list));
         for number in told {
             let open = |connection: &&mut Connection| !matches!(connection.state, State::Closing);
             let Some(connection) = self.connections.get_mut(number).filter(open) else { continue };
-            let list = match audience {
-                Audience::Everyone => None,
-                Audience::List(list) => Some(list),
+            let (policy, identities) = (&self.settings.policy, &connection.identities);
+            let may_read = match indexed {
+                Some(acl) => self.verdicts.check(policy, acl, READ, identities),
+                None => self.verdicts.permits(policy, list, READ, identities),
             };
-            if !self.verdicts.permits(&self.settings.policy, list, crate::proto::acl::READ, &connection.identities) {
+            if !may_read {
                 continue;
+            }
+            // One entry for a run of events is enough.
+            if connection.flushed_turn != self.turns {
+                connection.flushed_turn = self.turns;
+                turn.flush.push(*number);
             }
             // Answers do not count: the client asked for them, and they may be large. Of what waited before, no more can be
             // events than is left.
             let events = connection.events_waiting.min(connection.output.len()) + frame.len();
-            self.unread.set(&mut connection.events_waiting, events);
+            self.limits.events.set(&mut connection.events_waiting, events);
+            if connection.backlog {
+                let stalled = connection.events_stalled + frame.len();
+                self.limits.stalled_events.set(&mut connection.events_stalled, stalled);
+            }
             connection.output.end().extend_from_slice(frame);
             connection.tally.bytes += frame.len() as u64;
             connection.stats.sent += 1;
             self.stats.sent += 1;
-            let now_ms = connection.stats.last_response_ms;
-            super::counts::count_event(&mut self.readings, &mut self.stats, frame, now_ms);
-            turn.flush.push(*number);
-            if self.unread.is_too_much(events, !connection.backlog) {
-                tracing::warn!(peer = %connection.remote, waiting = events, "closing: the client does not read its watch events");
-                connection.output.clear();
-                self.unread.set(&mut connection.events_waiting, 0);
-                connection.state = State::Closing;
-                turn.close.push(*number);
+            super::counts::count_event(&mut self.readings, &mut self.stats, frame, connection.stats.last_response_ms);
+            if self.limits.has_too_many_events(connection) {
+                self.evict(*number, "it does not read its watch events", now_ms, turn);
             }
         }
     }

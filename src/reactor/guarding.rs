@@ -1,6 +1,7 @@
 //! Where the reactor asks whether a request is served: budgets, rates, and access lists before the leader looks at them.
 //! The decisions are in `guard` and `auth`.
 
+use super::set_watches::is_set_watches;
 use super::{Number, Reactor};
 use crate::guard::Rate;
 use crate::jute::{Decode, Reader};
@@ -15,8 +16,7 @@ impl Reactor {
     /// Why a request is refused, if it is. What keeps a session alive, gets it back or ends it is always served.
     pub(super) fn refusal(&mut self, number: Number, op: OpCode, body: &[u8], now_ms: i64) -> Option<ErrorCode> {
         let settings = &self.settings;
-        let restores = matches!(op, OpCode::SET_WATCHES | OpCode::SET_WATCHES2);
-        if !matches!(op.class(), Some(Class::Read | Class::Write)) || restores {
+        if !matches!(op.class(), Some(Class::Read | Class::Write)) || is_set_watches(op) {
             return None;
         }
         let refusal = if settings.budget.refuses(op, body, settings.field_max) {
@@ -61,8 +61,8 @@ impl Reactor {
         if let Some(Err(flaw)) = new_list.map(|list| policy.fix_acl(&list, identities)) {
             return Some(flaw);
         }
-        let list = tree.acl(tree.get(judged)?.acl()).map(|list| &**list);
-        (!policy.permits(list, permission, identities)).then_some(ErrorCode::NO_AUTH)
+        let acl = tree.indexed_acl(tree.get(judged)?.acl())?;
+        (!acl.permits(policy, permission, identities)).then_some(ErrorCode::NO_AUTH)
     }
 
     /// The rate that binds a connection with these identities.

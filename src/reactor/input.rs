@@ -2,18 +2,29 @@
 //! (BOUNDED), but not where the client would wait for the server while the server waits for the client.
 
 use super::connection::{Connection, State};
-use super::{LANE_BYTES_MAX, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, counts, is_write};
+use super::limits::{Resource, SMALL_REQUEST, TIGHT_INPUT};
+use super::set_watches::{SET_WATCHES_MAX, is_set_watches};
+use super::work::{self, REQUEST_WORK, TURN_WORK};
+use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, counts, op_of, travels};
 use crate::metrics;
 use crate::throttle::{Entry, pauses_reading};
 use crate::tree::Tree;
 
 /// Requests that are kept for a client which does not take its answers yet, bytes.
 pub const INPUT_MAX: usize = 128 << 20;
-/// The same for all clients of a reactor together; above, each has room for one request.
+/// The same for a few clients of a reactor together. The limit for a crowd of them is lower.
 pub const INPUT_OF_ALL_MAX: usize = 4 * INPUT_MAX;
-/// Bytes of frames behind which the next one waits for another turn: the tree is closed to writers meanwhile, and the load is that of
-/// the turn's beginning.
-const TURN_BYTES: usize = 256 << 10;
+
+/// A request that is about to be processed.
+pub(super) struct Frame<'a> {
+    pub bytes: &'a [u8],
+    /// It waited too long for the request throttle.
+    pub throttled: bool,
+    /// Nothing was received behind it.
+    pub is_last: bool,
+    /// Its estimated work, if it is a write.
+    pub write_work: usize,
+}
 
 impl Reactor {
     /// Whether the shell should read more of this connection; `load` is the number of requests in work on this server.
@@ -28,27 +39,38 @@ impl Reactor {
     /// While answers wait for such a client, its requests are kept without being looked at, or both sides would wait. The original
     /// keeps the answers instead, without a bound.
     fn reads_ahead(&self, connection: &Connection) -> bool {
-        let one_request = self.settings.frame_max + OUTPUT_SOFT_MAX;
-        let most = if self.input_of_all < INPUT_OF_ALL_MAX { INPUT_MAX.max(one_request) } else { one_request };
-        connection.output.len() > OUTPUT_SOFT_MAX && connection.input.len() < most
+        let kept = connection.input.len();
+        let most = self.limits.read_ahead_max().max(self.settings.frame_max + OUTPUT_SOFT_MAX);
+        self.limits.is_backed_up(connection)
+            && (kept < connection.frame_reserved.max(TIGHT_INPUT) || kept < most && !self.limits.is_read_ahead_full())
+    }
+
+    /// How many bytes to read from a connection's socket at most. What a turn does not process stays in memory.
+    pub(crate) fn read_max(&self, number: Number) -> usize {
+        let is_counted = |connection: &Connection| connection.frame_reserved > 0 || connection.read_ahead > 0;
+        let is_tight = self.limits.is_input_tight() && !self.connections.get(&number).is_some_and(is_counted);
+        if is_tight { TIGHT_INPUT } else { usize::MAX }
     }
 
     /// As if so much were kept for others; returns what is kept for all.
     #[cfg(test)]
     pub fn keep_for_others(&mut self, bytes: usize) -> usize {
-        self.input_of_all += bytes;
-        self.input_of_all
+        self.limits.read_ahead.bytes += bytes;
+        self.limits.input += bytes;
+        self.limits.input
     }
 
     fn goes_on(&self, connection: &Connection, load: usize) -> bool {
-        connection.stalled_ms.is_none() && self.may_go_on(connection, load)
+        connection.stalled_ms.is_none() && connection.waits_for.is_none() && self.may_go_on(connection, load)
     }
 
     /// Whether a connection was held back with requests in its input, and may go on now without a byte from its socket.
     pub fn can_resume(&self, number: Number, load: usize) -> bool {
-        self.connections.get(&number).is_some_and(|connection| match connection.reads_wait() {
-            true => connection.output.len() <= OUTPUT_SOFT_MAX && !matches!(connection.state, State::Closing),
-            false => connection.held_back && self.goes_on(connection, load),
+        self.connections.get(&number).is_some_and(|connection| match connection.state {
+            State::Closing => false,
+            _ if connection.granted.is_some() => true,
+            _ if connection.reads_wait() => connection.waits_for.is_none() && !self.limits.is_backed_up(connection),
+            _ => connection.held_back && self.goes_on(connection, load),
         })
     }
 
@@ -65,10 +87,11 @@ impl Reactor {
             State::Connecting | State::Closing => return false,
         }
         let keeps_up = || {
-            connection.output.len() <= OUTPUT_SOFT_MAX
+            !self.limits.is_backed_up(connection)
+                && !connection.reads_wait()
                 && connection.lane.len() < LANE_MAX
-                && connection.lane_bytes < LANE_BYTES_MAX
-                && !(connection.crowded && connection.is_crowded())
+                && connection.lane_bytes < self.limits.lane_bytes_max()
+                && !(connection.crowded && connection.is_crowded(self.limits.carried_max()))
                 && !pauses_reading(self.settings.outstanding_max / self.sharers, 0, load, connection.outstanding())
         };
         connection.left || keeps_up()
@@ -79,16 +102,18 @@ impl Reactor {
         self.stats.bytes_received += bytes.len() as u64;
         if let Some(connection) = self.connections.get_mut(&number) {
             connection.heard_ms = now_ms;
+            connection.moved = connection.moved.saturating_add(bytes.len());
             // None of it is looked at for now, its pings neither.
             if let State::Open { touch, .. } = &connection.state
-                && connection.output.len() > OUTPUT_SOFT_MAX
+                && self.limits.is_backed_up(connection)
                 && !bytes.is_empty()
             {
                 touch.touch(now_ms);
             }
         }
-        self.looked_at = 0;
+        self.work = REQUEST_WORK + bytes.len().min(TURN_WORK / 2);
         self.read_on(tree, number, bytes, load, now_ms, turn);
+        self.charge(number, 0, now_ms, turn);
     }
 
     /// Works off what is in the input buffer and `bytes` behind it, frame by frame, as far as the lane allows.
@@ -103,12 +128,14 @@ impl Reactor {
     ) {
         let open = |connection: &&mut Connection| !matches!(connection.state, State::Closing);
         let Some(mut connection) = self.connections.get_mut(&number).filter(open) else { return };
+        // It tries again, and may need less by now.
+        connection.waits_for = None;
         if connection.reads_wait() {
             self.advance(tree, number, now_ms, turn);
             connection = self.connections.get_mut(&number).expect("it is there, and stays");
         }
         let mut input = std::mem::take(&mut connection.input);
-        self.input_of_all -= input.len();
+        self.limits.input -= input.len();
         if input.is_empty() {
             let used = self.frames(tree, number, bytes, load, now_ms, turn);
             input.end().extend_from_slice(&bytes[used..]);
@@ -119,7 +146,7 @@ impl Reactor {
         }
         // An idle connection owns no buffer.
         if let Some(connection) = self.connections.get_mut(&number).filter(|_| !input.is_empty()) {
-            self.input_of_all += input.len();
+            self.limits.input += input.len();
             connection.input = input;
         }
     }
@@ -137,8 +164,7 @@ impl Reactor {
         let mut used = 0;
         while used < bytes.len() {
             let Some(connection) = self.connections.get(&number) else { break };
-            let is_long = self.has_walked || self.looked_at >= TURN_BYTES;
-            let held_back = is_long && !connection.left || !self.may_go_on(connection, load);
+            let held_back = self.work >= TURN_WORK || !self.may_go_on(connection, load);
             let Some(connection) = self.connections.get_mut(&number) else { break };
             connection.held_back = held_back;
             if held_back {
@@ -158,19 +184,45 @@ impl Reactor {
                 turn.words.push((number, *head, body[..argument].to_vec()));
                 return bytes.len();
             }
-            let length = usize::try_from(i32::from_be_bytes(*head)).ok();
-            let Some(length) = length.filter(|length| *length <= self.settings.frame_max) else {
-                self.refuse_length(number, head, now_ms, turn);
-                return bytes.len();
-            };
+            let length = usize::try_from(i32::from_be_bytes(*head)).unwrap_or(usize::MAX);
+            let is_open = matches!(connection.state, State::Open { .. });
+            let op = op_of(body).filter(|_| is_open);
+            if length > self.settings.frame_max {
+                // Without its header, the frame may still turn out to be a setWatches.
+                let may_be_longer = is_open && op.is_none_or(is_set_watches);
+                let max = self.settings.frame_max.max(if may_be_longer { SET_WATCHES_MAX } else { 0 });
+                if length > max {
+                    self.refuse_length(number, head, max, now_ms, turn);
+                    return bytes.len();
+                }
+                if op.is_none() {
+                    break;
+                }
+            }
             if let Err(why) = self.settings.large.check(length) {
                 self.refuse_large(number, why, now_ms, turn);
                 return bytes.len();
             }
-            let Some(frame) = body.get(..length) else { break };
-            connection.crowded = is_write(frame, self.settings.ensemble) && connection.is_crowded();
+            let Some(frame) = body.get(..length) else {
+                // Room for the whole frame at once: many frames that each have a part of theirs would wait for each other.
+                if length > SMALL_REQUEST && connection.frame_reserved == 0 {
+                    match self.limits.is_open(connection, Resource::Input) {
+                        true => connection.reserve_frame(4 + length),
+                        false => self.limits.wait(number, connection, Resource::Input, length),
+                    }
+                }
+                break;
+            };
+            let write = op.filter(|op| travels(op.class(), *op, self.settings.ensemble)).zip(frame.get(8..));
+            connection.crowded = write.is_some() && connection.is_crowded(self.limits.carried_max());
             if connection.crowded {
                 connection.held_back = true;
+                break;
+            }
+            let write_work =
+                write.map_or(0, |(op, body)| work::of_write(op, body, &connection.identities, &self.watches));
+            if write_work > 0 && !self.limits.admit_write(number, connection, write_work) {
+                self.work += length;
                 break;
             }
             let entry = connection.entry(&self.settings.throttle, frame, load, now_ms);
@@ -187,7 +239,8 @@ impl Reactor {
                 self.readings.add(metrics::STALE_REQUESTS, i64::from(stale));
             }
             used += 4 + length;
-            self.looked_at += 4 + length;
+            self.work += REQUEST_WORK + length.max(write_work.min(TURN_WORK));
+            connection.frame_reserved = 0;
             self.stats.received += 1;
             connection.stats.received += 1;
             connection.tally.requests += 1;
@@ -198,7 +251,10 @@ impl Reactor {
                     self.readings.add(metrics::STALE_REQUESTS_DROPPED, 1);
                     self.hang_up(number, turn);
                 }
-                (_, entry) => self.request(tree, number, frame, entry == Entry::SubmitThrottled, now_ms, turn),
+                (_, entry) => {
+                    let (throttled, is_last) = (entry == Entry::SubmitThrottled, used == bytes.len());
+                    self.request(tree, number, &Frame { bytes: frame, throttled, is_last, write_work }, now_ms, turn);
+                }
             }
         }
         used

@@ -1,8 +1,10 @@
 //! What a reactor and its shell tell each other: submissions to the engine, deliveries of what was committed, and what a
 //! turn asks for.
 
+use super::limits::{POOL_BYTES, SMALL_REPLY};
 use super::listing::Listings;
-use super::{Number, ReadRequest, WaitingRead, WatchAction, execute};
+use super::read::{Progress, Room, execute_within};
+use super::{Number, ReadRequest, WaitingRead, WatchAction};
 use crate::audit;
 use crate::auth::Policy;
 use crate::engine::{ConnectionKey, Touch};
@@ -76,9 +78,29 @@ impl Delivery {
         since_ms: i64,
         request: &ReadRequest<'_>,
     ) -> bool {
+        self.read_ahead_behind(0, tree, policy, number, since_ms, request)
+    }
+
+    /// The same, with `undelivered` bytes of replies that the reactor has not taken yet. Only reads with small replies travel with a
+    /// write, but another client may have enlarged the node since. The read cannot wait, so where such replies have piled up, its
+    /// connection is closed (BOUNDED).
+    pub(crate) fn read_ahead_behind(
+        &mut self,
+        undelivered: usize,
+        tree: &Tree,
+        policy: &Policy,
+        number: Number,
+        since_ms: i64,
+        request: &ReadRequest<'_>,
+    ) -> bool {
+        let room = Room::whole(if undelivered + self.bytes.len() > 2 * POOL_BYTES { SMALL_REPLY } else { usize::MAX });
         let (start, mut actions) = (self.bytes.len(), Vec::new());
         // A reactor remembers large listings; here they are rare.
-        execute(tree, policy, request, &mut Listings::default(), &mut self.bytes, &mut actions);
+        let listings = &mut Listings::default();
+        if execute_within(tree, policy, request, room, listings, &mut self.bytes, &mut actions).0 != Progress::Done {
+            self.items.push(Item::Close { number });
+            return false;
+        }
         let (bytes, asks) = (start..self.bytes.len(), !actions.is_empty());
         let (op, xid, zxid) = (request.op, request.xid, tree.zxid());
         self.items.push(Item::Read { number, bytes, op, xid, zxid, since_ms, actions });

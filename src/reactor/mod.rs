@@ -15,14 +15,19 @@ mod guarding;
 mod handshake;
 mod identities;
 mod input;
+mod limits;
 mod listing;
 mod messages;
 mod output;
+mod pool;
 mod read;
 mod reply;
+mod set_watches;
 mod slow;
 mod talking;
+mod watchers;
 mod watches;
+mod work;
 
 pub use buffer::Buffer;
 pub use connection::{Connection, ConnectionStats, WaitingRead};
@@ -33,6 +38,13 @@ pub use messages::{Delivery, Item, Submission, Turn, Wanted};
 pub use read::{ReadRequest, WatchAction, event, execute, put_event};
 pub use reply::put_write_reply;
 pub use watches::{Number, WatchKind, WatcherType, Watches};
+
+#[cfg(test)]
+pub(crate) use limits::{POOL_BYTES, STALL_MS, WRITE_WORK_MAX};
+#[cfg(test)]
+pub(crate) use set_watches::SET_WATCHES_MAX;
+pub(crate) use watches::{WATCH_SHARDS, watch_shard};
+pub(crate) use work::TURN_WORK;
 
 use crate::audit;
 use crate::auth::sasl::Logins;
@@ -53,12 +65,15 @@ use crate::throttle::{LargeRequests, RequestThrottle};
 use crate::tree::Tree;
 use auditing::{Audited, Departed};
 use complaints::Complaints;
-use connection::{Running, State, Waiting, walks};
-use events::Unread;
+use connection::{Running, State, Waiting};
 use hashbrown::HashMap;
+use input::Frame;
+use limits::{Limits, Resource, SMALL_REPLY};
+use read::{Progress, Room, execute_within};
 use slow::Slow;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use work::{REQUEST_WORK, WATCH_WORK};
 
 /// Requests of one connection that may wait in its lane.
 pub const LANE_MAX: usize = 4096;
@@ -125,10 +140,9 @@ fn travels(class: Option<Class>, op: OpCode, ensemble: bool) -> bool {
     matches!(class, Some(Class::Write | Class::Session)) || ensemble && op == OpCode::SYNC
 }
 
-/// Whether this frame of an open connection is such a request.
-fn is_write(frame: &[u8], ensemble: bool) -> bool {
-    let op = frame.get(4..8).and_then(|op| op.try_into().ok()).map(|op| OpCode(i32::from_be_bytes(op)));
-    op.is_some_and(|op| travels(op.class(), op, ensemble))
+/// The operation of a request, once its header has been received.
+fn op_of(frame: &[u8]) -> Option<OpCode> {
+    frame.get(4..8).and_then(|op| op.try_into().ok()).map(|op| OpCode(i32::from_be_bytes(op)))
 }
 
 /// A reactor.
@@ -150,9 +164,7 @@ pub struct Reactor {
     pub readings: Readings,
     listings: Listings,
     told: Vec<Number>,
-    unread: Unread,
-    /// Bytes in the input of all connections.
-    input_of_all: usize,
+    limits: Limits,
     /// Who may hear of changes, while these are told.
     verdicts: Verdicts,
     /// Connections that go on once everything is delivered, and whether behind a write.
@@ -166,10 +178,13 @@ pub struct Reactor {
     anyone: Arc<str>,
     /// Reads of this turn.
     reads: u32,
-    /// One of them had to look at many nodes: the next such waits for another turn, and writers come in between.
-    has_walked: bool,
-    /// Bytes of frames that were looked at behind the deliveries of this turn, or of its input.
-    looked_at: usize,
+    /// Work since the deliveries of this turn, or since its input.
+    work: usize,
+    work_done: usize,
+    /// Counts the calls of [`Reactor::deliver`].
+    turns: u64,
+    /// Watches were added since their memory was last checked.
+    watches_grew: bool,
 }
 
 impl Reactor {
@@ -177,7 +192,7 @@ impl Reactor {
     pub fn new(id: u16, settings: Arc<Settings>) -> Self {
         // The clock of a server begins with it.
         let ledger = settings.talkers.map(|settings| Box::new(Ledger::new(settings, 0)));
-        Reactor {
+        let mut reactor = Reactor {
             id,
             readings: Readings::new(settings.provider),
             settings,
@@ -190,8 +205,7 @@ impl Reactor {
             stats: ReactorStats::default(),
             listings: Listings::default(),
             told: Vec::new(),
-            unread: Unread::default(),
-            input_of_all: 0,
+            limits: Limits::new(1, usize::MAX),
             verdicts: Verdicts::default(),
             free: Vec::new(),
             actions: Vec::new(),
@@ -201,9 +215,13 @@ impl Reactor {
             complaints: Complaints::default(),
             anyone: talking::ANYONE.into(),
             reads: 0,
-            has_walked: false,
-            looked_at: 0,
-        }
+            work: 0,
+            work_done: 0,
+            turns: 0,
+            watches_grew: false,
+        };
+        reactor.share_limits(1, None);
+        reactor
     }
 
     /// Whether clients may do nothing but read from here on.
@@ -236,10 +254,11 @@ impl Reactor {
 
     /// A connection is gone. Returns its session, which stays.
     pub fn closed(&mut self, number: Number) -> Option<SessionId> {
-        self.watches.remove_connection(number);
+        self.watches.close(number);
+        self.watches.remove_closed();
         let mut connection = self.connections.remove(&number)?;
-        self.unread.set(&mut connection.events_waiting, 0);
-        self.input_of_all -= connection.input.len();
+        (connection.write_work, connection.carried_bytes) = (0, 0);
+        self.limits.release(&mut connection);
         let session = connection.session();
         self.remember_departed(number, &connection);
         if let Some(ledger) = &mut self.ledger {
@@ -306,14 +325,17 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) {
-        (self.has_walked, self.looked_at) = (false, 0);
+        self.turns += 1;
+        self.watches.remove_closed();
         deliveries.into_iter().for_each(|delivery| self.hears(tree, delivery, now_ms, turn));
         self.verdicts = Verdicts::default();
+        self.work = 0;
         let mut free = std::mem::take(&mut self.free);
         for (number, behind_write) in free.drain(..) {
             if self.connections.get(&number).is_none_or(|connection| matches!(connection.state, State::Closing)) {
                 continue;
             }
+            let work_before = self.work;
             let reads = self.advance(tree, number, now_ms, turn);
             if behind_write && self.settings.ensemble {
                 self.readings.record(metrics::READS_AFTER_WRITE_IN_SESSION_QUEUE, reads);
@@ -321,14 +343,16 @@ impl Reactor {
                 self.readings.record(metrics::SESSION_QUEUES_DRAINED, 1);
             }
             self.read_on(tree, number, &[], load, now_ms, turn);
+            self.charge(number, work_before, now_ms, turn);
         }
         self.free = free;
+        self.admit_waiting(turn);
     }
 
     fn hears(&mut self, tree: &Tree, delivery: Delivery, now_ms: i64, turn: &mut Turn) {
         for item in delivery.items {
             match item {
-                Item::Change(change) => self.notify(&change, turn),
+                Item::Change(change) => self.notify(tree, &change, now_ms, turn),
                 Item::Written { number, bytes, xid, zxid, close } => {
                     let reply = &delivery.bytes[bytes];
                     let Some(connection) = self.connections.get_mut(&number) else {
@@ -341,10 +365,10 @@ impl Reactor {
                     if self.settings.ensemble {
                         self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64);
                     }
-                    if let Some(Waiting::Write { op, since_ms, charge, place, path, audited }) = connection.take_write()
+                    if let Some(Waiting::Write { op, since_ms, charge, place, path, audited, .. }) =
+                        connection.take_write()
                     {
                         self.settings.large.release(charge);
-                        connection.writes_in_flight -= 1;
                         let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
                         self.stats.count(latency);
                         counts::count_reply(&mut self.readings, &mut self.stats, op, reply.len(), latency, now_ms);
@@ -375,7 +399,8 @@ impl Reactor {
                         connection.tally.add(tally);
                         ledger.answered(op, tally);
                     }
-                    connection.answered_ahead(answer);
+                    let estimate = connection.answered_ahead(answer);
+                    self.limits.account(connection);
                     let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
                     self.stats.count(latency);
                     self.slow.waited(&self.settings, connection, op, xid, None, latency, now_ms);
@@ -384,6 +409,11 @@ impl Reactor {
                     }
                     turn.flush.push(number);
                     self.act(number, zxid, actions, now_ms);
+                    // The node has grown since the read was admitted, and there is no room for the difference.
+                    let pool = self.limits.pool(Resource::Output);
+                    if answer.len() > estimate + SMALL_REPLY && pool.total > 2 * pool.max {
+                        self.evict(number, "the replies to its pipelined reads are too large", now_ms, turn);
+                    }
                 }
                 Item::SessionOpened { number, session, timeout_ms, touch, behind } => {
                     if self.session_opened(number, session, timeout_ms, touch, behind, now_ms) {
@@ -436,7 +466,8 @@ impl Reactor {
         }
     }
 
-    fn request(&mut self, tree: &Tree, number: Number, frame: &[u8], throttled: bool, now_ms: i64, turn: &mut Turn) {
+    fn request(&mut self, tree: &Tree, number: Number, frame: &Frame<'_>, now_ms: i64, turn: &mut Turn) {
+        let Frame { bytes: frame, throttled, is_last, write_work } = *frame;
         let Some(connection) = self.connections.get_mut(&number) else { return };
         let State::Open { session, touch } = &connection.state else { return };
         let session = *session;
@@ -454,6 +485,9 @@ impl Reactor {
         }
         touch.touch(now_ms);
         let (op, body) = (OpCode(header.op), reader.rest());
+        if matches!(op, OpCode::AUTH | OpCode::SASL) {
+            self.work += work::of_authentication(body, &connection.identities);
+        }
         match op {
             OpCode::AUTH => return self.authenticate(number, header.xid, body, now_ms, turn),
             OpCode::SASL => return self.sasl(number, header.xid, body, now_ms, turn),
@@ -489,8 +523,10 @@ impl Reactor {
                 let identities = connection.identities.clone();
                 let audited = self.settings.audit && audit::is_audited(op);
                 let audited = audited.then(|| Audited::new(session, op, body, identities.clone()));
-                connection.lane.push_back(Waiting::Write { op, since_ms: now_ms, charge, place, path, audited });
-                connection.writes_in_flight += 1;
+                let work = write_work;
+                connection
+                    .put_write(Waiting::Write { op, since_ms: now_ms, charge, place, path, audited, work }, bytes);
+                connection.granted = None;
                 if self.settings.ensemble {
                     self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64);
                 }
@@ -501,22 +537,30 @@ impl Reactor {
                 turn.submissions.push(Submission { connection: ConnectionKey { reactor: self.id, number }, what });
             }
             (Some(_), None) if !connection.lane.is_empty() && !connection.left => {
-                connection.put_off(tree, xid, op, body, None, now_ms);
+                self.work += connection.put_off(tree, xid, op, body, None, now_ms).min(work::HEAVY_WORK / 4);
                 if self.settings.ensemble {
                     self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64);
                 }
             }
             (Some(_), None) => {
-                let read = Running { xid, op, body, since_ms: now_ms, identities: None };
-                self.read(tree, number, &read, now_ms);
+                let read = Running { xid, op, body, since_ms: now_ms, identities: None, is_last };
+                if !self.read(tree, number, &read, now_ms)
+                    && let Some(connection) = self.connections.get_mut(&number)
+                {
+                    connection.put_off(tree, xid, op, body, None, now_ms);
+                }
                 turn.flush.push(number);
             }
         }
     }
 
-    fn read(&mut self, tree: &Tree, number: Number, read: &Running<'_>, now_ms: i64) {
-        let Running { xid, op, body, since_ms, identities } = *read;
-        let Some(connection) = self.connections.get_mut(&number).filter(|connection| !connection.left) else { return };
+    /// Runs a read. Returns false if it has to stay at the head of the lane: it waits for memory or for its next batch.
+    fn read(&mut self, tree: &Tree, number: Number, read: &Running<'_>, now_ms: i64) -> bool {
+        let Running { xid, op, body, since_ms, identities, is_last } = *read;
+        let Some(connection) = self.connections.get_mut(&number).filter(|connection| !connection.left) else {
+            return true;
+        };
+        let reply_max = self.limits.reply_max(connection, is_last);
         let request = ReadRequest {
             xid,
             op,
@@ -529,9 +573,26 @@ impl Reactor {
         let mut actions = std::mem::take(&mut self.actions);
         let (listings, start) = (&mut self.listings, connection.output.len());
         let found_before = listings.found;
-        execute(tree, &self.settings.policy, &request, listings, connection.output.end(), &mut actions);
-        self.has_walked |= walks(op);
+        let room = Room { reply_max, batch: Some((TURN_WORK, &mut connection.set_watches)) };
+        let (policy, out) = (&self.settings.policy, connection.output.end());
+        let (progress, work) = execute_within(tree, policy, &request, room, listings, out, &mut actions);
+        self.work += work;
         let answer = &connection.output.waiting()[start..];
+        if progress != Progress::Done {
+            match progress {
+                Progress::TooLarge(bytes) => {
+                    connection.output.took(0);
+                    self.limits.wait(number, connection, Resource::Output, bytes);
+                }
+                _ => {
+                    counts::count_events(&mut self.readings, &mut self.stats, answer, now_ms);
+                    self.work += TURN_WORK;
+                }
+            }
+            self.act(number, tree.zxid(), actions.drain(..), now_ms);
+            self.actions = actions;
+            return false;
+        }
         counts::count_namespace(&mut self.readings, &request, answer);
         if op == OpCode::GET_CHILDREN2 && counts::is_good(answer) {
             let found = listings.found > found_before;
@@ -557,25 +618,36 @@ impl Reactor {
             counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
         }
         connection.never_go_back(start);
+        if size > SMALL_REPLY {
+            connection.granted = None;
+            connection.count_progress();
+        }
         if !actions.is_empty() {
             self.act(number, tree.zxid(), actions.drain(..), now_ms);
         }
         self.actions = actions;
+        true
     }
 
     /// Registers and removes watches at this point of the stream of changes.
     fn act(&mut self, number: Number, zxid: Zxid, actions: impl IntoIterator<Item = WatchAction>, now_ms: i64) {
+        if self.connections.get(&number).is_none_or(|connection| matches!(connection.state, State::Closing)) {
+            return;
+        }
         for action in actions {
+            self.work += WATCH_WORK;
             match action {
-                WatchAction::Add(path, kind) => self.watches.add(number, &path, kind),
+                WatchAction::Add(path, kind) => {
+                    self.watches.add(number, &path, kind);
+                    self.watches_grew = true;
+                }
                 WatchAction::Find { path, kind, remove, xid } => {
                     let found = match remove {
                         true => self.watches.remove(number, &path, kind),
                         false => self.watches.contains(number, &path, kind),
                     };
                     let error = if found { ErrorCode::OK } else { ErrorCode::NO_WATCHER };
-                    let open = |connection: &&mut Connection| !matches!(connection.state, State::Closing);
-                    if let Some(connection) = self.connections.get_mut(&number).filter(open) {
+                    if let Some(connection) = self.connections.get_mut(&number) {
                         let size = connection.reply(xid, zxid.0, error);
                         let latency = connection.stats.last_latency_ms;
                         let op = OpCode::CHECK_WATCHES;
@@ -590,23 +662,27 @@ impl Reactor {
     /// were.
     fn advance(&mut self, tree: &Tree, number: Number, now_ms: i64, turn: &mut Turn) -> i64 {
         let mut ran = 0;
-        while !self.has_walked
+        while self.work < TURN_WORK
             && let Some(connection) = self.connections.get_mut(&number)
-            && connection.output.len() <= OUTPUT_SOFT_MAX
-            && let Some(Waiting::Read(read)) =
-                connection.lane.pop_front_if(|waiting| matches!(waiting, Waiting::Read(_)))
+            && connection.waits_for.is_none()
+            && !self.limits.is_backed_up(connection)
+            && let Some(waiting) = connection.take_read()
         {
             ran += 1;
             turn.flush.push(number);
-            connection.lane_bytes -= read.body.len();
+            self.work += REQUEST_WORK + waiting.body.len();
             // Its pings stand behind all of this.
             if let State::Open { touch, .. } = &connection.state {
                 touch.touch(now_ms);
             }
-            let WaitingRead { xid, op, body, identities, refused, since_ms, .. } = read;
+            let WaitingRead { xid, op, ref body, ref identities, refused, since_ms, .. } = waiting;
             let Some(error) = refused else {
-                let read = Running { xid, op, body: &body, since_ms, identities: Some(&identities) };
-                self.read(tree, number, &read, now_ms);
+                let read = Running { xid, op, body, since_ms, identities: Some(identities), is_last: false };
+                if !self.read(tree, number, &read, now_ms)
+                    && let Some(connection) = self.connections.get_mut(&number)
+                {
+                    connection.put_back(waiting);
+                }
                 continue;
             };
             let zxid = tree.zxid().0;

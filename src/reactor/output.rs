@@ -1,7 +1,7 @@
 //! What waits for the sockets. The shell sends it and says how much was taken; what comes into it is written everywhere else in
 //! this room.
 
-use super::connection::{Connection, State, Waiting};
+use super::connection::{Connection, State};
 use super::read::{begin_reply, end_reply};
 use super::{Buffer, LANE_BYTES_MAX, Number, Reactor};
 use crate::proto::ErrorCode;
@@ -57,11 +57,8 @@ impl Reactor {
             if connection.input.len() > self.settings.frame_max + LANE_BYTES_MAX {
                 connection.state = State::Closing;
             }
-            connection.output.clear();
-            self.unread.set(&mut connection.events_waiting, 0);
-            connection.lane.retain(|waiting| !matches!(waiting, Waiting::Read(_)));
-            connection.lane_bytes = 0;
-            connection.held_back |= connection.stalled_ms.take().is_some();
+            connection.held_back |= connection.stalled_ms.take().is_some() | connection.waits_for.take().is_some();
+            self.limits.drop_replies(connection);
         }
     }
 
@@ -73,7 +70,12 @@ impl Reactor {
         let Some(connection) = self.connections.get_mut(&number) else { return false };
         connection.output.took(count);
         let events = connection.events_waiting.min(connection.output.len());
-        self.unread.set(&mut connection.events_waiting, events);
+        self.limits.events.set(&mut connection.events_waiting, events);
+        if count > 0 {
+            self.limits.stalled_events.set(&mut connection.events_stalled, 0);
+            connection.moved = connection.moved.saturating_add(count);
+        }
+        self.limits.account(connection);
         if connection.backlog && count > 0 {
             connection.heard_ms = now_ms();
             if let State::Open { touch, .. } = &connection.state {

@@ -3,25 +3,29 @@
 //! run the same code.
 
 use super::listing::Listings;
+use super::set_watches::{Cursor, is_set_watches};
 use super::watches::{WatchKind, WatcherType};
+use super::work::NODE_WORK;
 use crate::auth::{self, Policy, Verdicts};
-use crate::jute::{Decode, DecodeError, Encode, List, Reader, Text, put_length, put_text};
-use crate::mutant::{self, Mutant};
+use crate::jute::{Decode, DecodeError, Encode, Reader, put_length, put_text};
 use crate::proto::acl::{self, Id};
 use crate::proto::records::{
     GetAclResponse, GetDataResponse, MULTI_END, MultiHeader, PathModeRequest, PathRequest, PathWatchRequest,
-    ReplyHeader, SetPersistentWatches, SetWatches, WatcherEvent,
+    ReplyHeader, WatcherEvent,
 };
 use crate::proto::session::SessionId;
 use crate::proto::{ErrorCode, OpCode};
 use crate::tree::{CONTAINER_OWNER, Node, NodeId, Owner, TTL_MAX_MS, TTL_OWNER, Tree};
+use std::cell::Cell;
 
 /// The original's watch tables take a null path like any other; no node ever matches it. A text that nobody sends.
-const NULL_PATH: &str = "\u{0}\u{fffe}null";
+pub(super) const NULL_PATH: &str = "\u{0}\u{fffe}null";
 
-/// Longest answer to a multiRead, unless longer requests are allowed: it may name one large node thousands of times. A client takes
-/// 1 MB, or what its own `jute.maxbuffer` says.
-const MULTI_READ_MAX: usize = 16 << 20;
+/// The longest reply to a multiRead or getEphemerals, unless longer requests are allowed. Both can be far larger than the data in the
+/// tree: one by naming a large node many times, the other by repeating a long parent path. A client accepts 1 MB by default.
+const REPLY_MAX: usize = 16 << 20;
+/// getEphemerals sorts up to this many paths. The protocol promises no order, and sorting would dominate a long list.
+const SORTED_MAX: usize = 1_000;
 
 /// Java's `trim`: everything up to the blank goes, control characters included.
 fn trimmed(text: &str) -> &str {
@@ -87,36 +91,84 @@ pub fn execute(
     out: &mut Vec<u8>,
     actions: &mut Vec<WatchAction>,
 ) {
+    execute_within(tree, policy, request, Room::whole(usize::MAX), listings, out, actions);
+}
+
+/// What one call may use.
+pub(super) struct Room<'a> {
+    /// The largest reply.
+    pub reply_max: usize,
+    /// The work of one batch of a setWatches, and where the last batch ended. Without it, the request is one batch.
+    pub batch: Option<(usize, &'a mut Option<Box<Cursor>>)>,
+}
+
+impl Room<'_> {
+    pub(super) fn whole(reply_max: usize) -> Self {
+        Room { reply_max, batch: None }
+    }
+}
+
+/// How far a read has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    Done,
+    /// A batch of a setWatches is done: there are events and actions, and no reply yet.
+    Partial,
+    /// Nothing is done, because the reply needs this many bytes (`usize::MAX` if that is not known).
+    TooLarge(usize),
+}
+
+/// As [`execute`], within limits. Also returns the work of looking at the tree and encoding.
+pub(super) fn execute_within(
+    tree: &Tree,
+    policy: &Policy,
+    request: &ReadRequest<'_>,
+    room: Room<'_>,
+    listings: &mut Listings,
+    out: &mut Vec<u8>,
+    actions: &mut Vec<WatchAction>,
+) -> (Progress, usize) {
     if let Some(error) = request.refused {
         let frame = begin_reply(out, request.xid, tree.zxid().0, error);
-        return end_reply(out, frame);
+        end_reply(out, frame);
+        return (Progress::Done, 0);
     }
-    let before = actions.len();
-    let is_set_watches = matches!(request.op, OpCode::SET_WATCHES | OpCode::SET_WATCHES2);
-    let missed = if is_set_watches { replay_missed(tree, request, out, actions) } else { Ok(()) };
+    let (start, before, is_set_watches) = (out.len(), actions.len(), is_set_watches(request.op));
+    let read =
+        Read { tree, policy, request, verdicts: Verdicts::default(), reply_max: room.reply_max, nodes: Cell::new(0) };
+    let restored = if is_set_watches { read.set_watches(room, out, actions) } else { Ok(true) };
+    let work = |out: &[u8]| out.len() - start + read.nodes.get() * NODE_WORK;
+    if matches!(restored, Ok(false)) {
+        return (Progress::Partial, work(out));
+    }
     let frame = begin_reply(out, request.xid, tree.zxid().0, ErrorCode::OK);
     let body_at = out.len();
-    let result =
-        missed.and_then(|()| Read { tree, policy, request, verdicts: Verdicts::default() }.run(listings, out, actions));
+    let result = restored.and_then(|_| read.run(listings, out, actions)).and_then(|()| read.fits(out.len() - body_at));
+    let work = work(out);
     if !is_set_watches && matches!(actions.get(before), Some(WatchAction::Find { .. })) {
         out.truncate(frame);
-        return;
+        return (Progress::Done, work);
     }
     if let Err(failure) = result {
-        let error = match failure {
-            Failure::Code(code) => code,
-            Failure::Decode | Failure::Midway => ErrorCode::MARSHALLING_ERROR,
-        };
         // An exists on a missing node fails and still leaves its watch; so does what a setWatches had armed already.
         if request.op != OpCode::EXISTS && !is_set_watches {
             actions.truncate(before);
         }
+        let error = match failure {
+            Failure::Code(code) => code,
+            Failure::Decode | Failure::Midway => ErrorCode::MARSHALLING_ERROR,
+            Failure::TooLarge(bytes) => {
+                out.truncate(frame);
+                return (Progress::TooLarge(bytes), work);
+            }
+        };
         if !matches!(failure, Failure::Midway) {
             out.truncate(body_at);
         }
         out[body_at - 4..body_at].copy_from_slice(&error.0.to_be_bytes());
     }
     end_reply(out, frame);
+    (Progress::Done, work)
 }
 
 /// Starts a reply frame; returns where its length stands.
@@ -145,6 +197,8 @@ enum Failure {
     Decode,
     /// MarshallingError, and what was encoded until then stays behind it: a multiRead that stumbled on its way.
     Midway,
+    /// The reply needs this many bytes, more than there is room for.
+    TooLarge(usize),
 }
 
 impl From<DecodeError> for Failure {
@@ -164,11 +218,98 @@ struct Read<'r, 'a> {
     policy: &'r Policy,
     request: &'r ReadRequest<'a>,
     verdicts: Verdicts,
+    reply_max: usize,
+    /// Nodes and ACL entries visited.
+    nodes: Cell<usize>,
 }
 
 impl<'a> Read<'_, 'a> {
     fn decode<T: Decode<'a>>(&self) -> Result<T, DecodeError> {
         T::decode(&mut Reader::new(self.request.body, self.request.field_max))
+    }
+
+    fn fits(&self, bytes: usize) -> Result<(), Failure> {
+        if bytes > self.reply_max { Err(Failure::TooLarge(bytes)) } else { Ok(()) }
+    }
+
+    /// The same for a part of a reply whose whole size is not known yet.
+    fn part_fits(&self, bytes: usize) -> Result<(), Failure> {
+        self.fits(bytes).map_err(|_| Failure::TooLarge(usize::MAX))
+    }
+
+    /// Checks a reply that is built of any number of parts, and has this size so far.
+    fn may_grow(&self, bytes: usize) -> Result<(), Failure> {
+        if bytes > self.request.field_max.max(REPLY_MAX) {
+            return Err(ErrorCode::BAD_ARGUMENTS.into());
+        }
+        self.part_fits(bytes)
+    }
+
+    fn visit(&self, nodes: usize) {
+        self.nodes.set(self.nodes.get() + nodes);
+    }
+
+    fn put_data(&self, node: &Node, out: &mut Vec<u8>) {
+        // The length and the stat too: otherwise the stat would double a large buffer.
+        out.reserve(node.data_len() + 72);
+        GetDataResponse { data: node.data(), stat: self.tree.stat(node) }.encode(out);
+    }
+
+    fn put_children(&self, id: NodeId, listings: &mut Listings, out: &mut Vec<u8>) -> Result<(), Failure> {
+        let (node, found) = (self.tree.node(id), listings.found);
+        if self.reply_max < usize::MAX {
+            node.children().iter().try_fold(0, |bytes, child| {
+                self.visit(1);
+                let bytes = bytes + 4 + self.tree.node(*child).name().len();
+                self.part_fits(bytes).map(|()| bytes)
+            })?;
+        }
+        listings.put(self.tree, id, node, out);
+        if listings.found == found {
+            self.visit(node.children().len());
+        }
+        Ok(())
+    }
+
+    /// Processes a batch. Returns whether it was the last.
+    fn set_watches(&self, room: Room<'_>, out: &mut Vec<u8>, actions: &mut Vec<WatchAction>) -> Result<bool, Failure> {
+        let mut unsaved = None;
+        let (work_max, saved) = room.batch.unwrap_or((usize::MAX, &mut unsaved));
+        let mut cursor = match saved.take() {
+            Some(cursor) => cursor,
+            None => Box::new(Cursor::begin(self.request)?),
+        };
+        let may_read = |node: &Node| self.permit(node, acl::READ).is_ok();
+        cursor.run(self.tree, self.request, may_read, work_max, out, actions)?;
+        *saved = Some(cursor).filter(|cursor| !cursor.is_done());
+        Ok(saved.is_none())
+    }
+
+    fn put_ephemerals(&self, prefix: &str, out: &mut Vec<u8>) -> Result<(), Failure> {
+        // All paths in one buffer; siblings share the walk to the root.
+        let (mut text, mut paths) = (String::new(), Vec::new());
+        let mut parent = (NodeId::ROOT, String::new());
+        for id in self.tree.ephemerals(self.request.session) {
+            let (node, start) = (self.tree.node(id), text.len());
+            if parent.0 != node.parent() {
+                parent.0 = node.parent();
+                parent.1.clear();
+                self.tree.path_into(parent.0, &mut parent.1);
+            }
+            text.extend([&parent.1, "/", node.name()]);
+            self.visit(2 + (text.len() - start) / NODE_WORK);
+            match text[start..].starts_with(prefix) {
+                true => paths.push(start..text.len()),
+                false => text.truncate(start),
+            }
+            self.may_grow(text.len() + 4 * paths.len())?;
+        }
+        if paths.len() <= SORTED_MAX {
+            paths.sort_unstable_by_key(|path| &text[path.clone()]);
+        }
+        put_length(out, paths.len());
+        paths.into_iter().for_each(|path| put_text(out, &text[path]));
+        Ok(())
     }
 
     fn run(&self, listings: &mut Listings, out: &mut Vec<u8>, actions: &mut Vec<WatchAction>) -> Result<(), Failure> {
@@ -194,7 +335,8 @@ impl<'a> Read<'_, 'a> {
                 let PathWatchRequest { path, watch } = self.decode()?;
                 let path = path.ok_or(Failure::Decode)?;
                 let (_, node) = self.readable(&path)?;
-                GetDataResponse { data: node.data(), stat: self.tree.stat(node) }.encode(out);
+                self.fits(node.data_len())?;
+                self.put_data(node, out);
                 if watch {
                     actions.push(WatchAction::Add(path.as_ref().into(), WatchKind::Data));
                 }
@@ -204,7 +346,7 @@ impl<'a> Read<'_, 'a> {
                 let PathWatchRequest { path, watch } = self.decode()?;
                 let path = path.ok_or(Failure::Decode)?;
                 let (id, node) = self.readable(&path)?;
-                listings.put(self.tree, id, node, out);
+                self.put_children(id, listings, out)?;
                 if op == OpCode::GET_CHILDREN2 {
                     self.tree.stat(node).encode(out);
                 }
@@ -218,6 +360,7 @@ impl<'a> Read<'_, 'a> {
                 let node = self.tree.get(&path.ok_or(Failure::Decode)?).ok_or(ErrorCode::NO_NODE)?;
                 self.permit(node, acl::READ | acl::ADMIN)?;
                 let list = self.tree.acl(node.acl()).map_or_else(acl::Acl::open_unsafe, |list| list.to_vec());
+                self.visit(list.len());
                 let shown = if self.permit(node, acl::ADMIN).is_ok() { list } else { auth::redact(&list) };
                 GetAclResponse { acl: Some(shown), stat: self.tree.stat(node) }.encode(out);
                 Ok(())
@@ -246,13 +389,7 @@ impl<'a> Read<'_, 'a> {
             OpCode::GET_EPHEMERALS => {
                 let PathRequest { path } = self.decode()?;
                 let prefix = path.as_deref().filter(|prefix| !matches!(trimmed(prefix), "" | "/")).unwrap_or("");
-                let mut owned: Vec<_> =
-                    self.tree.ephemerals(self.request.session).map(|id| self.tree.path(id)).collect();
-                owned.retain(|path| path.starts_with(prefix));
-                owned.sort_unstable();
-                put_length(out, owned.len());
-                owned.iter().for_each(|path| put_text(out, path));
-                Ok(())
+                self.put_ephemerals(prefix, out)
             }
             OpCode::SYNC => {
                 let PathRequest { path } = self.decode()?;
@@ -310,8 +447,9 @@ impl<'a> Read<'_, 'a> {
         if self.tree.world_permissions(node.acl()) & permission != 0 {
             return Ok(());
         }
-        let list = self.tree.acl(node.acl());
-        match self.verdicts.permits(self.policy, list, permission, self.request.identities) {
+        let (acl, identities) = (self.tree.indexed_acl(node.acl()), self.request.identities);
+        self.visit(identities.len());
+        match acl.is_none_or(|acl| self.verdicts.check(self.policy, acl, permission, identities)) {
             true => Ok(()),
             false => Err(ErrorCode::NO_AUTH),
         }
@@ -338,11 +476,10 @@ impl<'a> Read<'_, 'a> {
             let PathWatchRequest { path, .. } = PathWatchRequest::decode(&mut reader)?;
             parts.push((op, path));
         }
-        let (start, longest) = (out.len(), self.request.field_max.max(MULTI_READ_MAX));
+        let start = out.len();
+        self.visit(parts.len());
         for (op, path) in parts {
-            if out.len() - start > longest {
-                return Err(ErrorCode::BAD_ARGUMENTS.into());
-            }
+            self.may_grow(out.len() - start)?;
             let Some(path) = path else {
                 MULTI_END.encode(out);
                 return Err(Failure::Midway);
@@ -351,10 +488,8 @@ impl<'a> Read<'_, 'a> {
                 Ok((id, node)) => {
                     MultiHeader { op: op.0, done: false, err: 0 }.encode(out);
                     match op {
-                        OpCode::GET_DATA => {
-                            GetDataResponse { data: node.data(), stat: self.tree.stat(node) }.encode(out);
-                        }
-                        _ => listings.put(self.tree, id, node, out),
+                        OpCode::GET_DATA => self.part_fits(node.data_len()).map(|()| self.put_data(node, out))?,
+                        _ => self.put_children(id, listings, out)?,
                     }
                 }
                 Err(Failure::Code(code)) => {
@@ -367,51 +502,4 @@ impl<'a> Read<'_, 'a> {
         MULTI_END.encode(out);
         Ok(())
     }
-}
-
-/// What a client that comes back has missed since its zxid is told at once, in front of the reply; the rest is armed
-/// again. These events carry zxid -1 and are not filtered by ACLs (`DataTree.setWatches`). A null list or path fails the
-/// request where it stands; what came before it is done.
-fn replay_missed(
-    tree: &Tree,
-    request: &ReadRequest<'_>,
-    out: &mut Vec<u8>,
-    actions: &mut Vec<WatchAction>,
-) -> Result<(), Failure> {
-    let mut reader = Reader::new(request.body, request.field_max);
-    let standard = SetWatches::decode(&mut reader)?;
-    let persistent = match request.op {
-        OpCode::SET_WATCHES2 => Some(SetPersistentWatches::decode(&mut reader)?),
-        _ => None,
-    };
-    let since = standard.relative_zxid;
-    let news = |zxid: i64| zxid > since || tree.has_replaced(since);
-    let mut each = |list: &List<Text<'_>>, kind, missed: &dyn Fn(&str) -> Option<i32>| -> Result<(), Failure> {
-        for path in list.as_deref().ok_or(Failure::Decode)? {
-            let path = match path.as_deref() {
-                Some(path) => path,
-                None if matches!(kind, WatchKind::Persistent | WatchKind::PersistentRecursive) => NULL_PATH,
-                None => return Err(Failure::Decode),
-            };
-            match missed(path).filter(|_| !mutant::is(Mutant::MissedNotTold)) {
-                Some(event) => put_event(out, -1, event, path),
-                None => actions.push(WatchAction::Add(path.into(), kind)),
-            }
-        }
-        Ok(())
-    };
-    each(&standard.data_watches, WatchKind::Data, &|path| match tree.get(path) {
-        None => Some(event::DELETED),
-        Some(node) => news(node.stat.mzxid).then_some(event::DATA_CHANGED),
-    })?;
-    each(&standard.exist_watches, WatchKind::Data, &|path| tree.get(path).map(|_| event::CREATED))?;
-    each(&standard.child_watches, WatchKind::Child, &|path| match tree.get(path) {
-        None => Some(event::DELETED),
-        Some(node) => news(node.stat.pzxid).then_some(event::CHILDREN_CHANGED),
-    })?;
-    if let Some(persistent) = &persistent {
-        each(&persistent.persistent_watches, WatchKind::Persistent, &|_| None)?;
-        each(&persistent.persistent_recursive_watches, WatchKind::PersistentRecursive, &|_| None)?;
-    }
-    Ok(())
 }

@@ -1,11 +1,18 @@
-//! The watches of one reactor's connections (`org.apache.zookeeper.server.watch.WatchManager`). Two tables, as in the
-//! original: data watches hear of the node itself, child watches of its list of children. A persistent watch sits in
-//! both; a persistent recursive one sits in the data table and hears of everything below. No lock: the reactor alone
-//! registers, and alone matches changes, in the order of their zxids (WATCH-2).
+//! The watches of one reactor's connections (`org.apache.zookeeper.server.watch.WatchManager`). A path has data watchers,
+//! which are notified of the node itself, and child watchers, which are notified of its list of children. A persistent watch
+//! is both; a persistent recursive watch is a data watch that also covers everything below. There is no lock: only the reactor
+//! registers watches and matches changes, in zxid order (WATCH-2).
+//!
+//! No operation visits all watches at once: counts are kept incrementally, a listing takes one shard at a time, and the watches
+//! of a closed connection are removed in batches.
 
-use hashbrown::{HashMap, HashSet};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use super::watchers::Watchers;
+use super::work::{TURN_WORK, WATCH_WORK};
+use foldhash::SharedSeed;
+use foldhash::quality::FoldHasher;
+use hashbrown::hash_table::{self, Entry};
+use hashbrown::{HashMap, HashTable};
+use std::hash::Hasher;
 use std::sync::Arc;
 
 /// A connection of this reactor.
@@ -15,6 +22,12 @@ pub type Number = u64;
 const STANDARD: u8 = 1;
 const PERSISTENT: u8 = 2;
 const RECURSIVE: u8 = 4;
+const ANY: u8 = STANDARD | PERSISTENT | RECURSIVE;
+
+/// The table of paths is split, so that growing or listing one shard is a short pause.
+pub(crate) const WATCH_SHARDS: usize = 256;
+/// Memory that a connection's watches on one path take in addition to the path, about.
+const WATCH_BYTES: usize = 200;
 
 /// What to watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,65 +71,104 @@ impl WatcherType {
     }
 }
 
-type Table = HashMap<Arc<str>, HashMap<Number, u8>>;
+/// The hashes of the ancestors of a path and of the path itself, each with its length. Each hash continues from the one before,
+/// because the client decides how deep a path is. All reactors of a process compute the same hashes; clients cannot predict them.
+fn prefixes(path: &str) -> impl Iterator<Item = (usize, u64)> {
+    let hasher = FoldHasher::with_seed(0, SharedSeed::global_random());
+    // The root keeps its slash; every other prefix ends in front of one.
+    let slashes = path.bytes().enumerate().skip(2).filter(|(_, byte)| *byte == b'/').map(|(at, _)| at);
+    let ends = (path.len() > 1 && path.starts_with('/')).then_some(1).into_iter().chain(slashes).chain([path.len()]);
+    ends.scan((0, hasher), |(start, hasher), end| {
+        hasher.write(&path.as_bytes()[*start..end]);
+        *start = end;
+        Some((end, hasher.finish()))
+    })
+}
+
+fn hash_of(path: &str) -> u64 {
+    prefixes(path).last().map_or(0, |(_, hash)| hash)
+}
+
+/// The shard of a path's hash. A hash table uses the lowest and the highest bits itself.
+pub(crate) fn watch_shard(hash: u64) -> usize {
+    (hash >> 32) as usize % WATCH_SHARDS
+}
+
+/// The watchers of one path.
+#[derive(Debug)]
+struct Watched {
+    hash: u64,
+    path: Arc<str>,
+    data: Watchers,
+    child: Watchers,
+    /// How many of the data watchers are recursive.
+    recursive: usize,
+}
+
+/// The watches of one connection.
+#[derive(Debug, Default)]
+struct Owned {
+    paths: HashTable<(u64, Arc<str>)>,
+    bytes: usize,
+    /// Paths with a persistent watch, recursive or not.
+    persistent: usize,
+}
 
 /// All watches of a reactor.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Watches {
-    data: Table,
-    child: Table,
-    by_connection: HashMap<Number, HashSet<Arc<str>>>,
+    shards: Vec<HashTable<Watched>>,
+    by_connection: HashMap<Number, Owned>,
     /// Paths in the data table of each connection. As in the original, one whose watches have all fired stays listed,
     /// with 0, until it closes; one that removed its last watch does not.
     data_paths: HashMap<Number, usize>,
-    /// How many recursive watches there are on paths of each length. Clients decide how deep a path is: of those above it, only these are
-    /// looked up.
-    recursive: BTreeMap<usize, usize>,
+    /// Watches of closed connections that are still in the shards.
+    closed: Vec<(Number, hash_table::IntoIter<(u64, Arc<str>)>)>,
+    data_count: usize,
+    child_count: usize,
+    recursive_count: usize,
+    /// Connections with a persistent watch.
+    subscribers: usize,
+    /// Memory for the watches of open connections.
+    bytes: usize,
+    /// Hashes of the paths that got their first data watcher (true) or lost their last, if the server collects them.
+    journal: Option<Vec<(u64, bool)>>,
+}
+
+impl Default for Watches {
+    fn default() -> Self {
+        Watches {
+            shards: (0..WATCH_SHARDS).map(|_| HashTable::new()).collect(),
+            by_connection: HashMap::new(),
+            data_paths: HashMap::new(),
+            closed: Vec::new(),
+            data_count: 0,
+            child_count: 0,
+            recursive_count: 0,
+            subscribers: 0,
+            bytes: 0,
+            journal: None,
+        }
+    }
 }
 
 impl Watches {
     /// Registers a watch; doing so twice changes nothing.
     pub fn add(&mut self, number: Number, path: &str, kind: WatchKind) {
-        let known =
-            self.data.get_key_value(path).or_else(|| self.child.get_key_value(path)).map(|(path, _)| path.clone());
-        let path = known.unwrap_or_else(|| path.into());
-        if kind != WatchKind::Child {
-            let first = !self.data.get(&path).is_some_and(|watchers| watchers.contains_key(&number));
-            *self.data_paths.entry(number).or_default() += usize::from(first);
-        }
-        let mut set = |table: fn(&mut Self) -> &mut Table, bit| {
-            let bits = table(self).entry(path.clone()).or_default().entry(number).or_default();
-            let new = *bits & bit == 0;
-            *bits |= bit;
-            new
+        let (data, child) = match kind {
+            WatchKind::Data => (STANDARD, 0),
+            WatchKind::Child => (0, STANDARD),
+            WatchKind::Persistent => (PERSISTENT, PERSISTENT),
+            WatchKind::PersistentRecursive => (RECURSIVE, 0),
         };
-        match kind {
-            WatchKind::Data => drop(set(|w| &mut w.data, STANDARD)),
-            WatchKind::Child => drop(set(|w| &mut w.child, STANDARD)),
-            WatchKind::Persistent => {
-                set(|w| &mut w.data, PERSISTENT);
-                set(|w| &mut w.child, PERSISTENT);
-            }
-            WatchKind::PersistentRecursive => {
-                if set(|w| &mut w.data, RECURSIVE) {
-                    *self.recursive.entry(path.len()).or_default() += 1;
-                }
-            }
-        }
-        self.by_connection.entry(number).or_default().insert(path);
+        self.update(number, path, hash_of(path), |modes| (modes.0 | data, modes.1 | child));
     }
 
     /// Whether a connection has such a watch.
     pub fn contains(&self, number: Number, path: &str, kind: WatcherType) -> bool {
-        let bits = |table: &Table| table.get(path).and_then(|watchers| watchers.get(&number)).copied().unwrap_or(0);
-        let (data, child) = (bits(&self.data), bits(&self.child));
-        match kind {
-            WatcherType::Children => child & STANDARD != 0,
-            WatcherType::Data => data & STANDARD != 0,
-            WatcherType::Any => data | child != 0,
-            WatcherType::Persistent => (data | child) & PERSISTENT != 0,
-            WatcherType::PersistentRecursive => data & RECURSIVE != 0,
-        }
+        let (data, child) = kind.modes();
+        let watched = self.find(path, hash_of(path));
+        watched.is_some_and(|watched| watched.data.get(number) & data != 0 || watched.child.get(number) & child != 0)
     }
 
     /// Removes such a watch; false when there was none.
@@ -124,14 +176,9 @@ impl Watches {
         if !self.contains(number, path, kind) {
             return false;
         }
-        let (data, child) = match kind {
-            WatcherType::Children => (0, STANDARD),
-            WatcherType::Data => (STANDARD, 0),
-            WatcherType::Any => (u8::MAX, u8::MAX),
-            WatcherType::Persistent => (PERSISTENT, PERSISTENT),
-            WatcherType::PersistentRecursive => (RECURSIVE, 0),
-        };
-        if self.clear_bits(number, path, data, child) && self.data_paths.get(&number) == Some(&0) {
+        let ((data, child), before) = (kind.modes(), self.data_count);
+        self.update(number, path, hash_of(path), |modes| (modes.0 & !data, modes.1 & !child));
+        if self.data_count < before && self.data_paths.get(&number) == Some(&0) {
             self.data_paths.remove(&number);
         }
         true
@@ -139,107 +186,148 @@ impl Watches {
 
     /// Forgets a connection.
     pub fn remove_connection(&mut self, number: Number) {
-        for path in self.by_connection.remove(&number).unwrap_or_default() {
-            self.clear_bits(number, &path, u8::MAX, u8::MAX);
+        self.close(number);
+        while self.has_closed() {
+            self.remove_closed();
         }
-        self.data_paths.remove(&number);
     }
 
-    /// Who hears of a change of the node itself, recursive watchers above included, each once. Standard watches are used up.
+    /// Forgets a connection, and leaves its watches to [`Watches::remove_closed`].
+    pub(super) fn close(&mut self, number: Number) {
+        self.data_paths.remove(&number);
+        if let Some(owned) = self.by_connection.remove(&number) {
+            self.bytes -= owned.bytes;
+            self.subscribers -= usize::from(owned.persistent > 0);
+            self.closed.push((number, owned.paths.into_iter()));
+        }
+    }
+
+    /// Whether watches of closed connections are left.
+    pub(crate) fn has_closed(&self) -> bool {
+        !self.closed.is_empty()
+    }
+
+    /// Removes a batch of them. It is larger than what a turn can add, so they cannot pile up.
+    pub(super) fn remove_closed(&mut self) {
+        let mut work = 0;
+        while work < 4 * TURN_WORK
+            && let Some((number, paths)) = self.closed.last_mut()
+        {
+            match (*number, paths.next()) {
+                (number, Some((hash, path))) => {
+                    self.update(number, &path, hash, |_| (0, 0));
+                    work += WATCH_WORK + path.len();
+                }
+                (_, None) => drop(self.closed.pop()),
+            }
+        }
+    }
+
+    /// The watchers of a change of the node itself, recursive watchers above included, each once. Standard watches are used up.
     pub fn trigger_data(&mut self, path: &str, told: &mut Vec<Number>) {
         told.clear();
-        if let Some(watchers) = self.data.get(path) {
-            told.extend(watchers.keys());
-        }
-        for (length, _) in self.recursive.range(1..path.len().max(1)) {
-            let is_above = *length == 1 || path.as_bytes()[*length] == b'/';
-            if is_above && let Some(watchers) = self.data.get(&path[..*length]) {
-                told.extend(watchers.iter().filter(|(_, bits)| **bits & RECURSIVE != 0).map(|(number, _)| number));
+        let mut own = 0;
+        for (length, hash) in prefixes(path) {
+            own = hash;
+            if self.recursive_count == 0 || length == path.len() {
+                continue;
+            }
+            // Comparing the path comes last: a connection that watches every ancestor of a deep path must not cost its square.
+            let adds = |above: &Watched| above.data.with(RECURSIVE).any(|number| told.binary_search(&number).is_err());
+            let is_it = |it: &Watched| it.hash == hash && it.recursive > 0 && adds(it) && *it.path == path[..length];
+            if let Some(above) = self.shards[watch_shard(hash)].find(hash, is_it) {
+                told.extend(above.data.with(RECURSIVE));
+                told.sort_unstable();
+                told.dedup();
             }
         }
+        let Some(watched) = self.find(path, own) else { return };
+        told.extend(watched.data.with(ANY));
         told.sort_unstable();
         told.dedup();
-        for number in self.use_up(|watches| &mut watches.data, path) {
-            self.data_path_gone(number);
+        for number in watched.data.with(STANDARD).collect::<Vec<_>>() {
+            self.update(number, path, own, |(data, child)| (data & !STANDARD, child));
         }
     }
 
-    /// Who hears of a change of the children of `path`. Standard watches are used up.
+    /// The watchers of a change of the children of `path`. Standard watches are used up.
     pub fn trigger_child(&mut self, path: &str, told: &mut Vec<Number>) {
         told.clear();
-        if let Some(watchers) = self.child.get(path) {
-            told.extend(watchers.keys());
-        }
-        told.sort_unstable();
-        self.use_up(|watches| &mut watches.child, path);
-    }
-
-    /// The connections that have nothing left in this table at the path.
-    fn use_up(&mut self, table: fn(&mut Self) -> &mut Table, path: &str) -> Vec<Number> {
-        let mut emptied = Vec::new();
-        let Some(watchers) = table(self).get_mut(path) else { return emptied };
-        watchers.retain(|number, bits| {
-            *bits &= !STANDARD;
-            if *bits == 0 {
-                emptied.push(*number);
-            }
-            *bits != 0
-        });
-        if watchers.is_empty() {
-            table(self).remove(path);
-        }
-        emptied.iter().for_each(|number| self.forget_if_gone(*number, path));
-        emptied
-    }
-
-    fn data_path_gone(&mut self, number: Number) {
-        if let Some(paths) = self.data_paths.get_mut(&number) {
-            *paths -= 1;
-        }
-    }
-
-    /// True when the path is no longer in the connection's data table.
-    fn clear_bits(&mut self, number: Number, path: &str, data: u8, child: u8) -> bool {
-        let has_data = |watches: &Self| watches.data.get(path).is_some_and(|watchers| watchers.contains_key(&number));
-        let had_data = has_data(self);
-        for (table, bits) in [(&mut self.data, data), (&mut self.child, child)] {
-            let Some(watchers) = table.get_mut(path) else { continue };
-            if let Some(mine) = watchers.get_mut(&number) {
-                if *mine & bits & RECURSIVE != 0
-                    && let Entry::Occupied(mut count) = self.recursive.entry(path.len())
-                {
-                    *count.get_mut() -= 1;
-                    if *count.get() == 0 {
-                        count.remove();
-                    }
-                }
-                *mine &= !bits;
-                if *mine == 0 {
-                    watchers.remove(&number);
-                }
-            }
-            if watchers.is_empty() {
-                table.remove(path);
-            }
-        }
-        self.forget_if_gone(number, path);
-        let gone = had_data && !has_data(self);
-        if gone {
-            self.data_path_gone(number);
-        }
-        gone
-    }
-
-    fn forget_if_gone(&mut self, number: Number, path: &str) {
-        let has = |table: &Table| table.get(path).is_some_and(|watchers| watchers.contains_key(&number));
-        if has(&self.data) || has(&self.child) {
+        if self.child_count == 0 {
             return;
         }
-        if let Some(paths) = self.by_connection.get_mut(&number) {
-            paths.remove(path);
-            if paths.is_empty() {
+        let hash = hash_of(path);
+        let Some(watched) = self.find(path, hash) else { return };
+        told.extend(watched.child.with(ANY));
+        told.sort_unstable();
+        for number in watched.child.with(STANDARD).collect::<Vec<_>>() {
+            self.update(number, path, hash, |(data, child)| (data, child & !STANDARD));
+        }
+    }
+
+    /// How many events a change of this node causes at most.
+    pub(super) fn audience(&self, path: &str) -> usize {
+        let parent = path.rfind('/').map(|at| at.max(1));
+        let events = |(length, hash)| {
+            let watched = self.shards[watch_shard(hash)].find(hash, |watched| watched.hash == hash)?;
+            Some(match length {
+                _ if length == path.len() => watched.data.len() + watched.child.len(),
+                _ if Some(length) == parent => watched.recursive + watched.child.len(),
+                _ => watched.recursive,
+            })
+        };
+        prefixes(path).filter_map(events).sum()
+    }
+
+    fn find(&self, path: &str, hash: u64) -> Option<&Watched> {
+        self.shards[watch_shard(hash)].find(hash, |watched| watched.hash == hash && *watched.path == *path)
+    }
+
+    /// Changes the data and child modes of a connection at a path. Every count is kept here.
+    fn update(&mut self, number: Number, path: &str, hash: u64, change: impl FnOnce((u8, u8)) -> (u8, u8)) {
+        let shard = &mut self.shards[watch_shard(hash)];
+        let new = || Watched { hash, path: path.into(), data: Watchers::None, child: Watchers::None, recursive: 0 };
+        let mut entry = shard.entry(hash, |it| it.hash == hash && *it.path == *path, |it| it.hash).or_insert_with(new);
+        let watched = entry.get_mut();
+        let before = (watched.data.get(number), watched.child.get(number));
+        let after = change(before);
+        let recount = |count: &mut usize, is_counted: fn((u8, u8)) -> bool| {
+            *count = *count + usize::from(is_counted(after)) - usize::from(is_counted(before));
+        };
+        let was_unwatched = watched.data.is_empty();
+        watched.data.set(number, after.0);
+        watched.child.set(number, after.1);
+        if let Some(journal) = self.journal.as_mut().filter(|_| was_unwatched != watched.data.is_empty()) {
+            journal.push((hash, was_unwatched));
+        }
+        recount(&mut self.data_count, |(data, _)| data != 0);
+        recount(&mut self.child_count, |(_, child)| child != 0);
+        recount(&mut self.recursive_count, |(data, _)| data & RECURSIVE != 0);
+        recount(&mut watched.recursive, |(data, _)| data & RECURSIVE != 0);
+        if before == (0, 0) {
+            self.by_connection.entry(number).or_default();
+        }
+        if before.0 == 0 && after.0 != 0 {
+            self.data_paths.entry(number).or_default();
+        }
+        // A closed connection has neither of these entries.
+        if let Some(paths) = self.data_paths.get_mut(&number) {
+            recount(paths, |(data, _)| data != 0);
+        }
+        if let Some(owned) = self.by_connection.get_mut(&number) {
+            self.subscribers -= usize::from(owned.persistent > 0);
+            recount(&mut owned.persistent, |(data, _)| data & !STANDARD != 0);
+            self.subscribers += usize::from(owned.persistent > 0);
+            self.bytes -= owned.bytes;
+            owned.list(hash, &watched.path, after != (0, 0));
+            self.bytes += owned.bytes;
+            if owned.paths.is_empty() {
                 self.by_connection.remove(&number);
             }
+        }
+        if watched.data.is_empty() && watched.child.is_empty() {
+            entry.remove();
+            shrink(shard, |it| it.hash);
         }
     }
 
@@ -250,12 +338,43 @@ impl Watches {
 
     /// Watches in both tables, as `watch_count` counts.
     pub fn count(&self) -> usize {
-        [&self.data, &self.child].into_iter().flat_map(|table| table.values()).map(HashMap::len).sum()
+        self.data_count + self.child_count
+    }
+
+    /// Data watches, as `wchs` counts.
+    pub(crate) fn data_count(&self) -> usize {
+        self.data_count
+    }
+
+    /// Connections that can get an event from every write: those with a persistent watch.
+    pub(super) fn subscribers(&self) -> usize {
+        self.subscribers
+    }
+
+    /// Memory for the watches of all open connections.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Memory for the watches of one connection.
+    pub(super) fn bytes_of(&self, number: Number) -> usize {
+        self.by_connection.get(&number).map_or(0, |owned| owned.bytes)
+    }
+
+    /// The connection whose watches take the most memory.
+    pub(super) fn largest(&self) -> Option<Number> {
+        self.by_connection.iter().max_by_key(|(number, owned)| (owned.bytes, **number)).map(|(number, _)| *number)
+    }
+
+    /// The hashes of paths that got their first data watcher (true) or lost their last. Recording begins with the first call.
+    pub(super) fn journal(&mut self) -> &mut Vec<(u64, bool)> {
+        let watched = self.shards.iter().flatten().filter(|watched| !watched.data.is_empty());
+        self.journal.get_or_insert_with(|| watched.map(|watched| (watched.hash, true)).collect())
     }
 
     /// How many paths each connection watches, in any way.
     pub fn paths_by_connection(&self) -> impl Iterator<Item = (Number, usize)> {
-        self.by_connection.iter().map(|(number, paths)| (*number, paths.len()))
+        self.by_connection.iter().map(|(number, owned)| (*number, owned.paths.len()))
     }
 
     /// The connections that `wchs` counts and `wchc` lists: also those whose data watches have all fired.
@@ -265,7 +384,54 @@ impl Watches {
 
     /// Data watches with their connections, as `wchs`, `wchc` and `wchp` list them.
     pub fn data_watches(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = Number>)> {
-        self.data.iter().map(|(path, watchers)| (&**path, watchers.keys().copied()))
+        (0..WATCH_SHARDS).flat_map(|shard| self.data_watches_in(shard)).map(|(path, numbers)| (&**path, numbers))
+    }
+
+    /// Those of one shard.
+    pub(crate) fn data_watches_in(
+        &self,
+        shard: usize,
+    ) -> impl Iterator<Item = (&Arc<str>, impl Iterator<Item = Number>)> {
+        let watched = self.shards[shard].iter().filter(|watched| !watched.data.is_empty());
+        watched.map(|watched| (&watched.path, watched.data.with(ANY)))
+    }
+}
+
+impl WatcherType {
+    /// The data and child modes that it names.
+    fn modes(self) -> (u8, u8) {
+        match self {
+            WatcherType::Children => (0, STANDARD),
+            WatcherType::Data => (STANDARD, 0),
+            WatcherType::Any => (ANY, ANY),
+            WatcherType::Persistent => (PERSISTENT, PERSISTENT),
+            WatcherType::PersistentRecursive => (RECURSIVE, 0),
+        }
+    }
+}
+
+impl Owned {
+    /// Adds or removes a path of the shards.
+    fn list(&mut self, hash: u64, path: &Arc<str>, is_watched: bool) {
+        match self.paths.entry(hash, |(_, other)| Arc::ptr_eq(other, path), |(hash, _)| *hash) {
+            Entry::Vacant(entry) if is_watched => {
+                entry.insert((hash, path.clone()));
+                self.bytes += WATCH_BYTES + path.len();
+            }
+            Entry::Occupied(entry) if !is_watched => {
+                entry.remove();
+                self.bytes -= WATCH_BYTES + path.len();
+                shrink(&mut self.paths, |(hash, _)| *hash);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Frees the memory of a table that is nearly empty: the limits count watches, not capacity.
+fn shrink<T>(table: &mut HashTable<T>, hash: impl Fn(&T) -> u64) {
+    if table.capacity() > 64 + 8 * table.len() {
+        table.shrink_to(2 * table.len(), hash);
     }
 }
 
@@ -329,7 +495,7 @@ mod tests {
         assert!(watches.remove(1, "/a", WatcherType::Any));
         assert!(!watches.remove(1, "/a", WatcherType::Any));
         assert!(watches.is_empty());
-        assert!(watches.recursive.is_empty());
+        assert_eq!((watches.recursive_count, watches.subscribers, watches.bytes), (0, 0, 0));
     }
 
     /// What the Java server answers to `wchs` after the same steps.
@@ -366,6 +532,51 @@ mod tests {
         watches.add(2, "/b", WatchKind::Child);
         watches.remove_connection(1);
         assert_eq!(watches.count(), 1);
-        assert!(watches.recursive.is_empty());
+        assert_eq!((watches.recursive_count, watches.subscribers), (0, 0));
+    }
+
+    #[test]
+    fn bounded_the_watches_of_a_closed_connection_are_removed_in_batches() {
+        let mut watches = Watches::default();
+        (0..10_000).for_each(|n| watches.add(1, &format!("/{n}"), WatchKind::Data));
+        watches.add(2, "/7", WatchKind::Data);
+        watches.close(1);
+        assert_eq!(watches.bytes(), WATCH_BYTES + 2);
+        assert_eq!(data(&mut watches, "/8"), [1], "the reactor skips a connection that is gone");
+        while watches.has_closed() {
+            let before = watches.count();
+            watches.remove_closed();
+            assert!(before - watches.count() <= 4 * TURN_WORK / WATCH_WORK);
+        }
+        assert_eq!((watches.count(), watches.data_connections().count()), (1, 1));
+        assert_eq!(data(&mut watches, "/7"), [2]);
+        assert!(watches.is_empty() && watches.shards.iter().all(HashTable::is_empty));
+    }
+
+    #[test]
+    fn incremental_counts_match_a_recount() {
+        use rand::{Rng, SeedableRng};
+        let (mut rng, mut watches) = (rand::rngs::StdRng::seed_from_u64(1), Watches::default());
+        let kinds = [WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::PersistentRecursive];
+        watches.journal();
+        for _ in 0..2_000 {
+            let (number, path) = (rng.random_range(1..4), ["/", "/a", "/a/b", "/b"][rng.random_range(0..4)]);
+            match rng.random_range(0..20) {
+                0 => watches.remove_connection(number),
+                1..3 => watches.trigger_data(path, &mut Vec::new()),
+                3..5 => watches.trigger_child(path, &mut Vec::new()),
+                5..12 => drop(watches.remove(number, path, WatcherType::from_wire(rng.random_range(1..6)).unwrap())),
+                _ => watches.add(number, path, kinds[rng.random_range(0..4)]),
+            }
+            let paths: isize = watches.journal().iter().map(|(_, added)| if *added { 1 } else { -1 }).sum();
+            assert_eq!(paths as usize, watches.data_watches().count());
+            let all = || watches.shards.iter().flatten();
+            assert_eq!(watches.data_count(), all().map(|it| it.data.iter().count()).sum::<usize>());
+            assert_eq!(watches.child_count, all().map(|it| it.child.iter().count()).sum::<usize>());
+            let has = |number, modes| all().filter(move |it| (it.data.get(number) | it.child.get(number)) & modes != 0);
+            assert_eq!(watches.subscribers(), (1..4).filter(|number| has(*number, !STANDARD).count() > 0).count());
+            let bytes = (1..4).flat_map(|number| has(number, ANY)).map(|it| WATCH_BYTES + it.path.len());
+            assert_eq!(watches.bytes(), bytes.sum::<usize>());
+        }
     }
 }

@@ -32,6 +32,8 @@ pub struct Arrival {
 pub struct Mail {
     /// In order.
     pub deliveries: Vec<Delivery>,
+    /// Bytes of their replies.
+    bytes: usize,
     /// Accepted sockets.
     pub arrivals: Vec<Arrival>,
     /// Commands.
@@ -61,7 +63,14 @@ impl Mailbox {
 
     /// Adds what was committed; the caller has exclusive access to the tree.
     pub fn deliver(&self, delivery: Delivery) {
-        self.lock().deliveries.push(delivery);
+        let mut mail = self.lock();
+        mail.bytes += delivery.bytes.len();
+        mail.deliveries.push(delivery);
+    }
+
+    /// Bytes of replies that the reactor has not taken yet.
+    pub fn undelivered(&self) -> usize {
+        self.lock().bytes
     }
 
     /// Hands a client over.
@@ -118,6 +127,7 @@ impl Mailbox {
     pub fn deliveries(&self) -> Vec<Delivery> {
         let mut mail = self.lock();
         self.closes_all.store(false, Ordering::Relaxed);
+        mail.bytes = 0;
         std::mem::take(&mut mail.deliveries)
     }
 

@@ -18,6 +18,7 @@ mod backlog;
 mod complaints;
 mod counted;
 mod crowds;
+mod heavy;
 mod learner;
 mod local;
 mod member;

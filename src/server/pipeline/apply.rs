@@ -18,6 +18,8 @@ use std::sync::Arc;
 
 /// Transactions applied in one exclusive visit of the tree.
 const APPLY_BATCH: usize = 64;
+/// Bytes of records after which a visit ends early.
+const APPLY_BATCH_BYTES: usize = 256 << 10;
 
 /// Bytes of the reply to a write, as a rule: header, path and stat.
 const REPLY_BYTES: usize = 192;
@@ -39,11 +41,13 @@ impl Pipeline {
             let (wall_ms, queued, mut visit) = (self.clock.wall_ms(), state.in_flight.len(), Visit::default());
             let waited_us = self.gate.write_waited(|tree| {
                 let now_us = self.clock.now_us();
+                let mut bytes = 0;
                 for _ in 0..APPLY_BATCH {
                     let Some(write) = state.in_flight.pop(committed) else { break };
                     let write = state.member.adopt(write);
                     wakes.lone = write.connection.filter(|_| is_lone).map(|connection| connection.reactor.into());
                     let (zxid, logged) = (write.zxid, !write.record.is_empty());
+                    bytes += write.record.len();
                     reply.clear();
                     visit.count(&mut state.readings, state.member.role, &write, wall_ms, now_us);
                     let (engine, readings) = (&mut state.engine, &mut state.readings);
@@ -52,6 +56,9 @@ impl Pipeline {
                     if logged && tree.digest_enabled() {
                         let learns = state.member.role.learns();
                         state.digests.look(zxid, tree.digest(), prepared, learns, &mut state.readings);
+                    }
+                    if bytes >= APPLY_BATCH_BYTES {
+                        break;
                     }
                 }
                 for (id, (mailbox, delivery)) in self.mailboxes.iter().zip(deliveries).enumerate() {
@@ -185,12 +192,19 @@ impl Pipeline {
             field_max: self.field_max,
             refused: read.refused,
         };
-        let start = delivery.bytes.len();
-        let asks = delivery.read_ahead(tree, &self.policy, connection.number, read.since_ms(), &request);
+        let (start, mailbox) = (delivery.bytes.len(), &self.mailboxes[usize::from(connection.reactor)]);
+        let asks = delivery.read_ahead_behind(
+            mailbox.undelivered(),
+            tree,
+            &self.policy,
+            connection.number,
+            read.since_ms(),
+            &request,
+        );
         count_namespace(readings, &request, &delivery.bytes[start..]);
         if asks {
             // Before the changes of this very batch are told: the reactor registers in stream order.
-            self.mailboxes[usize::from(connection.reactor)].set_watching(true);
+            mailbox.set_watching(true);
         }
     }
 }

@@ -18,6 +18,7 @@ use super::link::Link;
 use super::log_thread::{Held, Log};
 use super::mailbox::Mailbox;
 use super::member::{Duties, LeaderCounts, Machine, Member, Role};
+use super::reactor_thread::WatchCensus;
 use super::stall::Stall;
 use crate::auth::Policy;
 use crate::clock::Clock;
@@ -130,6 +131,8 @@ pub struct Pipeline {
     pub gate: Gate,
     /// One for each reactor.
     pub mailboxes: Vec<Mailbox>,
+    /// The watches of all reactors, counted.
+    pub watches: WatchCensus,
     /// The clocks.
     pub clock: Clock,
     state: Mutex<State>,
@@ -188,6 +191,7 @@ impl Pipeline {
             policy: engine.rules().policy.clone(),
             gate: Gate::new(tree),
             mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
+            watches: WatchCensus::new(reactors),
             clock,
             state: Mutex::new(State {
                 engine,

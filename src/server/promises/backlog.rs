@@ -72,7 +72,7 @@ fn requests_behind_an_answer_that_nobody_takes_are_kept_and_done_when_it_is_take
 
 #[test]
 fn bounded_requests_behind_an_answer_that_nobody_takes_have_an_end() {
-    for (of_others, expected) in [(0, INPUT_MAX / 900_000), (INPUT_OF_ALL_MAX, 1)] {
+    for (of_others, expected) in [(0, INPUT_MAX / 900_000), (INPUT_OF_ALL_MAX, 0)] {
         let (mut world, a, request) = behind_an_answer();
         world.reactors[0].keep_for_others(of_others);
         assert_eq!(sends(&mut world, a, &request, 1_000), expected);
@@ -87,7 +87,7 @@ fn bounded_requests_that_were_kept_are_worked_off_in_many_turns() {
     let (mut world, a, request) = behind_an_answer();
     assert_eq!(sends(&mut world, a, &request, 20), 20);
     world.replies(a);
-    for turns in 1..=10 {
+    for turns in 1..=8 {
         let reactor = &world.reactors[0];
         assert!(reactor.can_resume(a.number, 0) && !reactor.wants_input(a.number, 0), "what is there comes first");
         world.turn(0, Some((a.number, &[])));
@@ -97,13 +97,13 @@ fn bounded_requests_that_were_kept_are_worked_off_in_many_turns() {
     assert_eq!(world.pipeline.outstanding(), 1, "also behind many replies");
 }
 
-/// A turn takes one of these requests, and a socket has thousands.
+/// A turn takes fewer of these requests than one read of a socket brings.
 #[test]
 fn bounded_no_more_is_read_while_requests_wait_for_their_turn() {
     let (mut world, a) = with_a_node_of(0);
     let mut requests = Vec::new();
-    let count = PathRequest { path: Some("/".into()) };
-    (0..100).for_each(|xid| put_request(&mut requests, xid, OpCode::GET_ALL_CHILDREN_NUMBER, &count));
+    let watch = PathModeRequest { path: Some("/".into()), mode: 0 };
+    (0..2_000).for_each(|xid| put_request(&mut requests, xid, OpCode::ADD_WATCH, &watch));
     assert_eq!(sends(&mut world, a, &requests, 10), 1);
 }
 
@@ -123,7 +123,7 @@ fn bounded_a_client_that_leaves_far_ahead_of_its_answers_is_not_heard_out() {
         let (mut world, a, request) = behind_an_answer();
         assert_eq!(sends(&mut world, a, &request, sent), sent);
         world.reactors[0].left(a.number);
-        world.turn(0, Some((a.number, &[])));
+        (0..sent).for_each(|_| world.turn(0, Some((a.number, &[]))));
         assert_eq!(world.pipeline.outstanding(), done);
     }
 }
@@ -138,9 +138,14 @@ fn an_event_behind_large_answers_costs_neither_them_nor_the_connection() {
     world.set(a, 5, "/missing", b"");
     (0..32).for_each(|n| world.get(a, 10 + n, "/a", false));
     world.set(a, 50, "/x", b"new");
-    world.settle();
+    let mut seen = Vec::new();
+    for _ in 0..40 {
+        world.settle();
+        seen.extend(xids(&world.replies(a)));
+        world.turn(0, Some((a.number, &[])));
+    }
     assert!(world.closed.is_empty());
-    assert_eq!(xids(&world.replies(a)), [5].into_iter().chain(10..42).chain([-1, 50]).collect::<Vec<_>>());
+    assert_eq!(seen, [5].into_iter().chain(10..42).chain([-1, 50]).collect::<Vec<_>>());
 }
 
 #[test]
@@ -174,7 +179,7 @@ fn bounded_when_too_many_events_wait_for_all_who_keeps_up_does_not_pay_for_those
     world.reactors[1].leave_unread(of_others.0, of_others.1);
     // More than its share at once is nobody's fault.
     (0..=share / 50_000).for_each(|_| world.set(a, 2, &path, b"new"));
-    world.settle();
+    (0..2).for_each(|_| world.settle());
     assert!(world.closed.is_empty());
     for client in [slow, good] {
         let waiting = world.reactors[1].output(client.number).unwrap().len();
@@ -201,7 +206,7 @@ fn bounded_when_too_many_events_wait_for_all_who_keeps_up_does_not_pay_for_those
     world.send(late, 1, OpCode::ADD_WATCH, &PathModeRequest { path: Some(path.as_str().into()), mode: 0 });
     world.reactors[1].leave_unread(of_others.0, of_others.1);
     (0..=share / 50_000).for_each(|_| world.set(a, 2, &path, b"new"));
-    world.settle();
+    (0..2).for_each(|_| world.settle());
     assert!(world.closed.contains(&(1, late.number)));
 }
 

@@ -44,7 +44,7 @@ impl World {
         (client, answer)
     }
 
-    fn is_closed(&self, client: Client) -> bool {
+    pub(super) fn is_closed(&self, client: Client) -> bool {
         self.closed.contains(&(client.reactor, client.number))
     }
 

@@ -55,6 +55,14 @@ pub enum Ready {
     Close,
 }
 
+/// What is left of the requests of a client that is gone.
+pub enum Leftover {
+    More,
+    /// They wait for room in a pool, or expensive writes are still in flight: leaving must not be a way around the limits.
+    Waiting,
+    Nothing,
+}
+
 /// A reactor and its sockets.
 pub struct Desk {
     id: usize,
@@ -141,6 +149,7 @@ impl Desk {
                 reactor.settle(spent_us, now_ms);
             }
         });
+        pipeline.watches.update(self.id, reactor);
         reactor.readings.observe(metrics::GATE_WAIT_SECONDS, "readers", waited_us, 1);
         reactor.count_reads(|| pipeline.clock.now_ms() - now_ms);
     }
@@ -163,6 +172,27 @@ impl Desk {
         while let Some(number) = self.turn.close.pop() {
             self.close(number);
         }
+        self.ask_for_turn();
+    }
+
+    /// Has the reactor's thread take another turn if the reactor needs one.
+    fn ask_for_turn(&self) {
+        if self.reactor.needs_turn() {
+            self.pipeline.mailboxes[self.id].wake();
+        }
+    }
+
+    /// The reactor has forgotten a connection, outside a turn.
+    pub fn closed(&mut self) {
+        self.pipeline.watches.update(self.id, &mut self.reactor);
+        self.ask_for_turn();
+    }
+
+    /// Closes the connections that hold memory which others need.
+    pub fn enforce_limits(&mut self, now_ms: i64) {
+        self.reactor.enforce_limits(self.pipeline.watches.bytes_of_others(self.id), now_ms, &mut self.turn);
+        self.pipeline.watches.update(self.id, &mut self.reactor);
+        self.send_out();
     }
 
     /// Submits what turns want of the engine. For a client that is alone, the record is written right here.
@@ -189,6 +219,12 @@ impl Desk {
         });
         let waits = self.reactor.sent(number, sent, || self.pipeline.clock.now_ms());
         slot.blocked = waits || locked;
+    }
+
+    /// The same outside a turn: what the socket takes may make room for a connection that waits.
+    pub fn flush_more(&mut self, number: Number) {
+        self.flush(number);
+        self.ask_for_turn();
     }
 
     /// The connection ends once its output is sent.
@@ -239,7 +275,7 @@ impl Desk {
         let Some(slot) = self.slots.get_mut(&number) else { return false };
         let received = match &mut slot.secured {
             Some(secured) => secured.receive(&slot.stream, &mut self.buffer),
-            None => read(&slot.stream, &mut self.buffer),
+            None => read(&slot.stream, &mut self.buffer[..self.reactor.read_max(number).min(READ_MAX)]),
         };
         match received {
             Ok(count @ 1..) => self.take_turn_with_buffer(number, count),
@@ -258,23 +294,30 @@ impl Desk {
         self.buffer = buffer;
     }
 
-    /// The client is gone. What it had said before counts all the same: it may have ended its session behind answers that it did not
-    /// wait for. Nobody takes the answers to that. Returns the socket, which is no longer this desk's.
-    pub fn hear_out(&mut self, number: Number) -> Option<TcpStream> {
-        self.reactor.left(number);
-        for _ in 0..LAST_READS_MAX {
-            let slot = self.slots.get_mut(&number)?;
-            let count = match &mut slot.secured {
+    /// The client is gone, and what it had sent is still processed: it may have closed its session behind replies that it did not
+    /// wait for. Takes one turn for that, with `reads` counting the reads of the socket. Returns what the connection's task does next.
+    pub fn hear_out(&mut self, number: Number, reads: &mut usize) -> Leftover {
+        let Some(slot) = self.slots.get_mut(&number) else { return Leftover::Nothing };
+        let mut count = 0;
+        if !self.reactor.can_resume(number, self.pipeline.outstanding()) {
+            if self.reactor.is_pooled(number) {
+                return Leftover::Waiting;
+            }
+            let received = match &mut slot.secured {
+                _ if *reads == LAST_READS_MAX => Ok(0),
                 Some(secured) => secured.receive(&slot.stream, &mut self.buffer),
                 // Whatever the runtime has heard of it so far.
                 None => (&*SockRef::from(&slot.stream)).read(&mut self.buffer),
             };
-            let count = count.unwrap_or(0);
-            if count == 0 && !self.reactor.can_resume(number, self.pipeline.outstanding()) {
-                break;
-            }
-            self.take_turn_with_buffer(number, count);
+            let Ok(received @ 1..) = received else { return Leftover::Nothing };
+            (count, *reads) = (received, *reads + 1);
         }
+        self.take_turn_with_buffer(number, count);
+        Leftover::More
+    }
+
+    /// Returns the socket, which is no longer this desk's.
+    pub fn remove(&mut self, number: Number) -> Option<TcpStream> {
         let Slot { stream, mut secured, .. } = self.slots.remove(&number)?;
         secured.iter_mut().for_each(|secured| secured.close(&stream));
         Some(stream)

@@ -2,8 +2,10 @@
 //! [`Reactor`]. A connection is one small task that waits for its socket; bytes are read into one buffer of the thread,
 //! so that an idle connection owns none.
 
+mod census;
 mod desk;
 
+pub(super) use census::WatchCensus;
 pub(super) use desk::{Desk, LONE_MS};
 
 use super::client_port::Listeners;
@@ -16,10 +18,10 @@ use super::tls::{SecurePort, Secured};
 use super::words::{Viewer, Words};
 use crate::auth::Policy;
 use crate::metrics;
-use crate::reactor::{Number, Reactor, Settings};
+use crate::reactor::{Number, Reactor, Settings, TURN_WORK};
 use crate::throttle::LogLimiter;
-use desk::Ready;
-use std::cell::RefCell;
+use desk::{Leftover, Ready};
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::io;
@@ -38,6 +40,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 const COMPLAINT_INTERVAL_MS: i64 = 10_000;
 /// How long a client may take none of the last bytes of its connection.
 const LINGER: Duration = Duration::from_secs(5);
+/// Work of heavy connections after which the thread polls its sockets again.
+const SLICE_WORK: usize = 2 * TURN_WORK;
+/// How often the requests of a client that is gone are tried again while they wait for a pool.
+const LEFTOVER_PAUSE: Duration = Duration::from_millis(10);
 
 /// What all reactor threads share.
 pub struct ReactorShared {
@@ -127,6 +133,10 @@ struct Shell {
     desk: Arc<Mutex<Desk>>,
     /// Wakes [`Shell::submit_gathered`].
     gathered: Notify,
+    /// Heavy connections queue here for their turns, first come first served.
+    heavy: tokio::sync::Mutex<()>,
+    /// The reactor's work when the current slice began.
+    slice_began: Cell<usize>,
     policy: Arc<Policy>,
     /// Four-letter words that the tasks of their connections have not picked up yet.
     words: RefCell<HashMap<Number, Word>>,
@@ -145,9 +155,20 @@ pub fn run(
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (throttle, policy) = (settings.throttle, settings.policy.clone());
-    let desk = Arc::new(Mutex::new(Desk::new(id, shared.pipeline.clone(), Reactor::new(id as u16, settings))));
+    let mut reactor = Reactor::new(id as u16, settings);
+    reactor.share_limits(shared.pipeline.mailboxes.len(), None);
+    let desk = Arc::new(Mutex::new(Desk::new(id, shared.pipeline.clone(), reactor)));
     Desk::lend(&desk);
-    let shell = Rc::new(Shell { id, shared, desk, gathered: Notify::new(), policy, words: RefCell::default() });
+    let shell = Rc::new(Shell {
+        id,
+        shared,
+        desk,
+        gathered: Notify::new(),
+        heavy: Default::default(),
+        slice_began: Cell::new(0),
+        policy,
+        words: RefCell::default(),
+    });
     LocalSet::new().block_on(&runtime, async move {
         spawn_local(shell.clone().sweep());
         spawn_local(shell.clone().submit_gathered());
@@ -182,6 +203,22 @@ impl Shell {
         result
     }
 
+    /// Takes a turn for a connection. All heavy connections together get one slice between two polls of the sockets, so the wait of
+    /// the others does not grow with their number.
+    async fn fair_turn<R>(self: &Rc<Self>, number: Number, turn: impl FnOnce(&mut Desk) -> R) -> R {
+        let is_heavy = self.desk().reactor.is_heavy(number, || self.shared.pipeline.clock.now_ms());
+        if !is_heavy {
+            return self.turns(turn);
+        }
+        let _head_of_queue = self.heavy.lock().await;
+        let work_done = self.desk().reactor.work_done();
+        if work_done.wrapping_sub(self.slice_began.get()) >= SLICE_WORK {
+            tokio::task::yield_now().await;
+            self.slice_began.set(self.desk().reactor.work_done());
+        }
+        self.turns(turn)
+    }
+
     async fn serve_mailbox(self: Rc<Self>) {
         let pipeline = self.shared.pipeline.clone();
         let mailbox = &pipeline.mailboxes[self.id];
@@ -197,10 +234,15 @@ impl Shell {
                     }
                 }
             }
-            self.turns(|desk| {
+            let is_busy = self.turns(|desk| {
+                let before = desk.reactor.work_done();
                 desk.take_turn(None);
                 questions.into_iter().for_each(|question| question(&mut desk.reactor));
+                desk.reactor.needs_turn() || desk.reactor.work_done().wrapping_sub(before) >= TURN_WORK
             });
+            if is_busy {
+                tokio::task::yield_now().await;
+            }
         }
     }
 
@@ -281,6 +323,7 @@ impl Shell {
                 tracing::debug!(number, "closing: the client is silent");
                 desk.close(number);
             }
+            desk.enforce_limits(self.shared.pipeline.stall.heard_until(now_ms));
             desk.look_again();
         }
     }
@@ -309,8 +352,9 @@ impl Shell {
             number
         };
         self.converse(number).await;
+        self.hear_out(number).await;
         self.turns(|desk| {
-            let stream = desk.hear_out(number);
+            let stream = desk.remove(number);
             // Who hears that it is out may come again at once.
             drop(place);
             if let Some(stream) = &stream {
@@ -319,23 +363,37 @@ impl Shell {
             if let Some(session) = desk.reactor.closed(number) {
                 self.shared.pipeline.unbind(session, desk.reactor.key(number));
             }
+            desk.closed();
             mailbox.connections.fetch_sub(1, Ordering::Relaxed);
         });
         // A word that arrived with the client's last bytes.
         self.words.borrow_mut().remove(&number);
     }
 
+    /// Processes what a client has sent before it left.
+    async fn hear_out(self: &Rc<Self>, number: Number) {
+        self.desk().reactor.left(number);
+        let mut reads = 0;
+        loop {
+            match self.fair_turn(number, |desk| desk.hear_out(number, &mut reads)).await {
+                Leftover::More => {}
+                Leftover::Waiting => tokio::time::sleep(LEFTOVER_PAUSE).await,
+                Leftover::Nothing => return,
+            }
+        }
+    }
+
     async fn converse(self: &Rc<Self>, number: Number) {
         loop {
             match poll_fn(|context| self.desk().poll(number, context)).await {
                 Ready::Close => break,
-                Ready::Write => self.desk().flush(number),
+                Ready::Write => self.desk().flush_more(number),
                 Ready::Resume => {
                     // Others come first.
                     tokio::task::yield_now().await;
-                    self.turns(|desk| desk.take_turn(Some((number, &[]))));
+                    self.fair_turn(number, |desk| desk.take_turn(Some((number, &[])))).await;
                 }
-                Ready::Read if self.turns(|desk| desk.hear(number)) => {}
+                Ready::Read if self.fair_turn(number, |desk| desk.hear(number)).await => {}
                 Ready::Read => return,
             }
         }

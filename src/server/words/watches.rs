@@ -3,44 +3,42 @@
 use super::{Allowance, Words};
 use crate::admin::view::WatchSummary;
 use crate::proto::session::SessionId;
-use crate::reactor::Reactor;
-use std::collections::{BTreeMap, HashSet};
-use std::hash::BuildHasher;
+use crate::reactor::{Number, Reactor, WATCH_SHARDS};
+use std::collections::BTreeMap;
 
-/// Counts the data watches.
+/// Counts the data watches, without visiting any.
 pub(super) async fn summary(words: &Words) -> WatchSummary {
-    let count = |reactor: &Reactor| {
-        // Hashes of the paths: several reactors may watch the same path.
-        let (mut paths, mut total) = (Vec::new(), 0);
-        for (path, numbers) in reactor.watches().data_watches() {
-            paths.push(foldhash::fast::FixedState::default().hash_one(path));
-            total += numbers.count();
-        }
-        (reactor.watches().data_connections().count(), paths, total)
-    };
-    let (mut summary, mut distinct) = (WatchSummary::default(), HashSet::new());
-    for (connections, paths, total) in words.ask(move |reactor, _| count(reactor)).await {
+    let count = |reactor: &Reactor| (reactor.watches().data_connections().count(), reactor.watches().data_count());
+    let mut summary = WatchSummary::default();
+    for (connections, total) in words.ask(move |reactor, _| count(reactor)).await {
         summary.connections += connections;
         summary.total += total;
-        distinct.extend(paths);
     }
-    WatchSummary { paths: distinct.len(), ..summary }
+    WatchSummary { paths: words.pipeline.watches.paths(), ..summary }
 }
 
-/// Lists the data watches by session.
+/// Lists the data watches by session. A reactor lists one shard at a time, and serves its clients in between.
 pub(super) async fn listing(words: &Words, allowance: &mut Allowance) -> Vec<(SessionId, Vec<String>)> {
-    let list = |reactor: &Reactor| {
-        let session = |number| reactor.connection(number).and_then(|connection| connection.session());
-        let mut by_session: BTreeMap<SessionId, Vec<String>> =
-            reactor.watches().data_connections().filter_map(session).map(|session| (session, Vec::new())).collect();
-        for (path, numbers) in reactor.watches().data_watches() {
-            for session in numbers.filter_map(session) {
-                by_session.entry(session).or_default().push(path.to_owned());
-            }
-        }
-        by_session
+    let session = |reactor: &Reactor, number: Number| reactor.connection(number)?.session();
+    let sessions = move |reactor: &Reactor| -> Vec<_> {
+        reactor.watches().data_connections().filter_map(|number| session(reactor, number)).collect()
     };
-    let mut all: Vec<_> = words.ask(move |reactor, _| list(reactor)).await.into_iter().flatten().collect();
-    all.iter_mut().for_each(|(_, paths)| paths.retain(|path| allowance.take(path)));
-    all
+    let sessions = words.ask(move |reactor, _| sessions(reactor)).await.into_iter().flatten();
+    let mut by_session: BTreeMap<SessionId, Vec<String>> = sessions.map(|session| (session, Vec::new())).collect();
+    'shards: for shard in 0..WATCH_SHARDS {
+        let list = move |reactor: &Reactor| {
+            let mut watches = Vec::new();
+            for (path, numbers) in reactor.watches().data_watches_in(shard) {
+                watches.extend(numbers.filter_map(|number| Some((session(reactor, number)?, path.clone()))));
+            }
+            watches
+        };
+        for (session, path) in words.ask(move |reactor, _| list(reactor)).await.into_iter().flatten() {
+            if !allowance.take(&path) {
+                break 'shards;
+            }
+            by_session.entry(session).or_default().push(path.to_string());
+        }
+    }
+    by_session.into_iter().collect()
 }

@@ -1,0 +1,102 @@
+//! Work: the one measure that bounds how long a client keeps the others waiting. One unit is one byte copied, about a nanosecond.
+//! It is counted and never timed, so the reactor stays deterministic. A read is charged after it ran; a write is estimated before it
+//! is submitted, because it runs elsewhere.
+
+use super::watches::Watches;
+use crate::jute::{Decode, DecodeError, Reader};
+use crate::proto::OpCode;
+use crate::proto::acl::Id;
+use crate::proto::records::MultiHeader;
+
+/// Work after which the next request waits for another turn. A turn holds the tree's read lock.
+pub(crate) const TURN_WORK: usize = 512 << 10;
+/// A connection that uses this much in one turn is heavy: its next turns queue behind those of the other connections.
+pub(super) const HEAVY_WORK: usize = 64 << 10;
+/// How long it then counts as heavy, ms.
+pub(super) const HEAVY_MS: i64 = 1_000;
+/// Any request.
+pub(super) const REQUEST_WORK: usize = 128;
+/// Visiting a node, or sending an event.
+pub(super) const NODE_WORK: usize = 64;
+/// Adding or removing a watch.
+pub(super) const WATCH_WORK: usize = 512;
+/// A byte of a write that is not node data: paths and ACLs are decoded, validated and hashed several times.
+const STRUCTURE_WORK: usize = 32;
+/// The path and ACL of an ordinary write. `globalOutstandingLimit` bounds those.
+const STRUCTURE_FREE: usize = 128;
+/// With no more subscribers than this, the events of a write cost less than looking them up.
+const SUBSCRIBERS_FREE: usize = 16;
+/// With no more bytes of identities than this, an `auth` entry grows too little to look for it.
+const IDENTITY_BYTES_FREE: usize = 256;
+
+/// The bytes that these identities take in a reply or an ACL.
+pub(super) fn identity_bytes(identities: &[Id]) -> usize {
+    identities.iter().map(|id| 12 + id.scheme.len() + id.id.len()).sum()
+}
+
+/// The work of an auth or SASL packet: the credentials are hashed, and a new identity renames the connection.
+pub(super) fn of_authentication(body: &[u8], identities: &[Id]) -> usize {
+    STRUCTURE_WORK * (body.len() + identity_bytes(identities))
+}
+
+/// The estimated work of a write. It is at least the size of the write's transaction, so it bounds memory too.
+pub(super) fn of_write(op: OpCode, body: &[u8], identities: &[Id], watches: &Watches) -> usize {
+    let identity_bytes = identity_bytes(identities);
+    let mut estimate = Estimate {
+        watches: (watches.subscribers() > SUBSCRIBERS_FREE).then_some(watches),
+        auth_bytes: if identity_bytes > IDENTITY_BYTES_FREE { identity_bytes } else { 0 },
+        data: 0,
+        expansion: 0,
+        events: 0,
+    };
+    // What cannot be decoded counts as structure.
+    let _ = estimate.request(op, &mut Reader::unlimited(body));
+    let structure = (body.len() - estimate.data).saturating_add(estimate.expansion).saturating_sub(STRUCTURE_FREE);
+    // A follower sends the identities to the leader with each write.
+    let copied = estimate.data + estimate.auth_bytes;
+    structure.saturating_mul(STRUCTURE_WORK).saturating_add(copied).saturating_add(estimate.events)
+}
+
+struct Estimate<'a> {
+    watches: Option<&'a Watches>,
+    /// What one `auth` entry of an ACL expands to.
+    auth_bytes: usize,
+    data: usize,
+    expansion: usize,
+    events: usize,
+}
+
+impl Estimate<'_> {
+    fn request(&mut self, op: OpCode, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+        if op != OpCode::MULTI {
+            return self.operation(op, reader);
+        }
+        loop {
+            match MultiHeader::decode(reader)? {
+                MultiHeader { done: true, .. } => return Ok(()),
+                header => self.operation(OpCode(header.op), reader)?,
+            }
+        }
+    }
+
+    fn operation(&mut self, op: OpCode, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+        let creates = matches!(op, OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL);
+        let path = reader.buffer()?.unwrap_or_default();
+        if let Some(watches) = self.watches
+            && let Ok(path) = std::str::from_utf8(path)
+        {
+            self.events += watches.audience(path) * (NODE_WORK + path.len());
+        }
+        if creates || op == OpCode::SET_DATA {
+            self.data += reader.buffer()?.map_or(0, <[u8]>::len);
+        }
+        if creates || op == OpCode::SET_ACL {
+            for _ in 0..reader.int()? {
+                let (_permissions, scheme, _id) = (reader.int()?, reader.buffer()?, reader.buffer()?);
+                self.expansion += if scheme == Some(b"auth") { self.auth_bytes } else { 0 };
+            }
+        }
+        // Flags or version, and the TTL.
+        reader.take(if op == OpCode::CREATE_TTL { 12 } else { 4 }).map(drop)
+    }
+}
