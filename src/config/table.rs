@@ -166,6 +166,12 @@ config_keys! {
     request_rate_prefixes: Vec<String> = Key::prop("requestRate.prefixes", List, "", Now).otherwise("none"),
         "Rate limits for subtrees, such as /app=1000. A request counts towards the longest matching path.";
 }
+methods {
+    set_watches_max_bytes: i32 = Key::prop("setWatches.maxBytes", IntOrDefault, "16777216", Now).unit(Bytes)
+        .bound(AtLeast(0)),
+        "Maximum size of a setWatches request, if it is larger than jute.maxbuffer. Some clients restore all their \
+         watches in one request when they reconnect.";
+}
 "Throttling" {
     request_throttle_max_requests: i32 = Key::prop("request_throttle_max_requests", IntOrDefault, "0", Now),
         "Number of outstanding requests above which new requests wait in the request throttler; 0 means unlimited.";

@@ -44,12 +44,23 @@ impl Default for Complaints {
 
 impl Reactor {
     /// Ends a connection whose next frame begins with a length that is not allowed.
-    pub(super) fn refuse_length(&mut self, number: Number, head: &[u8; 4], max: usize, now_ms: i64, turn: &mut Turn) {
+    pub(super) fn refuse_length(
+        &mut self,
+        number: Number,
+        head: &[u8; 4],
+        is_set_watches: bool,
+        now_ms: i64,
+        turn: &mut Turn,
+    ) {
         if let Some(connection) = self.connections.get(&number)
             && let Some(withheld) = self.complaints.length.pass(now_ms)
         {
+            let (limit, max) = match is_set_watches && self.set_watches_max > self.settings.frame_max {
+                true => ("setWatches.maxBytes", self.set_watches_max),
+                false => ("jute.maxbuffer", self.settings.frame_max),
+            };
             let (length, hint) = (i32::from_be_bytes(*head), hint_of(head));
-            tracing::warn!(peer = %connection.remote, length, max, hint, withheld, "closing: no frame of that length is allowed");
+            tracing::warn!(peer = %connection.remote, length, max, hint, withheld, "closing the connection: the packet length is negative or exceeds {limit}");
         }
         self.hang_up(number, turn);
     }

@@ -3,7 +3,7 @@
 
 use super::connection::{Connection, State};
 use super::limits::{Resource, SMALL_REQUEST, TIGHT_INPUT};
-use super::set_watches::{SET_WATCHES_MAX, is_set_watches};
+use super::set_watches::is_set_watches;
 use super::work::{self, REQUEST_WORK, TURN_WORK};
 use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, counts, op_of, travels};
 use crate::metrics;
@@ -189,10 +189,9 @@ impl Reactor {
             let op = op_of(body).filter(|_| is_open);
             if length > self.settings.frame_max {
                 // Without its header, the frame may still turn out to be a setWatches.
-                let may_be_longer = is_open && op.is_none_or(is_set_watches);
-                let max = self.settings.frame_max.max(if may_be_longer { SET_WATCHES_MAX } else { 0 });
-                if length > max {
-                    self.refuse_length(number, head, max, now_ms, turn);
+                let max = self.settings.frame_max.max(self.set_watches_max);
+                if length > max || !is_open || !op.is_none_or(is_set_watches) {
+                    self.refuse_length(number, head, op.is_some_and(is_set_watches), now_ms, turn);
                     return bytes.len();
                 }
                 if op.is_none() {

@@ -23,6 +23,8 @@ pub(crate) const SMALL_REPLY: usize = 48 << 10;
 pub(super) const SMALL_REQUEST: usize = 32 << 10;
 /// Work of a reactor's writes in flight. A write waits for all writes in front of it.
 pub(crate) const WRITE_WORK_MAX: usize = 8 << 20;
+/// The same on the whole server. It also bounds what a follower has queued for the leader.
+const WRITE_WORK_OF_ALL_MAX: usize = 4 * WRITE_WORK_MAX;
 /// Work of one connection's writes in flight that never waits for that pool.
 const SMALL_WRITES: usize = 32 << 10;
 /// Estimated replies of the reads that travel with one connection's writes.
@@ -82,7 +84,7 @@ impl Limits {
             pools: [
                 Pool::new(bytes, SMALL_REPLY, POOL_HOLDERS_MIN),
                 Pool::new(bytes, SMALL_REQUEST, POOL_HOLDERS_MIN),
-                Pool::new(WRITE_WORK_MAX, SMALL_WRITES, 1),
+                Pool::new(WRITE_WORK_MAX.min(WRITE_WORK_OF_ALL_MAX / reactors), SMALL_WRITES, 1),
             ],
             reactors,
             memory,

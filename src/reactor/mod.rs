@@ -41,8 +41,6 @@ pub use watches::{Number, WatchKind, WatcherType, Watches};
 
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, STALL_MS, WRITE_WORK_MAX};
-#[cfg(test)]
-pub(crate) use set_watches::SET_WATCHES_MAX;
 pub(crate) use watches::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::TURN_WORK;
 
@@ -165,6 +163,8 @@ pub struct Reactor {
     listings: Listings,
     told: Vec<Number>,
     limits: Limits,
+    /// `setWatches.maxBytes`: the longest setWatches request, if that is more than the longest frame.
+    pub(crate) set_watches_max: usize,
     /// Who may hear of changes, while these are told.
     verdicts: Verdicts,
     /// Connections that go on once everything is delivered, and whether behind a write.
@@ -215,6 +215,7 @@ impl Reactor {
             complaints: Complaints::default(),
             anyone: talking::ANYONE.into(),
             reads: 0,
+            set_watches_max: 0,
             work: 0,
             work_done: 0,
             turns: 0,

@@ -1,6 +1,7 @@
 //! setWatches: a client that reconnects is told at once what it has missed since its zxid, in front of the reply, and its other
 //! watches are registered again (`DataTree.setWatches`). Some clients send all their watches in one request, so it may exceed
-//! `jute.maxbuffer` and is processed in batches. Each path is compared with the tree of its own batch, so no change is missed.
+//! `jute.maxbuffer` (a client whose request is refused repeats it for ever) and is processed in batches.
+//! Each path is compared with the tree of its own batch, so no change is missed.
 
 use super::read::{NULL_PATH, ReadRequest, WatchAction, event, put_event};
 use super::watches::WatchKind;
@@ -10,8 +11,6 @@ use crate::mutant::{self, Mutant};
 use crate::proto::OpCode;
 use crate::tree::{Node, Tree};
 
-/// The longest setWatches request, unless `jute.maxbuffer` is larger. A client whose request is refused reconnects and repeats it.
-pub(crate) const SET_WATCHES_MAX: usize = 16 << 20;
 /// An event takes at most this many times the bytes that its path takes in the request.
 pub(super) const EVENT_GROWTH: usize = 8;
 

@@ -311,6 +311,7 @@ impl Server {
             limits: Connections::of_port(config, false),
             words: words.clone(),
             keep_alive: config.client_tcp_keep_alive,
+            set_watches_max: usize::try_from(config.set_watches_max_bytes()).unwrap_or(0),
             decides: secure.as_ref().map(|(port, _)| port.clone()).filter(|_| config.client_port_unification),
             complaints: Default::default(),
         });

@@ -46,7 +46,7 @@ fn bounded_a_crowd_that_does_everything_wrong_gets_a_line_of_each_kind() {
     });
     let text = String::from_utf8(lines.0.lock().unwrap().clone()).unwrap();
     for phrase in [
-        "no frame of that length",
+        "exceeds jute.maxbuffer",
         "is no ConnectRequest",
         "has seen more than this server",
         "too short for a request header",

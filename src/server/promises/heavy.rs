@@ -3,13 +3,15 @@
 use super::*;
 use crate::guard::{Budget, Budgets, Usage};
 use crate::proto::acl::READ;
-use crate::reactor::{POOL_BYTES, SET_WATCHES_MAX, STALL_MS, TURN_WORK, WRITE_WORK_MAX, event};
+use crate::reactor::{POOL_BYTES, STALL_MS, TURN_WORK, WRITE_WORK_MAX, event};
 
 const MB: usize = 1 << 20;
+const SET_WATCHES_MAX: usize = 3 * MB;
 
 /// A client of reactor 0 that has created `/a` with this much data.
 fn with_a_node_of(size: usize) -> (World, Client) {
     let mut world = World::with(|settings| settings.audit = false);
+    world.reactors[0].set_watches_max = SET_WATCHES_MAX;
     let a = world.connect(0);
     world.create(a, 1, "/a", 0);
     world.set(a, 2, "/a", &vec![7; size]);

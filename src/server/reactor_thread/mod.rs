@@ -16,6 +16,7 @@ use super::mailbox::Arrival;
 use super::pipeline::Pipeline;
 use super::tls::{SecurePort, Secured};
 use super::words::{Viewer, Words};
+use crate::admin::memory::Memory;
 use crate::auth::Policy;
 use crate::metrics;
 use crate::reactor::{Number, Reactor, Settings, TURN_WORK};
@@ -57,6 +58,8 @@ pub struct ReactorShared {
     pub words: Arc<Words>,
     /// `clientTcpKeepAlive`.
     pub keep_alive: bool,
+    /// `setWatches.maxBytes`.
+    pub set_watches_max: usize,
     /// `client.portUnification`: finds out who speaks TLS to the plain port.
     pub decides: Option<Arc<SecurePort>>,
     /// Of lines about clients that get no connection.
@@ -156,7 +159,8 @@ pub fn run(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (throttle, policy) = (settings.throttle, settings.policy.clone());
     let mut reactor = Reactor::new(id as u16, settings);
-    reactor.share_limits(shared.pipeline.mailboxes.len(), None);
+    reactor.share_limits(shared.pipeline.mailboxes.len(), Memory::of_this_process().limit);
+    reactor.set_watches_max = shared.set_watches_max;
     let desk = Arc::new(Mutex::new(Desk::new(id, shared.pipeline.clone(), reactor)));
     Desk::lend(&desk);
     let shell = Rc::new(Shell {
