@@ -280,7 +280,7 @@ pub struct LargeCharge(usize);
 
 /// The bound is reached; the connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("rejecting a large request of {length} bytes, {in_work} bytes of large requests are in work")]
+#[error("rejecting a large request of {length} bytes, {in_work} bytes of large requests are outstanding")]
 pub struct TooManyLargeRequests {
     /// Length of the request.
     pub length: usize,

@@ -100,13 +100,13 @@ pub enum AuthOutcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// No provider of that name.
-    #[error("no provider for the scheme")]
+    #[error("no authentication provider for this scheme")]
     UnknownScheme,
     /// The data was null.
     #[error("no credentials in the packet")]
     NoData,
     /// SASL has its own exchange.
-    #[error("sasl identities are only made by the SASL exchange")]
+    #[error("the sasl scheme needs a SASL exchange, not an auth packet")]
     SaslPacket,
     /// X.509 identities come from the TLS handshake.
     #[error("the connection has no client certificate")]

@@ -12,10 +12,10 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The message is none of the mechanism's, or answers another question.
-    #[error("the answer is not one to this challenge")]
+    #[error("the SASL response is malformed or does not match the challenge")]
     Malformed,
     /// The user is unknown, or the password another.
-    #[error("the user is not known, or the password is wrong")]
+    #[error("unknown user or wrong password")]
     Unproven,
     /// Kerberos has another reason.
     #[error("{0}")]

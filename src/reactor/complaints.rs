@@ -71,7 +71,7 @@ impl Reactor {
         if let Some(connection) = self.connections.get(&number)
             && let Some(withheld) = self.complaints.large.pass(now_ms)
         {
-            tracing::warn!(peer = %connection.remote, %why, withheld, "closing (largeRequestMaxBytes)");
+            tracing::warn!(peer = %connection.remote, %why, withheld, "closing the connection: outstanding large requests exceed largeRequestMaxBytes");
         }
         self.hang_up(number, turn);
     }

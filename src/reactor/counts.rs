@@ -194,7 +194,7 @@ pub fn count_namespace(readings: &mut Readings, request: &ReadRequest<'_>, reply
     }
     if request.op == OpCode::MULTI_READ {
         let parts = count_parts(readings, request, &reply[HEADER..]);
-        debug_assert!(parts.is_ok(), "a multi of reads was answered with something else");
+        debug_assert!(parts.is_ok(), "the reply does not match the multiRead");
         return;
     }
     let Some(path) = path_of(request.body) else { return };

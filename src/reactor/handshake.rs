@@ -25,7 +25,7 @@ impl Reactor {
         let mut reader = Reader::new(frame, self.settings.field_max);
         let Ok(request) = ConnectRequest::decode(&mut reader) else {
             if let Some(withheld) = self.complaints.stranger.pass(now_ms) {
-                tracing::warn!(peer = %connection.remote, withheld, "closing: the first frame is no ConnectRequest");
+                tracing::warn!(peer = %connection.remote, withheld, "closing the connection: the first packet is not a ConnectRequest");
             }
             return self.hang_up(number, turn);
         };
@@ -35,7 +35,7 @@ impl Reactor {
         connection.read_only = self.read_only;
         if self.read_only && wants_read_only != Ok(true) {
             if let Some(withheld) = self.complaints.writer.pass(now_ms) {
-                tracing::info!(peer = %connection.remote, withheld, "closing: there is no leader, and the client wants to write");
+                tracing::info!(peer = %connection.remote, withheld, "closing the connection: this server is in read-only mode, and the client does not allow that");
             }
             return self.hang_up(number, turn);
         }
@@ -50,7 +50,7 @@ impl Reactor {
                     seen = format_args!("0x{:x}", request.last_zxid_seen),
                     ours = %tree.zxid(),
                     withheld,
-                    "closing: the client has seen more than this server has; it must try another (MONOTONE)"
+                    "closing the connection: the client has seen a later zxid than this server; it must try another server"
                 );
             }
             return self.hang_up(number, turn);
@@ -131,7 +131,7 @@ impl Connection {
 pub(super) fn hint_of(head: &[u8; 4]) -> &'static str {
     match head {
         b"GET " | b"POST" | b"HEAD" | b"PUT " => "this looks like HTTP",
-        [0x16, 3, ..] => "this looks like TLS on a port for plain text",
+        [0x16, 3, ..] => "this looks like TLS on a plaintext port",
         [b'a'..=b'z', b'a'..=b'z', b'a'..=b'z', b'a'..=b'z'] => "this looks like an unknown four-letter word",
         _ => "",
     }

@@ -50,7 +50,7 @@ impl Reactor {
             AuthOutcome::WrongEnsemble => {
                 self.stats.identities_refused += 1;
                 if let Some(withheld) = self.complaints.ensemble.pass(now_ms) {
-                    tracing::warn!(peer = %connection.remote, withheld, "closing: the client looks for another ensemble");
+                    tracing::warn!(peer = %connection.remote, withheld, "closing the connection: the client expects another ensemble (ensembleAuthName)");
                 }
                 self.hang_up(number, turn);
             }

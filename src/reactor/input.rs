@@ -132,7 +132,7 @@ impl Reactor {
         connection.waits_for = None;
         if connection.reads_wait() {
             self.advance(tree, number, now_ms, turn);
-            connection = self.connections.get_mut(&number).expect("it is there, and stays");
+            connection = self.connections.get_mut(&number).expect("advancing the lane removes no connection");
         }
         let mut input = std::mem::take(&mut connection.input);
         self.limits.input -= input.len();

@@ -476,7 +476,7 @@ impl Reactor {
         let Ok(header) = RequestHeader::decode(&mut reader) else {
             if let Some(withheld) = self.complaints.header.pass(now_ms) {
                 let session = format_args!("0x{session:x}");
-                tracing::warn!(peer = %connection.remote, session, withheld, "closing: a frame too short for a request header");
+                tracing::warn!(peer = %connection.remote, session, withheld, "closing the connection: the packet is too short for a request header");
             }
             return self.hang_up(number, turn);
         };

@@ -45,7 +45,15 @@ impl Slow {
         now_ms: i64,
     ) {
         if settings.slow_request_ms > 0 && latency_ms >= settings.slow_request_ms {
-            self.log(connection, op, xid, path.unwrap_or(""), latency_ms, now_ms, "slow request: it waited");
+            self.log(
+                connection,
+                op,
+                xid,
+                path.unwrap_or(""),
+                latency_ms,
+                now_ms,
+                "slow request: high latency from receipt to reply",
+            );
         }
     }
 
@@ -78,7 +86,7 @@ impl Reactor {
         if spent_ms >= self.settings.slow_request_ms
             && let Some(connection) = self.connections.get(&number)
         {
-            let what = "slow request: it kept a reactor busy";
+            let what = "slow request: it blocked the event loop";
             self.slow.log(connection, op, xid, &path, spent_ms, now_ms, what);
         }
     }

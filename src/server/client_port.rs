@@ -43,7 +43,7 @@ impl ClientPort {
                     SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0)
                 }
                 None => {
-                    let why = "no clientPort and no secureClientPort is set: clients need one of them";
+                    let why = "neither clientPort nor secureClientPort is set; set one of them";
                     return Err(ServerError::Unsupported(why.into()));
                 }
             };
@@ -76,11 +76,11 @@ impl ClientPort {
             match self.move_to(&client) {
                 Ok(None) => {}
                 Ok(Some(address)) => {
-                    tracing::info!(%address, "clients are served at another address");
+                    tracing::info!(%address, "the client port has moved after a reconfiguration");
                     moved(address);
                 }
                 Err(error) => {
-                    tracing::error!(%client, %error, "clients cannot be served where the configuration says");
+                    tracing::error!(%client, %error, "cannot bind the client address of the new configuration; the old client port stays open");
                 }
             }
         }

@@ -72,7 +72,7 @@ impl Pipeline {
             Some((session, OpCode::CLOSE_SESSION, Vec::new()))
         });
         for session in &expired {
-            tracing::info!("Expiring session 0x{session:x}: it was silent too long");
+            tracing::info!("Expiring session 0x{session:x}: the session timeout was exceeded");
         }
         if !expired.is_empty() {
             self.count_event(|readings| {

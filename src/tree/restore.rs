@@ -17,10 +17,10 @@ use hashbrown::HashMap;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// A node before its parent.
-    #[error("the parent of {0:?} is not in front of it")]
+    #[error("node {0:?} appears before its parent")]
     ParentMissing(String),
     /// A node twice, or a root that is not first.
-    #[error("{0:?} stands twice")]
+    #[error("node {0:?} appears twice")]
     Twice(String),
 }
 

@@ -28,19 +28,21 @@ const PREAUTH_REQUIRED: i64 = 25;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// The login has to come again, proven with a key of one of these types.
-    #[error("the KDC wants a proof with a key of the types {0:?}, and the keytab has none for AES among them")]
+    #[error(
+        "the KDC requires pre-authentication with one of the encryption types {0:?}, and the keytab has no such AES key"
+    )]
     WantsProof(Vec<i64>),
     /// An error of RFC 4120, 7.5.9.
-    #[error("{} (error {} of Kerberos)", meaning(*.0), .0)]
+    #[error("{} (Kerberos error {})", meaning(*.0), .0)]
     Refused(i64),
     /// The reply is for somebody with another key.
-    #[error("no key of the keytab opens what the KDC gives: it has newer keys than the keytab")]
+    #[error("no key in the keytab decrypts the KDC's reply: the KDC has newer keys than the keytab")]
     Unopened,
     /// A key is of no cipher that is known here.
-    #[error("the keys have an old cipher: they must be for AES")]
+    #[error("unsupported encryption type: the keys must be AES keys")]
     OldCipher,
     /// Garbage, or the reply to another request.
-    #[error("what the KDC says is no answer to the request")]
+    #[error("the KDC's reply is malformed or does not match the request")]
     Malformed,
 }
 
@@ -58,15 +60,15 @@ impl Denial {
 
 fn meaning(code: i64) -> &'static str {
     match code {
-        1 | 18 | 23 => "the KDC has this principal as expired or locked",
+        1 | 18 | 23 => "the principal is expired or locked in the KDC",
         6 => "the KDC does not know this principal",
         7 => "the KDC does not know that service (quorum.auth.kerberos.servicePrincipal)",
-        14 => "the KDC has no keys for AES of this principal or that service",
-        24 | 31 => "the KDC has other keys than the keytab",
-        29 => "the KDC does not serve now",
-        37 => "the clocks of this machine and of the KDC differ too much",
-        68 => "the KDC is that of another realm",
-        _ => "the KDC refuses",
+        14 => "the KDC has no AES keys for this principal or for the service",
+        24 | 31 => "pre-authentication failed: the KDC has other keys than the keytab",
+        29 => "the KDC is unavailable",
+        37 => "the clock skew between this machine and the KDC is too great",
+        68 => "the KDC serves another realm",
+        _ => "the KDC rejected the request",
     }
 }
 

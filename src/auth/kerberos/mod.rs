@@ -100,10 +100,10 @@ fn read(token: &[u8], world: &dyn Surroundings) -> Result<Option<(Context, Vec<u
         return Err(Refusal::Kerberos("the clocks of client and server differ by more than five minutes"));
     }
     if now_s > until + SKEW_S || now_s < from - SKEW_S {
-        return Err(Refusal::Kerberos("the ticket is not valid now"));
+        return Err(Refusal::Kerberos("the ticket has expired or is not yet valid"));
     }
     if !world.is_new(Sha256::digest(proof).into()) {
-        return Err(Refusal::Kerberos("the same proof has come before"));
+        return Err(Refusal::Kerberos("the authenticator is a replay"));
     }
     // Options of the request, and flags behind the channel binding in what GSSAPI calls a checksum: who asks for a proof of the server.
     let asks_in_options =
@@ -128,9 +128,9 @@ impl Context {
         match choice.first_chunk::<4>() {
             // The last three bytes are the longest message that the client would take, which does not matter without a layer.
             Some([1, ..]) => Ok(None),
-            Some(_) => {
-                Err(Refusal::Kerberos("the client wants messages to be signed or sealed; there is TLS for that"))
-            }
+            Some(_) => Err(Refusal::Kerberos(
+                "the client requests SASL integrity or confidentiality, which is not supported; use TLS",
+            )),
             None => Err(Refusal::Malformed),
         }
     }
@@ -203,12 +203,13 @@ fn open_ticket(sealed: &Fields<'_>, keys: &[Key]) -> Result<Vec<u8>, Refusal> {
     let fitting = keys.iter().filter(|key| key.kind == kind);
     let opened = fitting.filter_map(|key| cipher.open(&key.bytes, TICKET_REP, text)).next();
     opened.ok_or(Refusal::Kerberos(
-        "no key of the keytab opens the ticket: it is for another service, or the KDC has newer keys than the keytab",
+        "no key in the keytab decrypts the ticket: it is for another service, or the KDC has newer keys than the keytab",
     ))
 }
 
 fn cipher_of(kind: i64) -> Result<Cipher, Refusal> {
-    Cipher::of(kind).ok_or(Refusal::Kerberos("the ticket has an old cipher: the service needs keys for AES"))
+    Cipher::of(kind)
+        .ok_or(Refusal::Kerberos("the ticket has an unsupported encryption type: the service needs AES keys"))
 }
 
 /// AP-REP: only who has opened the ticket can say when the client made its proof.

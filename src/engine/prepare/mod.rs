@@ -280,7 +280,7 @@ impl Engine {
             tracing::warn!(
                 session = format_args!("{:#x}", at.request.session),
                 withheld,
-                "a write is refused: as a transaction it is too long for other members and for the next start (jute.maxbuffer)"
+                "rejecting a write: its transaction exceeds jute.maxbuffer, so followers and the next start could not read it"
             );
         }
         Err(ErrorCode::BAD_ARGUMENTS)

@@ -502,7 +502,7 @@ impl Pipeline {
             if !write.record.is_empty() {
                 let reconfiguration = self.reconfiguration(state, write.zxid);
                 let Machine::Leading(leader) = &mut state.member.machine else {
-                    unreachable!("only a leader judges requests")
+                    unreachable!("only a leader prepares requests")
                 };
                 if state.member.role == Role::Leading {
                     state.member.counts.proposals += 1;

@@ -47,8 +47,8 @@ fn bounded_a_crowd_that_does_everything_wrong_gets_a_line_of_each_kind() {
     let text = String::from_utf8(lines.0.lock().unwrap().clone()).unwrap();
     for phrase in [
         "exceeds jute.maxbuffer",
-        "is no ConnectRequest",
-        "has seen more than this server",
+        "is not a ConnectRequest",
+        "has seen a later zxid than this server",
         "too short for a request header",
         "authentication failed",
     ] {

@@ -90,11 +90,11 @@ impl ReactorShared {
                 if leaves_files {
                     tracing::warn!(
                         withheld,
-                        "Too many connections from {from} (maxClientCnxns, maxCnxns): one is closed"
+                        "Too many connections from {from} (maxClientCnxns, maxCnxns): closing the new one"
                     );
                 } else {
-                    let why = "the last file descriptors are kept for files (ulimit -n, LimitNOFILE)";
-                    tracing::warn!(withheld, "a connection from {from} is closed: {why}");
+                    let why = "the remaining file descriptors are reserved for data files (ulimit -n, LimitNOFILE)";
+                    tracing::warn!(withheld, "closing a new connection from {from}: {why}");
                 }
             }
             self.pipeline.count_event(|readings| readings.add(metrics::CONNECTION_REJECTED, 1));
@@ -233,7 +233,7 @@ impl Shell {
                 match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
                     Ok(stream) => drop(spawn_local(self.clone().serve(stream, peer, place, secured))),
                     Err(error) => {
-                        tracing::warn!(%peer, %error, "closing: the socket cannot be served");
+                        tracing::warn!(%peer, %error, "closing the connection: cannot register its socket");
                         mailbox.connections.fetch_sub(1, Ordering::Relaxed);
                     }
                 }
@@ -295,7 +295,9 @@ impl Shell {
                 (Ok(socket), None) => {
                     shared.pipeline.mailboxes[least].arrive(Arrival { socket, peer, place, secured: None });
                 }
-                (Err(error), _) => tracing::warn!(%peer, %error, "closing: the socket cannot be served"),
+                (Err(error), _) => {
+                    tracing::warn!(%peer, %error, "closing the connection: cannot hand its socket to a reactor")
+                }
             }
         }
     }
@@ -324,7 +326,7 @@ impl Shell {
             reactor.readings.turn(now_ms);
             reactor.readings.add(metrics::SESSIONLESS_CONNECTIONS_EXPIRED, silent.len() as i64);
             for number in silent.drain(..) {
-                tracing::debug!(number, "closing: the client is silent");
+                tracing::debug!(number, "closing the connection: idle timeout");
                 desk.close(number);
             }
             desk.enforce_limits(self.shared.pipeline.stall.heard_until(now_ms));
