@@ -134,7 +134,7 @@ fn what_proves_nothing_is_refused_with_the_reason() {
     assert!(postdated.unwrap_err().to_string().contains("postdated"));
     let (world, token) = (World::at(NOW_S), token("bob", false));
     accept(&token, &world).unwrap();
-    assert!(accept(&token, &world).unwrap_err().to_string().contains("come before"));
+    assert!(accept(&token, &world).unwrap_err().to_string().contains("replay"));
 }
 
 fn fresh(number: u32) -> Fresh {

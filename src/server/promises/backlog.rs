@@ -178,8 +178,10 @@ fn bounded_when_too_many_events_wait_for_all_who_keeps_up_does_not_pay_for_those
     let (of_others, share) = ((EVENTS_OF_ALL_MAX, 1_000), EVENTS_OF_ALL_MAX / 1_002);
     world.reactors[1].leave_unread(of_others.0, of_others.1);
     // More than its share at once is nobody's fault.
-    (0..=share / 50_000).for_each(|_| world.set(a, 2, &path, b"new"));
-    (0..2).for_each(|_| world.settle());
+    for _ in 0..=share / 50_000 {
+        world.set(a, 2, &path, b"new");
+        world.settle();
+    }
     assert!(world.closed.is_empty());
     for client in [slow, good] {
         let waiting = world.reactors[1].output(client.number).unwrap().len();
@@ -205,8 +207,10 @@ fn bounded_when_too_many_events_wait_for_all_who_keeps_up_does_not_pay_for_those
     let late = world.connect(1);
     world.send(late, 1, OpCode::ADD_WATCH, &PathModeRequest { path: Some(path.as_str().into()), mode: 0 });
     world.reactors[1].leave_unread(of_others.0, of_others.1);
-    (0..=share / 50_000).for_each(|_| world.set(a, 2, &path, b"new"));
-    (0..2).for_each(|_| world.settle());
+    for _ in 0..=share / 50_000 {
+        world.set(a, 2, &path, b"new");
+        world.settle();
+    }
     assert!(world.closed.contains(&(1, late.number)));
 }
 

@@ -329,7 +329,7 @@ impl Shell {
                 tracing::debug!(number, "closing the connection: idle timeout");
                 desk.close(number);
             }
-            desk.enforce_limits(self.shared.pipeline.stall.heard_until(now_ms));
+            desk.enforce_limits(now_ms);
             desk.look_again();
         }
     }
