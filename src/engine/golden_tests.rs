@@ -55,5 +55,9 @@ fn with_config(expected: &mut Value) {
 #[test]
 fn the_tree_loads_golden_folders_as_the_original_does() {
     let rules = OwnerRules { extended_types: true, emulate_353: false };
-    check_all(|_| Replay::new(Tree::new(rules, true)), dump, |_, expected| with_config(expected));
+    let healthy = |replay: Replay| {
+        assert_eq!(replay.diverged_at(), None, "the mismatches in the golden data are harmless");
+        dump(replay)
+    };
+    check_all(|_| Replay::new(Tree::new(rules, true)), healthy, |_, expected| with_config(expected));
 }

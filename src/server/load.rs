@@ -37,7 +37,8 @@ pub fn load(
     let accept_damage = config.accept_damage && !config.is_quorum();
     if config.accept_damage && !accept_damage {
         tracing::error!(
-            "{}=true has no effect on a member of an ensemble, for the others could lose what it has lost. {}",
+            "{}=true does not accept a damaged or missing log on a member of an ensemble, because the other members could then lose \
+             the same transactions. {}",
             store::ACCEPT_DAMAGE,
             store::MEMBER_REMEDY
         );
@@ -61,7 +62,12 @@ pub fn load(
         );
     }
     for end in &recovered.ends {
-        tracing::warn!(?end, "a log ends early");
+        let (path, offset, found) = (end.path.display(), end.offset, &end.what);
+        if end.unsynced {
+            tracing::warn!(%path, offset, found, "truncated a torn tail of the transaction log, as a crash leaves it");
+        } else {
+            tracing::error!(%path, offset, found, "transactions are lost; continuing because {}=true", store::ACCEPT_DAMAGE);
+        }
     }
     let seen = recovered.snapshot.as_ref().and_then(|(_, summary)| Some(summary.digest?.0));
     if let Some(seen) = seen.filter(|seen| *seen > recovered.last_zxid) {
@@ -72,12 +78,11 @@ pub fn load(
              that were copied while a server wrote them). A member is mended by emptying its data folder: it gets a copy"
         );
     }
-    if replay.digest_mismatches > 0 {
-        tracing::warn!(
-            count = replay.digest_mismatches,
-            first = %replay.first_mismatch.unwrap_or_default(),
-            "the tree's digest differs from the one in the log: compare this server's data with another's"
-        );
+    // The log ends inside the fuzzy range of such a snapshot, where digests cannot agree.
+    if store::is_incomplete(&RealDisk, dirs)? {
+        replay.digest_mismatches = 0;
+    } else {
+        check_digests(config, dirs, &replay)?;
     }
     let mut tree = replay.tree;
     for path in tree.restore_done() {
@@ -111,6 +116,28 @@ pub fn load(
         digest_mismatches: replay.digest_mismatches as i64,
     };
     Ok((tree, recovered.fresh, loaded))
+}
+
+/// Refuses a tree that is not the one that the log was written for. A member may accept it too: all members can have the same
+/// mismatch, and then none is left to synchronize with.
+fn check_digests(config: &Config, dirs: &Dirs, replay: &Replay) -> Result<(), StoreError> {
+    match (replay.diverged_at(), replay.first_mismatch) {
+        (Some(zxid), _) if !config.accept_damage => return Err(StoreError::diverged(&RealDisk, dirs, zxid)),
+        (Some(zxid), _) => tracing::error!(
+            %zxid,
+            "digest mismatch: transactions may be missing or changed; continuing because {}=true. Keep the setting until the next \
+             snapshot has been written",
+            store::ACCEPT_DAMAGE
+        ),
+        (None, Some(first)) => tracing::warn!(
+            count = replay.digest_mismatches,
+            %first,
+            "digest mismatch during replay, of a kind that healthy Java servers also produce; to be sure, compare this server's data \
+             with another member's (oxkeeper snapshot compare)"
+        ),
+        (None, None) => {}
+    }
+    Ok(())
 }
 
 /// Standalone on the data of a member: the original starts there, too, and the operator may have given up the ensemble. Most often,

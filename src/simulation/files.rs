@@ -68,6 +68,11 @@ impl World {
             let on_disk = found.last_zxid;
             return self.check.fail(format!("D8: server {} is at {last} in memory and at {on_disk} on disk", n + 1));
         }
+        if let Some(zxid) = replay.diverged_at().filter(|_| matches!(store::is_incomplete(&disk, &dirs), Ok(false))) {
+            return self
+                .check
+                .fail(format!("D11: server {} would refuse its files for a digest mismatch at {zxid}", n + 1));
+        }
         replay.tree.restore_done();
         if let Some(odd) = difference(&dump(&p.tree), &dump(&replay.tree)) {
             self.check.fail(format!("D8: server {} at {last} has another tree on disk than in memory: {odd}", n + 1));

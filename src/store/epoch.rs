@@ -9,6 +9,7 @@ use super::dirs::Dirs;
 use super::disk::{Disk, read_small, replace_small};
 use super::error::StoreError;
 use super::supersede::begin_copy;
+use super::watermark;
 use crate::proto::Zxid;
 
 /// Longer than any number.
@@ -51,7 +52,9 @@ pub fn read_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile) -> Result<Op
 /// Replaces one, durably.
 pub fn write_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile, epoch: i64) -> Result<(), StoreError> {
     let path = which.path(dirs);
-    replace_small(disk, &path, epoch.to_string().as_bytes()).map_err(StoreError::io(&path, "write the epoch"))
+    replace_small(disk, &path, epoch.to_string().as_bytes()).map_err(StoreError::io(&path, "write the epoch"))?;
+    watermark::epochs_changed(disk, dirs);
+    Ok(())
 }
 
 /// Brings both files in line with the data at the start of a quorum member, or refuses.

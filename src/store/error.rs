@@ -4,7 +4,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::disk::is_full;
+use super::ACCEPT_DAMAGE;
+use super::dirs::Dirs;
+use super::disk::{Disk, is_full};
+use super::log_reader::{LogReader, ReadOptions};
 use crate::jute::DecodeError;
 use crate::proto::Zxid;
 
@@ -146,6 +149,25 @@ impl StoreError {
     pub fn undecodable(path: PathBuf, offset: u64, zxid: Zxid, why: DecodeError) -> StoreError {
         let what = format!("the checksum of transaction {zxid} is right, but its body cannot be read: {why}");
         let remedy = "Was it written by a newer version? Start that version, or restore a backup".into();
+        StoreError::Damaged { path, offset, what, remedy }
+    }
+
+    /// From the transaction `zxid` on, the tree does not have the digests that were logged.
+    pub(crate) fn diverged<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> StoreError {
+        let locate = || {
+            let mut reader = LogReader::open(disk, dirs, zxid, Some(Zxid(zxid.0 - 1)), ReadOptions::default()).ok()?;
+            let offset = reader.next_record().ok()??.offset;
+            Some((reader.path()?.to_owned(), offset))
+        };
+        let (path, offset) = locate().unwrap_or_else(|| (dirs.logs.clone(), 0));
+        let what = format!(
+            "digest mismatch: from transaction {zxid} on, the digest of the tree differs from the one in the log. Transactions before \
+             it are missing or were changed, or the snapshot belongs to other data"
+        );
+        let remedy = format!(
+            "{MEMBER_REMEDY}. On a standalone server, or if all members report this, restore the files from a backup, or accept the \
+             data as it is with {ACCEPT_DAMAGE}=true"
+        );
         StoreError::Damaged { path, offset, what, remedy }
     }
 

@@ -26,6 +26,11 @@ const BY_DESIGN: &[(&str, Instead, &str)] = &[
          here the number of bytes left tells which sections there are",
     ),
     (
+        "log-trunc-header8",
+        Instead::Loads,
+        "Apache ZooKeeper refuses a last log that is shorter than its header; it cannot hold a transaction, and is removed here",
+    ),
+    (
         "log-torn-mid",
         Instead::Refuses("good records follow"),
         "the original ends the file at the torn record and loses the ten good ones behind it without a word",
@@ -279,7 +284,6 @@ fn refusals_name_the_file_and_the_way_out() {
         ("log-flip-body-mid", 1, ["log.4c: offset 1130", "checksum"]),
         ("log-len-minus1", 1, ["log.4c: offset 1130", "length -1"]),
         ("log-flip-magic", 1, ["log.4c", "not a transaction log"]),
-        ("log-trunc-header8", 1, ["log.4c", "after 8 bytes"]),
         ("log-empty-middle", 1, ["log.25", "empty"]),
         ("log-missing-middle", 1, ["log.4c", "0x4c follows 0x24"]),
         ("log-torn-mid", 1, ["log.4c: offset 1130", ACCEPT_DAMAGE]),

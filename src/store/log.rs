@@ -9,10 +9,13 @@ use std::time::{Duration, Instant};
 use super::dirs::{Dirs, given_up};
 use super::disk::{Disk, DiskFile};
 use super::error::StoreError;
+use super::flaw::UNSYNCED_MAX;
 use super::log_fill::{Filler, Filling};
 use super::log_pages::Pages;
-use super::log_reader::{HEADER, UNSYNCED_MAX};
-use super::tear::{END_OF_RECORD, checksum, first_record_is_whole};
+use super::log_reader::HEADER;
+use super::sync_mark;
+use super::tear::{END_OF_RECORD, checksum, first_record_is_whole, time_of};
+use super::watermark::{self, Durable, OpenWatermark};
 use crate::mutant::{self, Mutant};
 use crate::proto::Zxid;
 
@@ -82,6 +85,10 @@ pub struct LogWriter<D: Disk> {
     /// First transaction of `pending`.
     pending_first: Zxid,
     last: Option<Zxid>,
+    /// The latest timestamp of the records appended.
+    time_ms: i64,
+    /// Whether the watermark and sync marks are written.
+    marks: bool,
     poisoned: Option<String>,
     stats: LogStats,
 }
@@ -93,6 +100,9 @@ struct Current<D: Disk> {
     end: u64,
     filler: Filler<D>,
     pages: Pages<D>,
+    watermark: Option<OpenWatermark<D::File>>,
+    /// The last transaction that was written.
+    last: Option<Durable>,
 }
 
 impl<D: Disk> LogWriter<D> {
@@ -107,9 +117,18 @@ impl<D: Disk> LogWriter<D> {
             pending_records: 0,
             pending_first: Zxid::ZERO,
             last: None,
+            time_ms: i64::MIN,
+            marks: true,
             poisoned: None,
             stats: LogStats::default(),
         }
+    }
+
+    /// A log without watermark and sync marks, for backups, whose manifest states where they end.
+    pub(crate) fn unmarked(disk: &D, dirs: &Dirs, options: LogOptions) -> Self {
+        let mut writer = LogWriter::new(disk, dirs, options);
+        writer.marks = false;
+        writer
     }
 
     /// Takes a record: header, body and digest as they shall stand in the file. Durable after [`LogWriter::commit`].
@@ -121,6 +140,7 @@ impl<D: Disk> LogWriter<D> {
             self.pending_first = zxid;
         }
         self.last = Some(zxid);
+        self.time_ms = self.time_ms.max(time_of(body));
         let length = i32::try_from(body.len()).expect("a record is built from a frame, whose length is an int");
         self.pending.extend_from_slice(&checksum(body).to_be_bytes());
         self.pending.extend_from_slice(&length.to_be_bytes());
@@ -147,7 +167,7 @@ impl<D: Disk> LogWriter<D> {
         self.pending.clear();
         self.pending.shrink_to(BUFFER_KEEP);
         if self.options.size_limit.is_some_and(|limit| self.current_bytes() > limit) {
-            self.close_current();
+            self.close_current()?;
         }
         Ok(())
     }
@@ -155,8 +175,7 @@ impl<D: Disk> LogWriter<D> {
     /// Commits, and leaves the file: the next record begins a new one.
     pub fn roll(&mut self) -> Result<(), StoreError> {
         self.commit()?;
-        self.close_current();
-        Ok(())
+        self.close_current()
     }
 
     /// Bytes of the current file, padding not counted.
@@ -182,17 +201,28 @@ impl<D: Disk> LogWriter<D> {
             self.stats.files += 1;
         }
         let current = self.current.as_mut().expect("a file was begun above");
-        for piece in self.pending.chunks(WRITE_MAX) {
-            let end = current.end + piece.len() as u64;
-            let over_zeros = current.filler.reserve(end);
+        let records = self.pending.len();
+        if self.marks && self.options.force_sync {
+            sync_mark::append(&mut self.pending, current.end);
+        }
+        for from in (0..records).step_by(WRITE_MAX) {
+            let length = WRITE_MAX.min(records - from);
+            // The last piece includes the sync mark.
+            let piece = if from + length < records { &self.pending[from..][..length] } else { &self.pending[from..] };
+            let over_zeros = current.filler.reserve(current.end + piece.len() as u64);
             let started = Instant::now();
             if self.options.force_sync {
-                current.write_durably(piece, over_zeros)?;
+                current.write_durably(piece, length, over_zeros)?;
                 self.stats.synced(started.elapsed(), self.options.sync_warning, &current.path);
             } else {
-                current.write(piece)?;
+                current.write(piece, length)?;
             }
-            current.end = end;
+            current.end += length as u64;
+        }
+        self.pending.truncate(records);
+        current.last = self.last.map(|zxid| Durable { zxid, time_ms: self.time_ms });
+        if self.options.force_sync {
+            current.raise_watermark(&self.dirs);
         }
         current.filler.fill_ahead();
         Ok(())
@@ -207,23 +237,23 @@ impl<D: Disk> LogWriter<D> {
         let create = || StoreError::io(&path, "create the log");
         let file = self.disk.create(&path).map_err(create())?;
         file.write_all_at(&HEADER, 0).map_err(create())?;
-        if self.options.force_sync {
-            file.sync_data().map_err(create())?;
-            if !mutant::is(Mutant::LogNameNotSynced) {
-                self.disk.sync_dir(&self.dirs.logs).map_err(StoreError::io(&self.dirs.logs, "sync the folder"))?;
-            }
+        file.sync_data().map_err(create())?;
+        if !mutant::is(Mutant::LogNameNotSynced) {
+            self.disk.sync_dir(&self.dirs.logs).map_err(StoreError::io(&self.dirs.logs, "sync the folder"))?;
         }
+        let begin = || OpenWatermark::begin_log(&self.disk, &self.dirs, self.pending_first, self.options.force_sync);
+        let watermark = self.marks.then(begin).flatten();
         let end = HEADER.len() as u64;
         let filler = Filler::new(&self.disk, &path, end, self.options.preallocate, self.options.filling);
         let pages = Pages::new(&self.disk, &path, &HEADER);
-        Ok(Current { path, file, end, filler, pages })
+        Ok(Current { path, file, end, filler, pages, watermark, last: None })
     }
 
     /// Makes room for a name that is taken. Recovery has read the file and found no record in it that counts: it is
     /// blank, or its records were given up. What has something in it is kept under another name.
     fn set_aside(&self, path: &std::path::Path) -> Result<(), StoreError> {
         let look = || StoreError::io(path, "look at the log of the same name");
-        let old = self.disk.open_write(path).map_err(look())?;
+        let old = self.disk.open(path).map_err(look())?;
         if first_record_is_whole(&old).map_err(look())? {
             let source = io::Error::new(io::ErrorKind::AlreadyExists, "it holds good records that were not read");
             return Err(StoreError::Io { path: path.to_owned(), doing: "begin the log", source });
@@ -231,15 +261,29 @@ impl<D: Disk> LogWriter<D> {
         if old.len().map_err(look())? > HEADER.len() as u64 {
             let aside = given_up(path);
             tracing::warn!(from = %path.display(), to = %aside.display(), "a log without usable records is set aside");
-            self.disk.rename(path, &aside).map_err(look())?;
+            return self.disk.rename(path, &aside).map_err(look());
         }
-        Ok(())
+        // It may belong to another user, so it cannot be reused.
+        self.disk.remove(path).map_err(look())
     }
 
-    fn close_current(&mut self) {
-        if let Some(current) = self.current.take() {
-            current.filler.close(Some(current.end));
+    /// Closes the current file. Even with `forceSync=no` it is synced, so that a power failure can tear only the newest log.
+    fn close_current(&mut self) -> Result<(), StoreError> {
+        let Some(current) = &mut self.current else { return Ok(()) };
+        if !self.options.force_sync {
+            if let Err(error) = current.file.sync_data().map_err(StoreError::io(&current.path, "sync the log")) {
+                self.poison(&error);
+                return Err(error);
+            }
+            current.raise_watermark(&self.dirs);
         }
+        if let Some(Err(error)) = current.watermark.take().map(OpenWatermark::close) {
+            watermark::warn(&self.dirs, &error);
+        }
+        if let Some(current) = self.current.take() {
+            current.close(true);
+        }
+        Ok(())
     }
 
     /// Closes the log for good. When the disk is full, what was written of the batch is cut off again with the padding,
@@ -248,29 +292,47 @@ impl<D: Disk> LogWriter<D> {
     fn poison(&mut self, error: &StoreError) {
         self.poisoned = Some(error.to_string());
         if let Some(current) = self.current.take() {
-            let full = matches!(error, StoreError::DiskFull { .. });
-            current.filler.close(full.then_some(current.end));
+            current.close(matches!(error, StoreError::DiskFull { .. }));
         }
     }
 }
 
 impl<D: Disk> Current<D> {
-    /// Writes behind the end, and leaves the rest to the system.
-    fn write(&mut self, piece: &[u8]) -> Result<(), StoreError> {
-        let written = self.pages.write_by(&self.file, piece, self.end);
+    /// Closes the file; with `trim`, its padding is removed.
+    fn close(self, trim: bool) {
+        self.filler.close();
+        if trim {
+            // Padding is legal, so a failure does no harm.
+            let _ = self.file.set_len(self.end);
+        }
+    }
+
+    /// To be called when everything written has been synced.
+    fn raise_watermark(&mut self, dirs: &Dirs) {
+        if let (Some(watermark), Some(last)) = (&mut self.watermark, self.last)
+            && let Err(error) = watermark.raise(last)
+        {
+            watermark::warn(dirs, &error);
+            self.watermark = None;
+        }
+    }
+
+    /// Writes behind the end, and leaves the rest to the system. The first `records` bytes of `piece` are records.
+    fn write(&mut self, piece: &[u8], records: usize) -> Result<(), StoreError> {
+        let written = self.pages.write_by(&self.file, piece, records, self.end);
         written.map_err(StoreError::io(&self.path, "write the log"))
     }
 
     /// Writes behind the end, and waits for the disk. `over_zeros`: these are there already, up to the end of a page.
-    fn write_durably(&mut self, piece: &[u8], over_zeros: bool) -> Result<(), StoreError> {
+    fn write_durably(&mut self, piece: &[u8], records: usize, over_zeros: bool) -> Result<(), StoreError> {
         let ignores_errors = mutant::is(Mutant::FailedSyncIgnored);
         if over_zeros && !ignores_errors {
-            let written = self.pages.write(piece, self.end);
+            let written = self.pages.write(piece, records, self.end);
             if written.map_err(StoreError::io(&self.path, "write the log and sync it"))? {
                 return Ok(());
             }
         }
-        self.write(piece)?;
+        self.write(piece, records)?;
         match self.file.sync_data() {
             Err(_) if ignores_errors => Ok(()),
             synced => synced.map_err(StoreError::io(&self.path, "sync the log")),
@@ -280,7 +342,9 @@ impl<D: Disk> Current<D> {
 
 impl<D: Disk> Drop for LogWriter<D> {
     fn drop(&mut self) {
-        self.close_current();
+        if let Err(error) = self.close_current() {
+            tracing::warn!(%error, "the transaction log was not closed cleanly");
+        }
     }
 }
 

@@ -137,20 +137,14 @@ impl<D: Disk> Filler<D> {
         }
     }
 
-    /// Ends the filling; with `cut`, the file is cut there, so that no zeros stay behind.
-    pub fn close(mut self, cut: Option<u64>) {
+    /// Ends the filling.
+    pub fn close(mut self) {
         let Some(work) = self.work.take() else { return };
         work.lock().ended = true;
         work.wanted.notify_one();
         if let Some(thread) = self.thread.take() {
             // A panic over there has been reported by its own hook, and the zeros do not matter.
             let _ = thread.join();
-        }
-        if let Some(end) = cut
-            && let Ok(file) = work.disk.open_write(&work.path)
-        {
-            // Zeros behind the records are legal; it is only tidier without.
-            let _ = file.set_len(end);
         }
     }
 }

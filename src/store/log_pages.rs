@@ -27,16 +27,17 @@ impl<D: Disk> Pages<D> {
     pub fn new(disk: &D, path: &Path, header: &[u8]) -> Self {
         let file =
             disk.open_durable(path).inspect_err(|error| tracing::debug!(%error, "the log is written and synced")).ok();
-        let room = vec![0; if file.is_some() { PIECE_MAX + 2 * PAGE } else { 0 }];
+        let room = vec![0; if file.is_some() { PIECE_MAX + 3 * PAGE } else { 0 }];
         let mut pages = Pages { file, start: room.as_ptr().align_offset(PAGE), room, held: 0 };
         pages.written(header);
         pages
     }
 
-    /// Writes `piece` at `end`, where the file's records end, and up to the end of that page zeros, which must be there. False where it
-    /// has to be written and synced as in any file.
-    pub fn write(&mut self, piece: &[u8], end: u64) -> io::Result<bool> {
-        let Some(file) = self.file.as_ref().filter(|_| piece.len() <= PIECE_MAX) else { return Ok(false) };
+    /// Writes `piece` at `end`, where the file's records end, and up to the end of that page zeros, which must be there. The first
+    /// `records` bytes of it are records; the rest is padding, which the next piece overwrites. False where it has to be written and
+    /// synced as in any file.
+    pub fn write(&mut self, piece: &[u8], records: usize, end: u64) -> io::Result<bool> {
+        let Some(file) = self.file.as_ref().filter(|_| records <= PIECE_MAX) else { return Ok(false) };
         let filled = self.held + piece.len();
         let pages = &mut self.room[self.start..][..filled.next_multiple_of(PAGE)];
         pages[self.held..filled].copy_from_slice(piece);
@@ -50,13 +51,13 @@ impl<D: Disk> Pages<D> {
             }
             written => written?,
         }
-        self.written(piece);
+        self.written(&piece[..records]);
         Ok(true)
     }
 
     /// Writes `piece` to `file` at `end`, as any file is written. Its first page whole, so that the disk need not be asked for the rest
     /// of it, which such writes have driven out of memory.
-    pub fn write_by(&mut self, file: &D::File, piece: &[u8], end: u64) -> io::Result<()> {
+    pub fn write_by(&mut self, file: &D::File, piece: &[u8], records: usize, end: u64) -> io::Result<()> {
         let missing = PAGE - self.held;
         if self.file.is_some() && missing < PAGE && missing <= piece.len() {
             let page = &mut self.room[self.start..][..PAGE];
@@ -66,7 +67,7 @@ impl<D: Disk> Pages<D> {
         } else {
             file.write_all_at(piece, end)?;
         }
-        self.written(piece);
+        self.written(&piece[..records]);
         Ok(())
     }
 
@@ -102,10 +103,10 @@ mod tests {
             let longest = [10, 200, PAGE + 2, 20 * PAGE][random.random_range(0..4)];
             let piece: Vec<u8> = (0..random.random_range(1..=longest)).map(|_| random.random()).collect();
             let end = expected.len() as u64;
-            if random.random_bool(0.8) && pages.write(&piece, end).unwrap() {
+            if random.random_bool(0.8) && pages.write(&piece, piece.len(), end).unwrap() {
                 count += 1;
             } else {
-                pages.write_by(&file, &piece, end).unwrap();
+                pages.write_by(&file, &piece, piece.len(), end).unwrap();
             }
             expected.extend(piece);
         }
@@ -134,7 +135,7 @@ mod tests {
             .and_then(|file| file.write_all_at(&[0; 2 * PAGE], 0).and_then(|()| file.sync_data()))
             .unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
-        assert!(Pages::new(&disk, path, b"").write(b"record", 0).unwrap());
+        assert!(Pages::new(&disk, path, b"").write(b"record", 6, 0).unwrap());
         disk.power_cut();
         assert!(disk.content(path).unwrap().starts_with(b"record\0"));
     }

@@ -11,7 +11,9 @@ use super::ACCEPT_DAMAGE;
 use super::dirs::{Dirs, LogName};
 use super::disk::{Disk, DiskFile, FileStream};
 use super::error::{MEMBER_REMEDY, StoreError};
-use super::tear::{BODY_MIN, Behind, END_OF_RECORD, FRAME_HEAD, checksum, lacks_sector, records_behind};
+use super::flaw::{self, Verdict, Writer};
+use super::tear::{BODY_MIN, FRAME_HEAD, time_of};
+use super::watermark::{self, Watermark};
 use super::window::Window;
 use crate::jute::DecodeError;
 use crate::proto::Zxid;
@@ -21,9 +23,8 @@ use crate::proto::txn::TxnRecord;
 pub(super) const MAGIC: [u8; 4] = *b"ZKLG";
 /// Magic, version 2, dbid 0.
 pub(super) const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
-/// So many bytes at most are written between two syncs, the last record not counted; what was lost further away from
-/// the end was synced once.
-pub(super) const UNSYNCED_MAX: u64 = 8 << 20;
+/// A shorter log cannot hold a transaction.
+pub(crate) const LOG_LENGTH_MIN: u64 = (HEADER.len() + FRAME_HEAD + BODY_MIN + 1) as u64;
 
 /// How logs are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,9 +71,9 @@ pub struct LogEnd {
     pub what: String,
     /// Good records behind it that are not read.
     pub records_behind: u64,
-    /// True when a power cut explains it: nothing of it was ever acknowledged.
+    /// True if an interrupted write explains it, and nothing shows that it had been synced.
     pub unsynced: bool,
-    /// True when the original refuses to start over it; recovery then cuts it off.
+    /// True if Apache ZooKeeper refuses to start on it.
     pub blocks_original: bool,
 }
 
@@ -95,42 +96,30 @@ pub struct LogReader<D: Disk> {
     last_end: Option<(PathBuf, u64)>,
     empty_tail: Option<PathBuf>,
     backwards: u64,
+    /// Read before the logs are listed, so that it is not ahead of them while a server writes.
+    watermark: Watermark,
+    watermark_path: PathBuf,
+    /// The latest timestamp of the records seen.
+    time_ms: i64,
+    /// The entries of `ends` at which a file has to be truncated.
+    cuts: Vec<LogEnd>,
+    /// The end of the last file has been reached and checked.
+    finished: bool,
 }
 
 struct OpenLog<F> {
     path: PathBuf,
+    writer: Writer,
     file: Arc<F>,
     window: Window<FileStream<F>>,
     /// Bytes of the record that was handed out last.
     handed_out: usize,
 }
 
-/// A whole frame in view, or why there is none.
-enum Frame {
-    Record { total: usize },
-    End(Stop),
-}
-
-/// Why the records of a file end.
-enum Stop {
-    /// The file does.
-    Clean,
-    /// Zeros follow.
-    Padding,
-    /// The file ends inside a record.
-    Partial,
-    /// The byte behind a record is not the mark.
-    NoMark(u8),
-    /// The body is not the one that was written. Where the record ends.
-    Checksum { expected: i64, found: i64, end: u64 },
-    /// The length cannot be.
-    Length(i32),
-}
-
 /// What is known about the first bytes of a file.
 enum Header {
     Good,
-    /// Nothing was ever written.
+    /// No transaction was ever written.
     Blank,
 }
 
@@ -143,6 +132,7 @@ impl<D: Disk> LogReader<D> {
         previous: Option<Zxid>,
         options: ReadOptions,
     ) -> Result<Self, StoreError> {
+        let watermark = Watermark::read(disk, dirs);
         let files = dirs.list_logs(disk)?;
         // Older files than the one that may hold `from` are never opened.
         let next_file = files.iter().rposition(|file| file.zxid <= from).unwrap_or(0);
@@ -160,6 +150,11 @@ impl<D: Disk> LogReader<D> {
             last_end: None,
             empty_tail: None,
             backwards: 0,
+            watermark,
+            watermark_path: watermark::path_in(dirs),
+            time_ms: i64::MIN,
+            cuts: Vec::new(),
+            finished: false,
         })
     }
 
@@ -186,7 +181,17 @@ impl<D: Disk> LogReader<D> {
         self.last_end.as_ref().map(|(path, end)| (path.as_path(), *end))
     }
 
-    /// The last file, if nothing was ever written to it.
+    /// The places where the records of a file stop before its end.
+    pub(super) fn cuts(&self) -> &[LogEnd] {
+        &self.cuts
+    }
+
+    /// The latest timestamp of the records seen so far.
+    pub(super) fn time_ms(&self) -> i64 {
+        self.time_ms
+    }
+
+    /// The last file, if no transaction was ever written to it.
     pub fn empty_tail(&self) -> Option<&Path> {
         self.empty_tail.as_deref()
     }
@@ -201,14 +206,17 @@ impl<D: Disk> LogReader<D> {
         loop {
             let Some(open) = &mut self.open else {
                 if !self.open_next()? {
+                    self.expect_watermark()?;
                     return Ok(None);
                 }
                 continue;
             };
             open.window.consume(std::mem::take(&mut open.handed_out));
-            match open.frame(self.options.body_max)? {
-                Frame::Record { total } => {
+            let looked = flaw::look(&mut open.window, &*open.file, self.options.body_max);
+            match looked.map_err(StoreError::io(&open.path, "read the log"))? {
+                Ok(total) => {
                     let zxid = open.zxid(total)?;
+                    self.time_ms = self.time_ms.max(time_of(&open.window.bytes()[FRAME_HEAD..]));
                     self.seen = Some(zxid);
                     if zxid < self.from {
                         open.window.consume(total);
@@ -220,9 +228,9 @@ impl<D: Disk> LogReader<D> {
                     self.previous = Some(zxid);
                     return Ok(Some((zxid, total)));
                 }
-                Frame::End(stop) => {
+                Err(_) => {
                     let mut open = self.open.take().expect("it was open above");
-                    if self.judge(&mut open, &stop)? {
+                    if self.check_end(&mut open)? {
                         self.last_end = Some((open.path, open.window.position()));
                     } else {
                         self.open = Some(open);
@@ -243,7 +251,8 @@ impl<D: Disk> LogReader<D> {
             Header::Good => {
                 let stream = FileStream::new(file.clone(), HEADER.len() as u64);
                 let window = Window::new(stream, HEADER.len() as u64);
-                self.open = Some(OpenLog { path, file, window, handed_out: 0 });
+                let writer = self.watermark.writer_of(name.zxid);
+                self.open = Some(OpenLog { path, writer, file, window, handed_out: 0 });
                 Ok(true)
             }
             Header::Blank => {
@@ -260,15 +269,10 @@ impl<D: Disk> LogReader<D> {
             self.backwards += 1;
             return Ok(());
         }
-        // A new epoch starts at 1; inside one, each counts one on.
-        let follows = zxid == after.next() || (zxid.epoch() > after.epoch() && zxid.counter() <= 1);
-        if follows {
+        if self.watermark.follows(after, zxid) {
             return Ok(());
         }
-        let remedy = format!(
-            "A log file is missing or was cut. {MEMBER_REMEDY}. On a server that is alone, put the file back; if these transactions may stay \
-             lost, start once with {ACCEPT_DAMAGE}=true"
-        );
+        let remedy = format!("A log file is missing or was truncated. {}", remedy_for_loss());
         if self.options.accept_damage {
             let what = format!("transactions between {after} and {zxid} are missing");
             self.ends.push(LogEnd { path, offset, what, records_behind: 0, unsynced: false, blocks_original: false });
@@ -277,12 +281,39 @@ impl<D: Disk> LogReader<D> {
         Err(StoreError::Hole { path, offset, after, found: zxid, remedy })
     }
 
-    /// Decides whether a file may end where its records do. False when they do no longer: a server writes there.
-    fn judge(&mut self, open: &mut OpenLog<D::File>, stop: &Stop) -> Result<bool, StoreError> {
-        if matches!(stop, Stop::Clean) {
-            return Ok(true);
+    /// Refuses logs that end before the last transaction that is known to have been durable.
+    fn expect_watermark(&mut self) -> Result<(), StoreError> {
+        // Without any snapshot or log, the operator has emptied the directory.
+        let is_empty = self.previous.is_none() && self.files.is_empty();
+        if std::mem::replace(&mut self.finished, true) || is_empty {
+            return Ok(());
         }
-        let offset = open.window.position();
+        let last = self.seen.max(self.previous).unwrap_or(Zxid::ZERO);
+        let Some(durable) = self.watermark.missing_after(last, self.time_ms) else { return Ok(()) };
+        let (path, offset) = self.last_end.clone().unwrap_or_else(|| (self.dir.clone(), 0));
+        let mut what = format!("the logs end with transaction {last}, but they had been synced up to {durable}");
+        // What looked like a torn tail is damage, then.
+        let flawed = self.cuts.last_mut().filter(|cut| cut.path == path);
+        what = match &flawed {
+            Some(cut) => format!("{}; {what}", cut.what),
+            None => what + ": the newest log is missing, truncated or damaged",
+        };
+        if !self.options.accept_damage {
+            let remedy = format!("{}. {}", remedy_for_loss(), watermark::remedy_if_intended(&self.watermark_path));
+            return Err(StoreError::Damaged { path, offset, what, remedy });
+        }
+        let mut end = LogEnd { path, offset, what, records_behind: 0, unsynced: false, blocks_original: false };
+        if let Some(cut) = flawed {
+            self.ends.retain(|end| end != cut);
+            end = LogEnd { what: end.what, unsynced: false, ..cut.clone() };
+            *cut = end.clone();
+        }
+        self.ends.push(end);
+        Ok(())
+    }
+
+    /// Decides whether a file may end where its records do. False if there is a further record by now: a server is writing the file.
+    fn check_end(&mut self, open: &mut OpenLog<D::File>) -> Result<bool, StoreError> {
         // A server that started after a crash goes on in a new file, right behind the last record that was good: then
         // the rest of this one was given up before.
         let good = self.seen.max(self.previous);
@@ -290,112 +321,42 @@ impl<D: Disk> LogReader<D> {
         if next.is_some() && next == good.map(Zxid::next) {
             return Ok(true);
         }
-        let behind = records_behind(&open.file, offset + 1, self.options.body_max)
-            .map_err(StoreError::io(&open.path, "read the log"))?;
-        if behind.is_some() && open.look_again(self.options.body_max)? {
-            return Ok(false);
-        }
-        let read = StoreError::io(&open.path, "read the log");
-        let end = match (stop, behind) {
-            (Stop::Padding, None) => return Ok(true),
-            (Stop::Checksum { end, .. }, _) => *end,
-            (_, Some(behind)) => behind.first,
-            (_, None) => offset,
-        };
-        let unsynced = match stop {
-            Stop::Length(_) => false,
-            Stop::Partial | Stop::NoMark(_) if behind.is_none() => true,
-            _ => {
-                let near = behind.is_none_or(|behind| behind.end - offset <= self.unsynced_max());
-                near && lacks_sector(&*open.file, offset, end).map_err(read)?
+        let (path, offset) = (open.path.clone(), open.window.position());
+        let verdict = flaw::examine(&open.file, offset, self.options.body_max, open.writer);
+        let flaw = match verdict.map_err(StoreError::io(&path, "read the log"))? {
+            Verdict::End => return Ok(true),
+            Verdict::Record => {
+                open.window = Window::new(FileStream::new(open.file.clone(), offset), offset);
+                return Ok(false);
             }
+            Verdict::Flawed(flaw) => flaw,
         };
-        let what = stop.describe(behind);
-        if !unsynced && !self.options.accept_damage {
-            let remedy = format!(
-                "{MEMBER_REMEDY}. On a server that is alone, restore the file from a backup; if the transactions from there on may stay lost, \
-                 start once with {ACCEPT_DAMAGE}=true"
-            );
-            return Err(StoreError::Damaged { path: open.path.clone(), offset, what, remedy });
+        if !flaw.torn && !self.options.accept_damage {
+            return Err(StoreError::Damaged { path, offset, what: flaw.what, remedy: remedy_for_loss() });
         }
-        let records_behind = behind.map_or(0, |behind| behind.records);
-        let blocks_original = matches!(stop, Stop::Checksum { .. } | Stop::Length(_));
-        self.ends.push(LogEnd { path: open.path.clone(), offset, what, records_behind, unsynced, blocks_original });
+        let end = LogEnd {
+            path,
+            offset,
+            what: flaw.what,
+            records_behind: flaw.records_behind,
+            unsynced: flaw.torn,
+            blocks_original: flaw.blocks_apache,
+        };
+        self.cuts.push(end.clone());
+        self.ends.push(end);
         Ok(true)
-    }
-
-    fn unsynced_max(&self) -> u64 {
-        UNSYNCED_MAX + 2 * self.options.body_max as u64
     }
 }
 
-impl Stop {
-    fn describe(&self, behind: Option<Behind>) -> String {
-        let mut text = match self {
-            Stop::Clean => "the file ends".to_owned(),
-            Stop::Padding => "the records end in zeros".to_owned(),
-            Stop::Partial => "the file ends inside a record".to_owned(),
-            Stop::NoMark(byte) => format!("a record ends in {byte:#04x} instead of its end mark"),
-            Stop::Checksum { expected, found, .. } => {
-                format!("a record has checksum {found:#x}, its body sums to {expected:#x}")
-            }
-            Stop::Length(length) => format!("a record claims the length {length}"),
-        };
-        if let Some(behind) = behind {
-            text += &format!(", and {} good records follow from offset {} on", behind.records, behind.first);
-        }
-        text
-    }
+/// What the operator can do about transactions that are lost.
+pub(super) fn remedy_for_loss() -> String {
+    format!(
+        "{MEMBER_REMEDY}. On a standalone server, restore the files from a backup, or accept the loss by starting once with \
+         {ACCEPT_DAMAGE}=true"
+    )
 }
 
 impl<F: DiskFile> OpenLog<F> {
-    /// Looks at the next frame.
-    fn frame(&mut self, body_max: usize) -> Result<Frame, StoreError> {
-        match self.look(body_max) {
-            Ok(frame) => Ok(frame),
-            Err(error) => Err(StoreError::io(&self.path, "read the log")(error)),
-        }
-    }
-
-    /// Whether a good record stands by now where none did when the file was read.
-    fn look_again(&mut self, body_max: usize) -> Result<bool, StoreError> {
-        let position = self.window.position();
-        self.window = Window::new(FileStream::new(self.file.clone(), position), position);
-        Ok(matches!(self.frame(body_max)?, Frame::Record { .. }))
-    }
-
-    fn look(&mut self, body_max: usize) -> io::Result<Frame> {
-        if !self.window.ensure(FRAME_HEAD)? {
-            let clean = self.window.bytes().iter().all(|byte| *byte == 0);
-            return Ok(Frame::End(if clean { Stop::Clean } else { Stop::Partial }));
-        }
-        let mut head = crate::jute::Reader::unlimited(self.window.bytes());
-        let (Ok(expected), Ok(length)) = (head.long(), head.int()) else { return Ok(Frame::End(Stop::Partial)) };
-        if length == 0 {
-            return Ok(Frame::End(Stop::Padding));
-        }
-        let Ok(body_len) = usize::try_from(length) else { return Ok(Frame::End(Stop::Length(length))) };
-        let total = FRAME_HEAD + body_len + 1;
-        let long = body_len > body_max;
-        if long && self.window.position() + total as u64 > self.file.len()? {
-            return Ok(Frame::End(Stop::Length(length)));
-        }
-        if !self.window.ensure(total)? {
-            return Ok(Frame::End(Stop::Partial));
-        }
-        let view = self.window.bytes();
-        let (body, mark) = (&view[FRAME_HEAD..total - 1], view[total - 1]);
-        let found = checksum(body);
-        let stop = if mark != END_OF_RECORD {
-            Stop::NoMark(mark)
-        } else if found != expected {
-            Stop::Checksum { expected: found, found: expected, end: self.window.position() + total as u64 }
-        } else {
-            return Ok(Frame::Record { total });
-        };
-        Ok(Frame::End(if long { Stop::Length(length) } else { stop }))
-    }
-
     /// The transaction of the record in view.
     fn zxid(&self, total: usize) -> Result<Zxid, StoreError> {
         let body = &self.window.bytes()[FRAME_HEAD..total - 1];
@@ -411,16 +372,18 @@ impl<F: DiskFile> OpenLog<F> {
     }
 }
 
-/// Checks the head of a file. In the last one, nothing at all is fine: a crash may come right after its creation.
+/// Checks the header of a file. The last file may lack it: a crash or a full disk can interrupt its creation.
 fn header<F: DiskFile>(path: &Path, file: &F, last: bool) -> Result<Header, StoreError> {
     let read = || StoreError::io(path, "read the log");
+    if last && file.len().map_err(read())? < LOG_LENGTH_MIN {
+        return Ok(Header::Blank);
+    }
     let mut head = [0; HEADER.len()];
     let count = file.read_full_at(&mut head, 0).map_err(read())?;
     if count == HEADER.len() && head.starts_with(&MAGIC) {
         return Ok(Header::Good);
     }
-    let blank = count == 0 || (count == HEADER.len() && is_blank(file).map_err(read())?);
-    if last && blank {
+    if last && is_blank(file).map_err(read())? {
         return Ok(Header::Blank);
     }
     let what = match count {
@@ -433,7 +396,7 @@ fn header<F: DiskFile>(path: &Path, file: &F, last: bool) -> Result<Header, Stor
 }
 
 /// True for a file of zeros alone.
-fn is_blank<F: DiskFile>(file: &F) -> io::Result<bool> {
+pub(super) fn is_blank<F: DiskFile>(file: &F) -> io::Result<bool> {
     let mut offset = 0;
     let mut buffer = vec![0; 64 << 10];
     while let Some(data) = file.next_data(offset)? {

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use super::disk::{Disk, DiskFile, FileStream};
 use super::error::StoreError;
-use super::log_reader::{HEADER, MAGIC, UNSYNCED_MAX};
-use super::tear::{Behind, END_OF_RECORD, FRAME_HEAD, checksum, lacks_sector, records_behind};
+use super::flaw::{self, UNSYNCED_MAX, Verdict, Writer};
+use super::log_reader::{HEADER, MAGIC, ReadOptions, is_blank};
+use super::tear::{Behind, END_OF_RECORD, FRAME_HEAD, ZEROS_ALWAYS, checksum, lacks_sector, scan_behind};
 use super::window::Window;
 
 /// The first bytes of a log.
@@ -121,7 +122,21 @@ impl<D: Disk> LogScan<D> {
 
     /// Whole records at any place from `offset` on: what a reader that stops before them would lose.
     pub fn records_behind(&self, offset: u64, body_max: usize) -> Result<Option<Behind>, StoreError> {
-        records_behind(&self.file, offset, body_max).map_err(StoreError::io(&self.path, "read the log"))
+        let behind = scan_behind(&self.file, offset, body_max).map_err(StoreError::io(&self.path, "read the log"))?;
+        Ok(behind.map(|(behind, _)| behind))
+    }
+
+    /// Whether the file contains only zeros.
+    pub(crate) fn is_blank(&self) -> Result<bool, StoreError> {
+        is_blank(&*self.file).map_err(StoreError::io(&self.path, "read the log"))
+    }
+
+    /// The verdict of recovery on the place where the valid records end. After [`Verdict::Record`] the scan continues there.
+    pub(crate) fn examine(&mut self, offset: u64, writer: Writer) -> Result<Verdict, StoreError> {
+        self.window = Window::new(FileStream::new(self.file.clone(), offset), offset);
+        self.used = 0;
+        flaw::examine(&self.file, offset, ReadOptions::default().body_max, writer)
+            .map_err(StoreError::io(&self.path, "read the log"))
     }
 
     /// Goes back to `offset`. True when a good frame stands there by now: a server writes to the file, and the scan can go on.
@@ -133,18 +148,16 @@ impl<D: Disk> LogScan<D> {
         Ok(good)
     }
 
-    /// True when a power cut explains that the records end at `offset` although others are behind it: a sector in front
-    /// of them never reached the disk, and all of them are young enough not to have been synced.
+    /// Whether a sector between `offset` and the records after it reads as padding, and these records are close enough to have
+    /// been unsynced. That is necessary for a torn tail, but not sufficient: the data of a record may contain zeros.
     pub fn power_cut(&self, offset: u64, behind: &Behind, body_max: usize) -> Result<bool, StoreError> {
         let near = behind.end - offset <= UNSYNCED_MAX + 2 * body_max as u64;
-        let lacks = || lacks_sector(&*self.file, offset, behind.first);
-        Ok(near && lacks().map_err(StoreError::io(&self.path, "read the log"))?)
+        Ok(near && self.lost_sector(offset, behind.first)?)
     }
 
-    /// True when a power cut explains that the frame at `offset`, which ends at `end`, is not what was written: a sector of
-    /// it never reached the disk.
+    /// Whether a sector of the frame from `offset` to `end` reads as padding, as one that never reached the disk does.
     pub fn lost_sector(&self, offset: u64, end: u64) -> Result<bool, StoreError> {
-        lacks_sector(&*self.file, offset, end).map_err(StoreError::io(&self.path, "read the log"))
+        lacks_sector(&*self.file, offset + ZEROS_ALWAYS, end).map_err(StoreError::io(&self.path, "read the log"))
     }
 
     /// The next frame, whatever its state, or why there is none. Takes no more memory than the file justifies.

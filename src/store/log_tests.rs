@@ -317,23 +317,21 @@ fn truncation_at_every_byte_keeps_every_whole_record() {
     records[10..].iter().for_each(|(_, body)| ends.push(ends[ends.len() - 1] + 13 + body.len()));
     for length in 0..whole.len() {
         let disk = three_files(&[9; 300]).0;
+        disk.remove(&dirs().logs.join(WATERMARK)).unwrap();
         disk.install(path, whole[..length].to_vec());
         let result = read_back(&disk);
-        if (1..16).contains(&length) {
-            assert!(result.is_err(), "{length}: the header is cut");
-            continue;
-        }
         let kept = 10 + ends.iter().skip(1).filter(|end| **end <= length).count();
         let (found, torn) = result.unwrap();
         assert_eq!(found, records[..kept], "{length}");
-        let clean =
-            length == 0 || ends.contains(&length) || whole[ends[kept - 10]..length].iter().all(|byte| *byte == 0);
+        let clean = length < LOG_LENGTH_MIN as usize
+            || ends.contains(&length)
+            || whole[ends[kept - 10]..length].iter().all(|byte| *byte == 0);
         assert_eq!(torn.is_empty(), clean, "{length}: {torn:?}");
     }
 }
 
 #[test]
-fn a_flipped_bit_is_refused_or_told() {
+fn a_flipped_bit_is_refused_or_harmless() {
     let (disk, records) = three_files(&[9; 120]);
     for name in ["log.1", "log.6", "log.b"] {
         let path = dirs().logs.join(name);
@@ -343,12 +341,7 @@ fn a_flipped_bit_is_refused_or_told() {
             damaged[bit / 8] ^= 1 << (bit % 8);
             disk.install(&path, damaged);
             match read_back(&disk) {
-                Ok((found, _)) if found == records => {}
-                Ok((found, ends)) => {
-                    // The original's rule: the last record counts as never written when its frame is torn.
-                    assert_eq!(found, records[..14], "{name} bit {bit}");
-                    assert_eq!((name, ends.len()), ("log.b", 1), "bit {bit}: nothing was said");
-                }
+                Ok((found, _)) => assert_eq!(found, records, "{name} bit {bit}"),
                 Err(error) => assert!(error.to_string().contains("log."), "{error}"),
             }
         }
@@ -371,7 +364,10 @@ fn a_flipped_bit_is_no_power_cut_wherever_its_record_begins() {
         let mut log = LogWriter::new(&disk, &dirs(), LogOptions { preallocate: 0, ..LogOptions::default() });
         records.iter().for_each(|(zxid, body)| log.append(Zxid(*zxid), body));
         log.roll().unwrap();
-        let whole = disk.content(&path).unwrap();
+        // As another server leaves it after a crash: padded, and without a watermark.
+        disk.remove(&dirs().logs.join(WATERMARK)).unwrap();
+        let mut whole = disk.content(&path).unwrap();
+        whole.resize(4096, 0);
         assert_eq!(whole[start + 12..][..records[1].1.len()], records[1].1, "it begins at {start}");
 
         let mut flipped = whole.clone();
@@ -403,9 +399,11 @@ fn a_missing_file_is_a_hole() {
     let (disk, _) = three_files(b"x");
     disk.remove(&dirs().logs.join("log.1")).unwrap();
     assert!(matches!(read_back(&disk).unwrap_err(), StoreError::Hole { .. }));
-    // A missing tail cannot be told from one that never was.
     let (disk, _) = three_files(b"x");
     disk.remove(&dirs().logs.join("log.b")).unwrap();
+    assert!(read_back(&disk).unwrap_err().to_string().contains("synced up to 0xf"));
+    // Without the watermark, a missing newest log cannot be told from one that never existed.
+    disk.remove(&dirs().logs.join(WATERMARK)).unwrap();
     assert_eq!(read_back(&disk).unwrap().0, records[..10]);
 }
 

@@ -4,10 +4,13 @@
 
 mod between;
 mod compress;
+#[cfg(test)]
+mod damage_tests;
 mod dirs;
 pub mod disk;
 mod epoch;
 mod error;
+mod flaw;
 mod folder_lock;
 #[cfg(test)]
 pub(crate) mod golden_tests;
@@ -33,8 +36,10 @@ mod snapshot;
 mod snapshot_tests;
 mod snapshot_writer;
 mod supersede;
+mod sync_mark;
 mod tear;
 mod truncate;
+mod watermark;
 mod window;
 
 pub use between::between;
@@ -43,10 +48,12 @@ pub use dirs::{Dirs, LogName, SPACE_TO_RESTART, SnapshotName, size_below};
 pub use disk::{Disk, DiskFile, folder_of, is_full, read_small, replace_small, replace_small_like};
 pub use epoch::{EpochFile, Epochs, examine_epochs, forget_logs, read_epoch, settle_epochs, write_epoch};
 pub use error::{MEMBER_REMEDY, StoreError};
+pub(crate) use flaw::{Flaw, Verdict, Writer};
 pub use folder_lock::FolderLock;
 pub(crate) use live_files::{LiveFiles, Loss};
 pub use log::{LogOptions, LogStats, LogWriter};
 pub use log_fill::Filling;
+pub(crate) use log_reader::LOG_LENGTH_MIN;
 pub use log_reader::{LogEnd, LogReader, LogRecord, ReadOptions};
 pub use log_scan::{Frame, HeaderFound, LogHeader, LogScan, ScanEnd};
 pub use policy::SnapshotPolicy;
@@ -62,6 +69,7 @@ pub use supersede::{
 };
 pub use tear::Behind;
 pub use truncate::{Truncated, base_snapshot, truncate};
+pub(crate) use watermark::{WATERMARK, Watermark, lower_watermark};
 
 /// The operator's word that records lost to damage may stay lost; [`RecoverOptions::accept_damage`] carries it.
 pub const ACCEPT_DAMAGE: &str = "txnLog.acceptDamage";

@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::ACCEPT_DAMAGE;
 use super::compress::{Compression, Decompress};
 use super::dirs::{Dirs, SnapshotName, given_up};
-use super::disk::{Disk, DiskFile, FileStream, copy_data};
-use super::error::{MEMBER_REMEDY, StoreError};
+use super::disk::{Disk, DiskFile, FileStream, copy_data, folder_of};
+use super::error::StoreError;
 use super::log::WRITE_MAX;
-use super::log_reader::{LogEnd, LogReader, ReadOptions};
+use super::log_reader::{LogEnd, LogReader, ReadOptions, remedy_for_loss};
 use super::restore::Restore;
 use super::snapshot::{BadSnapshot, END, SnapshotSummary, read_snapshot};
 use super::supersede;
+use super::watermark::Watermark;
 use crate::mutant::{self, Mutant};
 use crate::proto::Zxid;
 
@@ -106,7 +106,13 @@ pub fn recover<D: Disk>(
     if let Some((path, end)) = &tail.last_end {
         save_tail(disk, path, *end)?;
     }
-    tidy(disk, &recovered.ends, tail.empty)?;
+    tidy(disk, &tail.cuts, tail.empty)?;
+    let watermark = if recovered.snapshot.is_some() || recovered.replayed > 0 {
+        Watermark::read(disk, dirs).recovered(recovered.last_zxid, tail.time_ms, recovered.replayed > 0)
+    } else {
+        Watermark::default()
+    };
+    watermark.store(disk, dirs)?;
     if let Some((base, _)) = &recovered.snapshot {
         recovered.superseded = [stranded, supersede::complete(disk, dirs, base, recovered.first_zxid)?].concat();
     }
@@ -136,6 +142,10 @@ struct Tail {
     last_end: Option<(PathBuf, u64)>,
     /// A last file in which nothing was ever written.
     empty: Option<PathBuf>,
+    /// Where files have to be truncated.
+    cuts: Vec<LogEnd>,
+    /// The latest timestamp of the records read.
+    time_ms: i64,
 }
 
 fn read_all<D: Disk>(
@@ -174,27 +184,26 @@ fn read_all<D: Disk>(
             what: format!(
                 "the snapshot cannot be used ({why}), and the logs behind the one before do not lead up to it"
             ),
-            remedy: format!(
-                "{MEMBER_REMEDY}. On a server that is alone, restore the file from a backup; if what only it holds may stay lost, start once \
-                 with {ACCEPT_DAMAGE}=true"
-            ),
+            remedy: remedy_for_loss(),
         });
     }
     recovered.replay_time = started.elapsed() - snapshot_time;
     recovered.backwards = reader.backwards();
     recovered.ends = reader.ends().to_vec();
     let last_end = reader.last_end().map(|(path, end)| (path.to_owned(), end));
-    let tail = Tail { last_end, empty: reader.empty_tail().map(ToOwned::to_owned) };
+    let empty = reader.empty_tail().map(ToOwned::to_owned);
+    let tail = Tail { last_end, empty, cuts: reader.cuts().to_vec(), time_ms: reader.time_ms() };
     Ok((recovered, tail))
 }
 
 /// The snapshots that were newer and could not be used, and why. The logs must hold the transaction of each: otherwise it was a copy,
 /// and what is before it is another history, or transactions are lost. Those that are cut short do not count: a server of Apache's
-/// stopped while it wrote them.
+/// stopped while it wrote them. The last one that Oxkeeper completed always counts.
 fn passed_over<D: Disk>(disk: &D, dirs: &Dirs, recovered: &Recovered) -> Vec<(SnapshotName, String)> {
     let named = recovered.skipped.iter().filter_map(|(name, why)| Some((SnapshotName::parse(name)?, why.clone())));
     let newer = named.filter(|(name, _)| name.zxid > recovered.last_zxid);
-    newer.filter(|(name, _)| !is_cut_short(disk, dirs, name)).collect()
+    let watermark = Watermark::read(disk, dirs);
+    newer.filter(|(name, _)| watermark.completed(name.zxid) || !is_cut_short(disk, dirs, name)).collect()
 }
 
 fn is_cut_short<D: Disk>(disk: &D, dirs: &Dirs, name: &SnapshotName) -> bool {
@@ -344,7 +353,13 @@ fn replay<D: Disk>(
 /// concerned is written once more.
 fn save_tail<D: Disk>(disk: &D, path: &Path, end: u64) -> Result<(), StoreError> {
     let save = || StoreError::io(path, "make the end of the log durable");
-    let file = disk.open_write(path).map_err(owner_hint).map_err(save())?;
+    let file = match disk.open_write(path) {
+        // It belongs to another user, or was made read-only. No server appends to an old log, so a sync is enough.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            return disk.open(path).and_then(|file| file.sync_data()).map_err(save());
+        }
+        opened => opened.map_err(save())?,
+    };
     let start = end.saturating_sub(WRITE_MAX as u64);
     let mut tail = vec![0; (end - start) as usize];
     let count = file.read_full_at(&mut tail, start).map_err(save())?;
@@ -352,28 +367,30 @@ fn save_tail<D: Disk>(disk: &D, path: &Path, end: u64) -> Result<(), StoreError>
     file.sync_data().map_err(save())
 }
 
-/// The original only reads logs that are there, so nobody may have noticed whose they are.
-fn owner_hint(error: io::Error) -> io::Error {
-    if error.kind() != io::ErrorKind::PermissionDenied {
-        return error;
+/// Truncates a log durably. A log that this user may not write is replaced by a shorter copy.
+pub(super) fn truncate_log<D: Disk>(disk: &D, path: &Path, length: u64) -> io::Result<()> {
+    match disk.open_write(path) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        opened => return opened.and_then(|file| file.set_len(length).and_then(|()| file.sync_data())),
     }
-    let hint =
-        "the user that the server runs as must be able to write all files of the data folders (chown -R, chmod -R u+w)";
-    io::Error::new(error.kind(), format!("{error}: {hint}"))
+    let temporary = path.with_file_name("truncated.tmp");
+    let (log, copy) = (disk.open(path)?, disk.create(&temporary)?);
+    copy_data(&log, 0, &copy, 0)?;
+    copy.set_len(length)?;
+    copy.sync_data()?;
+    disk.rename(&temporary, path)?;
+    disk.sync_dir(&folder_of(path))
 }
 
 /// Leaves the logs so that the next reader, this one or the original, finds nothing to wonder at: a tail that a power
 /// cut tore, or whose loss was accepted, is cut off, and a file in which nothing was ever written is removed.
-fn tidy<D: Disk>(disk: &D, ends: &[LogEnd], empty_tail: Option<PathBuf>) -> Result<(), StoreError> {
-    for end in ends.iter().filter(|end| end.blocks_original) {
-        // Data of zeros can look like a sector that was lost: what may have been acknowledged is not destroyed.
+fn tidy<D: Disk>(disk: &D, cuts: &[LogEnd], empty_tail: Option<PathBuf>) -> Result<(), StoreError> {
+    for end in cuts {
+        // What may have been acknowledged is not destroyed.
         if !end.unsynced || end.records_behind > 0 {
             keep_copy(disk, &end.path).map_err(StoreError::io(&end.path, "keep a copy of the log before it is cut"))?;
         }
-        let cut = || StoreError::io(&end.path, "cut off the torn tail");
-        let file = disk.open_write(&end.path).map_err(owner_hint).map_err(cut())?;
-        file.set_len(end.offset).map_err(cut())?;
-        file.sync_data().map_err(cut())?;
+        truncate_log(disk, &end.path, end.offset).map_err(StoreError::io(&end.path, "truncate the log"))?;
     }
     match empty_tail {
         Some(path) => disk.remove(&path).map_err(StoreError::io(&path, "remove the empty log")),
@@ -395,16 +412,4 @@ fn keep_copy<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
         // Half a copy would only take the room that is missing; the log is as it was.
         let _ = disk.remove(&aside);
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_log_of_another_user_is_refused_with_the_way_out() {
-        let error = |code| owner_hint(io::Error::from_raw_os_error(code)).to_string();
-        assert!(error(libc::EACCES).contains("chown"), "{}", error(libc::EACCES));
-        assert!(!error(libc::EIO).contains("chown"), "{}", error(libc::EIO));
-    }
 }

@@ -108,6 +108,8 @@ struct Inode {
     /// Which sectors were changed since the last sync.
     dirty: Vec<bool>,
     failed_syncs: u64,
+    /// It may be renamed and removed, but not written.
+    read_only: bool,
 }
 
 impl SimDisk {
@@ -192,6 +194,7 @@ impl SimDisk {
                 durable: inode.durable.clone(),
                 dirty: inode.dirty.clone(),
                 failed_syncs: inode.failed_syncs,
+                read_only: inode.read_only,
             };
             (*id, copy)
         });
@@ -222,6 +225,13 @@ impl SimDisk {
         let id = state.new_inode(Inode { durable: content.clone(), content, ..Inode::default() });
         state.names.insert(path.to_owned(), Entry::File(id));
         state.durable_names.insert(path.to_owned(), Entry::File(id));
+    }
+
+    /// Makes a file read-only, like one that belongs to another user.
+    #[cfg(test)]
+    pub(super) fn protect(&self, path: &Path) {
+        let id = self.file_id(path).expect("the file exists");
+        self.lock().inodes.get_mut(&id).expect("a name has an inode").read_only = true;
     }
 
     /// Bytes of all files together.
@@ -437,6 +447,9 @@ impl Disk for SimDisk {
             Some(Entry::File(id)) => {
                 let id = *id;
                 let inode = state.inodes.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
+                if inode.read_only {
+                    return Err(io::ErrorKind::PermissionDenied.into());
+                }
                 inode.content.clear();
                 inode.dirty.clear();
                 id
@@ -461,7 +474,11 @@ impl Disk for SimDisk {
     }
 
     fn open_write(&self, path: &Path) -> io::Result<SimFile> {
-        Ok(self.handle(self.file_id(path)?, true))
+        let id = self.file_id(path)?;
+        if self.lock().inodes[&id].read_only {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        Ok(self.handle(id, true))
     }
 
     fn open_durable(&self, path: &Path) -> io::Result<SimFile> {

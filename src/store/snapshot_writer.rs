@@ -12,6 +12,7 @@ use super::dirs::Dirs;
 use super::disk::{Disk, DiskFile};
 use super::error::StoreError;
 use super::snapshot::{END, HEADER_REST, MAGIC};
+use super::watermark;
 use crate::jute::{Encode, put_bytes};
 use crate::mutant::{self, Mutant};
 use crate::proto::Zxid;
@@ -67,7 +68,8 @@ pub struct Written {
 /// and the next purge removes.
 pub struct SnapshotWriter<D: Disk> {
     disk: D,
-    dir: PathBuf,
+    dirs: Dirs,
+    zxid: Zxid,
     path: PathBuf,
     /// Snapshots of the same transaction, compressed in other ways.
     twins: Vec<PathBuf>,
@@ -97,7 +99,8 @@ impl<D: Disk> SnapshotWriter<D> {
         let target = Compress::new(Appender { file, written: 0, synced: 0 }, compression);
         let mut writer = SnapshotWriter {
             disk: disk.clone(),
-            dir: dirs.snapshots.clone(),
+            dirs: dirs.clone(),
+            zxid,
             path,
             twins,
             temporary,
@@ -155,19 +158,20 @@ impl<D: Disk> SnapshotWriter<D> {
             self.seal()?;
         }
         self.flush()?;
-        let Self { disk, dir, path, twins, temporary, target, .. } = self;
+        let Self { disk, dirs, zxid, path, twins, temporary, target, .. } = self;
         let finish = || -> io::Result<u64> {
             let appender = target.finish()?;
             if !mutant::is(Mutant::SnapshotNotSynced) {
                 appender.file.sync_data()?;
             }
             disk.rename(&temporary, &path)?;
-            disk.sync_dir(&dir)?;
+            disk.sync_dir(&dirs.snapshots)?;
             // By their names nobody could tell which is the newer one.
             for twin in twins.iter().filter(|twin| disk.is_file(twin)) {
                 disk.remove(twin)?;
-                disk.sync_dir(&dir)?;
+                disk.sync_dir(&dirs.snapshots)?;
             }
+            watermark::snapshot_completed(&disk, &dirs, zxid);
             Ok(appender.written)
         };
         match finish() {

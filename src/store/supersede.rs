@@ -10,6 +10,7 @@ use super::error::StoreError;
 use super::log_reader::HEADER;
 use super::purge::RETAIN_MIN;
 use super::snapshot::SnapshotSummary;
+use super::watermark;
 use crate::mutant::{self, Mutant};
 use crate::proto::Zxid;
 use std::io;
@@ -24,6 +25,7 @@ pub(super) const CUT: &str = "superseded-cut-";
 /// way leaves either that snapshot or what stood here before, in each case with the first of what came behind it; the
 /// next start does the rest ([`complete`]).
 pub fn supersede<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+    watermark::forget(disk, dirs)?;
     if !mutant::is(Mutant::LogsBeforeCopyStay) {
         put_away_all_but(disk, dirs, zxid)?;
     }
@@ -203,6 +205,7 @@ const BEGUN: &str = "begun-copy";
 
 /// To be called before a copy of everything is written under this zxid.
 pub fn begin_copy<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+    watermark::forget(disk, dirs)?;
     // Should the power go, the copy before may be what a start finds.
     let before = incomplete(disk, dirs)?.filter(|before| *before != zxid && !mutant::is(Mutant::CopyBeforeForgotten));
     name_in(disk, dirs, INCOMPLETE, before.into_iter().chain([zxid]))?;

@@ -1,12 +1,12 @@
-//! Judges the place where a log stops making sense. A power cut may lose any of the sectors that were not synced yet, also
-//! those in front of sectors that got through; that is no damage, for nothing of it was acknowledged. Anything else
-//! that hides good records is. Looks at bytes only; what follows from it is decided in [`super::log_reader`].
+//! The framing of log records, and searches in the bytes after the place where a log stops. [`super::flaw`] draws the
+//! conclusions.
 
 use std::io;
 use std::sync::Arc;
 
 use super::disk::{DiskFile, FileStream};
 use super::log_reader::HEADER;
+use super::sync_mark;
 use super::window::Window;
 
 /// The smallest unit that a disk writes whole.
@@ -22,7 +22,7 @@ pub(super) const BODY_MIN: usize = 32;
 const ZEROS_IN_FRONT: u64 = 7;
 
 /// Zeros that every record begins with: the upper half of its checksum.
-const ZEROS_ALWAYS: u64 = 4;
+pub(super) const ZEROS_ALWAYS: u64 = 4;
 
 /// Whole records behind the place where reading stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,13 +42,22 @@ pub(super) fn checksum(body: &[u8]) -> i64 {
     i64::from(adler.finish())
 }
 
-/// Looks for whole records from `offset` to the end of the file, at any position.
-pub(super) fn records_behind<F: DiskFile>(file: &Arc<F>, offset: u64, body_max: usize) -> io::Result<Option<Behind>> {
+/// The timestamp in the header of a transaction; the earliest possible one if the body is too short.
+pub(super) fn time_of(body: &[u8]) -> i64 {
+    body.get(20..).and_then(<[u8]>::first_chunk).map_or(i64::MIN, |time| i64::from_be_bytes(*time))
+}
+
+/// Looks for valid records from `offset` to the end of the file, at any position. Also returns where the last one starts.
+pub(super) fn scan_behind<F: DiskFile>(
+    file: &Arc<F>,
+    offset: u64,
+    body_max: usize,
+) -> io::Result<Option<(Behind, u64)>> {
     let Some(data) = file.next_data(offset)? else { return Ok(None) };
     // A record begins with zeros, and they may be the last ones of a hole.
     let start = data.saturating_sub(ZEROS_IN_FRONT).max(offset);
     let mut window = Window::new(FileStream::new(file.clone(), start), start);
-    let mut found: Option<Behind> = None;
+    let mut found = None;
     while window.ensure(FRAME_HEAD + BODY_MIN + 1)? {
         let skip = plausible_head(window.bytes(), body_max);
         window.consume(skip.unwrap_or(window.bytes().len() - (FRAME_HEAD - 1)));
@@ -59,7 +68,8 @@ pub(super) fn records_behind<F: DiskFile>(file: &Arc<F>, offset: u64, body_max: 
             Some(length) => {
                 let first = window.position();
                 window.consume(length);
-                let behind = found.get_or_insert(Behind { first, records: 0, end: 0 });
+                let (behind, last) = found.get_or_insert((Behind { first, records: 0, end: 0 }, 0));
+                *last = first;
                 behind.records += 1;
                 behind.end = window.position();
             }
@@ -97,18 +107,15 @@ fn whole_record<R: io::Read>(window: &mut Window<R>, body_max: usize) -> io::Res
     Ok(whole.then_some(total))
 }
 
-/// True when the bytes from `start`, the end of the last good record, to `end` lack at least one sector as a whole. Log
-/// files are made of zeros before they are written, so a sector that was not written holds zeros from its beginning, or
-/// from the end of the last synced record in it.
-pub(super) fn lacks_sector<F: DiskFile>(file: &F, start: u64, end: u64) -> io::Result<bool> {
-    // A sector that ends in these may have been lost or not: nothing of the record is missing.
-    let mut from = start + ZEROS_ALWAYS;
+/// Whether a sector that overlaps `from..end` reads as padding, from `from` on. A sector that was not written holds padding from
+/// its start, or from the end of the last synced record in it.
+pub(super) fn lacks_sector<F: DiskFile>(file: &F, mut from: u64, end: u64) -> io::Result<bool> {
     let mut buffer = [0; SECTOR as usize];
     while from < end {
         let to = (from / SECTOR + 1) * SECTOR;
         let sector = &mut buffer[..(to - from) as usize];
         let count = file.read_full_at(sector, from)?;
-        if count > 0 && sector[..count].iter().all(|byte| *byte == 0) {
+        if count > 0 && sync_mark::is_padding(&sector[..count], from + count as u64) {
             return Ok(true);
         }
         from = to;

@@ -8,13 +8,14 @@
 use std::path::{Path, PathBuf};
 
 use super::dirs::{Dirs, SnapshotName};
-use super::disk::{Disk, DiskFile};
+use super::disk::Disk;
 use super::error::StoreError;
 use super::log_reader::{LogReader, ReadOptions};
-use super::recovery::{load, looks_whole};
+use super::recovery::{load, looks_whole, truncate_log};
 use super::restore::{NodeRefused, Restore, SnapshotNode};
 use super::supersede::{CUT, set_aside, set_tail_aside};
 use super::tear::FRAME_HEAD;
+use super::watermark::lower_watermark;
 use crate::mutant::{self, Mutant};
 use crate::proto::Zxid;
 use crate::proto::acl::Acl;
@@ -43,6 +44,7 @@ pub fn truncate<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, options: ReadOptions
         return Err(cannot(format!("the logs behind {} do not lead up to it", base.name)));
     }
 
+    lower_watermark(disk, dirs, zxid)?;
     let mut truncated = Truncated::default();
     // The newest first, each for good before the next: what is left never has a hole.
     let kept = mutant::is(Mutant::TruncKeepsSnapshots);
@@ -59,10 +61,7 @@ pub fn truncate<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, options: ReadOptions
         if let Some(next) = next {
             set_tail_aside(disk, &path, next, length);
         }
-        let cut = || StoreError::io(&path, "cut the log");
-        let file = disk.open_write(&path).map_err(cut())?;
-        file.set_len(length).map_err(cut())?;
-        file.sync_data().map_err(cut())?;
+        truncate_log(disk, &path, length).map_err(StoreError::io(&path, "truncate the log"))?;
         truncated.cut = Some((path, length));
     }
     Ok(truncated)
@@ -162,6 +161,7 @@ mod tests {
     use super::super::{LogOptions, LogWriter, RecoverOptions, SimDisk, SnapshotWriter, recover};
     use super::*;
     use crate::store::Compression;
+    use crate::store::DiskFile;
 
     const LAST_KEPT: Zxid = Zxid(0x1_0000_001d);
 

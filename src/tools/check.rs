@@ -7,7 +7,12 @@ use serde_json::{Value, json};
 use super::output::{Failure, bar};
 use crate::proto::Zxid;
 use crate::proto::txn::TxnRecord;
-use crate::store::{Frame, HeaderFound, LogName, LogScan, ReadOptions, RealDisk, ScanEnd};
+use crate::store::{
+    Dirs, Flaw, Frame, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, RealDisk, Verdict, Watermark, Writer, folder_of,
+};
+
+/// All that is known about a torn tail. The files cannot prove that its transactions were never acknowledged.
+pub(super) const TORN_TAIL: &str = "a torn tail, as a crash leaves it; nothing shows that it had been synced";
 
 /// How bad something is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -144,22 +149,49 @@ pub fn follows(after: Zxid, zxid: Zxid) -> bool {
 
 /// Checks files; `together` when they are all the logs of one folder, oldest first, so that gaps between them count.
 pub fn logs(paths: &[PathBuf], together: bool) -> Vec<LogReport> {
+    let dir = paths.first().map(|path| folder_of(path)).unwrap_or_default();
+    let dirs = Dirs { snapshots: dir.clone(), logs: dir };
+    logs_in(&dirs, &Watermark::read(&RealDisk, &dirs), paths, together)
+}
+
+/// The same for logs in `dirs`, whose watermark was read before they were listed.
+pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], together: bool) -> Vec<LogReport> {
     let mut reports = Vec::new();
     let mut previous: Option<Zxid> = None;
+    let mut time_ms = i64::MIN;
     for (at, path) in paths.iter().enumerate() {
         let next = paths.get(at + 1).filter(|_| together).and_then(|path| start_of(path));
-        let mut report = log(path, previous.filter(|_| together), next, at + 1 == paths.len());
-        if let (true, Some(before), Some((first, _))) = (together, previous, report.range)
+        let writer = start_of(path).map_or(Writer::Unknown, |first| watermark.writer_of(first));
+        let mut walk = Walk { report: empty_report(path), next, last: at + 1 == paths.len(), writer, time_ms };
+        // What cannot be read may hold anything.
+        if let Err(failure) = read(&mut walk, previous.filter(|_| together)) {
+            walk.say(Level::Risk, failure.text);
+        }
+        if let (true, Some(before), Some((first, _))) = (together, previous, walk.report.range)
             && first > before
-            && !follows(before, first)
+            && !watermark.follows(before, first)
         {
             let text = format!(
-                "transactions between {before} and {first} are missing: a log is lost or was cut, or an admin server restored a snapshot there"
+                "transactions between {before} and {first} are missing: a log was lost or truncated, or a snapshot was restored through \
+                 the admin server at that point"
             );
-            report.findings.push(Finding::new(Level::Risk, text).sort(Sort::Gap(before)));
+            walk.report.findings.push(Finding::new(Level::Risk, text).sort(Sort::Gap(before)));
         }
-        previous = report.range.map(|(_, last)| last).max(previous);
-        reports.push(report);
+        previous = walk.report.range.map(|(_, last)| last).max(previous);
+        time_ms = walk.time_ms;
+        if walk.last && (together || writer != Writer::Unknown) {
+            let snapshot = dirs.list_snapshots(&RealDisk).ok().and_then(|all| Some(all.first()?.zxid));
+            let last = previous.max(snapshot).unwrap_or_default();
+            if let Some(durable) = watermark.missing_after(last, time_ms) {
+                walk.report.findings.retain(|finding| finding.sort != Sort::Unfinished);
+                let end = walk.report.end;
+                let text = format!(
+                    "offset {end}: the logs end with transaction {last}, but they had been synced up to {durable}"
+                );
+                walk.say(Level::Risk, text);
+            }
+        }
+        reports.push(walk.report);
     }
     reports
 }
@@ -171,13 +203,16 @@ fn start_of(path: &Path) -> Option<Zxid> {
 /// The state of a walk over one file.
 struct Walk {
     report: LogReport,
+    /// The first transaction of the next file.
     next: Option<Zxid>,
     last: bool,
+    writer: Writer,
+    /// The latest timestamp so far.
+    time_ms: i64,
 }
 
-/// Checks one file. `previous` is the transaction in front of it, `next` the name of the file behind it.
-fn log(path: &Path, previous: Option<Zxid>, next: Option<Zxid>, last: bool) -> LogReport {
-    let report = LogReport {
+fn empty_report(path: &Path) -> LogReport {
+    LogReport {
         path: path.to_owned(),
         records: 0,
         range: None,
@@ -185,30 +220,31 @@ fn log(path: &Path, previous: Option<Zxid>, next: Option<Zxid>, last: bool) -> L
         end: 0,
         bytes: 0,
         findings: Vec::new(),
-    };
-    let mut walk = Walk { report, next, last };
-    // What cannot be read may hold anything.
-    if let Err(failure) = read(&mut walk, previous) {
-        walk.say(Level::Risk, failure.text);
     }
-    walk.report
 }
 
+/// Checks one file. `previous` is the transaction before it.
 fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
     let (mut scan, header) = LogScan::open(&RealDisk, &walk.report.path)?;
     walk.report.bytes = scan.length();
     match header {
-        HeaderFound::Log(_) => {}
         HeaderFound::Short(0) if walk.last => {
             walk.unfinished("the file is empty: a server that was killed while it began a log leaves this");
             return Ok(());
         }
+        _ if walk.last && start_of(&walk.report.path).is_some() && scan.length() < LOG_LENGTH_MIN => {
+            walk.unfinished(
+                "the file is too short to hold a transaction: a crash or a full disk interrupted its creation",
+            );
+            return Ok(());
+        }
+        HeaderFound::Log(_) => {}
         HeaderFound::Short(bytes) => {
             walk.say(Level::Risk, format!("the file ends inside its header, after {bytes} bytes"));
             return Ok(());
         }
-        HeaderFound::Foreign([0, 0, 0, 0]) if walk.last => {
-            walk.unfinished("the file begins with zeros: nothing was written to it before a crash");
+        HeaderFound::Foreign(_) if walk.last && scan.is_blank()? => {
+            walk.unfinished("the file contains only zeros: a crash interrupted its creation");
             return Ok(());
         }
         HeaderFound::Foreign(magic) => {
@@ -227,36 +263,14 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
                 let Some(zxid) = walk.good(&frame, seen) else { break };
                 seen = seen.max(Some(zxid));
             }
-            Ok(frame) if frame.has_mark() => {
-                let (found, expected, end) = (frame.checksum, frame.sum, frame.offset + frame.len());
-                let text = format!("offset {offset}: a record has checksum {found:#x}, its body sums to {expected:#x}");
-                if scan.lost_sector(offset, end)? {
-                    let text = text + ": a sector of it never reached the disk, a power cut; it was not acknowledged";
-                    walk.say(Level::Warning, text);
-                } else {
-                    walk.say(Level::Risk, text);
-                }
-                break;
-            }
-            Ok(_) => {
-                if walk.stopped(&mut scan, offset, "a record has no end mark", seen)? {
+            _ => match scan.examine(offset, walk.writer)? {
+                Verdict::Record => {}
+                Verdict::End => break,
+                Verdict::Flawed(flaw) => {
+                    walk.flawed(offset, &flaw, seen);
                     break;
                 }
-            }
-            Err(ScanEnd::Length(length)) => {
-                walk.say(Level::Risk, format!("offset {offset}: a record claims the length {length}"));
-                break;
-            }
-            Err(ScanEnd::Cut) => {
-                if walk.stopped(&mut scan, offset, "the file ends inside a record", seen)? {
-                    break;
-                }
-            }
-            Err(ScanEnd::Clean) => {
-                if walk.stopped(&mut scan, offset, "", seen)? {
-                    break;
-                }
-            }
+            },
         }
     }
     bar.finish_and_clear();
@@ -303,57 +317,23 @@ impl Walk {
         let first = self.report.range.map_or(zxid, |(first, _)| first);
         self.report.range = Some((first, zxid));
         self.report.last_time_ms = Some(record.header.time_ms);
+        self.time_ms = self.time_ms.max(record.header.time_ms);
         Some(zxid)
     }
 
-    /// The records end where the file does not say so clearly. False when they do no longer: a server writes there.
-    fn stopped(
-        &mut self,
-        scan: &mut LogScan<RealDisk>,
-        offset: u64,
-        what: &str,
-        seen: Option<Zxid>,
-    ) -> Result<bool, Failure> {
-        let body_max = ReadOptions::default().body_max;
-        let given_up = self.next.is_some() && self.next == seen.map(Zxid::next);
-        let behind = scan.records_behind(offset + 1, body_max)?;
-        if behind.is_some() && scan.look_again(offset)? {
-            return Ok(false);
+    /// The valid records end at `offset`, before the end of the log.
+    fn flawed(&mut self, offset: u64, flaw: &Flaw, seen: Option<Zxid>) {
+        let found = format!("offset {offset}: {}", flaw.what);
+        let next_follows = self.next.zip(seen).is_some_and(|(next, seen)| follows(seen, next));
+        if self.next.is_some() && self.next == seen.map(Zxid::next) {
+            // A start after a crash continued in the next file, right after the last valid record.
+            self.say(Level::Warning, format!("{found}; the next log continues without a gap"));
+        } else if !flaw.torn {
+            self.say(Level::Risk, found);
+        } else if self.last || next_follows {
+            self.unfinished(format!("{found}: {TORN_TAIL}"));
+        } else {
+            self.say(Level::Risk, format!("{found}, and the next log does not continue from there"));
         }
-        let what = if what.is_empty() { "the records end in zeros" } else { what };
-        match behind {
-            // A start after a crash went on in the next file, right behind the last good record.
-            _ if given_up => {
-                if behind.is_some() || what != "the records end in zeros" {
-                    self.say(
-                        Level::Warning,
-                        format!("offset {offset}: {what}; the log behind it goes on without a gap"),
-                    );
-                }
-            }
-            None if what == "the records end in zeros" => {}
-            None if self.last => self.unfinished(format!(
-                "offset {offset}: {what}: a torn tail, as a crash leaves it; it was never acknowledged"
-            )),
-            None => {
-                self.say(Level::Risk, format!("offset {offset}: {what}, and the next log does not go on from there"))
-            }
-            Some(behind) => {
-                let count = behind.records;
-                if scan.power_cut(offset, &behind, body_max)? {
-                    let text = format!(
-                        "offset {offset}: {what}, and {count} records follow behind a sector that never reached the disk: a \
-                         power cut; none of them was acknowledged"
-                    );
-                    self.say(Level::Warning, text);
-                } else {
-                    let first = behind.first;
-                    let text =
-                        format!("offset {offset}: {what}, but {count} good records follow from offset {first} on");
-                    self.say(Level::Risk, text);
-                }
-            }
-        }
-        Ok(true)
     }
 }

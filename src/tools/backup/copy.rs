@@ -13,8 +13,8 @@ use crate::engine::Replay;
 use crate::proto::Zxid;
 use crate::store::disk::FileStream;
 use crate::store::{
-    Decompress, Dirs, Disk, LogOptions, LogReader, LogWriter, ReadOptions, RealDisk, RecoverOptions, Restore,
-    SnapshotName, StoreError, examine, read_snapshot,
+    ACCEPT_DAMAGE, Decompress, Dirs, Disk, LogOptions, LogReader, LogWriter, ReadOptions, RealDisk, RecoverOptions,
+    Restore, SnapshotName, StoreError, examine, read_snapshot,
 };
 use crate::tools::output::{Failure, bar};
 use crate::tree::Tree;
@@ -62,7 +62,7 @@ impl Copied {
             zxid: base.zxid,
             time_ms: None,
             last: None,
-            log: LogWriter::new(&RealDisk, to, options()),
+            log: LogWriter::unmarked(&RealDisk, to, options()),
             resumed: false,
         })
     }
@@ -82,7 +82,7 @@ impl Copied {
             zxid: recovered.last_zxid,
             time_ms,
             last: replay.last.map(|(zxid, _, body)| (zxid, body)),
-            log: LogWriter::new(&RealDisk, dirs, options()),
+            log: LogWriter::unmarked(&RealDisk, dirs, options()),
             resumed: true,
         })
     }
@@ -181,8 +181,16 @@ impl Copied {
 
     /// Where the digests that the server logged are others; `None` when all agree.
     pub fn differences(&self) -> Option<String> {
+        if let Some(zxid) = self.replay.diverged_at() {
+            return Some(format!(
+                "digest mismatch from transaction {zxid} on: transactions are missing or were changed. A server refuses to start with this \
+                 data unless {ACCEPT_DAMAGE}=true"
+            ));
+        }
         let (count, first) = (self.replay.digest_mismatches, self.replay.first_mismatch?);
-        Some(format!("after {count} transactions, first {first}, the digest is not the one that the log says"))
+        Some(format!(
+            "the digest of the tree differs from the logged one after {count} transactions, first after {first}"
+        ))
     }
 
     /// Nodes, the root once.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::proto::Zxid;
 use crate::proto::txn::TxnHeader;
-use crate::store::{Dirs, HeaderFound, LogScan, ReadOptions, RealDisk, ScanEnd};
+use crate::store::{Dirs, HeaderFound, LOG_LENGTH_MIN, LogScan, RealDisk, Verdict, WATERMARK, Watermark, Writer};
 use crate::tools::output::Failure;
 
 /// A writer needs far less between two whole records that it has begun.
@@ -27,77 +27,76 @@ pub struct End {
 /// The last whole record of all logs; `None` when there is none. Fails where a damaged record, or good ones behind a place
 /// that a reader cannot pass, show that the end is not the end.
 pub fn end_of(dirs: &Dirs) -> Result<Option<End>, Failure> {
+    let watermark = Watermark::read(&RealDisk, dirs);
+    let (mut end, mut time_ms) = (None, i64::MIN);
     for log in dirs.list_logs(&RealDisk)?.into_iter().rev() {
-        let path = dirs.logs.join(&log.name);
-        let mut found = scan(&path)?;
-        if found.damaged {
+        let (path, writer) = (dirs.logs.join(&log.name), watermark.writer_of(log.zxid));
+        let mut found = scan(&path, writer)?;
+        if let Some((stuck, _)) = found.damage {
             // Between the two looks a writer may have filled a gap that was open for an instant.
-            let stuck = found.stopped_at;
             std::thread::sleep(SETTLE);
-            found = scan(&path)?;
-            if found.damaged && found.stopped_at == stuck {
+            found = scan(&path, writer)?;
+            if let Some((_, what)) = found.damage.filter(|(offset, _)| *offset == stuck) {
                 return Err(Failure::new(format!(
-                    "{}: offset {stuck}: the log is damaged there, and a copy would lose what was acknowledged. See oxkeeper \
+                    "{}: offset {stuck}: the log is damaged ({what}), and a copy could lack acknowledged transactions. Run oxkeeper \
                      doctor",
                     path.display()
                 )));
             }
         }
         if found.end.is_some() {
-            return Ok(found.end);
+            (end, time_ms) = (found.end, found.time_ms);
+            break;
         }
     }
-    Ok(None)
+    let snapshot = dirs.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
+    let last = end.map(|end| end.zxid).max(snapshot);
+    match last.zip(watermark.missing_after(last.unwrap_or_default(), time_ms)) {
+        Some((last, durable)) => Err(Failure::new(format!(
+            "{}: the logs end with transaction {last}, but they had been synced up to {durable}: a copy would lack acknowledged \
+             transactions. To accept that, or if the logs were copied from a running server, delete {WATERMARK} there",
+            dirs.logs.display()
+        ))),
+        None => Ok(end),
+    }
 }
 
 struct Found {
     end: Option<End>,
-    stopped_at: u64,
-    /// Something was there that was acknowledged, or may have been.
-    damaged: bool,
+    /// The latest timestamp in the file.
+    time_ms: i64,
+    /// Where the file is damaged, and how.
+    damage: Option<(u64, String)>,
 }
 
-fn scan(path: &std::path::Path) -> Result<Found, Failure> {
+fn scan(path: &std::path::Path, writer: Writer) -> Result<Found, Failure> {
     use crate::jute::{Decode, Reader};
     let (mut scan, header) = LogScan::open(&RealDisk, path)?;
-    let mut found = Found { end: None, stopped_at: 0, damaged: false };
-    match header {
-        HeaderFound::Log(_) => {}
-        // Being made, or left by a crash while it was.
-        HeaderFound::Short(0) | HeaderFound::Foreign([0, 0, 0, 0]) => return Ok(found),
-        HeaderFound::Short(_) | HeaderFound::Foreign(_) => {
-            return Err(Failure::new(format!("{}: not a transaction log. See oxkeeper doctor", path.display())));
-        }
+    let mut found = Found { end: None, time_ms: i64::MIN, damage: None };
+    let is_log = matches!(header, HeaderFound::Log(_));
+    // The file is being created, or a crash interrupted that.
+    if scan.length() < LOG_LENGTH_MIN || (!is_log && scan.is_blank()?) {
+        return Ok(found);
     }
-    let mut damaged = false;
+    if !is_log {
+        return Ok(Found { damage: Some((0, "not a transaction log".into())), ..found });
+    }
     loop {
-        found.stopped_at = scan.position();
-        let whole_but_wrong = match scan.next_frame()? {
+        let offset = scan.position();
+        match scan.next_frame()? {
             Ok(frame) if frame.is_good() => {
                 if let Ok(header) = TxnHeader::decode(&mut Reader::unlimited(frame.body)) {
                     found.end = Some(End { zxid: header.zxid(), time_ms: header.time_ms });
+                    found.time_ms = found.time_ms.max(header.time_ms);
                 }
-                continue;
             }
-            Ok(frame) if frame.has_mark() => Some(frame.offset + frame.len()),
-            Err(ScanEnd::Length(_)) => {
-                damaged = true;
-                None
-            }
-            Ok(_) | Err(ScanEnd::Clean | ScanEnd::Cut) => None,
-        };
-        if let Some(end) = whole_but_wrong {
-            damaged = !scan.lost_sector(found.stopped_at, end)?;
+            _ => match scan.examine(offset, writer)? {
+                Verdict::Record => {}
+                Verdict::Flawed(flaw) if !flaw.torn => return Ok(Found { damage: Some((offset, flaw.what)), ..found }),
+                Verdict::Flawed(_) | Verdict::End => return Ok(found),
+            },
         }
-        break;
     }
-    let body_max = ReadOptions::default().body_max;
-    let behind = scan.records_behind(found.stopped_at + 1, body_max)?;
-    if let Some(behind) = behind {
-        damaged |= !scan.power_cut(found.stopped_at, &behind, body_max)?;
-    }
-    found.damaged = damaged;
-    Ok(found)
 }
 
 /// The last committed transaction that a server names in its answer to `srvr`.

@@ -14,7 +14,7 @@ use crate::proto::Zxid;
 use crate::store::disk::FileStream;
 use crate::store::{
     Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, FolderLock, LogReader, ReadOptions, RealDisk,
-    SnapshotName, StoreError, folder_of, read_epoch, read_snapshot, write_epoch,
+    SnapshotName, StoreError, WATERMARK, folder_of, read_epoch, read_snapshot, write_epoch,
 };
 use crate::tools::output::{Failure, Output, complain, parse_time, rfc3339};
 use crate::tools::{folders, named_folders, parse_zxid, refuse_without_log};
@@ -59,6 +59,10 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     };
     to.open(&RealDisk, true)?;
     let _lock = FolderLock::take(&to)?;
+    let watermark = to.logs.join(WATERMARK);
+    if watermark.is_file() {
+        RealDisk.remove(&watermark).map_err(StoreError::io(&watermark, "remove the file"))?;
+    }
     let unfinished = Dirs { snapshots: to.snapshots.join(UNFINISHED), logs: to.logs.join(UNFINISHED) };
     // Of one that was interrupted.
     discard(&unfinished);
@@ -197,7 +201,8 @@ fn refuse_used(to: &Dirs) -> Result<(), Failure> {
     crate::tools::live::refuse_if_held(to)?;
     for dir in [&to.snapshots, &to.logs] {
         let names = if dir.is_dir() { RealDisk.list(dir).unwrap_or_else(|_| vec!["?".into()]) } else { Vec::new() };
-        if let Some(name) = names.first() {
+        // A watermark without logs is not data; the restore removes it.
+        if let Some(name) = names.iter().find(|name| *name != WATERMARK) {
             let why = format!("there is something in it ({name}): move it away first. Nothing was changed");
             return Err(Failure::new(format!("{}: {why}", dir.display())));
         }

@@ -66,7 +66,7 @@ fn what_loads_can_be_backed_up_and_leads_to_the_digest_of_the_original() {
         let empty = !before.iter().any(|(path, _)| name(path).contains("snapshot."));
         // The doctor's reasons; where the original loads, it loses or cannot know something.
         let damaged = ["log-torn-mid", "log-zero-mid", "log-flip-len-small", "log-prefix-lost", "snap-none-trust"];
-        let tolerated = ["kinds-digest-off-default-reader"];
+        let tolerated = ["kinds-digest-off-default-reader", "log-trunc-header8"];
         let loads = expected["loads"] == true && !empty && !damaged.contains(&case.as_str());
         if !loads && !tolerated.contains(&case.as_str()) {
             assert_eq!(code, 1, "{case}: {said}");
@@ -89,7 +89,7 @@ fn what_loads_can_be_backed_up_and_leads_to_the_digest_of_the_original() {
         // Where the digests of the files differ for the original, they do here.
         let differ = expected["digestMismatches"].as_u64().unwrap_or(0) > 0;
         assert_eq!(code, u8::from(differ), "{case}: {said}");
-        assert_eq!(said.contains("transactions, first 0x"), differ, "{case}: {said}");
+        assert_eq!(said.contains("differs from the logged one"), differ, "{case}: {said}");
         assert_eq!(verify(folder.path()).0, code, "{case}");
         let restored = restore(folder.path(), "restored", &[]).unwrap();
         assert_eq!(
@@ -98,8 +98,8 @@ fn what_loads_can_be_backed_up_and_leads_to_the_digest_of_the_original() {
         );
         taken += 1;
     }
-    // Refused: the 18 in which the doctor sees no start, and 3 without data.
-    assert_eq!((taken, refused), (72, 21));
+    // Refused: the 17 in which the doctor sees no start, and 3 without data.
+    assert_eq!((taken, refused), (73, 20));
 }
 
 /// The digests that the server logged, by transaction.
@@ -474,4 +474,61 @@ fn a_single_snapshot_can_begin_a_new_ensemble() {
         let refused = restore(folder.path(), "then", &["--zxid", "1"]).unwrap_err();
         assert!(refused.contains("as a whole"), "{refused}");
     }
+}
+
+/// A server refuses each of these, so no tool may call it healthy.
+#[test]
+fn all_tools_refuse_what_a_start_refuses() {
+    use crate::engine::Replay;
+    use crate::store::{Dirs, RealDisk, RecoverOptions, recover};
+    type Damage = fn(&mut Vec<u8>);
+    let damages: [Damage; 3] = [|log| log[1024..].fill(0), |log| log[512..1024].fill(0), |log| log.truncate(1130)];
+    for (at, damage) in damages.into_iter().enumerate() {
+        let folder = golden("small");
+        let (data, log) = (folder.path().join("data"), folder.path().join("data/version-2/log.4c"));
+        // A start leaves the watermark.
+        let mut replay = Replay::new(crate::tree::Tree::new(super::OWNERS, true));
+        recover(&RealDisk, &Dirs::new(&data, None), &RecoverOptions::default(), &mut replay).unwrap();
+        let intact = std::fs::read(&log).unwrap();
+        let mut damaged = intact.clone();
+        damage(&mut damaged);
+        std::fs::write(&log, damaged).unwrap();
+        for words in [&["doctor", &name(&data)][..], &["txnlog", "verify", &name(&data)]] {
+            let (code, printed, _) = text(words);
+            assert!(code == 2 && printed.contains("synced up to 0x5f"), "{at}, {words:?}: {printed}");
+        }
+        let (code, said) = back_up(folder.path(), &[]);
+        assert!(code == 1 && said.contains("synced up to 0x5f"), "{at}: {said}");
+
+        // A log that is shortened with the tool is no loss.
+        std::fs::write(&log, intact).unwrap();
+        let chopped = folder.path().join("chopped");
+        assert_eq!(text(&["txnlog", "chop", &name(&log), "-z", "0x50", "-o", &name(&chopped)]).0, 0);
+        std::fs::rename(chopped, &log).unwrap();
+        assert_eq!(text(&["doctor", &name(&data)]).0, 0);
+    }
+}
+
+/// Zxids do not show this gap, and the files of a Java server have no watermark.
+#[test]
+fn a_gap_at_the_end_of_an_epoch_is_found_by_the_digests() {
+    use crate::store::{Dirs, LogScan, RealDisk};
+    let folder = golden("quorum-s3");
+    let dirs = Dirs::new(&folder.path().join("data"), None);
+    for snapshot in dirs.list_snapshots(&RealDisk).unwrap().iter().rev().skip(1) {
+        std::fs::remove_file(dirs.snapshots.join(&snapshot.name)).unwrap();
+    }
+    assert_eq!(text(&["doctor", &name(&folder.path().join("data"))]).0, 0);
+    let logs = dirs.list_logs(&RealDisk).unwrap();
+    let last_of_epoch = logs.windows(2).find(|pair| pair[1].zxid.counter() == 1).unwrap();
+    let path = dirs.logs.join(&last_of_epoch[0].name);
+    let (mut scan, _) = LogScan::open(&RealDisk, &path).unwrap();
+    scan.next_frame().unwrap().unwrap();
+    std::fs::File::options().write(true).open(&path).unwrap().set_len(scan.position()).unwrap();
+
+    let (code, printed, _) = text(&["doctor", &name(&folder.path().join("data"))]);
+    assert!(code == 2 && printed.contains("digest mismatch") && !printed.contains("provably safe"), "{printed}");
+    let (code, said) = back_up(folder.path(), &[]);
+    assert!(code == 1 && said.contains("A server refuses to start"), "{said}");
+    assert_eq!(verify(folder.path()).0, 2);
 }

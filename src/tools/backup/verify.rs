@@ -21,7 +21,7 @@ pub struct Verify {
     json: bool,
 }
 
-/// Verifies. Exit code 0: whole, 1: whole, but digests do not agree, 2: not to be restored.
+/// Verifies. Exit code 0: intact, 1: intact, but with harmless digest mismatches, 2: a server would refuse the data.
 pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
     let manifest = Manifest::read(&args.backup).map_err(Failure::at_risk)?;
     let manifest = manifest.ok_or_else(|| {
@@ -53,9 +53,10 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
         writeln!(out, "{report}")?;
     } else {
         let made = made.map_or_else(String::new, |made| format!(", made {made}"));
+        let verdict = if mismatches == 0 { "intact" } else { "digests differ" };
         writeln!(
             out,
-            "{}: whole: {} and {} transactions up to {}{made}: {} nodes, digest {digest}",
+            "{}: {verdict}: {} and {} transactions up to {}{made}: {} nodes, digest {digest}",
             args.backup.display(),
             found.base.name,
             found.replay.replayed,
@@ -67,5 +68,5 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
         out.flush()?;
         complain(&differences);
     }
-    Ok(u8::from(mismatches > 0))
+    Ok(if found.replay.diverged_at().is_some() { 2 } else { u8::from(mismatches > 0) })
 }

@@ -11,13 +11,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::check::{self, Finding, Level, LogReport, Sort};
+use super::check::{self, Finding, Level, LogReport, Sort, TORN_TAIL};
 use super::output::{Failure, Output};
 use super::{is_there, live, unreadable};
 use crate::engine::Replay;
 use crate::proto::Zxid;
 use crate::store::{
-    Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, examine,
+    Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, Watermark,
+    examine, is_incomplete,
 };
 use crate::tree::{OwnerRules, Tree};
 use report::Report;
@@ -69,8 +70,9 @@ pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
         return Ok(report);
     }
     report.snapshots = if dirs.snapshots.is_dir() { snapshots::check(dirs)? } else { Vec::new() };
+    let watermark = Watermark::read(&RealDisk, dirs);
     let logs: Vec<_> = list_logs(dirs)?.into_iter().map(|log| dirs.logs.join(log.name)).collect();
-    report.logs = check::logs(&logs, true);
+    report.logs = check::logs_in(dirs, &watermark, &logs, true);
     report.logs.retain(|log| !snapshots::is_gone(&log.path));
     start(dirs, &mut report);
     epochs::check(dirs, &mut report)?;
@@ -180,7 +182,14 @@ fn start(dirs: &Dirs, report: &mut Report) {
     };
     match result {
         Ok(recovered) if recovered.fresh != Fresh::No => report.findings.push(empty(dirs)),
-        Ok(recovered) => loaded(recovered, replay, report),
+        Ok(recovered) => match replay.diverged_at().filter(|_| !matches!(is_incomplete(&RealDisk, dirs), Ok(true))) {
+            Some(zxid) => {
+                refused(&StoreError::diverged(&RealDisk, dirs, zxid), &replay, report);
+                // The digests do not show where the history went wrong.
+                report.safe = None;
+            }
+            None => loaded(recovered, replay, report),
+        },
         Err(error) => refused(&error, &replay, report),
     }
 }
@@ -206,7 +215,7 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
         let path = end.path.file_name().unwrap_or_default().to_string_lossy();
         let apache =
             if end.blocks_original { "; Apache's server refuses to start over it, Oxkeeper cuts it off" } else { "" };
-        let text = format!("{path}: offset {}: {}: a torn tail, never acknowledged{apache}", end.offset, end.what);
+        let text = format!("{path}: offset {}: {}: {TORN_TAIL}{apache}", end.offset, end.what);
         let remedy = "Nothing: the next start goes on behind the last good record";
         report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).sort(Sort::Unfinished));
     }

@@ -9,7 +9,9 @@ use clap::Args;
 
 use super::{bad_length, dirs_around, head_line, line, name, no_mark, open, parse_zxid, unreadable, zxid_of};
 use crate::proto::Zxid;
-use crate::store::{Behind, Frame, LogHeader, LogScan, ReadOptions, RealDisk, ScanEnd};
+use crate::store::{
+    Behind, Frame, LogHeader, LogName, LogScan, ReadOptions, RealDisk, ScanEnd, WATERMARK, lower_watermark,
+};
 use crate::tools::live;
 use crate::tools::output::{Failure, Output, complain};
 
@@ -138,7 +140,7 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
     writeln!(out, "{}", head_line(header))?;
     copy.header(header)?;
     let (mut count, mut fixed) = (0u64, 0u64);
-    let mut left_out = None;
+    let (mut left_out, mut last) = (None, None);
     let torn = loop {
         let at = scan.position();
         let frame = match scan.next_frame()? {
@@ -179,10 +181,14 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
             break Some(no_mark(&args.file, frame.offset, frame.mark));
         }
         copy.frame(&frame, checksum)?;
+        last = zxid_of(frame.body);
         count += 1;
     };
     let path = copy.path.clone();
     copy.finish()?;
+    if let Some(name) = newest_log(&args.file) {
+        allow_end(&args.file, last.unwrap_or(Zxid(name.zxid.0 - 1)));
+    }
     if let Some(Failure { text, code }) = torn {
         warn_of_name(&path);
         let text = format!("{text}\n{} has been written with the {count} records in front of it", path.display());
@@ -241,13 +247,35 @@ pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
     copy.finish()?;
     writeln!(out, "Chopping at {:x} new log has {count} records", args.zxid.0)?;
     out.flush()?;
+    allow_end(&args.file, args.zxid);
     warn_of_name(&path);
     Ok(0)
 }
 
+/// The name of `file`, if it is the newest log of its directory.
+fn newest_log(file: &Path) -> Option<LogName> {
+    let newest = dirs_around(file).list_logs(&RealDisk).ok()?.pop()?;
+    LogName::parse(&name(file)).filter(|log| log.zxid == newest.zxid)
+}
+
+/// The copy ends with `zxid` and is meant to replace `file`: the next start must not take that for a loss.
+fn allow_end(file: &Path, zxid: Zxid) {
+    let dirs = dirs_around(file);
+    let path = dirs.logs.join(WATERMARK);
+    if !path.is_file() {
+        return;
+    }
+    let lowered = live::hold(&dirs).and_then(|_lock| Ok(lower_watermark(&RealDisk, &dirs, zxid)?));
+    match lowered {
+        Ok(false) => {}
+        Ok(true) => complain(&format!("{} was lowered to {zxid}, so that a server accepts the copy", path.display())),
+        Err(_) => complain(&format!("If you replace the log with a shorter copy, also delete {}", path.display())),
+    }
+}
+
 /// Servers look at the part of a name behind the first dot alone.
 fn warn_of_name(path: &Path) {
-    if crate::store::LogName::parse(&name(path)).is_some() {
+    if LogName::parse(&name(path)).is_some() {
         complain(&format!(
             "Before the next start rename or remove {} or the file it was made of: in a data folder a server of Apache's may read both",
             path.display()
