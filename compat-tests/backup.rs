@@ -182,7 +182,7 @@ fn a_backup_under_load_restores_to_the_exact_digest_at_its_zxid_20_of_20() {
         assert_eq!(digest, &logged, "{zxid}: the backup");
         assert!(
             // Without a time when the snapshot is the end.
-            [", made ", ": "].iter().any(|behind| said.contains(&format!(": {zxid}{behind}")))
+            [", written ", ": "].iter().any(|behind| said.contains(&format!(": {zxid}{behind}")))
                 && said.trim_end().ends_with(digest.as_str().unwrap()),
             "{said}"
         );

@@ -50,9 +50,10 @@ impl Digests {
         if !std::mem::replace(&mut self.strays, true) {
             tracing::error!(
                 %zxid,
-                "the data here are not those of the leader, or it is a Java server whose charset is not UTF-8, with paths that are not \
-                 ASCII. Compare the members' snapshots (`oxkeeper snapshot compare`); stop the member that differs from the others, \
-                 empty its data folders except for myid, and start it: it gets a copy"
+                "digest mismatch: this member's data differs from the leader's (harmless if the leader is a Java \
+                 server whose charset is not UTF-8 and paths contain non-ASCII characters). Compare the members' \
+                 snapshots with `oxkeeper snapshot compare`. Stop the member that differs from the others, empty its \
+                 version-2 directories, and start it: it then synchronizes with the leader"
             );
         }
     }

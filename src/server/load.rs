@@ -52,13 +52,13 @@ pub fn load(
     let mut replay = Replay::new(Tree::new(owners, config.digest_enabled));
     let recovered = store::recover(&RealDisk, dirs, &options, &mut replay)?;
     for (file, why) in &recovered.skipped {
-        tracing::error!(file, why, "snapshot skipped: an older one and the logs since are used");
+        tracing::error!(file, why, "skipping an invalid snapshot; loading an older snapshot and the logs after it");
     }
     if !recovered.superseded.is_empty() {
         tracing::warn!(
             files = ?recovered.superseded,
-            "this member was stopped while it took a copy of everything, or has lost logs: older files that may not lead up to its data \
-             are set aside as superseded-*"
+            "this member was stopped during a SNAP sync, or has lost its logs: older files that may belong to another \
+             history were renamed to superseded-*"
         );
     }
     for end in &recovered.ends {
@@ -74,8 +74,9 @@ pub fn load(
         tracing::error!(
             logged = %recovered.last_zxid,
             %seen,
-            "the logs end before the snapshot does: it holds parts of transactions that are lost (forceSync=no and a power cut, or files \
-             that were copied while a server wrote them). A member is mended by emptying its data folder: it gets a copy"
+            "the logs end before the last transaction in the snapshot, so some transactions are applied only in part. \
+             Causes: a power failure with forceSync=no, or files copied from a running server. On a member of an \
+             ensemble, empty version-2 and let it synchronize with the leader"
         );
     }
     // The log ends inside the fuzzy range of such a snapshot, where digests cannot agree.
@@ -86,12 +87,16 @@ pub fn load(
     }
     let mut tree = replay.tree;
     for path in tree.restore_done() {
-        tracing::error!(path, "the access list of this node is lost: only a super user may use it");
+        tracing::error!(
+            path,
+            "the ACL of this znode is missing from the snapshot and the logs: only a super user can access it. Set a \
+             new ACL as a super user"
+        );
     }
     if tree.has_unread_ttls() {
         tracing::error!(
-            "there are TTL nodes, and extendedTypesEnabled is off: they stay, but look like ephemeral ones and never end. Set \
-             extendedTypesEnabled=true, in zoo.cfg or as the server before had it (-Dzookeeper.extendedTypesEnabled=true)"
+            "the data has TTL nodes, but extendedTypesEnabled is off: they look like ephemeral nodes and never \
+             expire. Set extendedTypesEnabled=true in zoo.cfg, or -Dzookeeper.extendedTypesEnabled=true"
         );
     }
     // An uninitialized database has seen less than any client: it refuses them all.
@@ -150,8 +155,9 @@ pub fn warn_of_ensemble(config: &Config, dirs: &Dirs) {
         tracing::warn!(
             %data,
             epoch,
-            "this server is standalone, on the data of a member of an ensemble: zoo.cfg lists no other servers. If the others are still \
-             there, stop this one at once, for they never see what is written here, and start it with the zoo.cfg of the member"
+            "this server is standalone, because zoo.cfg lists no other servers, but its data belongs to a member of \
+             an ensemble. If the ensemble still exists, stop this server now: the other members never receive its \
+             writes. Then start it with the member's zoo.cfg"
         );
     }
 }
@@ -160,12 +166,13 @@ pub fn warn_of_ensemble(config: &Config, dirs: &Dirs) {
 pub fn warn_of_incomplete(config: &Config, dirs: &Dirs) {
     let data = dirs.snapshots.display();
     if config.is_quorum() {
-        tracing::warn!(%data, "the data holds parts of transactions whose rest has not come: nobody is served before it has");
+        tracing::warn!(%data, "the snapshot comes from an interrupted SNAP sync and contains partly applied transactions: clients are \
+             not served until this member has synchronized with a leader");
     } else {
         tracing::error!(
             %data,
-            "the data is a leader's copy whose rest has never come: it holds parts of transactions. Take that of another member, or what \
-             this one had before: the files there whose names begin with superseded-"
+            "the snapshot comes from an interrupted SNAP sync and contains partly applied transactions. Use the data \
+             of another member, or this server's earlier data: the files whose names begin with superseded-"
         );
     }
 }
@@ -182,7 +189,7 @@ mod tests {
     use super::*;
     use crate::config::Ensemble;
     use crate::proto::OpCode;
-    use crate::proto::txn::{Txn, TxnHeader, TxnRecord};
+    use crate::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
     use crate::store::{LogOptions, LogWriter};
 
     /// dataLogDir was new in zoo.cfg, and the logs were still in dataDir. Apache's server did not start there any more.
@@ -210,6 +217,27 @@ mod tests {
         config.datadir_autocreate = true;
         open_folders(&config, &dirs).unwrap();
         assert_eq!(epoch(), Some(4), "the logs are lost");
+    }
+
+    #[test]
+    fn a_digest_mismatch_is_refused_until_it_is_accepted() {
+        let directory = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(directory.path(), None);
+        dirs.open(&RealDisk, true).unwrap();
+        let header = TxnHeader { client_id: 7, cxid: 0, zxid: 1, time_ms: 0, op: OpCode::CREATE_SESSION.0 };
+        let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 5 });
+        let mut body = Vec::new();
+        TxnRecord { header, txn: Txn::CreateSession { timeout_ms: 5000 }, digest }.encode(&mut body);
+        let mut log = LogWriter::new(&RealDisk, &dirs, LogOptions::default());
+        log.append(Zxid(1), &body);
+        log.roll().unwrap();
+        let mut config = Config { snapshot_trust_empty: true, ..Config::default() };
+        config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
+        let loads = |config: &Config| load(config, &dirs, OwnerRules::default(), 1 << 20).map(drop);
+        let error = loads(&config).unwrap_err().to_string();
+        assert!(error.contains("log.1: offset 16: digest mismatch") && error.contains(store::ACCEPT_DAMAGE), "{error}");
+        loads(&Config { accept_damage: true, ..config.clone() }).unwrap();
+        loads(&Config { digest_enabled: false, ..config }).unwrap();
     }
 
     /// It won the next election, and the others took its data.

@@ -35,5 +35,5 @@ pub fn between<D: Disk>(
             return Ok(());
         }
     }
-    Err(io::Error::other(format!("the log files do not hold everything from {peer} to {until}")))
+    Err(io::Error::other(format!("the log files do not contain all transactions from {peer} to {until}")))
 }

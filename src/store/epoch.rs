@@ -101,8 +101,9 @@ pub fn examine_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result
             of_data
         } else {
             let why = format!(
-                "the current epoch, {current}, is older than the last zxid, {last_zxid}; the file does not belong to this \
-                 data. Restore the data as a whole, or empty {dirs} and let the member copy from the others"
+                "the current epoch, {current}, is older than the last zxid, {last_zxid}; the file does not belong to \
+                 this data. Restore the complete data directory, or empty {dirs} and let the member synchronize with \
+                 the leader"
             );
             return Err(StoreError::Epoch { path, why });
         };
@@ -110,8 +111,8 @@ pub fn examine_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result
     let accepted = accepted.unwrap_or(of_data);
     if accepted < current {
         let why = format!(
-            "the accepted epoch, {accepted}, is less than the current epoch, {current}; restore the data as a whole, or \
-             empty {dirs} and let the member copy from the others"
+            "the accepted epoch, {accepted}, is less than the current epoch, {current}; restore the complete data \
+             directory, or empty {dirs} and let the member synchronize with the leader"
         );
         return Err(StoreError::Epoch { path: EpochFile::Accepted.path(dirs), why });
     }
@@ -128,8 +129,8 @@ fn read_number<D: Disk>(disk: &D, dirs: &Dirs, path: PathBuf) -> Result<Option<i
         Ok(epoch) => Ok(Some(epoch)),
         Err(_) => {
             let why = format!(
-                "found {line:?} where an epoch should be, a decimal number; restore the data as a whole, or empty {dirs} and let the \
-                 member copy from the others"
+                "found {line:?} where an epoch should be, a decimal number; restore the complete data directory, or \
+                 empty {dirs} and let the member synchronize with the leader"
             );
             Err(StoreError::Epoch { path, why })
         }
@@ -204,7 +205,7 @@ mod tests {
     fn what_is_no_number_is_refused() {
         for text in ["", "x", "1 2", "99999999999999999999"] {
             let error = settle(&[("currentEpoch", text)], Zxid::ZERO).unwrap_err().to_string();
-            assert!(error.contains("let the member copy from the others"), "{text:?}: {error}");
+            assert!(error.contains("let the member synchronize with the leader"), "{text:?}: {error}");
         }
     }
 

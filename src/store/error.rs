@@ -12,8 +12,8 @@ use crate::jute::DecodeError;
 use crate::proto::Zxid;
 
 /// What mends a member: first of all, for whatever a member gives up alone, it may make the others give up.
-pub const MEMBER_REMEDY: &str = "On a member of an ensemble, empty version-2 in dataDir and in dataLogDir (myid stays) and let it copy from \
-                                 the others";
+pub const MEMBER_REMEDY: &str = "On a member of an ensemble, empty version-2 in dataDir and in dataLogDir (keep myid) and let it synchronize with \
+     the leader";
 
 /// An error of the store.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +29,8 @@ pub enum StoreError {
         source: io::Error,
     },
     /// No room is left.
-    #[error("{}: the disk is full: cannot {doing} ({source}). Nothing acknowledged is lost; make room and start again", path.display())]
+    #[error("{}: the disk is full: cannot {doing} ({source}). No acknowledged write is lost; free some space and start \
+         the server again", path.display())]
     DiskFull {
         /// File or folder.
         path: PathBuf,
@@ -51,7 +52,7 @@ pub enum StoreError {
         remedy: String,
     },
     /// Transactions are missing between the snapshot and the logs, or between two logs.
-    #[error("{}: offset {offset}: transaction {found} follows {after}: those between are missing. {remedy}", path.display())]
+    #[error("{}: offset {offset}: transaction {found} follows {after}: the transactions in between are missing. {remedy}", path.display())]
     Hole {
         /// File that starts too late.
         path: PathBuf,
@@ -82,8 +83,8 @@ pub enum StoreError {
     },
     /// There are snapshots, and none can be read.
     #[error(
-        "{}: not able to find a valid snapshot: {tried}. {MEMBER_REMEDY}. On a server that is alone, put back a snapshot from a backup together \
-         with all later logs",
+        "{}: not able to find a valid snapshot: {tried}. {MEMBER_REMEDY}. On a standalone server, restore a snapshot \
+         from a backup together with all later logs",
         dir.display()
     )]
     NoValidSnapshot {
@@ -94,8 +95,9 @@ pub enum StoreError {
     },
     /// There are log records and no snapshot at all.
     #[error(
-        "{}: no snapshot found, but the logs hold transactions from {first} on. {MEMBER_REMEDY}. On a server that is alone, put the snapshots \
-         back. Only if there never was one, with data of a server before 3.5.3, set snapshot.trust.empty=true for one start",
+        "{}: no snapshot found, but the logs hold transactions from {first} on. {MEMBER_REMEDY}. On a standalone \
+         server, restore the snapshots. Only if there never was one, with data of a server before 3.5.3, set \
+         snapshot.trust.empty=true for one start",
         dir.display()
     )]
     LogWithoutSnapshot {
@@ -113,7 +115,7 @@ pub enum StoreError {
         why: String,
     },
     /// The log was asked to go on after a failed write or sync.
-    #[error("{}: the log is closed for good after an earlier error: {cause}", path.display())]
+    #[error("{}: the log is closed after an earlier error: {cause}", path.display())]
     Poisoned {
         /// Folder of the logs.
         path: PathBuf,
@@ -121,7 +123,7 @@ pub enum StoreError {
         cause: String,
     },
     /// The data cannot be cut back to a transaction.
-    #[error("{}: cannot cut the log after {zxid}: {why}", dir.display())]
+    #[error("{}: cannot truncate the log after {zxid}: {why}", dir.display())]
     CannotTruncate {
         /// Folder of the logs.
         dir: PathBuf,
@@ -147,8 +149,8 @@ impl StoreError {
 
     /// A record whose checksum is right, but whose body is no transaction that is known.
     pub fn undecodable(path: PathBuf, offset: u64, zxid: Zxid, why: DecodeError) -> StoreError {
-        let what = format!("the checksum of transaction {zxid} is right, but its body cannot be read: {why}");
-        let remedy = "Was it written by a newer version? Start that version, or restore a backup".into();
+        let what = format!("the checksum of transaction {zxid} is valid, but its body cannot be read: {why}");
+        let remedy = "If a newer version wrote it, start that version; otherwise restore a backup".into();
         StoreError::Damaged { path, offset, what, remedy }
     }
 

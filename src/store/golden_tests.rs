@@ -47,7 +47,7 @@ const BY_DESIGN: &[(&str, Instead, &str)] = &[
     ),
     (
         "log-prefix-lost",
-        Instead::Refuses("those between are missing"),
+        Instead::Refuses("in between are missing"),
         "the original goes on over transactions that are missing behind the snapshot and only logs that digests differ",
     ),
     (

@@ -239,7 +239,7 @@ impl<D: Disk> LogWriter<D> {
         file.write_all_at(&HEADER, 0).map_err(create())?;
         file.sync_data().map_err(create())?;
         if !mutant::is(Mutant::LogNameNotSynced) {
-            self.disk.sync_dir(&self.dirs.logs).map_err(StoreError::io(&self.dirs.logs, "sync the folder"))?;
+            self.disk.sync_dir(&self.dirs.logs).map_err(StoreError::io(&self.dirs.logs, "sync the directory"))?;
         }
         let begin = || OpenWatermark::begin_log(&self.disk, &self.dirs, self.pending_first, self.options.force_sync);
         let watermark = self.marks.then(begin).flatten();
@@ -252,15 +252,18 @@ impl<D: Disk> LogWriter<D> {
     /// Makes room for a name that is taken. Recovery has read the file and found no record in it that counts: it is
     /// blank, or its records were given up. What has something in it is kept under another name.
     fn set_aside(&self, path: &std::path::Path) -> Result<(), StoreError> {
-        let look = || StoreError::io(path, "look at the log of the same name");
+        let look = || StoreError::io(path, "check the existing log of the same name");
         let old = self.disk.open(path).map_err(look())?;
         if first_record_is_whole(&old).map_err(look())? {
-            let source = io::Error::new(io::ErrorKind::AlreadyExists, "it holds good records that were not read");
-            return Err(StoreError::Io { path: path.to_owned(), doing: "begin the log", source });
+            let source = io::Error::new(
+                io::ErrorKind::AlreadyExists,
+                "a log of that name has valid records that recovery did not read",
+            );
+            return Err(StoreError::Io { path: path.to_owned(), doing: "create the log", source });
         }
         if old.len().map_err(look())? > HEADER.len() as u64 {
             let aside = given_up(path);
-            tracing::warn!(from = %path.display(), to = %aside.display(), "a log without usable records is set aside");
+            tracing::warn!(from = %path.display(), to = %aside.display(), "renaming a transaction log that has no usable records");
             return self.disk.rename(path, &aside).map_err(look());
         }
         // It may belong to another user, so it cannot be reused.

@@ -131,7 +131,7 @@ impl<D: Disk> Filler<D> {
         match builder.spawn(move || work.run()) {
             Ok(thread) => self.thread = Some(thread),
             Err(error) => {
-                tracing::warn!(%error, "no thread to prepare log files; writes will take longer");
+                tracing::warn!(%error, "cannot start the thread that preallocates the transaction log; writes will be slower");
                 self.work = None;
             }
         }
@@ -193,7 +193,7 @@ impl<D: Disk> Work<D> {
         match &result {
             Ok(_) => state.filled = from + length,
             Err(error) => {
-                tracing::debug!(path = %self.path.display(), %error, "the log cannot be filled ahead");
+                tracing::debug!(path = %self.path.display(), %error, "cannot preallocate the transaction log");
                 state.failed = true;
             }
         }

@@ -26,7 +26,7 @@ impl<D: Disk> Pages<D> {
     /// For the file at `path`, which holds nothing but `header`.
     pub fn new(disk: &D, path: &Path, header: &[u8]) -> Self {
         let file =
-            disk.open_durable(path).inspect_err(|error| tracing::debug!(%error, "the log is written and synced")).ok();
+            disk.open_durable(path).inspect_err(|error| tracing::debug!(%error, "direct I/O is not available for the transaction log; using write and fsync")).ok();
         let room = vec![0; if file.is_some() { PIECE_MAX + 3 * PAGE } else { 0 }];
         let mut pages = Pages { file, start: room.as_ptr().align_offset(PAGE), room, held: 0 };
         pages.written(header);
@@ -45,7 +45,7 @@ impl<D: Disk> Pages<D> {
         match file.write_all_at(pages, end - self.held as u64) {
             // The disk wants larger pages, or has taken half of one.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                tracing::debug!(%error, "the log is written and synced");
+                tracing::debug!(%error, "direct I/O is not available for the transaction log; using write and fsync");
                 self.file = None;
                 return Ok(false);
             }

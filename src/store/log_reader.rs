@@ -365,7 +365,7 @@ impl<F: DiskFile> OpenLog<F> {
             None => Err(StoreError::Damaged {
                 path: self.path.clone(),
                 offset: self.window.position(),
-                what: format!("a record of {} bytes has no room for a transaction header", body.len()),
+                what: format!("a record of {} bytes is too short for a transaction header", body.len()),
                 remedy: "Restore the file from a backup or another member".into(),
             }),
         }

@@ -426,7 +426,7 @@ fn a_name_that_is_taken_by_good_records_is_never_overwritten() {
     let (disk, _) = three_files(b"x");
     let mut log = LogWriter::new(&disk, &dirs(), LogOptions::default());
     log.append(Zxid(6), &record(6, None));
-    assert!(log.commit().unwrap_err().to_string().contains("good records"));
+    assert!(log.commit().unwrap_err().to_string().contains("valid records"));
     assert_eq!(read_back(&disk).unwrap().0.len(), 15);
 }
 

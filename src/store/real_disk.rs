@@ -112,7 +112,7 @@ impl Disk for RealDisk {
             Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
                 static SAID: Once = Once::new();
                 SAID.call_once(|| {
-                    tracing::warn!(dir = %dir.display(), %error, "this file system syncs no folders: a power cut may take new files away");
+                    tracing::warn!(dir = %dir.display(), %error, "this file system cannot fsync directories: a power failure may lose newly created files");
                 });
                 Ok(())
             }

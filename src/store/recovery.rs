@@ -93,7 +93,7 @@ pub fn recover<D: Disk>(
     dirs.open(disk, options.autocreate_dirs)?;
     // The server before may have been killed between a rename and its sync: what is read here must not be taken back later.
     for dir in [&dirs.snapshots, &dirs.logs].into_iter().filter(|_| !mutant::is(Mutant::StartTrustsNames)) {
-        disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the folder"))?;
+        disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))?;
     }
     let (mut recovered, mut tail) = read_all(disk, dirs, options, restore)?;
     let mut stranded = Vec::new();
@@ -182,7 +182,7 @@ fn read_all<D: Disk>(
             path: dirs.snapshots.join(name.name),
             offset: 0,
             what: format!(
-                "the snapshot cannot be used ({why}), and the logs behind the one before do not lead up to it"
+                "the snapshot cannot be used ({why}), and the logs after the previous snapshot do not lead up to it"
             ),
             remedy: remedy_for_loss(),
         });
@@ -220,7 +220,7 @@ pub fn initialize_done<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError>
     for path in dirs.initialize_paths().filter(|path| disk.is_file(path)) {
         disk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
         let dir = path.parent().unwrap_or(&path);
-        disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the folder"))?;
+        disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))?;
     }
     Ok(())
 }
@@ -254,7 +254,7 @@ fn load_snapshot<D: Disk>(
         // A bad sector in one file is no reason to do without the others.
         let flaw = match looks_whole(disk, dirs, &name) {
             Ok(true) => None,
-            Ok(false) => Some("it is not a whole snapshot".into()),
+            Ok(false) => Some("it is truncated or is not a snapshot".into()),
             Err(error) => {
                 unreadable = true;
                 Some(error.to_string())
@@ -352,7 +352,7 @@ fn replay<D: Disk>(
 /// failed: then the bytes are in memory alone, and syncing would say so no more. So the stretch that can be
 /// concerned is written once more.
 fn save_tail<D: Disk>(disk: &D, path: &Path, end: u64) -> Result<(), StoreError> {
-    let save = || StoreError::io(path, "make the end of the log durable");
+    let save = || StoreError::io(path, "sync the end of the log");
     let file = match disk.open_write(path) {
         // It belongs to another user, or was made read-only. No server appends to an old log, so a sync is enough.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -388,7 +388,8 @@ fn tidy<D: Disk>(disk: &D, cuts: &[LogEnd], empty_tail: Option<PathBuf>) -> Resu
     for end in cuts {
         // What may have been acknowledged is not destroyed.
         if !end.unsynced || end.records_behind > 0 {
-            keep_copy(disk, &end.path).map_err(StoreError::io(&end.path, "keep a copy of the log before it is cut"))?;
+            keep_copy(disk, &end.path)
+                .map_err(StoreError::io(&end.path, "keep a copy of the log before truncating it"))?;
         }
         truncate_log(disk, &end.path, end.offset).map_err(StoreError::io(&end.path, "truncate the log"))?;
     }
@@ -401,7 +402,7 @@ fn tidy<D: Disk>(disk: &D, cuts: &[LogEnd], empty_tail: Option<PathBuf>) -> Resu
 /// Copies a log as it is, durably.
 fn keep_copy<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
     let aside = given_up(path);
-    tracing::warn!(from = %path.display(), to = %aside.display(), "a log is copied before records in it are given up");
+    tracing::warn!(from = %path.display(), to = %aside.display(), "keeping a copy of the transaction log before truncating it");
     let copy = || {
         let (log, copy) = (disk.open(path)?, disk.create(&aside)?);
         copy_data(&log, 0, &copy, 0)?;

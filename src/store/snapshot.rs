@@ -88,7 +88,7 @@ pub fn read_stream<R: Read>(source: R, zxid: Zxid, restore: &mut impl Restore) -
     file.nodes(restore)?;
     let signature: [u8; 14] = file.array()?;
     if signature != STREAM_END[5..] {
-        return Err(file.bad("the copy does not end as it should"));
+        return Err(file.bad("the snapshot from the leader does not end with the expected signature"));
     }
     restore.snapshot_done(zxid, None, None);
     Ok(file.window.bytes().to_vec())
@@ -104,11 +104,11 @@ impl<R: Read> SnapshotFile<R> {
     }
 
     fn failed(&self, error: &io::Error) -> BadSnapshot {
-        self.bad(format!("cannot read on: {error}"))
+        self.bad(format!("cannot read: {error}"))
     }
 
     fn truncated(&self) -> BadSnapshot {
-        self.bad("the file ends in the middle")
+        self.bad("unexpected end of file")
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], BadSnapshot> {
@@ -178,7 +178,7 @@ impl<R: Read> SnapshotFile<R> {
                         return Err(self.truncated());
                     }
                 }
-                Err(error) => return Err(self.bad(format!("ACL list: {error}"))),
+                Err(error) => return Err(self.bad(format!("ACL: {error}"))),
             }
         }
     }
@@ -219,10 +219,10 @@ impl<R: Read> SnapshotFile<R> {
         let checksum = self.window.checksum();
         let found = self.long()?;
         if found != i64::from(checksum) {
-            return Err(self.bad(format!("the seal before it says {found:#x}, the bytes sum to {checksum:#x}")));
+            return Err(self.bad(format!("the stored checksum is {found:#x}, but the computed one is {checksum:#x}")));
         }
         if self.array()? != END {
-            return Err(self.bad("the seal before it does not end in /"));
+            return Err(self.bad("the checksum is not followed by the end marker"));
         }
         Ok(())
     }

@@ -207,7 +207,7 @@ fn give_up<D: Disk>(disk: &D, temporary: &Path, error: io::Error) -> StoreError 
 }
 
 fn count(out: &mut Vec<u8>, count: usize) {
-    let count = i32::try_from(count).expect("sessions and ACL lists are kept in memory, far below 2^31");
+    let count = i32::try_from(count).expect("sessions and ACLs are kept in memory, far below 2^31");
     count.encode(out);
 }
 

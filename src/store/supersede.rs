@@ -140,7 +140,7 @@ fn zxid_of(path: &Path) -> Option<Zxid> {
 
 fn remove_for_good<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<(), StoreError> {
     remove(disk, &dir.join(name))?;
-    disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the folder"))
+    disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
 }
 
 /// A file is none of this server's history any more, for good.
@@ -149,9 +149,9 @@ pub(super) fn set_aside<D: Disk>(disk: &D, dir: &Path, name: &str, prefix: &str)
     match disk.rename(&path, &dir.join(format!("{prefix}{name}"))) {
         // A purge was quicker.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        renamed => renamed.map_err(StoreError::io(&path, "set the file aside"))?,
+        renamed => renamed.map_err(StoreError::io(&path, "rename the file"))?,
     }
-    disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the folder"))
+    disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
 }
 
 /// Keeps what a log holds from this transaction and offset on as a log of its own, before it is cut off. Only with room for it.
@@ -167,7 +167,7 @@ pub(super) fn set_tail_aside<D: Disk>(disk: &D, log: &Path, zxid: Zxid, offset: 
         disk.sync_dir(log.parent().unwrap_or(log))
     };
     if let Err(error) = copy() {
-        tracing::warn!(log = %log.display(), %error, "what is taken back cannot be kept");
+        tracing::warn!(log = %log.display(), %error, "TRUNC sync: cannot keep a copy of the truncated transactions");
         let _ = disk.remove(&aside);
     }
 }
@@ -177,7 +177,7 @@ pub(super) fn superseded<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>,
     let mut found = Vec::new();
     let both = [&dirs.snapshots, &dirs.logs];
     for dir in &both[..if dirs.snapshots == dirs.logs { 1 } else { 2 }] {
-        let names = disk.list(dir).map_err(StoreError::io(dir, "list the folder"))?;
+        let names = disk.list(dir).map_err(StoreError::io(dir, "list the directory"))?;
         found.extend(names.into_iter().filter(|name| name.starts_with(SUPERSEDED)).map(|name| dir.join(name)));
     }
     Ok(found)

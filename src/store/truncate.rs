@@ -41,7 +41,7 @@ pub fn truncate<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, options: ReadOptions
     let options = ReadOptions { accept_damage: false, ..options };
     let end = end_of(disk, dirs, base.zxid, zxid, options).map_err(|error| cannot(error.to_string()))?;
     if end.is_none() && base.zxid != zxid {
-        return Err(cannot(format!("the logs behind {} do not lead up to it", base.name)));
+        return Err(cannot(format!("the logs after {} do not lead up to it", base.name)));
     }
 
     lower_watermark(disk, dirs, zxid)?;
@@ -75,7 +75,7 @@ pub fn base_snapshot<D: Disk>(
     snapshots: &[SnapshotName],
     zxid: Zxid,
 ) -> Result<SnapshotName, &'static str> {
-    let mut why = "no whole snapshot is old enough";
+    let mut why = "no valid snapshot is old enough";
     for name in snapshots.iter().filter(|name| name.zxid <= zxid) {
         if !matches!(looks_whole(disk, dirs, name), Ok(true)) {
             continue;
@@ -84,8 +84,8 @@ pub fn base_snapshot<D: Disk>(
         let Ok(Ok(summary)) = load(disk, dirs, name, &mut latest) else { continue };
         // Neither section says where the walk over the tree ended: access lists and sessions may be from any time.
         let Some(ended) = summary.seen() else {
-            why = "the snapshots that may be old enough do not say what they have seen, as those of Apache's servers before 3.6: such data \
-                   can only be restored as a whole";
+            why = "the snapshots that may be old enough do not record their last transaction (Apache ZooKeeper before \
+                 3.6 wrote none): such data can only be restored completely";
             continue;
         };
         if ended.max(latest.0) <= zxid {
@@ -279,7 +279,7 @@ mod tests {
         writer.node("", None, -1, &Default::default()).unwrap();
         writer.finish(None, None).unwrap();
         let why = |zxid| base_snapshot(&disk, &dirs, &dirs.list_snapshots(&disk).unwrap(), Zxid(zxid)).unwrap_err();
-        assert!(why(2).contains("old enough") && why(3).contains("as a whole"));
+        assert!(why(2).contains("old enough") && why(3).contains("restored completely"));
     }
 
     #[test]

@@ -229,7 +229,7 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
     walk.report.bytes = scan.length();
     match header {
         HeaderFound::Short(0) if walk.last => {
-            walk.unfinished("the file is empty: a server that was killed while it began a log leaves this");
+            walk.unfinished("the file is empty: a crash interrupted its creation");
             return Ok(());
         }
         _ if walk.last && start_of(&walk.report.path).is_some() && scan.length() < LOG_LENGTH_MIN => {
@@ -275,7 +275,9 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
     }
     bar.finish_and_clear();
     if walk.report.range.is_none() && walk.report.findings.is_empty() {
-        walk.unfinished("the file was begun, and holds no transaction: a crash came first, or they were cut off");
+        walk.unfinished(
+            "the file holds no transaction: the server crashed before it wrote one, or the file was truncated",
+        );
     }
     Ok(())
 }
@@ -297,7 +299,7 @@ impl Walk {
             Err(why) => {
                 self.say(
                     Level::Risk,
-                    format!("offset {offset}: the checksum is right, but the record cannot be read: {why}"),
+                    format!("offset {offset}: the checksum is valid, but the record cannot be read: {why}"),
                 );
                 return None;
             }
@@ -305,7 +307,10 @@ impl Walk {
         let zxid = record.header.zxid();
         match seen {
             Some(before) if zxid <= before => {
-                self.say(Level::Warning, format!("offset {offset}: transaction {zxid} comes behind {before}"));
+                self.say(
+                    Level::Warning,
+                    format!("offset {offset}: transaction {zxid} is out of order: it comes after {before}"),
+                );
             }
             // Between files the caller looks.
             Some(before) if self.report.range.is_some() && !follows(before, zxid) => {

@@ -31,24 +31,24 @@ const UNFINISHED: &str = "unfinished-backup";
 /// Arguments of `backup`.
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// The data folder of the server (dataDir), which may be running, or its zoo.cfg.
+    /// The data directory of the server (dataDir), or its zoo.cfg. The server may be running.
     dir: PathBuf,
-    /// Where the backup goes: a new folder, or a backup of the same server, which is then continued.
+    /// A new directory, or an existing backup of the same server, which is then continued.
     backup: PathBuf,
-    /// The folder of the logs, where it is another one (dataLogDir).
+    /// The directory of the transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
     log_dir: Option<PathBuf>,
-    /// The last transaction to copy, such as 0x1f or 31; otherwise the last that was logged.
+    /// The last transaction to copy, such as 0x1f or 31. Default: the last one in the log.
     #[arg(long, value_parser = parse_zxid)]
     zxid: Option<Zxid>,
     /// Ask this server (host:port) for the last committed transaction, and copy no further: a member of an ensemble logs
-    /// transactions before they are committed, and may have to take them back.
+    /// transactions before they are committed, and may have to truncate them.
     #[arg(long, conflicts_with = "zxid")]
     server: Option<String>,
-    /// Go on copying what the server logs, until SIGINT or SIGTERM.
+    /// Keep copying new transactions, until SIGINT or SIGTERM.
     #[arg(long, conflicts_with = "zxid")]
     follow: bool,
-    /// Seconds between two looks with --follow.
+    /// Seconds between checks for new transactions with --follow.
     #[arg(long, default_value_t = 1.0, value_parser = seconds)]
     interval: f64,
 }
@@ -56,7 +56,7 @@ pub struct Backup {
 fn seconds(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(seconds) if (0.01..=86_400.0).contains(&seconds) => Ok(seconds),
-        _ => Err("write seconds, from 0.01 to 86400".into()),
+        _ => Err("expected a number of seconds from 0.01 to 86400".into()),
     }
 }
 
@@ -65,7 +65,7 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     let from = folders(&args.dir, args.log_dir.as_deref())?;
     for dir in [&from.snapshots, &from.logs] {
         if !dir.is_dir() {
-            return Err(Failure::new(format!("{}: there is no such folder", dir.display())));
+            return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
         }
     }
     refuse_without_log(&args.dir, &from, args.log_dir.as_deref(), "--log-dir")?;
@@ -73,10 +73,10 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     refuse_inside(&from, &args.backup)?;
     let held = live::holder(&from);
     if let Some(sign) = &held {
-        complain(&format!("a server holds the folder ({sign}): its files are read while it writes"));
+        complain(&format!("a server is using the directory ({sign}): its files are read while it writes"));
     }
     if Manifest::read(&args.backup)?.is_none() && !is_new(&args.backup)? {
-        let why = "there is something in it, and it is no backup: name a new folder";
+        let why = "the directory is not empty and is not a backup: name a new directory";
         return Err(Failure::new(format!("{}: {why}", args.backup.display())));
     }
     to.open(&RealDisk, true)?;
@@ -104,7 +104,10 @@ fn refuse_inside(from: &Dirs, backup: &Path) -> Result<(), Failure> {
     let Ok(backup) = backup.canonicalize() else { return Ok(()) };
     let own = [&from.snapshots, &from.logs].into_iter().filter_map(|dir| dir.canonicalize().ok());
     if own.into_iter().any(|dir| dir == backup.join("version-2") || backup.starts_with(&dir)) {
-        return Err(Failure::new(format!("{}: that is the server's own folder", backup.display())));
+        return Err(Failure::new(format!(
+            "{}: this is the server's own data directory: name another one",
+            backup.display()
+        )));
     }
     Ok(())
 }
@@ -116,7 +119,7 @@ pub fn is_unfinished(backup: &Dirs) -> bool {
 
 /// True for a folder that is not there, or has nothing in it but what a backup that failed may have begun.
 fn is_new(dir: &Path) -> Result<bool, Failure> {
-    let failed = |error: std::io::Error| Failure::new(format!("{}: cannot list the folder: {error}", dir.display()));
+    let failed = |error: std::io::Error| Failure::new(format!("{}: cannot list the directory: {error}", dir.display()));
     if !dir.exists() || is_unfinished(&dirs_of(dir)) {
         return Ok(true);
     }
@@ -143,7 +146,10 @@ fn target(args: &Backup, from: &Dirs) -> Result<Option<Zxid>, Failure> {
     let newest = from.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
     match end.max(newest) {
         Some(last) if wanted <= last => Ok(Some(wanted)),
-        last => Err(Failure::new(format!("{wanted} is not there: the data ends with {}", last.unwrap_or_default()))),
+        last => Err(Failure::new(format!(
+            "transaction {wanted} is not in the data: the data ends with {}",
+            last.unwrap_or_default()
+        ))),
     }
 }
 
@@ -163,7 +169,7 @@ fn begin(args: &Backup, from: &Dirs, to: &Dirs, attempts: u32) -> Result<Copied,
                 if attempt == attempts {
                     return Err(failure);
                 }
-                tracing::debug!(why = failure.text, attempt, "the folder changed under the copy: once more");
+                tracing::debug!(why = failure.text, attempt, "the data directory changed during the backup; retrying");
                 std::thread::sleep(PAUSE);
             }
         }
@@ -191,7 +197,8 @@ fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<Copied, Failure> {
     let end = target(args, from)?.unwrap_or(base.zxid).max(base.zxid);
     if seen > end {
         return Err(Failure::new(format!(
-            "{}: {} holds changes up to {seen}, but the logs, as far as they are committed, end with {end}. See oxkeeper doctor",
+            "{}: {} holds changes up to {seen}, but the logs, as far as they are committed, end with {end}. Run \
+             oxkeeper doctor",
             from.snapshots.display(),
             base.name
         )));
@@ -210,7 +217,7 @@ pub fn base_for(from: &Dirs, zxid: Zxid) -> Result<SnapshotName, Failure> {
     base_snapshot(&RealDisk, from, &snapshots, zxid).map_err(|why| {
         let oldest =
             snapshots.last().map_or_else(|| "there is none".to_owned(), |name| format!("the oldest is {}", name.name));
-        Failure::new(format!("{}: nothing leads to {zxid}: {why} ({oldest})", from.snapshots.display()))
+        Failure::new(format!("{}: no snapshot leads to {zxid}: {why} ({oldest})", from.snapshots.display()))
     })
 }
 
@@ -228,7 +235,7 @@ pub fn newest(from: &Dirs) -> Result<(SnapshotName, Zxid), Failure> {
             return Ok((name, seen.0.max(ended)));
         }
     }
-    Err(Failure::new(format!("{}: there is no whole snapshot to begin with", from.snapshots.display())))
+    Err(Failure::new(format!("{}: there is no valid snapshot to start from", from.snapshots.display())))
 }
 
 /// Remembers the latest change of any node.
@@ -252,12 +259,15 @@ fn go_on(args: &Backup, from: &Dirs, to: &Dirs, manifest: &Manifest) -> Result<C
     let mut copied = Copied::resume(to)?;
     let promised = manifest.zxid()?;
     if copied.zxid < promised {
-        let why = "the backup ends before the transaction that it names: it is damaged";
+        let why = "the backup is damaged: it ends before the transaction in its manifest";
         return Err(Failure::new(format!("{}: {why} ({} before {promised})", args.backup.display(), copied.zxid)));
     }
     match target(args, from)? {
         Some(end) if end < copied.zxid => {
-            complain(&format!("the backup holds {} already, which is behind {end}: nothing to copy", copied.zxid));
+            complain(&format!(
+                "the backup already contains {}, which is later than {end}: nothing to copy",
+                copied.zxid
+            ));
         }
         Some(end) => drop(copied.follow(from, end)?),
         None => {}
@@ -277,11 +287,11 @@ fn write_manifest(copied: &Copied, from: &Dirs, backup: &Path) -> Result<Manifes
 }
 
 fn tell(backup: &Path, manifest: &Manifest, differences: Option<String>, out: &mut Output) -> Result<(), Failure> {
-    let made = manifest.last_time_ms.map_or_else(String::new, |ms| format!(", made {}", rfc3339(ms)));
+    let made = manifest.last_time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
     let proof = match differences {
         Some(differences) => differences,
         None if manifest.digest_proven => "the server logged the same digest".into(),
-        None => "the log names no digest to compare".into(),
+        None => "the log has no digest to compare".into(),
     };
     writeln!(
         out,

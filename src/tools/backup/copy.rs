@@ -54,7 +54,7 @@ impl Copied {
         let file = RealDisk.open(&target).map_err(StoreError::io(&target, "open the snapshot"))?;
         let stream = Decompress::new(FileStream::new(Arc::new(file), 0), base.compression);
         read_snapshot(stream, base.zxid, &mut replay)
-            .map_err(|why| Failure::new(format!("{}: the copy is not whole: {why}", target.display())))?;
+            .map_err(|why| Failure::new(format!("{}: the copied snapshot is invalid: {why}", target.display())))?;
         Ok(Copied {
             dirs: to.clone(),
             replay,
@@ -125,8 +125,8 @@ impl Copied {
             }
             if record.zxid > self.zxid.next() && self.zxid < known_from {
                 return Err(Failure::new(format!(
-                    "the logs go on with {}, and no snapshot is left that tells whether anything came between {} and that: begin a new \
-                     backup",
+                    "the logs continue with {}, and no snapshot is left that shows whether transactions after {} are \
+                     missing: begin a new backup",
                     record.zxid, self.zxid
                 )));
             }
@@ -168,8 +168,8 @@ impl Copied {
             Some((last, same)) if *last == zxid && same == body => Ok(()),
             Some((last, _)) if zxid > *last => Err(gone(zxid, *last)),
             _ => Err(Failure::new(format!(
-                "transaction {zxid} is another one there: it is the history of another server, or the end of this one was \
-                 taken back. Begin a new backup"
+                "transaction {zxid} differs from the one in the backup: the data belongs to another server, or a \
+                 TRUNC sync has changed its history. Begin a new backup"
             ))),
         }
     }
@@ -204,7 +204,8 @@ impl Copied {
         let (digest, expected) = (found.replay.tree.digest(), self.replay.tree.digest());
         if (found.zxid, digest) != (self.zxid, expected) {
             return Err(Failure::new(format!(
-                "{}: what was written reads as {} with digest {digest:#x}, not {} with {expected:#x}: is the disk sound?",
+                "{}: the written files read back as {} with digest {digest:#x}, not {} with {expected:#x}: check the \
+                 disk",
                 self.dirs.snapshots.display(),
                 found.zxid,
                 self.zxid
@@ -235,7 +236,8 @@ impl Copies {
 
 fn not_led_up_to(copy: Zxid, last: Zxid) -> Failure {
     Failure::new(format!(
-        "the snapshot of {copy} came as a copy from another server, and no log leads from {last} up to it: begin a new backup"
+        "the snapshot of {copy} came from a SNAP sync or a restore, and no log leads from {last} up to it: begin a \
+         new backup"
     ))
 }
 
@@ -246,7 +248,7 @@ fn options() -> LogOptions {
 
 fn gone(first: Zxid, last: Zxid) -> Failure {
     Failure::new(format!(
-        "the logs begin with {first}, and what follows {last} is not there any more: begin a new backup"
+        "the logs begin with {first}, and the transactions after {last} have been purged: begin a new backup"
     ))
 }
 

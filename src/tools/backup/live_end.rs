@@ -114,6 +114,6 @@ pub fn committed_by(server: &str) -> Result<Zxid, Failure> {
     };
     let answer = ask().map_err(|error| failed(error.to_string()))?;
     let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: "));
-    let zxid = zxid.ok_or_else(|| failed(format!("it says {:?}", answer.lines().next().unwrap_or_default())))?;
+    let zxid = zxid.ok_or_else(|| failed(format!("it answered {:?}", answer.lines().next().unwrap_or_default())))?;
     crate::tools::parse_zxid(zxid.trim()).map_err(failed)
 }

@@ -72,10 +72,10 @@ impl Manifest {
             Err(error) => return Err(Failure::new(format!("{}: cannot read: {error}", path.display()))),
         };
         let manifest: Manifest = serde_json::from_slice(&bytes)
-            .map_err(|error| Failure::new(format!("{}: not the file of a backup: {error}", path.display())))?;
+            .map_err(|error| Failure::new(format!("{}: not a valid backup manifest: {error}", path.display())))?;
         if manifest.format != FORMAT {
             let why = "it was written by another version";
-            return Err(Failure::new(format!("{}: form {}: {why}", path.display(), manifest.format)));
+            return Err(Failure::new(format!("{}: manifest format {}: {why}", path.display(), manifest.format)));
         }
         manifest.zxid()?;
         Ok(Some(manifest))

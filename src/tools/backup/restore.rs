@@ -25,25 +25,25 @@ const UNFINISHED: &str = "unfinished-restore";
 /// Arguments of `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The backup, or any data folder, or the zoo.cfg that names it; or a single snapshot, as the admin server sends it.
+    /// A backup, a data directory, a zoo.cfg that names one, or a single snapshot from the admin server.
     backup: PathBuf,
-    /// The data folder to make (dataDir), or the zoo.cfg that names it, and dataLogDir where there is one. There must be no data in either.
+    /// The data directory to create (dataDir), or a zoo.cfg that names dataDir and dataLogDir. They must not contain data.
     dir: PathBuf,
-    /// The folder of the logs to make, where it shall be another one (dataLogDir).
+    /// The directory for the restored transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
     log_dir: Option<PathBuf>,
-    /// The folder of the logs to read, where a data folder has them in another one (its dataLogDir).
+    /// The directory of the transaction logs of the source, if it is separate (its dataLogDir).
     #[arg(long)]
     from_log_dir: Option<PathBuf>,
-    /// The last transaction, such as 0x1f or 31, or the one before it where there is none of this number; otherwise all
-    /// that the backup holds.
+    /// The last transaction to restore, such as 0x1f or 31, or the one before it if this zxid does not exist. Default: all
+    /// transactions.
     #[arg(long, value_parser = parse_zxid)]
     zxid: Option<Zxid>,
-    /// The time: transactions made later are left out. RFC 3339, such as 2026-11-22T08:50:20Z, or ms since 1970.
+    /// Leave out transactions after this time: RFC 3339, such as 2026-11-22T08:50:20Z, or ms since 1970.
     #[arg(long, value_parser = parse_time, conflicts_with = "zxid")]
     time: Option<i64>,
-    /// Begin a new ensemble with this data: epochs as the data has them, no promise to an old leader is kept. The same
-    /// folder belongs onto every member. Sequence counters, sessions and all nodes stay as they were.
+    /// Start a new ensemble from this data: reset the epochs to that of the last transaction. Restore the same data on every
+    /// member. Znodes, sessions and sequence counters are unchanged.
     #[arg(long)]
     new_ensemble: bool,
 }
@@ -78,7 +78,7 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
         let _ = std::fs::remove_dir(dir);
     }
     let copied = made?;
-    let made = copied.time_ms.map_or_else(String::new, |ms| format!(", made {}", rfc3339(ms)));
+    let made = copied.time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
     let (nodes, digest) = (copied.nodes(), copied.replay.tree.digest());
     writeln!(out, "{}: {}{made}: {nodes} nodes, digest {digest:#x}", data_dir.display(), copied.zxid)?;
     out.flush()?;
@@ -89,8 +89,9 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
         complain(&format!("Copy {to} onto every member of the new ensemble before the first of them starts"));
     } else if read_epoch(&RealDisk, &to, EpochFile::Current)?.is_some() {
         complain(
-            "This is the data of a member. While the others have later data, do not start it with them: empty the folder and \
-             let the member copy from them. If all are lost, use --new-ensemble",
+            "This is the data of a member of an ensemble. If the other members have later data, do not start it with \
+             them: empty its version-2 and let it synchronize with the leader. If all members have lost their data, \
+             use --new-ensemble",
         );
     }
     Ok(u8::from(copied.replay.digest_mismatches > 0))
@@ -110,7 +111,7 @@ struct Source {
 fn source(args: &RestoreArgs) -> Result<Source, Failure> {
     let from = folders(&args.backup, args.from_log_dir.as_deref())?;
     if !from.snapshots.is_dir() {
-        return Err(Failure::new(format!("{}: there is neither a backup nor a data folder", args.backup.display())));
+        return Err(Failure::new(format!("{}: there is neither a backup nor a data directory", args.backup.display())));
     }
     let manifest = if args.backup.is_dir() { Manifest::read(&args.backup)? } else { None };
     if manifest.is_none() {
@@ -144,19 +145,19 @@ fn single(args: &RestoreArgs) -> Result<Option<Source>, Failure> {
     }
     let failed = |why: &str| Failure::new(format!("{}: {why}", path.display()));
     if args.zxid.is_some() || args.time.is_some() {
-        return Err(failed("a single snapshot can be restored as a whole alone"));
+        return Err(failed("--zxid and --time do not apply to a single snapshot"));
     }
     let beside = folder_of(path);
     let from = Dirs { snapshots: beside.clone(), logs: beside };
     if args.from_log_dir.is_some() || !from.list_logs(&RealDisk)?.is_empty() {
-        return Err(failed("its logs complete it: name the folder that it is in"));
+        return Err(failed("this snapshot is complete only with its logs: name the directory that contains it"));
     }
     let stream = Decompress::new(FileStream::new(Arc::new(file), 0), compression);
     let summary = read_snapshot(stream, Zxid::ZERO, &mut Latest(Zxid::ZERO));
-    let summary = summary.map_err(|why| failed(&format!("not a whole snapshot: {why}")))?;
+    let summary = summary.map_err(|why| failed(&format!("not a valid snapshot: {why}")))?;
     let target = summary.last_zxid.or(summary.digest.map(|(zxid, _)| zxid));
     let base = target.and_then(|zxid| SnapshotName::parse(&format!("snapshot.{:x}{}", zxid.0, compression.suffix())));
-    let base = base.ok_or_else(|| failed("the snapshot does not say its last transaction"))?;
+    let base = base.ok_or_else(|| failed("the snapshot does not record its last transaction"))?;
     Ok(Some(Source { from, manifest: None, snapshot: path.clone(), target: base.zxid, base }))
 }
 
@@ -184,7 +185,7 @@ fn make(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<Copied, Failur
 fn put_in_place(made: &Dirs, to: &Dirs) -> Result<(), Failure> {
     for snapshots in [false, true] {
         for (from, to) in [(&made.logs, &to.logs), (&made.snapshots, &to.snapshots)] {
-            let failed = StoreError::io(to, "put the files in their place");
+            let failed = StoreError::io(to, "move the restored files into place");
             let moved = RealDisk.list(from).and_then(|names| {
                 let names = names.iter().filter(|name| SnapshotName::parse(name).is_some() == snapshots);
                 names.into_iter().try_for_each(|name| RealDisk.rename(&from.join(name), &to.join(name)))?;
@@ -203,7 +204,7 @@ fn refuse_used(to: &Dirs) -> Result<(), Failure> {
         let names = if dir.is_dir() { RealDisk.list(dir).unwrap_or_else(|_| vec!["?".into()]) } else { Vec::new() };
         // A watermark without logs is not data; the restore removes it.
         if let Some(name) = names.iter().find(|name| *name != WATERMARK) {
-            let why = format!("there is something in it ({name}): move it away first. Nothing was changed");
+            let why = format!("the directory is not empty ({name}): move its content away first. Nothing was changed");
             return Err(Failure::new(format!("{}: {why}", dir.display())));
         }
     }
@@ -220,7 +221,9 @@ fn target(args: &RestoreArgs, from: &Dirs) -> Result<Zxid, Failure> {
         return at_time(from, time_ms, last);
     }
     match args.zxid {
-        Some(zxid) if zxid > last => Err(Failure::new(format!("{zxid} is not there: the last transaction is {last}"))),
+        Some(zxid) if zxid > last => {
+            Err(Failure::new(format!("transaction {zxid} is not in the data: the last transaction is {last}")))
+        }
         Some(zxid) => Ok(zxid),
         None => Ok(last),
     }
@@ -259,7 +262,11 @@ fn at_time_behind(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<
         };
         if header.time_ms > time_ms {
             let why = || {
-                format!("{} is too early: what is known begins before {}", rfc3339(time_ms), rfc3339(header.time_ms))
+                format!(
+                    "{} is too early: the first transaction in the logs is from {}",
+                    rfc3339(time_ms),
+                    rfc3339(header.time_ms)
+                )
             };
             return Ok(if before == start && start > Zxid::ZERO { Err(Failure::new(why())) } else { Ok(before) });
         }
@@ -273,7 +280,7 @@ fn agree(manifest: &Manifest, copied: &Copied) -> Result<(), Failure> {
     let digest = format!("{:#x}", copied.replay.tree.digest());
     if manifest.zxid()? == copied.zxid && manifest.digest != digest {
         return Err(Failure::new(format!(
-            "the backup names the digest {} for {}, but its files lead to {digest}: it is damaged",
+            "the backup is damaged: its manifest has the digest {} for {}, but its files lead to {digest}",
             manifest.digest, manifest.zxid
         )));
     }

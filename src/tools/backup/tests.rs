@@ -160,7 +160,7 @@ fn a_snapshot_whose_walk_went_on_behind_the_end_of_the_logs_is_no_base() {
         std::fs::remove_file(folder.path().join("backup/version-2").join(older)).unwrap();
     }
     let refused = restore(folder.path(), "refused", &[]).unwrap_err();
-    assert!(refused.contains("0x376c: no whole snapshot is old enough"), "{refused}");
+    assert!(refused.contains("0x376c: no valid snapshot is old enough"), "{refused}");
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn a_backup_goes_on_with_the_same_history_alone() {
     let other = golden("era-3.8.4-upgraded");
     std::fs::rename(folder.path().join("backup"), other.path().join("backup")).unwrap();
     let (code, said) = back_up(other.path(), &[]);
-    assert!(code == 1 && said.contains("the history of another server"), "{said}");
+    assert!(code == 1 && said.contains("belongs to another server"), "{said}");
     assert!(
         before.iter().zip(contents(&other.path().join("backup"))).all(|((_, a), (_, b))| *a == b),
         "it was changed"
@@ -298,7 +298,7 @@ fn a_backup_whose_continuation_was_purged_says_so() {
         std::fs::remove_file(folder.path().join("data/version-2").join(gone)).unwrap();
     }
     let (code, said) = back_up(folder.path(), &[]);
-    assert!(code == 1 && said.contains("is not there any more: begin a new backup"), "{said}");
+    assert!(code == 1 && said.contains("have been purged: begin a new backup"), "{said}");
 }
 
 #[test]
@@ -345,15 +345,15 @@ fn nothing_that_is_there_is_written_over() {
     assert_eq!(back_up(folder.path(), &[]).0, 0);
     let before = contents(&folder.path().join("data"));
     let refused = restore(folder.path(), "data", &[]).unwrap_err();
-    assert!(refused.contains("move it away first"), "{refused}");
+    assert!(refused.contains("move its content away first"), "{refused}");
     let data = name(&folder.path().join("data"));
     let (code, _, complaint) = text(&["backup", &data, &data]);
-    assert!(code == 1 && complaint.contains("the server's own folder"), "{complaint}");
+    assert!(code == 1 && complaint.contains("the server's own data directory"), "{complaint}");
     let other = name(&folder.path().join("other"));
     std::fs::create_dir(&other).unwrap();
     std::fs::write(format!("{other}/letters"), "dear").unwrap();
     let (code, _, complaint) = text(&["backup", &data, &other]);
-    assert!(code == 1 && complaint.contains("it is no backup"), "{complaint}");
+    assert!(code == 1 && complaint.contains("is not a backup"), "{complaint}");
     assert!(before == contents(&folder.path().join("data")));
 }
 
@@ -368,7 +368,7 @@ fn a_configuration_says_where_a_restore_goes_and_both_folders_must_be_empty() {
     std::fs::create_dir_all(path("logs/version-2")).unwrap();
     std::fs::copy(path("data/version-2/log.2d"), path("logs/version-2/log.2d")).unwrap();
     let (code, _, complaint) = text(&["restore", &backup, &config]);
-    assert!(code == 1 && complaint.contains("move it away first") && !path("new").exists(), "{complaint}");
+    assert!(code == 1 && complaint.contains("move its content away first") && !path("new").exists(), "{complaint}");
     std::fs::remove_file(path("logs/version-2/log.2d")).unwrap();
     let (code, printed, complaint) = text(&["restore", &backup, &config]);
     assert!(code == 0 && printed.contains("new: 0x8e"), "{printed}{complaint}");
@@ -432,11 +432,11 @@ fn logs_from_before_a_copy_do_not_lead_past_it() {
     std::fs::remove_file(folder.path().join("data/version-2/log.200000001")).unwrap();
     let before = contents(&folder.path().join("backup"));
     let (code, said) = back_up(folder.path(), &[]);
-    assert!(code == 1 && said.contains("0x200000006 came as a copy"), "{said}");
+    assert!(code == 1 && said.contains("0x200000006 came from a SNAP sync"), "{said}");
     assert_eq!(before.len(), contents(&folder.path().join("backup")).len());
     let to = name(&folder.path().join("restored"));
     let (code, _, complaint) = text(&["restore", &data, &to, "--time", missing["time"].as_str().unwrap()]);
-    assert!(code == 1 && complaint.contains("is too early: what is known begins"), "{complaint}");
+    assert!(code == 1 && complaint.contains("is too early: the first transaction"), "{complaint}");
     assert_eq!(text(&["restore", &data, &to]).0, 0);
 }
 
@@ -451,7 +451,7 @@ fn a_backup_does_not_go_on_to_another_epoch_from_before_the_oldest_snapshot() {
     }
     std::fs::rename(data.join("snapshot.200000006"), data.join("snapshot.300000000")).unwrap();
     let (code, said) = back_up(folder.path(), &[]);
-    assert!(code == 1 && said.contains("the logs go on with 0x300000001"), "{said}");
+    assert!(code == 1 && said.contains("the logs continue with 0x300000001"), "{said}");
     assert_eq!(manifest(folder.path())["zxid"], "0x100000400");
 }
 
@@ -465,14 +465,14 @@ fn a_single_snapshot_can_begin_a_new_ensemble() {
         let folder = golden(case);
         let snapshot = folder.path().join("data/version-2").join(snapshot);
         let (code, _, refused) = text(&["restore", &name(&snapshot), &name(&folder.path().join("new"))]);
-        assert!(code != 0 && refused.contains("its logs complete it"), "{refused}");
+        assert!(code != 0 && refused.contains("complete only with its logs"), "{refused}");
         std::fs::rename(snapshot, folder.path().join("backup")).unwrap();
         let restored = restore(folder.path(), "new", &["--new-ensemble"]).unwrap();
         assert_eq!(restored.0, zxid);
         let (code, printed, _) = text(&["doctor", &name(&folder.path().join("new"))]);
         assert!(code == 0 && printed.contains(made), "{printed}");
         let refused = restore(folder.path(), "then", &["--zxid", "1"]).unwrap_err();
-        assert!(refused.contains("as a whole"), "{refused}");
+        assert!(refused.contains("do not apply to a single snapshot"), "{refused}");
     }
 }
 

@@ -14,9 +14,9 @@ use crate::tools::output::{Failure, Output, complain, rfc3339};
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct Verify {
-    /// The backup.
+    /// The backup directory.
     backup: PathBuf,
-    /// One JSON object.
+    /// Print one JSON object.
     #[arg(long)]
     json: bool,
 }
@@ -27,18 +27,25 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
     let manifest = manifest.ok_or_else(|| {
         Failure::with_code(
             2,
-            format!("{}: there is no backup.json: not a backup, or one that was never finished", args.backup.display()),
+            format!(
+                "{}: there is no backup.json: this is not a backup, or it was never finished",
+                args.backup.display()
+            ),
         )
     })?;
     let found = folders(&args.backup, None).and_then(|dirs| Copied::resume(&dirs)).map_err(Failure::at_risk)?;
     let digest = format!("{:#x}", found.replay.tree.digest());
     let promised = manifest.zxid().map_err(Failure::at_risk)?;
     if found.zxid < promised {
-        let text = format!("{}: ends with {}, before {promised}, which it names", args.backup.display(), found.zxid);
+        let text = format!("{}: ends with {}, but its manifest says {promised}", args.backup.display(), found.zxid);
         return Err(Failure::with_code(2, text));
     }
     if found.zxid == promised && digest != manifest.digest {
-        let text = format!("{}: leads to the digest {digest}, but names {}", args.backup.display(), manifest.digest);
+        let text = format!(
+            "{}: leads to the digest {digest}, but its manifest says {}",
+            args.backup.display(),
+            manifest.digest
+        );
         return Err(Failure::with_code(2, text));
     }
     let mismatches = found.replay.digest_mismatches;
@@ -52,7 +59,7 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
         });
         writeln!(out, "{report}")?;
     } else {
-        let made = made.map_or_else(String::new, |made| format!(", made {made}"));
+        let made = made.map_or_else(String::new, |made| format!(", written {made}"));
         let verdict = if mismatches == 0 { "intact" } else { "digests differ" };
         writeln!(
             out,

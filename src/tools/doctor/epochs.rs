@@ -24,8 +24,10 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
             }
             if accepted.is_some() != current.is_some() {
                 let missing = if accepted.is_some() { "currentEpoch" } else { "acceptedEpoch" };
-                let text = format!("{missing} is missing: the next start makes it of the data, epoch {of_data}");
-                let remedy = "A member that forgets a promise can follow two leaders: if it was lost, let it copy from the others";
+                let text =
+                    format!("{missing} is missing: the next start recreates it from the data, with epoch {of_data}");
+                let remedy = "A member that forgets its accepted epoch can follow two leaders: if the file was lost, empty the \
+                     member and let it synchronize with the leader";
                 report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
             }
         }
@@ -34,8 +36,8 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     if let Ok(text) = std::fs::read_to_string(&my_id)
         && text.lines().next().unwrap_or_default().trim().parse::<u64>().is_err()
     {
-        let text = format!("{}: the first line is no number", my_id.display());
-        report.findings.push(Finding::new(Level::Warning, text).remedy("Write this member's number into it"));
+        let text = format!("{}: the first line is not a number", my_id.display());
+        report.findings.push(Finding::new(Level::Warning, text).remedy("Write this member's server id into it"));
     }
     Ok(())
 }
@@ -45,11 +47,12 @@ fn behind(dirs: &Dirs, current: i64, of_data: i64, settled: i64) -> Finding {
     let text = format!("currentEpoch says {current}, the data is of epoch {of_data}");
     let pending = ["currentEpoch.tmp", "updatingEpoch"].into_iter().find(|name| dirs.snapshots.join(name).is_file());
     match pending {
-        Some(name) => Finding::new(Level::Warning, format!("{text}; {name} lets the next start go on")),
+        Some(name) => Finding::new(Level::Warning, format!("{text}; {name} lets the next start continue")),
         None => {
-            let why = "the member stopped while it got in step with a leader";
-            let who = format!("Oxkeeper starts with epoch {settled}, Apache's server refuses");
-            let remedy = "Nothing for Oxkeeper, whose next start puts it right, for Apache's server as well";
+            let why = "the member stopped while it was synchronizing with a leader";
+            let who = format!("Oxkeeper starts with epoch {settled}, Apache ZooKeeper refuses");
+            let remedy = "No action is needed for Oxkeeper. Its next start corrects the file, after which Apache ZooKeeper \
+                 starts too";
             Finding::new(Level::Warning, format!("{text}: {why}. {who}")).remedy(remedy)
         }
     }

@@ -31,12 +31,12 @@ const ZXID_COUNTER_NEAR: u32 = 0xf000_0000;
 /// Arguments.
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// The data folder: dataDir, its version-2, or the zoo.cfg that names it.
+    /// The data directory: dataDir, its version-2, or the zoo.cfg that names it.
     dir: PathBuf,
-    /// The folder of the logs, where it is another one (dataLogDir).
+    /// The directory of the transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
     log_dir: Option<PathBuf>,
-    /// One JSON object.
+    /// Print one JSON object.
     #[arg(long)]
     json: bool,
 }
@@ -55,7 +55,7 @@ pub fn run(args: &Doctor, out: &mut Output) -> Result<u8, Failure> {
 fn examined(args: &Doctor) -> Result<Report, Failure> {
     for dir in [Some(&args.dir), args.log_dir.as_ref()].into_iter().flatten() {
         if !is_there(dir)? {
-            return Err(Failure::new(format!("{}: there is no such folder", dir.display())));
+            return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
         }
     }
     diagnose(&super::folders(&args.dir, args.log_dir.as_deref())?)
@@ -91,9 +91,9 @@ fn list_logs(dirs: &Dirs) -> Result<Vec<LogName>, Failure> {
 
 fn empty(dirs: &Dirs) -> Finding {
     let marker = if dirs.may_initialize(&RealDisk) { " (the file initialize allows it)" } else { "" };
-    let text = format!("there is no data: a server begins a new database here{marker}");
+    let text = format!("there is no data: a server creates a new database here{marker}");
     let remedy = if marker.is_empty() {
-        "With db.autocreate=false it waits for the file initialize: oxkeeper init makes it"
+        "With db.autocreate=false it needs the file initialize, which oxkeeper init creates"
     } else {
         ""
     };
@@ -110,7 +110,8 @@ fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
         for (dir, prefix, what) in [(&dirs.logs, "snapshot.", "snapshots"), (&dirs.snapshots, "log.", "logs")] {
             if let Some(name) = list(dir)?.into_iter().find(|name| name.starts_with(prefix)) {
                 let text = format!(
-                    "{}: {name}: the folder holds {what} that belong into the other; no server starts",
+                    "{}: {name}: the directory contains {what}, which belong in the other data directory; a server \
+                     refuses to start",
                     dir.display()
                 );
                 let remedy = "Check whether dataDir and dataLogDir are swapped; if not, move these files over";
@@ -126,30 +127,30 @@ fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
     for name in all {
         let (text, remedy) = if name.starts_with("snapshot.") && name.ends_with(".tmp") {
             (
-                "an unfinished snapshot: servers here do not read it, Apache's try to",
+                "an unfinished snapshot: Oxkeeper ignores it, but Apache ZooKeeper tries to read it",
                 "Remove it, or let oxkeeper purge do it",
             )
         } else if name.starts_with("unfinished-snapshot.") {
             ("an unfinished snapshot: no server reads it", "Remove it, or let oxkeeper purge do it")
         } else if name.starts_with("given-up-log.") {
             (
-                "a log as it was before a start gave up records in it",
-                "Remove it once you are sure that nothing is missed",
+                "a copy of a log, made before a start truncated records from it",
+                "Remove it once you are sure that no data is missing",
             )
         } else if name.starts_with(SUPERSEDED) {
             (
-                "what a copy of the leader's data has replaced, or what was taken back (cut)",
+                "data that a SNAP sync replaced, or that a TRUNC sync removed (superseded-cut-*)",
                 "Remove it once you are sure that the ensemble has all its data, or let oxkeeper purge do it later",
             )
         } else if odd_suffix(&name) {
             (
-                "a log or snapshot by its name with something behind it: servers may read it as one more",
+                "the name of a log or snapshot with an extra suffix: a server may read the file as data",
                 "Move it elsewhere",
             )
         } else if (name.starts_with("log") && LogName::parse(&name).is_none())
             || (name.starts_with("snapshot") && SnapshotName::parse(&name).is_none())
         {
-            ("not the name of a log or a snapshot: servers do not look at it", "Move it elsewhere if it is not yours")
+            ("not a valid name for a log or snapshot: servers ignore it", "Move it out of the data directory")
         } else {
             continue;
         };
@@ -175,9 +176,10 @@ fn odd_suffix(name: &str) -> bool {
 fn start(dirs: &Dirs, report: &mut Report) {
     let mut replay = Replay::new(Tree::new(OWNERS, true));
     let result = match [&dirs.snapshots, &dirs.logs].into_iter().find(|dir| !dir.is_dir()) {
-        Some(dir) => {
-            Err(StoreError::Folder { path: dir.clone(), why: "the folder is missing, and the other is there".into() })
-        }
+        Some(dir) => Err(StoreError::Folder {
+            path: dir.clone(),
+            why: "this data directory is missing, but the other one exists".into(),
+        }),
         None => examine(&RealDisk, dirs, &RecoverOptions::default(), &mut replay),
     };
     match result {
@@ -205,7 +207,7 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
     let base = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |(name, _)| name.zxid);
     relieve(base, report);
     for (at, (name, why)) in recovered.skipped.iter().enumerate() {
-        let text = format!("{name} cannot be used ({why}); an older snapshot and the logs behind it hold everything");
+        let text = format!("{name} cannot be used ({why}); an older snapshot and the logs after it contain all data");
         let remedy = "Remove the file, or keep it aside for analysis; the next snapshot takes its place";
         // Apache's server writes snapshots in place: the newest may be in the making.
         let sort = if at == 0 { Sort::Unfinished } else { Sort::Fault };
@@ -214,13 +216,13 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
     for end in &recovered.ends {
         let path = end.path.file_name().unwrap_or_default().to_string_lossy();
         let apache =
-            if end.blocks_original { "; Apache's server refuses to start over it, Oxkeeper cuts it off" } else { "" };
+            if end.blocks_original { "; Apache ZooKeeper refuses to start on it, Oxkeeper truncates it" } else { "" };
         let text = format!("{path}: offset {}: {}: {TORN_TAIL}{apache}", end.offset, end.what);
-        let remedy = "Nothing: the next start goes on behind the last good record";
+        let remedy = "No action is needed: the next start continues after the last valid record";
         report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).sort(Sort::Unfinished));
     }
     if recovered.backwards > 0 {
-        let text = format!("{} transactions come behind later ones in the logs", recovered.backwards);
+        let text = format!("{} transactions are out of order in the logs", recovered.backwards);
         report
             .findings
             .push(Finding::new(Level::Warning, text).remedy("Compare this server's tree with another member's"));
@@ -228,21 +230,24 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
     behind_the_walk(&recovered, report);
     unknown_to_the_logs(&recovered, report);
     if report.logs.is_empty() {
-        let text = format!("there is a snapshot of {base}, and no log at all: what was written after it is not here");
+        let text = format!("there is a snapshot of {base}, but no log at all: any later writes are missing");
         let elsewhere = if report.dirs.logs == report.dirs.snapshots {
             super::no_log("--log-dir")
         } else {
-            "put the logs back".into()
+            "restore the logs".into()
         };
-        let remedy = format!("As it should be right after a copy from a leader or a restore; otherwise {elsewhere}");
+        let remedy = format!("This is normal right after a SNAP sync or a restore; otherwise {elsewhere}");
         // So looks a member that has just got its copy, and a standalone server to which nobody has written.
         let member = is_member(&report.dirs);
         let fresh = if base > Zxid::ZERO { member && report.snapshots.len() == 1 } else { !member };
         report.findings.push(Finding::new(if fresh { Level::Fine } else { Level::Warning }, text).remedy(remedy));
     }
     if recovered.snapshot.as_ref().is_some_and(|(_, summary)| summary.digest.is_none() && summary.last_zxid.is_some()) {
-        let text = "the newest snapshot was written with digest.enabled=false: Apache's server reads it with that setting alone";
-        report.findings.push(Finding::new(Level::Warning, text).remedy("Nothing for Oxkeeper, which reads either"));
+        let text = "the newest snapshot was written with digest.enabled=false: Apache ZooKeeper can read it only with that \
+             setting";
+        report.findings.push(
+            Finding::new(Level::Warning, text).remedy("No action is needed for Oxkeeper, which reads both formats"),
+        );
     }
     tree(&recovered, replay, report);
 }
@@ -263,11 +268,11 @@ fn relieve(base: Zxid, report: &mut Report) {
                 && member
             {
                 finding.text = format!(
-                    "goes on behind {}, and older logs end with {before}: as after a copy from a leader, or a log is lost; no \
-                     start needs it",
+                    "continues after {}, but the older logs end with {before}: this is normal after a SNAP sync, \
+                     otherwise a log was lost; a start does not need the missing transactions",
                     copy.name
                 );
-                finding.remedy = "Nothing; the next purge removes what is older".into();
+                finding.remedy = "No action is needed; the next purge removes the older files".into();
             } else if at < needed {
                 finding.text += "; no start needs this file, but older snapshots cannot be used without it";
                 finding.remedy = "Let oxkeeper purge remove it with the snapshots it belongs to".into();
@@ -283,19 +288,20 @@ fn behind_the_walk(recovered: &Recovered, report: &mut Report) {
     let last = recovered.last_zxid;
     if seen.latest > last {
         let text = format!(
-            "{} holds changes up to {}, but the logs end with {last}: transactions between are there in part",
+            "{} holds changes up to {}, but the logs end with {last}: the transactions in between are applied only in \
+             part",
             name.name, seen.latest
         );
-        let remedy = "Put the missing logs back, or let the member copy from the others";
+        let remedy = "Restore the missing logs, or empty the member and let it synchronize with the leader";
         report.findings.push(Finding::new(Level::Risk, text).remedy(remedy));
     } else if let Some(ended) = summary.seen().filter(|ended| *ended > last) {
         let text = format!(
             "{} was finished at {ended}, but the logs end with {last}; no change of a node is missing",
             name.name
         );
-        report.findings.push(
-            Finding::new(Level::Warning, text).remedy("Compare the sessions and access lists with another member's"),
-        );
+        report
+            .findings
+            .push(Finding::new(Level::Warning, text).remedy("Compare the sessions and ACLs with another member's"));
     }
 }
 
@@ -313,10 +319,12 @@ fn unknown_to_the_logs(recovered: &Recovered, report: &mut Report) {
             continue;
         }
         let text = format!(
-            "{} holds changes up to {}, which no log has: logs are lost, or transactions that were taken back have come back",
+            "{} holds changes up to {}, which no log has: logs were lost, or transactions that a TRUNC sync removed \
+             have reappeared",
             snapshot.name, snapshot.latest
         );
-        let remedy = "A member: empty it and let it copy from the others. A standalone server: compare with a backup";
+        let remedy = "On a member of an ensemble, empty version-2 and let it synchronize with the leader. On a standalone \
+             server, compare with a backup";
         found.push(Finding::new(Level::Risk, text).remedy(remedy));
     }
     report.findings.extend(found);
@@ -325,17 +333,17 @@ fn unknown_to_the_logs(recovered: &Recovered, report: &mut Report) {
 /// The state that a server would serve.
 fn tree(recovered: &Recovered, mut replay: Replay, report: &mut Report) {
     for path in replay.tree.restore_done() {
-        let text = format!("{path}: its access list is lost: only a super user may use the node");
-        report.findings.push(Finding::new(Level::Risk, text).remedy("Set the list anew, as a super user"));
+        let text = format!("{path}: its ACL is missing: only a super user can access the znode");
+        report.findings.push(Finding::new(Level::Risk, text).remedy("Set a new ACL as a super user"));
     }
     if replay.digest_mismatches > 0 {
         let first = replay.first_mismatch.unwrap_or_default();
         let text = format!(
-            "after {} transactions, first {first}, the tree's digest is not the one that the log says",
+            "digest mismatch after {} transactions, first after {first}; healthy Java servers also produce this kind, \
+             and a server starts",
             replay.digest_mismatches
         );
-        let remedy =
-            "Compare this server's tree with another member's; a snapshot of Apache's under load can be a false alarm";
+        let remedy = "To be sure, compare this server's tree with another member's (oxkeeper snapshot compare)";
         report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
     }
     let last = recovered.last_zxid;
@@ -348,8 +356,10 @@ fn tree(recovered: &Recovered, mut replay: Replay, report: &mut Report) {
         );
     }
     for (path, children) in exhausted(&replay.tree) {
-        let text = format!("{path}: the counter of sequence nodes is at its end ({children}): the next one fails");
-        report.findings.push(Finding::new(Level::Warning, text).remedy("Use another parent for sequence nodes"));
+        let text = format!(
+            "{path}: the counter for sequential nodes is exhausted ({children}): the next sequential create fails"
+        );
+        report.findings.push(Finding::new(Level::Warning, text).remedy("Use another parent for sequential nodes"));
     }
     let orphans = replay.tree.orphaned_sessions();
     if !orphans.is_empty() {
@@ -358,8 +368,8 @@ fn tree(recovered: &Recovered, mut replay: Replay, report: &mut Report) {
         report.findings.push(Finding::new(Level::Fine, text));
     }
     if replay.tree.ttls().next().is_some() {
-        let text = "there are TTL nodes: without extendedTypesEnabled=true they never end, and a standalone server of Apache's removes \
-                    them at its start";
+        let text = "there are TTL nodes: without extendedTypesEnabled=true they never expire, and a standalone Java server \
+             removes them at startup";
         report.findings.push(Finding::new(Level::Fine, text));
     }
     report.safe = Some(last);

@@ -140,8 +140,8 @@ impl Report {
         writeln!(out, "snapshots in {}", self.dirs.snapshots.display())?;
         for snapshot in &self.snapshots {
             let state = match &snapshot.bad {
-                None => format!("whole, {} nodes", snapshot.nodes),
-                Some(why) => format!("not whole: {why}"),
+                None => format!("valid, {} nodes", snapshot.nodes),
+                Some(why) => format!("invalid: {why}"),
             };
             writeln!(out, "  {:<28} {:>12} bytes  {state}", snapshot.name, snapshot.bytes)?;
         }
@@ -166,18 +166,18 @@ impl Report {
             let when = self
                 .last_time_ms()
                 .filter(|_| self.state.is_some())
-                .map_or_else(String::new, |ms| format!(", made {}", rfc3339(ms)));
+                .map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
             let proof = match &self.state {
                 Some(state) if state.digest_proven => {
-                    "; checksums agree, there is no gap, and the log names the same digest"
+                    "; checksums match, there is no gap, and the digest matches the logged one"
                 }
-                Some(_) => "; checksums agree, and there is no gap",
-                None => "; what is behind it is not",
+                Some(_) => "; checksums match, and there is no gap",
+                None => "; later transactions are not",
             };
             writeln!(out, "provably safe up to {safe}{when}{proof}")?;
         }
         if let Some(held) = &self.held_by {
-            writeln!(out, "a server holds the folder ({held}): what it writes meanwhile may look unfinished")?;
+            writeln!(out, "a server is using the directory ({held}): files that it is writing may look incomplete")?;
         }
         for finding in self.all() {
             let word = if finding.level == Level::Fine { "note" } else { finding.level.word() };

@@ -55,7 +55,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
     (
         0,
         &["empty-autocreate", "empty-noautocreate", "empty-noautocreate-initialize"],
-        "a server begins a new database here",
+        "a server creates a new database here",
         "nothing can be at risk where nothing is; the setting db.autocreate is not in the folder",
     ),
     (0, &["log-flip-version", "log-flip-dbid"], "", "no server looks at these fields, and every record is unchanged"),
@@ -75,7 +75,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
     (
         1,
         &["kinds-closetxn-off"],
-        "digest is not the one",
+        "digest mismatch",
         "an early digest of a fuzzy snapshot, a known false alarm; still not what the log says",
     ),
     (
@@ -87,7 +87,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
     (
         1,
         &["seq-overflow"],
-        "/wrap: the counter of sequence nodes is at its end",
+        "/wrap: the counter for sequential nodes is exhausted",
         "nothing is lost, but the next sequence node fails",
     ),
     (1, &["log-empty-tail"], "the file is empty", "a crash at the creation of a file; nothing was in it"),
@@ -105,7 +105,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
         "the file ends inside its last record",
     ),
     (1, &["log-flip-old"], "no start needs this file", "damage in a log that is older than every start"),
-    (1, &["log-garbage-name"], "servers do not look at it", "names that only look like ours"),
+    (1, &["log-garbage-name"], "servers ignore it", "names that only look like ours"),
     (1, &["logs-none"], "no log at all", "a server starts, and nobody knows what came after the snapshot"),
     (
         1,
@@ -159,7 +159,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
     (
         2,
         &["log-missing-middle", "log-prefix-lost"],
-        "those between are missing",
+        "in between are missing",
         "transactions behind the snapshot are gone",
     ),
     (2, &["swapped-datalogdir"], "swapped", "no server starts"),
@@ -292,10 +292,10 @@ fn what_cannot_be_looked_at_is_not_healthy() {
 fn epochs_are_held_against_the_data() {
     for (accepted, current, more, code, word) in [
         (Some("5"), Some("4"), None, 0, ""),
-        (Some("4"), Some("3"), None, 1, "Oxkeeper starts with epoch 4, Apache's server refuses"),
+        (Some("4"), Some("3"), None, 1, "Oxkeeper starts with epoch 4, Apache ZooKeeper refuses"),
         (Some("3"), Some("3"), None, 2, "the current epoch, 3, is older than the last zxid"),
         (Some("3"), Some("3"), Some("currentEpoch.tmp"), 2, "the accepted epoch, 3, is less than the current epoch, 4"),
-        (Some("4"), Some("3"), Some("currentEpoch.tmp"), 1, "currentEpoch.tmp lets the next start go on"),
+        (Some("4"), Some("3"), Some("currentEpoch.tmp"), 1, "currentEpoch.tmp lets the next start continue"),
         (Some("4"), Some("5"), None, 2, "the accepted epoch, 4, is less than the current epoch, 5"),
         (Some("x"), Some("4"), None, 2, "refuses to start"),
         (None, Some("4"), None, 1, "acceptedEpoch is missing"),
@@ -341,7 +341,7 @@ fn a_member_that_got_a_copy_is_told_so() {
         std::fs::write(files.join(epoch), "0").unwrap();
     }
     let (code, printed) = doctor(folder.path(), false);
-    assert!(code == 1 && printed.contains("as after a copy from a leader"), "{printed}");
+    assert!(code == 1 && printed.contains("normal after a SNAP sync"), "{printed}");
 }
 
 #[test]
@@ -370,7 +370,7 @@ fn a_folder_that_a_server_holds_is_looked_at_and_said_to_be_held() {
     let folder = golden("small");
     let lock = FolderLock::take(&Dirs::new(&folder.path().join("data"), None)).unwrap();
     let (code, printed) = doctor(folder.path(), false);
-    assert!(code == 0 && printed.contains("a server holds the folder"), "{printed}");
+    assert!(code == 0 && printed.contains("a server is using the directory"), "{printed}");
     // What it writes at this moment is no reason for a warning.
     std::fs::write(folder.path().join("data/version-2/unfinished-snapshot.ff.tmp"), b"ZKSN").unwrap();
     std::fs::write(folder.path().join("data/version-2/log.fff"), b"").unwrap();
@@ -380,5 +380,5 @@ fn a_folder_that_a_server_holds_is_looked_at_and_said_to_be_held() {
     let (code, printed) = doctor(folder.path(), false);
     assert!(code == 1 && printed.contains("warning: unfinished-snapshot.ff.tmp"), "{printed}");
     let (code, _, complaint) = text(&["doctor", "/nowhere"]);
-    assert_eq!((code, complaint.as_str()), (2, "/nowhere: there is no such folder"));
+    assert_eq!((code, complaint.as_str()), (2, "/nowhere: there is no such directory"));
 }

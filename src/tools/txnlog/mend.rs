@@ -20,13 +20,13 @@ use crate::tools::output::{Failure, Output, complain};
 pub struct Recover {
     /// The log file.
     pub(in crate::tools) file: PathBuf,
-    /// Mend everything without asking.
+    /// Fix all checksums without asking.
     #[arg(short = 'y', long)]
     pub(in crate::tools) yes: bool,
-    /// Print all transactions, not the mended ones alone.
+    /// Print all transactions, not only the fixed ones.
     #[arg(short = 'v', long)]
     pub(in crate::tools) verbose: bool,
-    /// Where the copy goes; the original's choice is FILE.fixed.
+    /// The output file. Default: FILE.fixed.
     #[arg(short = 'o', long)]
     pub(in crate::tools) output: Option<PathBuf>,
 }
@@ -36,10 +36,10 @@ pub struct Recover {
 pub struct Chop {
     /// The log file.
     file: PathBuf,
-    /// The last zxid that is kept, such as 0x1f or 31.
+    /// The last zxid to keep, such as 0x1f or 31.
     #[arg(short = 'z', long, value_parser = parse_zxid)]
     zxid: Zxid,
-    /// Where the copy goes; the original's choice is FILE.chopped and the zxid in decimal.
+    /// The output file. Default: FILE.chopped followed by the zxid in decimal.
     #[arg(short = 'o', long)]
     output: Option<PathBuf>,
 }
@@ -209,7 +209,8 @@ fn behind(scan: &LogScan<RealDisk>, at: u64) -> Result<Option<String>, Failure> 
     let behind = scan.records_behind(at + 1, ReadOptions::default().body_max)?;
     Ok(behind.map(|Behind { first, records, .. }| {
         format!(
-            "the records end at offset {at}, but {records} good ones follow from offset {first} on: the copy lacks them"
+            "the records end at offset {at}, but {records} good records follow from offset {first} on: the copy lacks \
+             them"
         )
     }))
 }
@@ -233,7 +234,7 @@ pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
             }
         };
         if frame.checksum != frame.sum || !frame.has_mark() {
-            let what = "a record up to the zxid is damaged: see oxkeeper txnlog verify";
+            let what = "a record up to the zxid is damaged: run oxkeeper txnlog verify";
             return Err(Failure::new(format!("{}: offset {at}: {what}", args.file.display())));
         }
         let zxid = zxid_of(frame.body)
@@ -277,7 +278,8 @@ fn allow_end(file: &Path, zxid: Zxid) {
 fn warn_of_name(path: &Path) {
     if LogName::parse(&name(path)).is_some() {
         complain(&format!(
-            "Before the next start rename or remove {} or the file it was made of: in a data folder a server of Apache's may read both",
+            "Before the next start, rename or remove either {} or its source file: in a data directory, Apache \
+             ZooKeeper may read both",
             path.display()
         ));
     }
@@ -290,7 +292,7 @@ mod tests {
 
     #[test]
     fn good_records_behind_a_hole_are_not_left_out_in_silence() {
-        for (case, expected) in [("log-zero-mid", "9 good ones follow"), ("small", "")] {
+        for (case, expected) in [("log-zero-mid", "9 good records follow"), ("small", "")] {
             let folder = golden(case);
             let (mut scan, _) = open(&folder.path().join("data/version-2/log.4c")).unwrap();
             let mut at = scan.position();

@@ -24,9 +24,9 @@ pub use line::line;
 pub enum Command {
     /// Print every transaction of a log file.
     Dump(Dump),
-    /// Print the transactions between two zxids, of a log file or of all logs of a folder.
+    /// Print the transactions between two zxids, of a log file or of all logs in a directory.
     Range(Range),
-    /// Check frames, checksums, order and gaps. Exit code 0: sound, 1: worth a look, 2: transactions are lost or changed.
+    /// Check frames, checksums, order and gaps. Exit code 0: healthy, 1: warnings, 2: transactions are missing or damaged.
     Verify(verify::Verify),
     /// Write a copy of a log file with new checksums where they are wrong.
     Recover(mend::Recover),
@@ -39,7 +39,7 @@ pub enum Command {
 pub struct Dump {
     /// The log file.
     file: PathBuf,
-    /// One JSON object in each line.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
 }
@@ -47,7 +47,7 @@ pub struct Dump {
 /// Arguments of `range`.
 #[derive(Debug, Args)]
 pub struct Range {
-    /// A log file, or a folder: dataDir, dataLogDir or version-2.
+    /// A log file, or a directory: dataDir, dataLogDir or version-2.
     path: PathBuf,
     /// The first zxid, such as 0x1f or 31.
     #[arg(value_parser = parse_zxid)]
@@ -55,7 +55,7 @@ pub struct Range {
     /// The last zxid.
     #[arg(value_parser = parse_zxid)]
     to: Zxid,
-    /// One JSON object in each line.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
 }
@@ -95,7 +95,7 @@ fn head_line(header: LogHeader) -> String {
 /// Why the records of a file end where they should not, as a failure.
 fn bad_length(path: &Path, offset: u64, length: i32) -> Failure {
     Failure::new(format!(
-        "{}: offset {offset}: unreasonable length {length} of a record; what follows cannot be told apart",
+        "{}: offset {offset}: unreasonable length {length} of a record; the following records cannot be located",
         path.display()
     ))
 }
@@ -108,7 +108,7 @@ fn no_mark(path: &Path, frame_offset: u64, mark: Option<u8>) -> Failure {
     match mark {
         Some(_) => Failure::new("Last transaction was partial."),
         None => Failure::new(format!(
-            "{}: offset {frame_offset}: the file ends before the mark of the last record",
+            "{}: offset {frame_offset}: the file ends before the end marker of the last record",
             path.display()
         )),
     }
@@ -211,7 +211,7 @@ fn range(args: &Range, out: &mut Output) -> Result<u8, Failure> {
         }
     }
     if damaged {
-        complain("there is damage on the way: see oxkeeper txnlog verify");
+        complain("the logs are damaged: run oxkeeper txnlog verify");
     }
     Ok(u8::from(damaged))
 }

@@ -13,10 +13,10 @@ use crate::tools::output::{Failure, Output};
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct Verify {
-    /// Log files, or folders: dataDir, dataLogDir or version-2.
+    /// Log files, or directories: dataDir, dataLogDir or version-2.
     #[arg(required = true)]
     paths: Vec<PathBuf>,
-    /// One JSON object for all.
+    /// Print one JSON object for all files.
     #[arg(long)]
     json: bool,
 }
