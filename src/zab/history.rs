@@ -8,6 +8,9 @@ use crate::proto::Zxid;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
+/// Bytes of applied transactions that stay in memory. A learner that lacks older ones gets them from the log files.
+const RECENT_BYTES_MAX: usize = 32 << 20;
+
 /// Bytes of transactions remembered beyond the usual number, for a learner that is being brought up to date.
 const AWAITED_MAX: usize = 64 << 20;
 
@@ -54,6 +57,7 @@ pub struct History {
     before_recent: Zxid,
     recent_max: usize,
     recent_bytes: usize,
+    recent_bytes_max: usize,
     /// A learner is being brought up to date, and will lack what happens meanwhile.
     awaited: bool,
     /// Beyond the usual number, transactions of so many bytes in all are remembered then.
@@ -81,6 +85,7 @@ impl History {
             before_recent: last,
             recent_max,
             recent_bytes: 0,
+            recent_bytes_max: RECENT_BYTES_MAX,
             awaited: false,
             awaited_max: AWAITED_MAX,
             pending,
@@ -95,7 +100,19 @@ impl History {
 
     /// Everything anew, after the files were replaced.
     pub fn reset(&mut self, last: Zxid) {
-        *self = History { awaited_max: self.awaited_max, ..History::new(last, self.recent_max) };
+        let (awaited_max, recent_bytes_max) = (self.awaited_max, self.recent_bytes_max);
+        *self = History { awaited_max, recent_bytes_max, ..History::new(last, self.recent_max) };
+    }
+
+    /// Keeps no more than `bytes` of applied transactions, also while a learner is synchronized.
+    pub(crate) fn limit_bytes(&mut self, bytes: usize) {
+        self.recent_bytes_max = self.recent_bytes_max.min(bytes);
+        self.awaited_max = self.awaited_max.min(bytes);
+    }
+
+    fn retains_too_much(&self) -> bool {
+        let is_awaited = self.awaited && self.recent_bytes <= self.awaited_max;
+        !is_awaited && (self.recent.len() > self.recent_max || self.recent_bytes > self.recent_bytes_max)
     }
 
     /// The last transaction handed to the log.
@@ -190,7 +207,7 @@ impl History {
             self.recent_bytes += record.len();
             self.recent.push_back((zxid, record));
         }
-        while self.recent.len() > self.recent_max && !(self.awaited && self.recent_bytes <= self.awaited_max) {
+        while self.retains_too_much() {
             let Some((zxid, record)) = self.recent.pop_front() else { break };
             (self.before_recent, self.recent_bytes) = (zxid, self.recent_bytes - record.len());
         }
@@ -448,6 +465,25 @@ mod tests {
         history.await_learner(false);
         write(&mut history, 121..=121, 1);
         assert_eq!((history.recent.len(), history.recent_bytes), (4, (12 << 20) + 1));
+    }
+
+    #[test]
+    fn bounded_retained_transactions_are_limited_in_bytes() {
+        let record = Bytes::from(vec![0; 1 << 20]);
+        for (limit, awaited, retained) in
+            [(usize::MAX, false, 32), (8 << 20, false, 8), (8 << 20, true, 8), (1, false, 0)]
+        {
+            let mut history = History::new(Zxid::ZERO, 500);
+            history.limit_bytes(limit);
+            history.reset(z(1, 0));
+            history.await_learner(awaited);
+            (1..=100).for_each(|counter| history.append(z(1, counter), record.clone()).unwrap());
+            history.synced(z(1, 100));
+            history.fast_forward();
+            let oldest = z(1, 100 - retained);
+            assert_eq!(history.plan(oldest), Plan::Diff { from: oldest, to: z(1, 100) });
+            assert_eq!(history.lacks(z(1, 99 - retained), 1), Lacks::Files(z(1, 100)));
+        }
     }
 
     /// All of it at once would be more than may wait for a member, which was cut off and came back for ever.
