@@ -32,7 +32,7 @@ const ROOMS: &[(&str, &[&str])] = &[
     ("cli", &["client", "proto", "config", "admin", "clock", "tls", "terminal"]),
     ("dev", &["cli", "config", "server", "signals"]),
     ("top", &["admin", "talkers", "cli", "tls"]),
-    ("tools", &["jute", "proto", "store", "tree", "engine", "admin", "config", "terminal"]),
+    ("tools", &["jute", "proto", "store", "tree", "engine", "admin", "config", "terminal", "membership"]),
 ];
 
 /// Rooms that run unchanged in a simulator.

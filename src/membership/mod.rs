@@ -2,11 +2,18 @@
 //! proposed last in `zoo.cfg.dynamic.next`, zoo.cfg without members' lines. After a crash between any two writes the next
 //! start finds the old configuration or the new one, and never less than it had promised (QuorumPeer.setQuorumVerifier,
 //! setLastSeenQuorumVerifier). What a configuration means for the votes is `quorum`'s business.
+//!
+//! Both configurations are also saved in the data directory (`saved`), where a start finds them if the files are
+//! read-only or outdated (`startup`).
+
+mod saved;
+pub(crate) mod startup;
 
 use crate::config::dynamic::{self, NEXT};
 use crate::config::{ClientAddress, Config, Ensemble, Flaw, PeerType};
 use crate::store::{Dirs, Disk, StoreError, folder_of, is_full, read_small, replace_small, replace_small_like};
 use crate::zab::{self, Pending, ServerId, Voters};
+use saved::Saved;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -20,6 +27,8 @@ pub struct Membership<D> {
     /// Those of the data.
     dirs: Option<Dirs>,
     me: ServerId,
+    /// This server's addresses at the start; a later configuration may not list it.
+    own: Option<String>,
     /// zoo.cfg, when there is one.
     file: Option<PathBuf>,
     enabled: bool,
@@ -86,6 +95,7 @@ impl<D: Disk> Membership<D> {
             disk,
             dirs: Some(Dirs::new(&config.data_dir, Some(&config.data_log_dir))),
             me,
+            own: active.members.get(&me).map(saved::addresses),
             file: config.more.file.clone(),
             enabled: config.reconfig_enabled,
             active,
@@ -95,7 +105,7 @@ impl<D: Disk> Membership<D> {
 
     /// Of a server whose configurations were read elsewhere, with membership changes enabled or not.
     pub fn of(disk: D, file: PathBuf, me: ServerId, enabled: bool, active: Ensemble, last_seen: Ensemble) -> Self {
-        Membership { disk, dirs: None, me, file: Some(file), enabled, active, last_seen }
+        Membership { disk, dirs: None, me, own: None, file: Some(file), enabled, active, last_seen }
     }
 
     /// Keeps zoo.cfg as the operator wrote it, before the first rewrite takes the members out of it.
@@ -175,7 +185,7 @@ impl<D: Disk> Membership<D> {
             self.tolerate(written, &path)?;
         }
         self.last_seen = next;
-        Ok(())
+        self.save()
     }
 
     /// This server looks for a leader, with a history that ends at `last` and has made this configuration. What was proposed
@@ -256,8 +266,20 @@ impl<D: Disk> Membership<D> {
         self.settle()
     }
 
-    /// Nothing is proposed: the file that says otherwise goes. A crash right behind the rewrite of zoo.cfg leaves one.
+    /// Saves both configurations in the data directory. Unlike a failure in the configuration directory, a failure here
+    /// is an error: the change must not be acknowledged.
+    fn save(&self) -> Result<(), StoreError> {
+        let Some(dirs) = self.dirs.as_ref().filter(|_| self.enabled) else { return Ok(()) };
+        if self.last_seen().version == 0 && !self.disk.is_file(&Saved::path(dirs)) {
+            return Ok(());
+        }
+        let own = self.own.iter().cloned().chain(self.active.members.get(&self.me).map(saved::addresses)).collect();
+        Saved { own, active: self.active.clone(), last_seen: self.last_seen().clone() }.write(&self.disk, dirs)
+    }
+
+    /// Saves the state, and removes the `.next` file if nothing is proposed. A crash right after the rewrite of zoo.cfg leaves one.
     fn settle(&self) -> Result<(), StoreError> {
+        self.save()?;
         let Some(file) = self.file.as_ref().filter(|_| self.enabled && !self.is_pending()) else { return Ok(()) };
         let path = beside(file, NEXT);
         if self.disk.is_file(&path) {
@@ -295,8 +317,8 @@ impl<D: Disk> Membership<D> {
     }
 
     /// Whether a file was written. Where the operator lets nobody write, as with a file or folder mounted into a container, or has taken
-    /// the folder away, this server goes on as the original does: it knows the configuration while it runs, and hears it from the others
-    /// at the next start.
+    /// the folder away, this server goes on as the original does: it knows the configuration while it runs, and finds it in the data
+    /// directory at the next start.
     fn tolerate(&self, written: io::Result<()>, path: &Path) -> Result<bool, StoreError> {
         use io::ErrorKind::{NotFound, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
         // Where the data has no space either, the server ends, waits for some and knows everything again. Elsewhere it would not
@@ -309,8 +331,12 @@ impl<D: Disk> Membership<D> {
                     || is_full(&error) && only_here() =>
             {
                 let path = path.display();
-                tracing::error!(%path, %error, "cannot save the membership in the configuration directory: make the directory and zoo.cfg writable \
-                     for this server");
+                tracing::warn!(
+                    %path,
+                    %error,
+                    "cannot save the membership in the configuration directory; it is kept in the data directory only, \
+                     where Apache ZooKeeper does not look for it"
+                );
                 Ok(false)
             }
             Err(error) => Err(StoreError::io(path, "write the configuration")(error)),
@@ -363,7 +389,7 @@ mod tests {
         for name in ["in-line", "static"] {
             let home = tempfile::tempdir().unwrap();
             let folder = home.path().canonicalize().unwrap();
-            std::fs::create_dir(folder.join("data")).unwrap();
+            std::fs::create_dir_all(folder.join("data/version-2")).unwrap();
             std::fs::write(folder.join("data/myid"), "1\n").unwrap();
             let file = folder.join("zoo.cfg");
             let before = std::fs::read_to_string(recorded(name).join("0-before/1/zoo.cfg")).unwrap();
@@ -399,7 +425,16 @@ mod tests {
     fn simulated(disk: &SimDisk, enabled: bool) -> Membership<SimDisk> {
         let active = parsed(&format!("{TWO}version=5"));
         let file = Some(PathBuf::from("/etc/zoo.cfg"));
-        Membership { disk: disk.clone(), dirs: None, me: 1, file, enabled, last_seen: active.clone(), active }
+        Membership {
+            disk: disk.clone(),
+            dirs: None,
+            me: 1,
+            own: None,
+            file,
+            enabled,
+            last_seen: active.clone(),
+            active,
+        }
     }
 
     #[test]

@@ -1,16 +1,27 @@
 //! The configurations of an ensemble as the threads of a member share them: who votes, where members are, and what becomes
 //! of this server when another configuration comes into force. The files are kept in `membership`.
 
-use crate::config::{Ensemble, Member};
+use super::ServerError;
+use crate::config::{Config, Ensemble, Member};
+use crate::membership::startup::{self, Refusal};
 use crate::membership::{Activated, Membership, parse};
 use crate::proto::{Zxid, path};
-use crate::store::{RealDisk, StoreError};
+use crate::store::{Dirs, RealDisk, StoreError};
 use crate::tree::Tree;
 use crate::zab::{self, Pending, ServerId};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// What is called when a configuration comes into force.
 type Listening = Box<dyn Fn(&Ensemble, Option<&Ensemble>, &Activated) + Send + Sync>;
+
+/// The configuration to run with, given the recovered tree: see [`startup`].
+pub fn effective_config(config: &Config, dirs: &Dirs, tree: &Tree) -> Result<Config, ServerError> {
+    let node = tree.get(path::CONFIG).and_then(|node| node.data());
+    startup::effective_config(&RealDisk, config, dirs, node).map_err(|refusal| match refusal {
+        Refusal::Store(error) => error.into(),
+        refusal => ServerError::Unsupported(refusal.to_string()),
+    })
+}
 
 /// Both configurations, and who wants to hear of changes.
 pub struct Known {
@@ -26,7 +37,7 @@ pub struct Known {
 
 impl Known {
     /// As the configuration file has them.
-    pub fn new(config: &crate::config::Config, me: ServerId) -> Result<Self, StoreError> {
+    pub fn new(config: &Config, me: ServerId) -> Result<Self, StoreError> {
         let membership = Membership::new(RealDisk, config, me);
         if config.dynamic_config_file.is_none() {
             membership.back_up()?;
@@ -120,6 +131,12 @@ impl Known {
         if ports.is_empty() && id == self.me { self.own_ports.clone() } else { ports }
     }
 
+    /// Whether the active or the proposed configuration lists this server id.
+    pub fn lists(&self, id: ServerId) -> bool {
+        let membership = self.lock();
+        membership.active().members.contains_key(&id) || membership.last_seen().members.contains_key(&id)
+    }
+
     /// Where members are, by the active configuration.
     pub fn hosts(&self) -> Vec<String> {
         let membership = self.lock();
@@ -210,7 +227,7 @@ fn ports_of(member: &Member) -> Vec<(String, u16)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, SystemProperties};
+    use crate::config::SystemProperties;
 
     /// It takes up what the others know as soon as it follows, and observers may come to it then.
     #[test]
@@ -226,6 +243,7 @@ mod tests {
         );
         std::fs::write(&file, &text).unwrap();
         std::fs::write(folder.path().join("myid"), "3").unwrap();
+        std::fs::create_dir(folder.path().join("version-2")).unwrap();
         let config = Config::parse(text.as_bytes(), &file, &SystemProperties::default()).unwrap();
         let known = Known::new(&config, 3).unwrap();
         known.activate(format!("{}version=7", line(1)).as_bytes(), 1).unwrap();

@@ -178,6 +178,11 @@ fn make(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<Copied, Failur
         agree(manifest, &copied)?;
     }
     epochs(args, manifest, from, to, copied.zxid)?;
+    if args.new_ensemble {
+        // The data may hold the membership of the old ensemble, which the new server list is to replace.
+        let reset = to.snapshots.join(crate::membership::startup::RESET_FILE);
+        crate::store::replace_small(&RealDisk, &reset, b"").map_err(StoreError::io(&reset, "create the file"))?;
+    }
     Ok(copied)
 }
 

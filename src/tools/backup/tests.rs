@@ -204,6 +204,8 @@ fn epochs_are_kept_for_a_member_and_made_anew_for_an_ensemble() {
     assert_eq!(epochs("member"), (original("acceptedEpoch"), original("currentEpoch")));
     restore(folder.path(), "ensemble", &["--zxid", "0x300000009", "--new-ensemble"]).unwrap();
     assert_eq!(epochs("ensemble"), ("3".into(), "3".into()));
+    let resets = |dir| folder.path().join(dir).join("version-2").join(crate::membership::startup::RESET_FILE).exists();
+    assert!(resets("ensemble") && !resets("member"));
     let (code, printed, _) = text(&["doctor", &name(&folder.path().join("ensemble"))]);
     assert_eq!(code, 0, "{printed}");
 }

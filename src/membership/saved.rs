@@ -1,0 +1,75 @@
+//! The membership that a server keeps in its data directory, `version-2/membership`.
+//!
+//! The configuration directory may be read-only, or regenerated at each start. The data directory is neither, so this
+//! file is what makes a reconfiguration durable before it is acknowledged. Apache ZooKeeper ignores it.
+
+use super::{CONFIG_BYTES_MAX, parse};
+use crate::config::{Ensemble, Member};
+use crate::store::{Dirs, Disk, StoreError, read_small, replace_small};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Addresses of this server that are remembered.
+const OWN_ADDRESSES_MAX: usize = 16;
+
+/// The content of the file: three paragraphs, in the order of these fields.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Saved {
+    /// The addresses that this server has had, one a line. They tell a restart from data copied to another host.
+    pub own: Vec<String>,
+    pub active: Ensemble,
+    /// The proposed configuration, or the active one again.
+    pub last_seen: Ensemble,
+}
+
+/// The quorum and election addresses of a member, as [`Saved::own`] lists them.
+pub(super) fn addresses(member: &Member) -> String {
+    Vec::from_iter(member.addresses.iter().map(ToString::to_string)).join("|")
+}
+
+/// The text of a small file, or `None` if there is no such file.
+pub(super) fn read_text(disk: &impl Disk, path: &Path) -> Result<Option<String>, StoreError> {
+    match read_small(disk, path, CONFIG_BYTES_MAX) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(StoreError::io(path, "read the saved membership")(error)),
+    }
+}
+
+impl Saved {
+    pub fn path(dirs: &Dirs) -> PathBuf {
+        dirs.snapshots.join("membership")
+    }
+
+    pub fn parse(text: &str) -> Option<Saved> {
+        let [own, active, last_seen] = text.split("\n\n").collect::<Vec<_>>()[..] else { return None };
+        // The version is the last line of a configuration, so this detects a truncated file.
+        let whole = |text: &str| text.contains("\nversion=").then(|| parse(text.as_bytes()).ok()).flatten();
+        Some(Saved {
+            own: own.lines().map(str::to_owned).collect(),
+            active: whole(active)?,
+            last_seen: whole(last_seen.strip_suffix('\n')?)?,
+        })
+    }
+
+    /// Makes this the durable content of the file. The addresses that the file already lists are kept.
+    pub fn write(mut self, disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
+        let path = Saved::path(dirs);
+        let before = read_text(disk, &path)?;
+        let mut own = before.as_deref().and_then(Saved::parse).map_or_else(Vec::new, |saved| saved.own);
+        for address in self.own.drain(..) {
+            if !own.contains(&address) {
+                // The first ones stay: a read-only zoo.cfg has the oldest.
+                own.truncate(OWN_ADDRESSES_MAX - 1);
+                own.push(address);
+            }
+        }
+        let text = format!("{}\n\n{}\n\n{}\n", own.join("\n"), self.active, self.last_seen);
+        let written = match before {
+            // A previous process may have been killed between its rename and its fsync.
+            Some(before) if before == text => disk.sync_dir(&dirs.snapshots),
+            _ => replace_small(disk, &path, text.as_bytes()),
+        };
+        written.map_err(StoreError::io(&path, "save the membership"))
+    }
+}
