@@ -80,6 +80,11 @@ impl Ballots {
         self.settled.insert(from, ballot);
     }
 
+    /// The latest vote of a server in this election.
+    pub fn of(&self, id: ServerId) -> Option<&Ballot> {
+        self.received.get(&id).or_else(|| self.settled.get(&id))
+    }
+
     /// Whether a server votes in this round as this ballot does.
     pub fn agrees(&self, id: ServerId, with: &Ballot) -> bool {
         self.received.get(&id).is_some_and(|ballot| ballot.agrees(with))

@@ -236,6 +236,39 @@ impl Election {
         self.epochs.get(&voter).copied()
     }
 
+    /// Whether this notification shows that a voter which elected this server is in another election now. A repetition of
+    /// the vote that elected it does not.
+    pub(crate) fn is_abandoned_by(&self, from: ServerId, told: &Notification) -> bool {
+        let leads = self.state == PeerState::Leading && !self.rests;
+        let elected = self.electors.as_ref().is_some_and(|electors| electors.contains(&from));
+        let repeats = (told.vote.leader, told.vote.round) == (self.me, self.current.round);
+        leads && elected && told.state == PeerState::Looking && !repeats
+    }
+
+    /// Why the election has found no leader so far, for the log. `connected` tells which servers have a connection.
+    pub(crate) fn explain(&self, connected: impl Fn(ServerId) -> bool) -> Option<String> {
+        let search = self.search.as_ref()?;
+        let ballot = |id| search.ballots.of(id).filter(|_| connected(id));
+        let cause = if search.initial.zxid == Zxid(-1) {
+            "this server has no database and cannot vote (db.autocreate=false without an initialize file)"
+        } else if self.membership.is_quorum(|id| id == self.me || ballot(id).is_some()) {
+            "the voters have not agreed on a leader"
+        } else if self.membership.is_quorum_by_now(|id| id == self.me || ballot(id).is_some()) {
+            "too few voters of a pending reconfiguration take part"
+        } else {
+            "too few voters take part"
+        };
+        let state = |id| match ballot(id) {
+            None if connected(id) => format!("server.{id} is connected but has sent no valid vote"),
+            None => format!("server.{id} is unreachable"),
+            Some(Ballot { state: PeerState::Looking, vote, .. }) => format!("server.{id} votes for {}", vote.leader),
+            Some(Ballot { state: PeerState::Leading, .. }) => format!("server.{id} is LEADING"),
+            Some(Ballot { vote, .. }) => format!("server.{id} is FOLLOWING {}", vote.leader),
+        };
+        let others = self.membership.voters().into_iter().filter(|id| *id != self.me).map(state);
+        Some(format!("{cause}: {}", Vec::from_iter(others).join(", ")))
+    }
+
     /// When [`Election::tick`] has something to do.
     pub fn deadline_ms(&self) -> Option<i64> {
         let search = self.search.as_ref()?;
@@ -493,5 +526,47 @@ impl Election {
         let told = self.told(PeerState::Looking, self.vote());
         let others = self.membership.voters().into_iter().filter(|id| *id != self.me);
         out.extend(others.map(|id| Output::Send(id, told.clone())));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const THREE: &str = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=0";
+
+    fn looking(leader: ServerId, round: i64) -> Notification {
+        Notification::new(PeerState::Looking, Vote { leader, zxid: Zxid::ZERO, round, epoch: 0 }, THREE)
+    }
+
+    /// Server 3, which server 2 has voted for.
+    fn supported() -> Election {
+        let mut election = Election::new(3, Membership::parse(THREE.as_bytes()).unwrap(), Pauses::default());
+        election.look(Zxid::ZERO, 0, 0, &mut Vec::new());
+        election.receive(2, &looking(3, 1), 0, &mut Vec::new());
+        election
+    }
+
+    #[test]
+    fn only_an_elector_with_a_new_vote_has_abandoned_its_leader() {
+        let mut election = supported();
+        assert!(!election.is_abandoned_by(2, &looking(2, 2)), "not elected yet");
+        election.tick(FINALIZE_WAIT_MS, &mut Vec::new());
+        for (from, leader, round, expected) in [(2, 3, 1, false), (1, 1, 2, false), (2, 3, 2, true), (2, 2, 1, true)] {
+            assert_eq!(election.is_abandoned_by(from, &looking(leader, round)), expected, "{from} {leader} {round}");
+        }
+    }
+
+    #[test]
+    fn the_explanation_names_the_cause_and_each_voter() {
+        let explain = |connected: &[ServerId]| supported().explain(|id| connected.contains(&id)).unwrap();
+        assert_eq!(
+            explain(&[1]),
+            "too few voters take part: server.1 is connected but has sent no valid vote, server.2 is unreachable"
+        );
+        assert_eq!(
+            explain(&[2]),
+            "the voters have not agreed on a leader: server.1 is unreachable, server.2 votes for 3"
+        );
     }
 }

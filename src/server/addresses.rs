@@ -1,6 +1,7 @@
 //! Where other members are, and where this one listens for them. A name is looked up anew each time it is needed, for a member
 //! may come back with another address; while nobody answers for it, the addresses that it had last are used.
 
+use super::log_limit::LogLimit;
 use super::thread;
 use socket2::{Domain, Socket, Type};
 use std::collections::HashMap;
@@ -25,6 +26,7 @@ struct Known {
 }
 
 static NAMES: LazyLock<Mutex<HashMap<String, Known>>> = LazyLock::new(Mutex::default);
+static WARNINGS: LazyLock<LogLimit<String>> = LazyLock::new(LogLimit::default);
 
 fn names() -> MutexGuard<'static, HashMap<String, Known>> {
     NAMES.lock().unwrap_or_else(PoisonError::into_inner)
@@ -83,7 +85,7 @@ fn resolve(host: &str, ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'stati
     match found {
         Ok(found) if !found.is_empty() => found,
         _ => {
-            if !remembered.is_empty() {
+            if !remembered.is_empty() && WARNINGS.allows(host.to_owned()) {
                 tracing::warn!(host, addresses = ?remembered, "cannot resolve this host name; using its last known addresses");
             }
             remembered

@@ -3,6 +3,7 @@
 
 use super::ServerError;
 use super::addresses::{place_of, socket_at};
+use super::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, is_foreign, is_name};
 use crate::config::{ClientAddress, Config};
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener};
@@ -72,8 +73,17 @@ impl ClientPort {
     /// name server may take its time, newer ones may wait by then: the last one counts.
     pub fn follow(mut self, wanted: &Receiver<ClientAddress>, moved: impl Fn(SocketAddr)) {
         while let Ok(client) = wanted.recv() {
-            let client = wanted.try_iter().last().unwrap_or(client);
-            match self.move_to(&client) {
+            let mut client = wanted.try_iter().last().unwrap_or(client);
+            let deadline = Instant::now() + STALE_NAME_TIMEOUT;
+            let mut outcome = self.move_to(&client);
+            // The name may still resolve to this server's previous address.
+            while outcome.as_ref().is_err_and(is_foreign) && is_name(client.host.as_str()) && Instant::now() < deadline
+            {
+                std::thread::sleep(RETRY_PAUSE);
+                client = wanted.try_iter().last().unwrap_or(client);
+                outcome = self.move_to(&client);
+            }
+            match outcome {
                 Ok(None) => {}
                 Ok(Some(address)) => {
                     tracing::info!(%address, "the client port has moved after a reconfiguration");

@@ -2,17 +2,21 @@
 //! and when, is decided by `zab::Leader`. A follower serves observers in the same way, on a port of their own.
 
 use super::addresses::{anywhere, bind, look_up};
+use super::allowance::Allowances;
 use super::election::oracle_says;
 use super::learner::FOLLOWERS_BEGIN;
 use super::link::{Link, PacketReader};
+use super::log_limit::LogLimit;
+use super::own_names::RETRY_PAUSE;
 use super::quorum::Setup;
 use super::strangers::Strangers;
 use super::syncs::Syncing;
 use super::{ServerError, thread};
+use crate::jute::Reader;
 use crate::proto::Zxid;
 use crate::store::{self, Epochs, ReadOptions, RealDisk};
 use crate::zab::catch_up::{CatchUp, Next};
-use crate::zab::{Packet, Plan, ServerId};
+use crate::zab::{Packet, Plan, ServerId, kind};
 use std::io::{self, BufWriter, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -22,6 +26,8 @@ use std::time::{Duration, Instant};
 
 /// Pause between looks at the listener.
 const LOOK: Duration = Duration::from_millis(20);
+/// Pause between ticks until the leader serves: the ensemble is down while it waits for voters that have left.
+const ESTABLISHING_LOOK: Duration = Duration::from_millis(50);
 /// Connections to the quorum port at a time; each costs two threads that sleep.
 const CONNECTIONS_MAX: usize = 2_000;
 
@@ -31,6 +37,7 @@ struct Term {
     over: AtomicBool,
     connections: AtomicUsize,
     strangers: Strangers,
+    allowances: Allowances,
     /// Only observers come, and only to a follower that serves.
     of_follower: bool,
 }
@@ -40,10 +47,13 @@ pub fn lead(setup: &Arc<Setup>, epochs: Epochs) -> Result<String, ServerError> {
     let listeners = listen(setup)?;
     let (active, pending) = setup.known.term();
     setup.pipeline.begin_leading(active, pending, epochs, setup.times());
-    let _port = Port::open(setup, "quorum-port", false, listeners)?;
+    let mut port = Port::new(setup, false);
+    port.accept_on(listeners)?;
+    let (since, warnings) = (Instant::now(), LogLimit::<()>::default());
     let (mut begun, mut ends) = (false, None);
     let why = loop {
-        if let Some(why) = setup.pipeline.ended(setup.look) {
+        let pause = if begun { setup.look } else { setup.look.min(ESTABLISHING_LOOK) };
+        if let Some(why) = setup.pipeline.ended(pause) {
             break why;
         }
         // Its log may have much to write yet: the others need not wait for that.
@@ -61,6 +71,14 @@ pub fn lead(setup: &Arc<Setup>, epochs: Epochs) -> Result<String, ServerError> {
         if let Some(oracle) = &setup.oracle {
             setup.pipeline.hear_oracle(oracle_says(oracle));
         }
+        let missing = setup.pipeline.missing_voters();
+        if begun && !missing.is_empty() && since.elapsed() >= setup.sync && warnings.allows(()) {
+            tracing::warn!(
+                ?missing,
+                "some voters are not following this leader; the ensemble tolerates fewer failures"
+            );
+        }
+        setup.pipeline.step_down_if_abandoned();
         setup.pipeline.tick(setup.pipeline.stall.heard_until(setup.pipeline.clock.now_ms()));
     };
     Ok(why)
@@ -70,13 +88,14 @@ pub fn lead(setup: &Arc<Setup>, epochs: Epochs) -> Result<String, ServerError> {
 /// learn from others: a port that cannot be had is no reason to stop following.
 pub fn serve_observers(setup: &Arc<Setup>) -> Option<Port> {
     let port = setup.observer_port?;
-    match open(setup, Some(port)).and_then(|listeners| Port::open(setup, "observer-port", true, listeners)) {
-        Ok(port) => Some(port),
-        Err(error) => {
-            tracing::error!(%error, "cannot listen on observerMasterPort; observers connect to other members");
-            None
-        }
+    let mut opened = Port::new(setup, true);
+    if let Err(error) = open(setup, Some(port)).and_then(|listeners| opened.accept_on(listeners)) {
+        tracing::error!(%error, "cannot listen on observerMasterPort; retrying, while observers connect to other members");
+        // Not joined when the port is dropped: a name lookup must not delay the next election.
+        let term = opened.term.clone();
+        thread("observer-port".into(), move || term.open_later(port)).ok()?;
     }
+    Some(opened)
 }
 
 /// Where learners connect. Dropped, it takes no more of them, and its port is free for the next term.
@@ -86,20 +105,23 @@ pub struct Port {
 }
 
 impl Port {
-    fn open(
-        setup: &Arc<Setup>,
-        name: &str,
-        of_follower: bool,
-        listeners: Vec<TcpListener>,
-    ) -> Result<Port, ServerError> {
-        let (over, connections, strangers) = (AtomicBool::new(false), AtomicUsize::new(0), Strangers::default());
-        let term = Arc::new(Term { setup: setup.clone(), over, connections, strangers, of_follower });
-        let mut port = Port { term: term.clone(), threads: Vec::new() };
+    fn new(setup: &Arc<Setup>, of_follower: bool) -> Port {
+        let term = Term {
+            setup: setup.clone(),
+            over: AtomicBool::new(false),
+            connections: AtomicUsize::new(0),
+            strangers: Strangers::default(),
+            allowances: Allowances::new(setup.request_max),
+            of_follower,
+        };
+        Port { term: Arc::new(term), threads: Vec::new() }
+    }
+
+    fn accept_on(&mut self, listeners: Vec<TcpListener>) -> Result<(), ServerError> {
         for listener in listeners {
-            let term = term.clone();
-            port.threads.push(thread(name.into(), move || term.accept(&listener))?);
+            self.threads.push(self.term.start_accepting(listener)?);
         }
-        Ok(port)
+        Ok(())
     }
 }
 
@@ -138,16 +160,75 @@ fn open(setup: &Setup, port: Option<u16>) -> Result<Vec<TcpListener>, ServerErro
 
 /// The port may be held by who had it before, and the own name not be known yet: there is time until the others give up.
 fn listen(setup: &Setup) -> Result<Vec<TcpListener>, ServerError> {
-    let deadline = Instant::now() + setup.init;
+    let (deadline, warnings) = (Instant::now() + setup.init, LogLimit::<()>::default());
     loop {
         match open(setup, None) {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(100)),
+            Err(error) if Instant::now() < deadline => {
+                if warnings.allows(()) {
+                    tracing::warn!(%error, "cannot listen on the quorum port; retrying until initLimit expires");
+                }
+                std::thread::sleep(Duration::from_millis(100));
+            }
             opened => return opened,
         }
     }
 }
 
+/// The server at the other end of a connection, by its first packet.
+#[derive(Clone, Copy)]
+struct Identity {
+    id: ServerId,
+    role: &'static str,
+}
+
+impl Identity {
+    fn of(packet: &Packet) -> Option<Identity> {
+        let role = match packet.kind {
+            kind::FOLLOWERINFO => "a follower",
+            kind::OBSERVERINFO => "an observer",
+            _ => return None,
+        };
+        Some(Identity { id: Reader::unlimited(packet.data.as_deref()?).long().ok()?, role })
+    }
+}
+
 impl Term {
+    fn start_accepting(self: &Arc<Self>, listener: TcpListener) -> Result<JoinHandle<()>, ServerError> {
+        let (term, name) = (self.clone(), if self.of_follower { "observer-port" } else { "quorum-port" });
+        thread(name.into(), move || term.accept(&listener))
+    }
+
+    /// Tries `observerMasterPort` again and again: this server's own name may resolve to a stale address.
+    fn open_later(self: &Arc<Self>, port: u16) {
+        while !self.over.load(Ordering::Relaxed) {
+            let listeners = open(&self.setup, Some(port)).unwrap_or_default();
+            if listeners.into_iter().filter_map(|listener| self.start_accepting(listener).ok()).count() > 0 {
+                return tracing::info!(port, "listening on observerMasterPort");
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
+    }
+
+    /// The id of a peer that the configuration lists.
+    fn listed(&self, identity: Option<Identity>) -> Option<ServerId> {
+        identity.map(|identity| identity.id).filter(|id| self.setup.known.lists(*id))
+    }
+
+    fn log_end(&self, peer: SocketAddr, identity: Option<Identity>, error: &io::Error) {
+        let closed_by_peer = error.kind() == io::ErrorKind::UnexpectedEof;
+        match identity {
+            Some(Identity { id, role }) if self.setup.lost_learners.allows(self.listed(identity)) => {
+                let why = if closed_by_peer { "it closed the connection".into() } else { error.to_string() };
+                tracing::warn!(member = id, %peer, why, "lost the connection to {role}");
+            }
+            // A port check connects and closes.
+            None if !closed_by_peer && self.strangers.may_remark(Some(peer.ip())) => {
+                tracing::warn!(%peer, %error, "closed a connection on the quorum port");
+            }
+            _ => tracing::debug!(%peer, %error, "a connection on the quorum port was closed"),
+        }
+    }
+
     fn accept(self: &Arc<Self>, listener: &TcpListener) {
         while !self.over.load(Ordering::Relaxed) {
             let (socket, peer) = match listener.accept() {
@@ -169,13 +250,9 @@ impl Term {
             }
             let term = self.clone();
             let served = thread("learner".into(), move || {
-                let mut greeted = false;
-                match term.serve(socket, &mut greeted) {
-                    // One line for a member; of strangers in crowds not one each.
-                    Err(error) if greeted || term.strangers.may_remark(Some(peer.ip())) => {
-                        tracing::warn!(%peer, %error, "closed a connection on the quorum port");
-                    }
-                    _ => {}
+                let mut identity = None;
+                if let Err(error) = term.serve(socket, &mut identity) {
+                    term.log_end(peer, identity, &error);
                 }
                 term.connections.fetch_sub(1, Ordering::Relaxed);
             });
@@ -186,8 +263,8 @@ impl Term {
         }
     }
 
-    /// A learner, from its first word to its last. `greeted` tells whether it said who it is and accepted the epoch.
-    fn serve(self: &Arc<Self>, socket: TcpStream, greeted: &mut bool) -> io::Result<()> {
+    /// Serves one connection, and fills in `identity`. Returns `Ok` if it ended because this server's role did.
+    fn serve(self: &Arc<Self>, socket: TcpStream, identity: &mut Option<Identity>) -> io::Result<()> {
         let pipeline = &self.setup.pipeline;
         socket.set_nonblocking(false)?;
         socket.set_nodelay(true)?;
@@ -213,17 +290,17 @@ impl Term {
         let (link, outgoing) = Link::new(id, peer, socket, self.setup.queued.clone());
         let setup = self.setup.clone();
         thread("to-learner".into(), move || {
-            outgoing.run(|member, peer, socket| {
-                bring_up_to_date(&setup, id, member, peer, socket).inspect_err(
-                    |error| tracing::warn!(member, %error, "synchronizing a member failed; it will reconnect"),
-                )
-            });
+            outgoing.run(|member, peer, socket| bring_up_to_date(&setup, id, member, peer, socket));
         })
         .map_err(io::Error::other)?;
         pipeline.opened(link.clone());
+        let mut allowance = self.allowances.open();
         let ended = loop {
-            match reader.next_packet() {
+            match reader.next_packet_within(|bytes| allowance.hold(bytes, || self.listed(*identity))) {
                 Ok(Some(packet)) => {
+                    if packets == 0 {
+                        *identity = Identity::of(&packet);
+                    }
                     link.heard(&packet);
                     let more =
                         || reader.read_packet().inspect(|more| more.iter().for_each(|packet| link.heard(packet)));
@@ -233,9 +310,11 @@ impl Term {
                     }
                     // Who it is, and that it accepts the epoch: from here on it is a member. Who has a line in the configuration
                     // is one at once, for it may have to wait until a quorum is there.
-                    if !*greeted && (packets >= 2 || pipeline.is_listed(id)) {
+                    if place.is_some() && (packets >= 2 || pipeline.is_listed(id)) {
                         place = None;
-                        *greeted = true;
+                    }
+                    if allowance.release() {
+                        reader.shrink();
                     }
                 }
                 Ok(None) => {}
@@ -244,10 +323,12 @@ impl Term {
         };
         drop(place);
         pipeline.parted(id);
+        let closed_here = link.is_closed();
         link.close();
-        match ended.kind() {
-            io::ErrorKind::UnexpectedEof => Ok(()),
-            _ => Err(ended),
+        match link.close_reason() {
+            Some(reason) => Err(io::Error::other(reason)),
+            None if closed_here => Ok(()),
+            None => Err(ended),
         }
     }
 }

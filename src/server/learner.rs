@@ -26,6 +26,9 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const DETOUR: Duration = Duration::from_secs(1);
 /// How long a follower may take to serve observers once it has a leader; after that they learn from the leader.
 pub const FOLLOWERS_BEGIN: Duration = Duration::from_secs(2);
+/// How long a leader is dialled again after connections that were accepted and then closed before its first packet. A proxy
+/// in front of a port that is not open yet does that, where a direct connection would be refused.
+const CLOSED_REDIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Least time to connect.
 const MOMENT: Duration = Duration::from_millis(1);
 /// Longest packet of a leader: one of the original may propose transactions that it could not read itself.
@@ -43,7 +46,10 @@ pub enum Ended {
 
 impl From<io::Error> for Ended {
     fn from(error: io::Error) -> Self {
-        Ended::Connection(error.to_string())
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => Ended::Connection("it closed the connection".into()),
+            _ => Ended::Connection(error.to_string()),
+        }
     }
 }
 
@@ -67,8 +73,20 @@ impl From<store::StoreError> for Ended {
 
 /// Learns until it ends.
 pub fn follow(setup: &Arc<Setup>, leader: ServerId, epochs: Epochs) -> Ended {
-    let Err(ended) = term(setup, leader, epochs);
-    ended
+    let (began, mut pause) = (Instant::now(), setup.redial.min(FIRST_PAUSE));
+    let mut closed_early = false;
+    loop {
+        let Err(ended) = term(setup, leader, epochs, &mut closed_early);
+        if !closed_early || began.elapsed() >= CLOSED_REDIAL_TIMEOUT || setup.pipeline.is_closed() {
+            return ended;
+        }
+        std::thread::sleep(std::mem::replace(&mut pause, setup.redial.max(FIRST_PAUSE)));
+    }
+}
+
+fn is_closed_by_peer(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe | NotConnected)
 }
 
 /// What never is: a term ends with a reason.
@@ -78,12 +96,15 @@ fn violation<T>(why: impl Into<String>) -> Result<T, Ended> {
     Err(Ended::Connection(why.into()))
 }
 
-fn connect(setup: &Setup, leader: ServerId) -> Result<TcpStream, Ended> {
+/// `was_open`: the port accepted a connection a moment ago. If it refuses one now, the leader has stepped down.
+fn connect(setup: &Setup, leader: ServerId, was_open: bool) -> Result<TcpStream, Ended> {
     let began = Instant::now();
-    let socket = persist(setup.connect, setup.redial, |patience| dial(setup.resolve(leader), patience, setup.redial));
+    let once = |patience| dial(setup.resolve(leader), patience, setup.redial);
+    let socket = if was_open { once(setup.connect) } else { persist(setup.connect, setup.redial, once) };
     socket.or_else(|error| {
         setup.unreached.store(began.elapsed() >= setup.connect / 2, Ordering::Relaxed);
-        violation(format!("cannot connect to the leader's quorum port: {error}"))
+        let ports = setup.known.quorum_ports(leader).into_iter().map(|(host, port)| format!("{host}:{port}"));
+        violation(format!("cannot connect to the leader's quorum port {}: {error}", Vec::from_iter(ports).join("|")))
     })
 }
 
@@ -122,7 +143,7 @@ fn connect_observer(setup: &Setup, leader: ServerId) -> Result<(TcpStream, Serve
         std::thread::sleep(setup.redial);
     }
     linger(setup.observer_reconnect);
-    Ok((connect(setup, leader)?, leader))
+    Ok((connect(setup, leader, false)?, leader))
 }
 
 /// Connects to the first of these addresses that answers; a path that is dead must not keep the others waiting
@@ -153,19 +174,34 @@ fn dial(addresses: Vec<SocketAddr>, patience: Duration, pause: Duration) -> io::
     Err(error)
 }
 
-fn term(setup: &Arc<Setup>, leader: ServerId, epochs: Epochs) -> Result<Never, Ended> {
+/// One connection to the leader. `closed_early` tells whether the other end closed a connection before its first
+/// packet: on entry the previous one, on return this one.
+fn term(setup: &Arc<Setup>, leader: ServerId, epochs: Epochs, closed_early: &mut bool) -> Result<Never, Ended> {
+    let was_open = std::mem::take(closed_early);
+    let mut handshake_failed = |error: io::Error| {
+        *closed_early = is_closed_by_peer(&error);
+        Ended::Connection(match *closed_early {
+            true => {
+                "the connection to its quorum port was accepted and then closed: the leader is not listening behind \
+                     a proxy, or it rejects this server (see its log)"
+                    .into()
+            }
+            false => format!("the handshake on its quorum port failed: {error}"),
+        })
+    };
     let observes = setup.known.observes();
-    let (socket, master) = if observes { connect_observer(setup, leader)? } else { (connect(setup, leader)?, leader) };
+    let (socket, master) =
+        if observes { connect_observer(setup, leader)? } else { (connect(setup, leader, was_open)?, leader) };
     setup.pipeline.set_learner_master(master);
     let _ = socket.set_nodelay(true);
-    let peer = socket.peer_addr()?;
+    let peer = socket.peer_addr().map_err(&mut handshake_failed)?;
     // An observer may have dialled any of them.
     let members = setup.known.active().members.into_keys().filter(|member| observes || *member == leader);
     let names: Vec<String> =
         members.flat_map(|member| setup.known.quorum_ports(member)).map(|(host, _)| host).collect();
-    let socket = setup.credentials.dialled(socket, &names, setup.init)?;
+    let socket = setup.credentials.dialled(socket, &names, setup.init).map_err(&mut handshake_failed)?;
     let host = setup.known.quorum_ports(master).pop().map(|(host, _)| host).unwrap_or_default();
-    setup.credentials.prove(&socket, &host, setup.init)?;
+    setup.credentials.prove(&socket, &host, setup.init).map_err(&mut handshake_failed)?;
     // Between packets the machine is asked whether the leader is still heard.
     socket.set_read_timeout(Some(setup.look))?;
     socket.set_write_timeout(Some(setup.init))?;
@@ -175,10 +211,10 @@ fn term(setup: &Arc<Setup>, leader: ServerId, epochs: Epochs) -> Result<Never, E
         outgoing.run(|_, _, _| Err(io::Error::other("the connection to the leader cannot synchronize a member")))
     })?;
     let version = setup.known.version();
-    let wants_copy = setup.wants_copy.swap(false, Ordering::Relaxed);
+    let wants_copy = setup.wants_copy.load(Ordering::Relaxed);
     setup.pipeline.begin_learning(leader, link.clone(), observes, version, wants_copy, epochs, setup.times());
     let observers = if observes { None } else { leader::serve_observers(setup) };
-    let ended = converse(setup, &mut reader, epochs);
+    let ended = converse(setup, &mut reader, &link, epochs, handshake_failed);
     // A follower whose leader waits for this very server serves nobody.
     setup.skips_followers.store(observes && !setup.pipeline.role().serves(), Ordering::Relaxed);
     drop(observers);
@@ -206,11 +242,21 @@ fn outrun(setup: &Setup, epoch: i64, current: i64) -> Ended {
     )))
 }
 
-fn converse(setup: &Setup, reader: &mut PacketReader, epochs: Epochs) -> Result<Never, Ended> {
+fn converse(
+    setup: &Setup,
+    reader: &mut PacketReader,
+    link: &Link,
+    epochs: Epochs,
+    mut handshake_failed: impl FnMut(io::Error) -> Ended,
+) -> Result<Never, Ended> {
     let pipeline = &setup.pipeline;
-    let mut ticked = Instant::now();
+    let (mut ticked, mut heard) = (Instant::now(), false);
     loop {
-        let Some(packet) = reader.next_packet()? else {
+        let packet = reader.next_packet().map_err(|error| match heard {
+            false => handshake_failed(error),
+            true => link.close_reason().map_or_else(|| error.into(), Ended::Connection),
+        })?;
+        let Some(packet) = packet else {
             pipeline.tick(pipeline.clock.now_ms());
             ticked = Instant::now();
             match pipeline.ended(Duration::ZERO) {
@@ -218,7 +264,9 @@ fn converse(setup: &Setup, reader: &mut PacketReader, epochs: Epochs) -> Result<
                 None => continue,
             }
         };
+        heard = true;
         if packet.kind == kind::LEADERINFO {
+            setup.wants_copy.store(false, Ordering::Relaxed);
             match packet.zxid.0 >> 32 {
                 epoch if epoch < epochs.current => return Err(outrun(setup, epoch, epochs.current)),
                 // Who has promised more to another leader may not follow, and would be back at once.

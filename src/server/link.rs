@@ -83,9 +83,20 @@ impl PacketReader {
 
     /// The next packet; `None` when the socket's patience has ended without one.
     pub fn next_packet(&mut self) -> io::Result<Option<Packet>> {
+        self.next_packet_within(|_| Ok(()))
+    }
+
+    /// The same, asking `hold` before it reads on for an incomplete packet of more than a [`CHUNK`], with the bytes so far.
+    pub fn next_packet_within(
+        &mut self,
+        mut hold: impl FnMut(usize) -> Result<(), Violation>,
+    ) -> io::Result<Option<Packet>> {
         loop {
             if let Some(packet) = self.read_packet()? {
                 return Ok(Some(packet));
+            }
+            if self.buffer.len() > CHUNK {
+                hold(self.buffer.len()).map_err(|violation| io::Error::new(io::ErrorKind::InvalidData, violation))?;
             }
             match self.socket.read(&mut self.chunk) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -97,6 +108,11 @@ impl PacketReader {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Frees the memory that a large packet has left in the buffer.
+    pub fn shrink(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
     }
 
     /// Puts back what was read too far.
@@ -179,6 +195,8 @@ struct Queue {
     /// The thread sends nothing before this.
     gathers_until: Option<Instant>,
     closed: bool,
+    /// Why this server closed the link, unless it did so because its role ended.
+    reason: Option<String>,
 }
 
 impl Queue {
@@ -211,8 +229,10 @@ impl Shared {
         self.all.packets.fetch_sub(packets, Ordering::Relaxed);
     }
 
-    fn close(&self, queue: &mut Queue) {
-        queue.closed = true;
+    fn close(&self, queue: &mut Queue, reason: Option<String>) {
+        if !std::mem::replace(&mut queue.closed, true) {
+            queue.reason = reason;
+        }
         queue.items = VecDeque::new();
         self.left(queue, queue.packets, queue.bytes);
         let _ = self.socket.shutdown(Shutdown::Both);
@@ -309,10 +329,7 @@ impl Link {
             queue.busy = false;
             match sent {
                 _ if queue.closed => return,
-                Err(error) => {
-                    tracing::debug!(%error, peer = %self.peer, "cannot send on a quorum connection");
-                    return shared.close(&mut queue);
-                }
+                Err(error) => return shared.close(&mut queue, Some(format!("cannot send: {error}"))),
                 Ok(bytes) => shared.left(&mut queue, count - packets.len(), bytes),
             }
             if !packets.is_empty() {
@@ -321,8 +338,8 @@ impl Link {
             }
         }
         if shared.all.is_too_much(&queue) {
-            tracing::warn!(peer = %self.peer, waiting = queue.bytes, "disconnecting a member that reads too slowly");
-            shared.close(&mut queue);
+            let reason = format!("it reads too slowly: {} bytes were queued for it", queue.bytes);
+            shared.close(&mut queue, Some(reason));
         } else if !queue.busy && !queue.items.is_empty() {
             shared.handed_over.notify_one();
         }
@@ -333,14 +350,24 @@ impl Link {
         self.shared.lock().bytes
     }
 
-    #[cfg(test)]
-    fn is_closed(&self) -> bool {
+    /// Whether this server has closed the link.
+    pub fn is_closed(&self) -> bool {
         self.shared.lock().closed
     }
 
     /// Ends the connection in both directions; what waits is dropped.
     pub fn close(&self) {
-        self.shared.close(&mut self.shared.lock());
+        self.shared.close(&mut self.shared.lock(), None);
+    }
+
+    /// The same, with a reason for the thread that reads the connection to log.
+    pub fn close_because(&self, reason: String) {
+        self.shared.close(&mut self.shared.lock(), Some(reason));
+    }
+
+    /// Why this server closed the link, unless it did so because its role ended.
+    pub fn close_reason(&self) -> Option<String> {
+        self.shared.lock().reason.clone()
     }
 }
 
@@ -409,18 +436,17 @@ impl Outgoing {
         queue.busy = true;
         drop(queue);
         let done = match next {
-            Some(Item::Join { member, peer }) => join(member, peer, &shared.socket).map(|()| 0),
-            _ => send(&shared.socket, &mut packets, 0),
+            Some(Item::Join { member, peer }) => {
+                join(member, peer, &shared.socket).map(|()| 0).map_err(|error| format!("the sync failed: {error}"))
+            }
+            _ => send(&shared.socket, &mut packets, 0).map_err(|error| format!("cannot send: {error}")),
         };
         queue = shared.lock();
         queue.busy = false;
         match done {
             _ if queue.closed => {}
             Ok(bytes) => shared.left(&mut queue, count, bytes),
-            Err(error) => {
-                tracing::debug!(%error, "cannot send on a quorum connection");
-                shared.close(&mut queue);
-            }
+            Err(reason) => shared.close(&mut queue, Some(reason)),
         }
         queue
     }
@@ -528,6 +554,8 @@ mod tests {
             most = most.max(link.waiting());
         }
         assert!((QUEUE_MAX / 2..=QUEUE_MAX).contains(&most), "{most}");
+        link.close();
+        assert!(link.close_reason().is_some_and(|reason| reason.contains("too slowly")), "the first reason stays");
         assert_eq!((link.waiting(), all.packets.load(Ordering::Relaxed)), (0, 0));
         thread.join().unwrap();
         let mut reader = PacketReader::new(far, 2 << 20);

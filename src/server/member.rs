@@ -6,6 +6,7 @@ mod forward;
 mod receive;
 mod relay;
 mod streak;
+mod voters;
 
 use super::in_flight::{Forwarded, InFlight};
 use super::known::Known;
@@ -15,7 +16,6 @@ use super::resume::{Asker, refusal};
 use crate::config::Ensemble;
 use crate::engine::{Engine, SessionTable};
 use crate::membership::Consequence;
-use crate::metrics;
 use crate::proto::session::{self, SessionId};
 use crate::proto::txn::{TxnHeader, TxnRecord};
 use crate::proto::{OpCode, Zxid};
@@ -309,6 +309,11 @@ impl Pipeline {
         self.lock().member.judges()
     }
 
+    /// Limits the applied transactions that stay in memory for learners. Called before the first election.
+    pub fn limit_history(&self, bytes: usize) {
+        self.lock().member.machine.rest().limit_bytes(bytes);
+    }
+
     /// Who learns from this server.
     pub fn learners(&self) -> Learners {
         match &self.lock().member.machine {
@@ -381,8 +386,7 @@ impl Pipeline {
                 }
                 Output::Close { link, why } => {
                     if let Some(closed) = state.member.links.remove(&link) {
-                        tracing::warn!(peer = %closed.peer, why, "the connection of a learner is closed");
-                        closed.close();
+                        closed.close_because(why);
                     }
                 }
                 Output::WriteEpoch(which, epoch) => {
@@ -547,8 +551,7 @@ impl Pipeline {
 
     fn hang_up(&self, state: &mut State, id: LinkId, violation: Violation) {
         if let Some(link) = state.member.links.remove(&id) {
-            tracing::warn!(peer = %link.peer, %violation, "the connection of a learner is closed");
-            link.close();
+            link.close_because(violation.0);
         }
         state.member.machine.closed(id);
     }
@@ -685,15 +688,6 @@ impl Pipeline {
             }
             Machine::Resting(_) => {}
         });
-    }
-
-    /// As leader: a voter looks for another (`leader.maxTimeToWaitForEpoch`, or a tick after a hand-over).
-    pub fn deserted(&self, patience_ms: i64) {
-        let quits = self.step(|machine, now_ms, out| match machine {
-            Machine::Leading(leader) => leader.deserted(patience_ms, now_ms, out),
-            _ => false,
-        });
-        self.count_event(|readings| readings.add(metrics::QUIT_LEADING_DUE_TO_DISLOYAL_VOTER, i64::from(quits)));
     }
 
     /// As leader: what the oracle says of this server (`oraclePath`).

@@ -2,6 +2,7 @@
 //! `src/ARCHITECTURE.md`.
 
 mod addresses;
+mod allowance;
 mod audit_log;
 mod autopurge;
 mod batch;
@@ -23,6 +24,7 @@ mod limits;
 mod link;
 mod load;
 mod local;
+mod log_limit;
 mod log_thread;
 mod logins;
 mod mailbox;
@@ -30,6 +32,7 @@ mod measures;
 mod member;
 mod monitor;
 mod own;
+mod own_names;
 mod pipeline;
 mod quorum;
 mod reactor_thread;
@@ -179,6 +182,7 @@ impl Server {
     }
 
     fn start_audited(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>) -> Result<Server, ServerError> {
+        let config = &own_names::resolve(config);
         let started = Instant::now();
         let policy = Arc::new(policy_of(config)?);
         let owners =
@@ -192,6 +196,7 @@ impl Server {
         let trace_mask = Arc::new(AtomicI64::new(words::TRACE_MASK));
         let admin = AdminServer::start(config, policy.clone(), trace_mask.clone())?;
         let (mut tree, fresh, loaded) = load(config, &dirs, owners, field_max)?;
+        let config = &known::effective_config(config, &dirs, &tree)?;
         warn_of_ensemble(config, &dirs);
 
         // A member leaves them to the leader's history.
@@ -411,7 +416,7 @@ impl Server {
             );
             pipeline.set_duties(quorum::duties(dirs.clone(), known, election.settle(), election.voted()));
             let leading = pipeline.clone();
-            election.on_desertion(Box::new(move |patience_ms| leading.deserted(patience_ms)));
+            election.on_desertion(Box::new(move |desertion| leading.deserted(desertion)));
             quorum::start(Arc::new(setup), election)?;
         }
         let purging = snapshotter.clone();

@@ -8,6 +8,7 @@ use super::known::Known;
 use super::leader;
 use super::learner::{self, Ended};
 use super::link::Backlog;
+use super::log_limit::LogLimit;
 use super::log_thread::Log;
 use super::member::Duties;
 use super::pipeline::Pipeline;
@@ -29,6 +30,9 @@ use std::time::{Duration, Instant};
 const TOGETHER: Duration = Duration::from_secs(1);
 /// Least time without a leader before clients may read (`QuorumPeer.run`).
 const READ_ONLY_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Transactions that are retained for learners take at most this fraction of `memoryBudgetInMb`: a delete does not free them.
+const HISTORY_BUDGET_DIVISOR: usize = 8;
 
 /// What an election decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +85,10 @@ pub struct Setup {
     pub queued: Arc<Backlog>,
     /// Longest packet.
     pub packet_max: usize,
+    /// `jute.maxbuffer`.
+    pub request_max: usize,
+    /// For warnings about a lost follower or observer. Unlisted ids share the key `None`.
+    pub lost_learners: LogLimit<Option<ServerId>, 5>,
     /// `quorumListenOnAllIPs`.
     pub listen_on_all: bool,
     /// What members prove to each other.
@@ -140,6 +148,9 @@ impl Setup {
         let connect_limit = Some(config.connect_to_learner_master_limit_ticks).filter(|limit| *limit > 0);
         let frame = usize::try_from(config.jute_max_buffer).unwrap_or(0);
         let extra = usize::try_from(config.jute_extra_size).unwrap_or(0);
+        if let Ok(budget_mb @ 1..) = usize::try_from(config.memory_budget_mb) {
+            pipeline.limit_history(budget_mb.saturating_mul(1 << 20) / HISTORY_BUDGET_DIVISOR);
+        }
         Setup {
             me: pipeline.me,
             known,
@@ -159,6 +170,8 @@ impl Setup {
             tick,
             // A transaction carries what its request did, and a little more.
             packet_max: frame.saturating_mul(2).saturating_add(extra).saturating_add(1 << 20),
+            request_max: frame,
+            lost_learners: LogLimit::default(),
             listen_on_all: config.quorum_listen_on_all_ips,
             credentials,
             oracle: config.oracle_path.clone(),

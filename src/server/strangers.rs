@@ -3,23 +3,20 @@
 
 use super::limits::Callers;
 use super::locked;
-use std::collections::{HashMap, VecDeque};
+use super::log_limit::LogLimit;
+use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 /// Handshakes at once. A member sends its own with the connection, so that the oldest is the likeliest to be no member's.
 const HANDSHAKES_MAX: usize = 64;
-/// Addresses that are remembered as spoken of.
-const REMARKS_MAX: usize = 256;
-const REMARK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Those of one port.
 #[derive(Debug, Default)]
 pub(super) struct Strangers {
     pending: Mutex<VecDeque<Arc<TcpStream>>>,
-    remarks: Mutex<HashMap<Option<IpAddr>, Instant>>,
+    remarks: LogLimit<Option<IpAddr>>,
 }
 
 /// The place of a stranger, free again when dropped.
@@ -70,18 +67,7 @@ impl Strangers {
 
     /// Whether a line in the log is due about this address.
     pub fn may_remark(&self, from: Option<IpAddr>) -> bool {
-        let mut remarks = locked(&self.remarks);
-        if remarks.get(&from).is_some_and(|at| at.elapsed() < REMARK_PAUSE) {
-            return false;
-        }
-        if remarks.len() >= REMARKS_MAX {
-            remarks.retain(|_, at| at.elapsed() < REMARK_PAUSE);
-        }
-        if remarks.len() >= REMARKS_MAX {
-            return false;
-        }
-        remarks.insert(from, Instant::now());
-        true
+        self.remarks.allows(from)
     }
 }
 
@@ -111,14 +97,5 @@ mod tests {
         assert_eq!(far[0].read(&mut [0]).unwrap(), 0, "the first has lost its connection");
         places.clear();
         assert_eq!(strangers.len(), 0);
-    }
-
-    #[test]
-    fn an_address_is_spoken_of_once_and_only_so_many_are() {
-        let strangers = Strangers::default();
-        let address = |n: usize| Some(IpAddr::from((n as u32).to_be_bytes()));
-        assert!(strangers.may_remark(address(1)));
-        assert!(!strangers.may_remark(address(1)));
-        assert_eq!((2..1000).filter(|n| strangers.may_remark(address(*n))).count(), REMARKS_MAX - 1);
     }
 }

@@ -126,7 +126,10 @@ impl World {
                 p.election.tick(now, &mut elected);
                 self.elections(n, p, elected);
                 match &mut p.role {
-                    Role::Leading(leader) => leader.tick(now, &mut out),
+                    Role::Leading(leader) => {
+                        leader.step_down_if_abandoned(now, &mut out);
+                        leader.tick(now, &mut out);
+                    }
                     Role::Learning(learner) => {
                         learner.tick(now, &mut out);
                         learner.watch_disk(now, &mut out);
@@ -145,6 +148,9 @@ impl World {
                 }
             }
             Input::Notification(from, notification) => {
+                if p.election.is_abandoned_by(from as i64 + 1, &notification) {
+                    p.inbox.push_back(Input::ElectorLeft);
+                }
                 let mut elected = Vec::new();
                 p.election.receive(from as i64 + 1, &notification, now, &mut elected);
                 self.elections(n, p, elected);
@@ -154,16 +160,17 @@ impl World {
                     self.hang_up(wire, n);
                     return Ok(());
                 };
-                let Role::Dialing { history, .. } =
+                let Role::Dialing { history, tries, .. } =
                     std::mem::replace(&mut p.role, Role::Looking(History::new(Zxid::ZERO, 0)))
                 else {
                     unreachable!("looked at above")
                 };
+                p.dial_tries = tries;
                 p.wires.insert(LEADER, wire);
                 let (observer, version) = (p.membership.observes(), p.membership.active().version);
                 let mut learner =
                     Learner::new(n as i64 + 1, observer, version, history, p.epochs, self.plan.times, now, &mut out);
-                if std::mem::take(&mut p.wants_copy) {
+                if p.wants_copy {
                     learner.want_copy();
                 }
                 p.role = Role::Learning(Box::new(learner));
@@ -174,6 +181,11 @@ impl World {
                 if let Role::Leading(leader) = &mut p.role {
                     leader.deserted(self.plan.times.tick_ms, now, &mut out);
                     p.outputs.extend(out);
+                }
+            }
+            Input::ElectorLeft => {
+                if let Role::Leading(leader) = &mut p.role {
+                    leader.elector_left(now);
                 }
             }
             Input::Chance(leader) => {
@@ -210,7 +222,7 @@ impl World {
                             leader.closed(link);
                             p.joining.remove(&link);
                         }
-                        Role::Learning(_) => self.stand_down(n, p, "the connection to the leader is gone"),
+                        Role::Learning(_) => self.leader_closed(n, p),
                         _ => {}
                     }
                 }

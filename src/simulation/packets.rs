@@ -1,10 +1,24 @@
 //! Delivers quorum packets to a simulated server, and checks that correct servers never violate the protocol.
 
-use super::process::{Process, Role};
+use super::process::{Input, Process, Role};
 use super::world::World;
-use crate::zab::{LinkId, Packet, Rejection, kind};
+use crate::proto::Zxid;
+use crate::zab::{History, LinkId, Packet, Rejection, kind};
 
 impl World {
+    /// A learner's connection was closed. Before the leader's first packet, that counts as a refused connection.
+    pub(super) fn leader_closed(&mut self, n: usize, p: &mut Process) {
+        if p.told_epoch != 0 {
+            return self.stand_down(n, p, "the leader closed the connection");
+        }
+        let placeholder = Role::Looking(History::new(Zxid::ZERO, 0));
+        let Role::Learning(learner) = std::mem::replace(&mut p.role, placeholder) else {
+            unreachable!("only learners have a leader")
+        };
+        p.role = Role::Dialing { history: learner.into_history(), leader: p.leader, tries: p.dial_tries };
+        p.inbox.push_front(Input::Refused);
+    }
+
     /// A packet has arrived on a link of server `n`.
     pub(super) fn receive_packet(&mut self, n: usize, p: &mut Process, link: LinkId, packet: Packet) {
         if !p.wires.contains_key(&link) {
@@ -24,7 +38,7 @@ impl World {
             }
             Role::Learning(learner) => {
                 match packet.kind {
-                    kind::LEADERINFO => p.told_epoch = packet.zxid.0 >> 32,
+                    kind::LEADERINFO => (p.told_epoch, p.wants_copy) = (packet.zxid.0 >> 32, false),
                     kind::NEWLEADER => p.in_sync_stream = false,
                     kind::COMMIT | kind::INFORM | kind::TRUNC | kind::SNAP if p.in_sync_stream => {
                         p.told_history = packet.zxid;

@@ -158,6 +158,8 @@ pub enum Input {
     Newer(Box<Ensemble>),
     /// A voter has not heard that this server leads without an election.
     Unaware,
+    /// A voter that elected this server is in another election.
+    ElectorLeft,
     /// Chance elects this server, whatever the votes say.
     Chance(usize),
     Connected(u64),
@@ -212,6 +214,8 @@ pub struct Process {
     pub epoch: i64,
     /// The epoch that the leader has told.
     pub told_epoch: i64,
+    /// Failed attempts before the present connection to the leader.
+    pub dial_tries: u32,
     /// As leader: the latest epoch that a follower had accepted, of those that were asked before the epoch was decided.
     pub heard_epoch: i64,
     /// What the leader has told to be committed in front of NEWLEADER, and whether that has yet to come.
@@ -433,6 +437,7 @@ impl World {
             serving: false,
             epoch: 0,
             told_epoch: 0,
+            dial_tries: 0,
             heard_epoch: 0,
             told_history: Zxid::ZERO,
             in_sync_stream: false,

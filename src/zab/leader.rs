@@ -193,6 +193,8 @@ pub struct Leader {
     retired: Option<Option<i64>>,
     /// An oracle lets this server go on without the other one of two.
     granted: bool,
+    /// When a voter that elected this leader was heard to be in another election.
+    abandoned_ms: Option<i64>,
     ended: bool,
 }
 
@@ -261,6 +263,7 @@ impl Leader {
             pending: Pending::Nothing,
             retired: None,
             granted: false,
+            abandoned_ms: None,
             ended: false,
         }
     }

@@ -3,7 +3,7 @@
 
 use super::super::addresses::look_up;
 use super::super::thread;
-use super::{HostPort, Shared, bad, locked};
+use super::{Conversation, HostPort, Shared, bracketed, locked};
 use crate::quorum::Greeting;
 use crate::zab::ServerId;
 use socket2::{SockRef, TcpKeepalive};
@@ -43,15 +43,16 @@ impl Shared {
             match shared.greet(peer, &extra) {
                 Ok(Some(socket)) => conversation = shared.join(peer, socket),
                 Ok(None) => greeted = true,
-                Err(error) if error.kind() == io::ErrorKind::InvalidData && shared.strangers.may_remark(None) => {
-                    tracing::warn!(peer, %error, "TLS or SASL handshake with a member failed on its election port");
+                Err(error) if error.kind() == io::ErrorKind::InvalidData && shared.may_warn(peer, &error) => {
+                    tracing::warn!(peer, address = shared.address_of(peer), %error, "TLS or SASL handshake with a member failed on its election port");
                 }
-                Err(error) => tracing::debug!(peer, %error, "cannot connect to a member's election port"),
+                Err(error) => shared.warn_unreachable(peer, &error),
             }
             if greeted && shared.peers.asked_in_vain(peer) {
                 let me = shared.me;
                 tracing::warn!(
                     peer,
+                    address = shared.address_of(peer),
                     "a member's election port accepts connections, but the member does not connect back. It may be down \
                      behind a proxy, hang, require TLS or SASL (see its log), be unable to reach the election address \
                      in its server.{me} line, or find another server with myid {me} there"
@@ -59,8 +60,10 @@ impl Shared {
             }
             // Only now, or somebody else dials, and one of two good connections is dropped.
             let again = shared.peers.end_dial(peer, greeted);
-            if let Some(conversation) = conversation {
-                conversation.hear();
+            if conversation.is_some_and(Conversation::hear) {
+                let why = "the connection was accepted and then closed: the member is down behind a proxy, or it rejects \
+                           this server (see its log)";
+                shared.warn_unreachable(peer, &io::Error::new(io::ErrorKind::UnexpectedEof, why));
             }
             if let Some(says) = again {
                 shared.dial(peer, says);
@@ -68,6 +71,25 @@ impl Shared {
         });
         if dialing.is_err() {
             self.peers.end_dial(peer, false);
+        }
+    }
+
+    /// The configured election addresses of a member.
+    fn address_of(&self, peer: ServerId) -> String {
+        Vec::from_iter(locked(&self.book).of(peer).iter().map(bracketed)).join("|")
+    }
+
+    /// Anyone can claim an unlisted id, so those share one limit.
+    fn may_warn(&self, peer: ServerId, error: &io::Error) -> bool {
+        self.unreachable.allows((self.knows(peer).then_some(peer), error.kind()))
+    }
+
+    fn warn_unreachable(&self, peer: ServerId, error: &io::Error) {
+        let (address, text) = (self.address_of(peer), "cannot connect to a member's election port");
+        if self.may_warn(peer, error) {
+            tracing::warn!(peer, address, %error, "{text}");
+        } else {
+            tracing::debug!(peer, address, %error, "{text}");
         }
     }
 
@@ -139,7 +161,7 @@ fn connect_to_any(found: Vec<SocketAddr>, timeout: Duration) -> io::Result<TcpSt
     if let [only] = found[..] {
         return TcpStream::connect_timeout(&only, timeout);
     }
-    let mut error = bad("its host name cannot be resolved");
+    let mut error = io::Error::new(io::ErrorKind::NotFound, "its host name cannot be resolved");
     let (to, outcomes) = channel();
     let mut tried = 0;
     let mut waiting = found.into_iter();
@@ -163,7 +185,7 @@ fn connect_to_any(found: Vec<SocketAddr>, timeout: Duration) -> io::Result<TcpSt
                 tried -= 1;
                 error = refused;
             }
-            Err(_) if waiting.len() == 0 => return Err(error),
+            Err(_) if waiting.len() == 0 => return Err(io::ErrorKind::TimedOut.into()),
             Err(_) => {}
         }
     }

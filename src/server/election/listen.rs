@@ -2,9 +2,11 @@
 //! (`QuorumCnxManager.Listener`). An accepted connection says first whose it is.
 
 use super::super::addresses::{anywhere, bind, look_up};
+use super::super::log_limit::LogLimit;
+use super::super::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
 use super::super::{ServerError, thread};
 use super::{HostPort, Shared, bad, bracketed, locked};
-use crate::quorum::Greeting;
+use crate::quorum::{Greeting, PeerState};
 use crate::tls::HANDSHAKE;
 use socket2::SockRef;
 use std::io::{self, Read};
@@ -81,35 +83,66 @@ impl One {
     /// Returns why there is no listening, unless it was told to end.
     fn run(&self, shared: &Arc<Shared>, address: &HostPort) -> Option<io::Error> {
         let listener = match bind_patiently(address, shared.options.bind_attempts, || self.closed()) {
-            Ok(Some(listener)) => Arc::new(listener),
-            Ok(None) => return None,
+            Ok(listener) => listener?,
             Err(error) => return Some(error),
         };
-        *locked(&self.socket) = Some(listener.clone());
-        while !self.closed() {
-            let Ok((socket, from)) = listener.accept() else {
-                if !self.closed() {
-                    std::thread::sleep(Duration::from_millis(100));
-                }
-                continue;
-            };
-            if self.closed() {
-                return None;
+        self.listen(listener);
+        std::thread::scope(|scope| {
+            if is_name(&address.0) {
+                let following = std::thread::Builder::new().spawn_scoped(scope, || self.follow_name(shared, address));
+                drop(following.inspect_err(|error| tracing::warn!(%error, "cannot watch this server's own host name")));
             }
-            if shared.strangers.may_keep(&socket) {
-                shared.welcome(socket, from);
+            self.accept(shared);
+        });
+        None
+    }
+
+    /// Replaces the socket, and wakes the thread that accepts on the previous one.
+    fn listen(&self, listener: TcpListener) {
+        if let Some(previous) = locked(&self.socket).replace(Arc::new(listener)) {
+            let _ = SockRef::from(&*previous).shutdown(Shutdown::Both);
+        }
+    }
+
+    fn accept(&self, shared: &Arc<Shared>) {
+        let current = || locked(&self.socket).clone().filter(|_| !self.closed());
+        while let Some(listener) = current() {
+            match listener.accept() {
+                _ if self.closed() => return,
+                Ok((socket, from)) if shared.strangers.may_keep(&socket) => shared.welcome(socket, from),
+                Ok(_) => {}
+                Err(_) => std::thread::sleep(Duration::from_millis(100)),
             }
         }
-        None
+    }
+
+    /// A stale name can point to an address that this host still has. While the server is LOOKING, this moves the listener
+    /// to where the other members now dial it.
+    fn follow_name(&self, shared: &Shared, (host, port): &HostPort) {
+        while !self.closed() {
+            std::thread::sleep(PAUSE);
+            if locked(&shared.core).state() != PeerState::Looking {
+                continue;
+            }
+            let bound = locked(&self.socket).as_ref().and_then(|socket| socket.local_addr().ok());
+            let found = look_up(host, *port);
+            if bound.is_some_and(|bound| !bound.ip().is_unspecified() && !found.contains(&bound))
+                && !self.closed()
+                && let Some(listener) = found.iter().find_map(|address| bind(*address).ok())
+            {
+                tracing::info!(host, addresses = ?found, "this server's own host name has a new address; listening there");
+                self.listen(listener);
+            }
+        }
     }
 }
 
-/// Binds, with so many attempts a second apart; 0 never gives up. A name that nobody knows yet costs none: it says nothing
-/// about the port. `None` when it was told to end.
+/// Binds, with so many attempts a second apart; 0 never gives up. A name that does not resolve yet costs none, nor for a
+/// while does one that resolves to another host. `None` when it was told to end.
 fn bind_patiently(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) -> io::Result<Option<TcpListener>> {
     let (host, port) = address;
     let mut failed = 0;
-    let mut unknown = false;
+    let (began, warnings) = (Instant::now(), LogLimit::<&str>::default());
     while !closed() {
         let found = match host.as_str() {
             "" => anywhere(*port).to_vec(),
@@ -125,8 +158,13 @@ fn bind_patiently(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) 
         match outcome {
             Ok(listener) => return Ok(Some(listener)),
             Err(_) if found.is_empty() => {
-                if !std::mem::replace(&mut unknown, true) {
+                if warnings.allows("unknown") {
                     tracing::warn!(host, "cannot resolve this server's own host name; retrying");
+                }
+            }
+            Err(error) if is_foreign(&error) && is_name(host) && began.elapsed() < STALE_NAME_TIMEOUT => {
+                if warnings.allows("stale") {
+                    warn_stale(host, found[0].ip());
                 }
             }
             Err(error) => {
@@ -134,7 +172,9 @@ fn bind_patiently(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) 
                 if failed == attempts {
                     return Err(error);
                 }
-                tracing::warn!(address = bracketed(address), %error, "cannot listen on the election port; retrying");
+                if warnings.allows("failed") {
+                    tracing::warn!(address = bracketed(address), %error, "cannot listen on the election port; retrying");
+                }
             }
         }
         std::thread::sleep(PAUSE);

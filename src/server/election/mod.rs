@@ -9,6 +9,7 @@ mod peers;
 mod tests;
 
 use super::credentials::Credentials;
+use super::log_limit::LogLimit;
 use super::quorum::{Decision, Electing};
 use super::strangers::Strangers;
 use super::{ServerError, locked, thread};
@@ -17,7 +18,7 @@ use crate::proto::Zxid;
 use crate::quorum::{self, Membership, NOTIFICATION_MAX, Notification, Output, Pauses, PeerState};
 use crate::zab::ServerId;
 use listen::Listeners;
-use peers::Peers;
+use peers::{DIAL_BACK, Peers};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::net::{Shutdown, TcpStream};
@@ -30,6 +31,21 @@ use std::time::{Duration, Instant};
 /// While a leader is looked for, members without a connection are dialled this often: votes are repeated after up to a minute, and
 /// a network that is whole again would wait for that.
 const REDIAL: Duration = Duration::from_secs(1);
+
+/// The same at the start of an election. A proxy accepts a connection and closes it if its target does not answer, and the
+/// notification on that connection is lost.
+const EARLY_REDIAL: Duration = Duration::from_millis(200);
+/// An election that takes longer is not an ordinary fail-over: it slows down, and logs why it has no leader.
+const ORDINARY_ELECTION: Duration = Duration::from_secs(3);
+
+/// A sign that the voters of a new leader will not come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Desertion {
+    /// A voter is LOOKING. The leader steps down if it has been without an epoch for this many milliseconds.
+    After(i64),
+    /// A voter that elected this leader is in another election.
+    ElectorLeft,
+}
 
 /// A name or an address, and a port.
 type HostPort = (String, u16);
@@ -128,10 +144,12 @@ struct Shared {
     own_addresses: Mutex<Vec<String>>,
     peers: Peers,
     strangers: Strangers,
+    /// For warnings about a member that cannot be reached, by the kind of error.
+    unreachable: LogLimit<(Option<ServerId>, io::ErrorKind)>,
     core: Mutex<quorum::Election>,
     news: Mutex<Sender<News>>,
     /// What to do when a voter of this leader looks for another.
-    deserted: OnceLock<Box<dyn Fn(i64) + Send + Sync>>,
+    deserted: OnceLock<Box<dyn Fn(Desertion) + Send + Sync>>,
     started: Instant,
     ended: AtomicBool,
     /// The last transaction and the epoch of the search under way, or the last one.
@@ -206,6 +224,7 @@ impl Election {
             own_addresses: Mutex::new(own.iter().map(bracketed).collect()),
             peers: Peers::default(),
             strangers: Strangers::default(),
+            unreachable: LogLimit::default(),
             core: Mutex::new(quorum::Election::new(me, Membership::new(ensemble.clone(), next), pauses)),
             news: Mutex::new(to),
             deserted: OnceLock::new(),
@@ -250,8 +269,8 @@ impl Election {
         Box::new(move |member| locked(&shared.core).epoch_of(member))
     }
 
-    /// What to do when a voter of this leader looks for another, given how long a term may be without an epoch then, ms; set once.
-    pub fn on_desertion(&self, act: Box<dyn Fn(i64) + Send + Sync>) {
+    /// What to do when a voter of this leader looks for another; set once.
+    pub fn on_desertion(&self, act: Box<dyn Fn(Desertion) + Send + Sync>) {
         let set = self.handle.shared.deserted.set(act);
         debug_assert!(set.is_ok(), "set once");
     }
@@ -284,20 +303,29 @@ impl Electing for Election {
         let shared = &self.handle.shared;
         *locked(&shared.standing) = (last, epoch);
         shared.step(|core, now_ms, out| core.look(last, epoch, now_ms, out));
+        let (began, warnings) = (Instant::now(), LogLimit::<()>::default());
+        let mut redial_at = began + EARLY_REDIAL;
         loop {
+            if Instant::now() >= redial_at {
+                let is_late = began.elapsed() >= ORDINARY_ELECTION;
+                let pause = if is_late { REDIAL } else { EARLY_REDIAL };
+                redial_at = Instant::now() + pause;
+                shared.peers.lost(pause.max(DIAL_BACK)).into_iter().for_each(|peer| shared.dial(peer, Vec::new()));
+                if is_late && warnings.allows(()) {
+                    let why = locked(&shared.core).explain(|peer| shared.peers.is_connected(peer));
+                    tracing::warn!(seconds = began.elapsed().as_secs(), why, "still LOOKING: no quorum");
+                }
+            }
             let deadline = locked(&shared.core).deadline_ms();
             let left =
                 deadline.map_or(REDIAL, |at| Duration::from_millis(u64::try_from(at - shared.now_ms()).unwrap_or(0)));
-            match self.news.recv_timeout(left.min(REDIAL)) {
+            match self.news.recv_timeout(left.min(redial_at.saturating_duration_since(Instant::now()))) {
                 Ok(News::Decided(decision)) => return decision,
                 Ok(News::Sooner) => {}
                 Ok(News::Newer(ensemble)) => match &self.newer {
                     Some(newer) => newer(*ensemble),
                     None => self.handle.install(&ensemble, None),
                 },
-                Err(_) if left > REDIAL => {
-                    shared.peers.lost(REDIAL).into_iter().for_each(|peer| shared.dial(peer, Vec::new()));
-                }
                 Err(_) => shared.step(|core, now_ms, out| core.tick(now_ms, out)),
             }
         }
@@ -377,8 +405,26 @@ impl Shared {
         }
         // The write path locks itself, and calls here while it does.
         drop(core);
-        if let Some((act, patience_ms)) = self.deserted.get().zip(patience_ms) {
-            act(patience_ms);
+        if let Some(patience_ms) = patience_ms {
+            self.report(Desertion::After(patience_ms));
+        }
+    }
+
+    fn report(&self, desertion: Desertion) {
+        if let Some(act) = self.deserted.get() {
+            act(desertion);
+        }
+    }
+
+    fn receive(self: &Arc<Self>, peer: ServerId, told: &Notification) {
+        let mut abandoned = false;
+        self.step(|core, now_ms, out| {
+            abandoned = core.is_abandoned_by(peer, told);
+            core.receive(peer, told, now_ms, out);
+        });
+        // An operator who sets `leader.maxTimeToWaitForEpoch` has chosen how long a leader waits.
+        if abandoned && self.options.epoch_patience_ms.is_none() {
+            self.report(Desertion::ElectorLeft);
         }
     }
 
@@ -425,18 +471,21 @@ struct Conversation {
 }
 
 impl Conversation {
-    /// Reads what the peer says, until the connection ends or another takes its place.
-    fn hear(self) {
+    /// Reads what the peer says, until the connection ends or another takes its place. Returns whether the peer closed it
+    /// without a single notification.
+    fn hear(self) -> bool {
         let Conversation { shared, peer, known, mut socket, writing } = self;
         let read = |socket: &mut TcpStream| {
             let frame = read_frame(socket)?;
             Notification::decode(&frame).map_err(|error| bad(format!("cannot decode its notification: {error}")))
         };
+        let mut silent = true;
         loop {
             match read(&mut socket) {
                 Ok(told) => {
+                    silent = false;
                     tracing::debug!(peer, state = ?told.state, vote = ?told.vote, "received a notification");
-                    shared.step(|core, now_ms, out| core.receive(peer, &told, now_ms, out));
+                    shared.receive(peer, &told);
                 }
                 Err(error) => {
                     let from = socket.peer_addr().map(|from| from.ip()).ok();
@@ -448,7 +497,7 @@ impl Conversation {
             }
         }
         let _ = writing.shutdown(Shutdown::Both);
-        shared.peers.disconnect(peer, &writing, known);
+        shared.peers.disconnect(peer, &writing, known) && silent
     }
 }
 

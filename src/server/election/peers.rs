@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const UNKNOWN_MAX: usize = 32;
 /// How long a larger id, once greeted, has to dial back before it is greeted again: greeted twice it would drop the
 /// connection it has just made.
-const DIAL_BACK: Duration = Duration::from_millis(400);
+pub(super) const DIAL_BACK: Duration = Duration::from_millis(400);
 /// This often in a minute the dialler's address must change before two servers are suspected to share an id.
 const MOVES_SUSPECT: u32 = 3;
 /// So often a larger id is greeted in vain before that is worth a line in the log.
@@ -156,19 +156,26 @@ impl Peers {
         self.filled.notify_all();
     }
 
-    /// A connection has ended; that of a server that nobody knows leaves nothing behind.
-    pub fn disconnect(&self, id: ServerId, socket: &Arc<TcpStream>, known: bool) {
+    /// A connection has ended; that of a server that nobody knows leaves nothing behind. Returns false if this server
+    /// had already replaced or closed it.
+    pub fn disconnect(&self, id: ServerId, socket: &Arc<TcpStream>, known: bool) -> bool {
         let mut peers = locked(&self.peers);
+        let mut was_current = false;
         if let Some(peer) = peers.get_mut(&id)
             && peer.socket.as_ref().is_some_and(|current| Arc::ptr_eq(current, socket))
         {
-            peer.socket = None;
+            (peer.socket, was_current) = (None, true);
             if !known && !peer.dialing {
                 peers.remove(&id);
             }
         }
         drop(peers);
         self.filled.notify_all();
+        was_current
+    }
+
+    pub fn is_connected(&self, id: ServerId) -> bool {
+        locked(&self.peers).get(&id).is_some_and(|peer| peer.socket.is_some())
     }
 
     /// Sends what there is until the connection ends or another takes its place.

@@ -298,8 +298,8 @@ fn a_leader_hears_of_a_voter_that_looks_for_another() {
     let Pair { mut election, port, peer, _folder } = pair_of(2, "leader.maxTimeToWaitForEpoch=70");
     let (to, told) = channel();
     let to = Mutex::new(to);
-    election.on_desertion(Box::new(move |patience_ms| {
-        let _ = locked(&to).send(patience_ms);
+    election.on_desertion(Box::new(move |desertion| {
+        let _ = locked(&to).send(desertion);
     }));
     let (decide, decision) = channel();
     std::thread::spawn(move || {
@@ -312,6 +312,6 @@ fn a_leader_hears_of_a_voter_that_looks_for_another() {
     assert_eq!(decision.recv_timeout(Duration::from_secs(20)), Ok(Decision::Lead));
     assert!(told.try_recv().is_err());
     member.write_all(&framed(&looking(vote.round + 1))).unwrap();
-    assert_eq!(told.recv_timeout(Duration::from_secs(20)), Ok(70));
+    assert_eq!(told.recv_timeout(Duration::from_secs(20)), Ok(Desertion::After(70)));
     drop(TcpStream::connect(("127.0.0.1", port)));
 }

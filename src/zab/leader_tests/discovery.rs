@@ -76,3 +76,34 @@ fn a_leader_without_an_epoch_gives_up_when_a_voter_looks_for_another_and_one_wit
     led.leader.deserted(300, 900, &mut led.out);
     assert!(!led.take().iter().any(|output| matches!(output, Output::End(_))));
 }
+
+#[test]
+fn a_leader_whose_elector_left_steps_down_unless_a_quorum_is_connected() {
+    let steps_down = |mut led: Led| {
+        led.leader.elector_left(0);
+        led.leader.elector_left(500);
+        assert!(!led.leader.step_down_if_abandoned(999, &mut led.out), "another voter may be about to connect");
+        led.leader.step_down_if_abandoned(1000, &mut led.out).then(|| led.out.pop())
+    };
+    let greeted = || {
+        let mut led = Led::new(history(&[z(1, 1)]));
+        led.greets(7, 2, 1);
+        led
+    };
+    assert!(matches!(steps_down(Led::new(history(&[z(1, 1)]))), Some(Some(Output::End(_)))));
+    assert_eq!(steps_down(greeted()), None);
+    assert_eq!(steps_down(Led::serving(history(&[z(1, 1)]), z(1, 1))), None);
+    let mut cut_off = greeted();
+    cut_off.leader.closed(7);
+    assert!(steps_down(cut_off).is_some(), "also after the epoch was agreed on");
+}
+
+#[test]
+fn a_leader_without_a_quorum_names_the_voters_that_it_lacks() {
+    let mut led = Led::of(&[1, 2, 3, 4], history(&[z(1, 1)]));
+    led.leader.opened(7, 0);
+    led.leader.tick(TIMES.init_ms, &mut led.out);
+    let Some(Output::End(why)) = led.out.pop() else { panic!("{:?}", led.out) };
+    assert!([1, 2, 4].iter().all(|id| why.contains(&format!("server.{id} is not connected"))), "{why}");
+    assert_eq!(Led::serving(history(&[z(1, 1)]), z(1, 1)).leader.missing_voters(), [1]);
+}
