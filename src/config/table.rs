@@ -550,7 +550,7 @@ methods {
     leader_max_time_to_wait_for_epoch_ms: Millis =
         Key::prop("leader.maxTimeToWaitForEpoch", IntOrDefault, "-1", Now)
         .unit(Milliseconds),
-        "Time that a new leader waits for a quorum to establish the epoch; -1 means initLimit.";
+        "Time that a new leader waits for the epoch if a voter is LOOKING again; -1 means 1 s from that vote.";
     leader_ack_logging_frequency: i32 = Key::prop("leader.ackLoggingFrequency", IntOrDefault, "1000", Now),
         "Measure the latency of one in this many ACKs.";
     leader_close_socket_async: bool = Key::prop("leader.closeSocketAsync", Truth, "false", JvmOnly),
