@@ -367,7 +367,8 @@ methods {
     client_cert_reload: bool = Key::prop("client.certReload", Truth, "false", JvmOnly),
         "Reload changed key stores and trust stores at run time. Oxkeeper always does.";
     fips_mode: bool = Key::prop("fips-mode", Truth, "true", Now),
-        "Whether the names in members' certificates are left unchecked, as the original does then.";
+        "No effect on the server, which verifies host names in both modes. With true, the shell requires a certificate to name the \
+         host as it was typed, and oxkeeper 4lw and top skip the check, as Apache's tools do. With false, the IP address may match.";
     ssl_key_store_location: Option<PathBuf> = Key::prop("ssl.keyStore.location", Path, "", Now),
         "File with the server's key and certificates.";
     ssl_key_store_password: Option<SecretText> = Key::prop("ssl.keyStore.password", Secret, "", Now),
@@ -387,9 +388,9 @@ methods {
         .otherwise("from the file extension"),
         "Type of the trust store.";
     ssl_protocol: String = Key::prop("ssl.protocol", Text, "TLSv1.3", Now),
-        "TLS version.";
+        "If set explicitly, the only TLS version that the client port accepts. Ignored if ssl.enabledProtocols is set.";
     ssl_enabled_protocols: Vec<String> =
-        Key::prop("ssl.enabledProtocols", List, "", Now).otherwise("only ssl.protocol"),
+        Key::prop("ssl.enabledProtocols", List, "", Now).otherwise("ssl.protocol if it is set, otherwise TLSv1.3 and TLSv1.2"),
         "TLS versions that are accepted.";
     ssl_cipher_suites: Vec<String> = Key::prop("ssl.ciphersuites", List, "", Now).otherwise("a built-in list"),
         "Cipher suites, by their Java names.";
@@ -631,10 +632,10 @@ methods {
         Key::prop("ssl.quorum.context.supplier.class", Class, "", JvmOnly),
         "Java class that supplies the SSLContext.";
     ssl_quorum_hostname_verification: bool = Key::prop("ssl.quorum.hostnameVerification", Truth, "true", Now),
-        "Whether the names in certificates are checked; they never are with fips-mode=true, the default.";
+        "Verify that a member's certificate names its host or IP address, whatever fips-mode is.";
     ssl_quorum_client_hostname_verification: bool =
         Key::prop("ssl.quorum.clientHostnameVerification", Truth, "true", Now),
-        "Verify that a connecting member's certificate names its host.";
+        "Also verify incoming quorum connections: the certificate must name the host of a server line, or the source IP address.";
     ssl_quorum_allow_reverse_dns_lookup: bool = Key::prop("ssl.quorum.allowReverseDnsLookup", Truth, "true", Security),
         "Use reverse DNS when an IP address is not in the certificate.";
     ssl_quorum_crl: bool = Key::prop("ssl.quorum.crl", Truth, "false", Now),
