@@ -23,6 +23,7 @@ use std::time::Duration;
 #[derive(Debug, Parser)]
 #[command(
     name = "oxkeeper top",
+    bin_name = "oxkeeper top",
     about = "Show a running server's throughput, latency, top talkers and watches",
     after_help = "Paths and user names that ACLs hide from you appear as (hidden). To authenticate, use --admin and set\n\
                   OXKEEPER_ADMIN_AUTH='digest user:password'."

@@ -258,7 +258,7 @@ impl Learner {
 
     /// A copy of everything, up to this transaction, or what the files hold up to it, is on disk and in the tree.
     pub fn installed(&mut self, zxid: Zxid, now_ms: i64) {
-        assert_eq!(self.phase, Phase::Files, "nobody asked for it");
+        assert_eq!(self.phase, Phase::Files, "a snapshot was installed outside a SNAP or TRUNC sync");
         self.history.reset(zxid);
         (self.committed, self.acked, self.copied) = (zxid, zxid, zxid);
         self.phase = Phase::Synchronization;

@@ -127,7 +127,7 @@ impl Pipeline {
     /// put back. Numbers never go back, for clients' sake and because newer logs are on disk: a tree that is no newer than
     /// what it replaces gets the next number.
     pub fn restore<E>(&self, mut tree: Tree, keep: impl FnOnce() -> Result<(), E>) -> Result<Zxid, E> {
-        assert!(self.role() == Role::Alone, "only a server that is alone is restored while it runs");
+        assert!(self.role() == Role::Alone, "only a standalone server is restored while it runs");
         let Some(last) = self.stand_down() else {
             tracing::error!("the transaction log thread has stopped; exiting. The log is replayed at the next start");
             std::process::exit(1);
