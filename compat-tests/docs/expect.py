@@ -10,7 +10,7 @@ ROLE = r"(?<=Mode: )(?:leader|follower)"
 VARYING = [
     r"\d{4}-\d\d-\d\dT[\d:.]+Z",
     r"(?:(?<=log\.)|(?<=snapshot\.)|(?<=version=))[0-9a-f]+\b",
-    r"\d+(?= (?:bytes|records|transactions|sessions)\b)",
+    r"\d+(?= (?:bytes|nodes|records|transactions|sessions)\b)",
     r"(?:(?<=offset )|(?<=pid )|(?<=process ))\d+",
     ROLE,
 ]

@@ -165,6 +165,9 @@ def reconfig(reader: Reader) -> None:
     reader.follow(ENSEMBLE, "Remove a member with reconfig")
     check_members(reader)
     expect_voters(reader, MEMBERS)
+    reader.follow(RECOVERY, "Replace the server list after a reconfig")
+    expect_voters(reader, ["zk1"])
+    expect_app(reader, ["zk1"])
 
 
 def restore_backup(reader: Reader) -> None:
