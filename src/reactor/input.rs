@@ -4,7 +4,7 @@
 use super::connection::{Connection, State};
 use super::limits::{Resource, SMALL_REQUEST, TIGHT_INPUT};
 use super::set_watches::is_set_watches;
-use super::work::{self, REQUEST_WORK, TURN_WORK};
+use super::work::{self, PROBE_WORK, REQUEST_WORK, SOCKET_WORK, TURN_WORK};
 use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, counts, op_of, travels};
 use crate::metrics;
 use crate::throttle::{Entry, pauses_reading};
@@ -100,7 +100,11 @@ impl Reactor {
     /// Bytes from a client. The first of a connection decide between a four-letter word and a handshake.
     pub fn receive(&mut self, tree: &Tree, number: Number, bytes: &[u8], load: usize, now_ms: i64, turn: &mut Turn) {
         self.stats.bytes_received += bytes.len() as u64;
+        (self.work, self.work_max) = (SOCKET_WORK + bytes.len().min(TURN_WORK / 2), TURN_WORK);
         if let Some(connection) = self.connections.get_mut(&number) {
+            if self.probes && connection.heavy_until_ms.is_none_or(|until_ms| now_ms >= until_ms) {
+                self.work_max = self.work + PROBE_WORK;
+            }
             connection.heard_ms = now_ms;
             connection.moved = connection.moved.saturating_add(bytes.len());
             // None of it is looked at for now, its pings neither.
@@ -111,7 +115,6 @@ impl Reactor {
                 touch.touch(now_ms);
             }
         }
-        self.work = REQUEST_WORK + bytes.len().min(TURN_WORK / 2);
         self.read_on(tree, number, bytes, load, now_ms, turn);
         self.charge(number, 0, now_ms, turn);
     }
@@ -164,7 +167,7 @@ impl Reactor {
         let mut used = 0;
         while used < bytes.len() {
             let Some(connection) = self.connections.get(&number) else { break };
-            let held_back = self.work >= TURN_WORK || !self.may_go_on(connection, load);
+            let held_back = self.work >= self.work_max || !self.may_go_on(connection, load);
             let Some(connection) = self.connections.get_mut(&number) else { break };
             connection.held_back = held_back;
             if held_back {

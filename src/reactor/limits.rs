@@ -144,16 +144,14 @@ impl Limits {
 
     /// Whether a connection has to be closed for its unread events. One that keeps up does not pay for those that do not: a single
     /// transaction may have a million events.
-    pub(super) fn has_too_many_events(&self, connection: &Connection) -> bool {
+    pub(super) fn has_too_many_events(&mut self, connection: &Connection) -> bool {
         let (unread, stalled) = (connection.events_waiting, connection.events_stalled);
         let of_all = self.scaled(EVENTS_OF_ALL_MAX);
         let most = if connection.backlog { of_all } else { 2 * of_all };
-        let stalled_most = || self.limit_of(&self.stalled_events, EVENTS_OF_ALL_MAX);
         unread > self.scaled(EVENTS_MAX)
             || self.events.bytes > most && unread > of_all / self.events.clients.max(1)
             || stalled > 0
-                && self.stalled_events.bytes > stalled_most()
-                && stalled > stalled_most() / self.stalled_events.clients
+                && self.stalled_events.is_over_share(stalled, self.limit_of(&self.stalled_events, EVENTS_OF_ALL_MAX))
     }
 
     /// Whether a connection may exceed its allowance now.
@@ -274,7 +272,7 @@ impl Reactor {
         let work = self.work - work_before;
         self.work_done = self.work_done.wrapping_add(work);
         let Some(connection) = self.connections.get_mut(&number) else { return };
-        if work >= HEAVY_WORK {
+        if work >= HEAVY_WORK || work > 0 && (connection.held_back || connection.waits_for.is_some()) {
             connection.heavy_until_ms = Some(now_ms + HEAVY_MS);
         }
         // The room was for the request that waited.
@@ -322,11 +320,12 @@ impl Reactor {
         self.limit_watches(now_ms, turn);
     }
 
-    /// All watches together may take half of the memory, and those of one connection an eighth once the memory budget is used up.
+    /// All watches together may take half of the memory. Those of one connection may take a quarter, and an eighth once the memory
+    /// budget is used up.
     fn limit_watches(&mut self, now_ms: i64, turn: &mut Turn) {
         let Limits { memory, reactors, other_watches, .. } = self.limits;
         let is_short = self.settings.budget.shortages().any(|shortage| shortage == Shortage::Memory);
-        let of_one = if is_short { WATCH_BYTES_MAX.min(memory / 8) } else { WATCH_BYTES_MAX };
+        let of_one = WATCH_BYTES_MAX.min(memory / if is_short { 8 } else { 4 });
         let of_all = (memory / 2).saturating_sub(other_watches).max(memory / 2 / reactors);
         while self.watches.bytes() > of_one.min(of_all)
             && let Some(largest) = self.watches.largest()

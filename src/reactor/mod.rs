@@ -180,6 +180,10 @@ pub struct Reactor {
     reads: u32,
     /// Work since the deliveries of this turn, or since its input.
     work: usize,
+    /// At this much, the next request waits for another turn.
+    work_max: usize,
+    /// The shell queues heavy connections, so the others get short turns.
+    pub(crate) probes: bool,
     work_done: usize,
     /// Counts the calls of [`Reactor::deliver`].
     turns: u64,
@@ -217,6 +221,8 @@ impl Reactor {
             reads: 0,
             set_watches_max: 0,
             work: 0,
+            work_max: TURN_WORK,
+            probes: false,
             work_done: 0,
             turns: 0,
             watches_grew: false,
@@ -330,7 +336,7 @@ impl Reactor {
         self.watches.remove_closed();
         deliveries.into_iter().for_each(|delivery| self.hears(tree, delivery, now_ms, turn));
         self.verdicts = Verdicts::default();
-        self.work = 0;
+        (self.work, self.work_max) = (0, TURN_WORK);
         let mut free = std::mem::take(&mut self.free);
         for (number, behind_write) in free.drain(..) {
             if self.connections.get(&number).is_none_or(|connection| matches!(connection.state, State::Closing)) {
@@ -663,7 +669,7 @@ impl Reactor {
     /// were.
     fn advance(&mut self, tree: &Tree, number: Number, now_ms: i64, turn: &mut Turn) -> i64 {
         let mut ran = 0;
-        while self.work < TURN_WORK
+        while self.work < self.work_max
             && let Some(connection) = self.connections.get_mut(&number)
             && connection.waits_for.is_none()
             && !self.limits.is_backed_up(connection)

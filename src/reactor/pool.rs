@@ -90,6 +90,8 @@ pub(super) struct Backlog {
     pub clients: usize,
     /// The most clients since there were none. Closing some must not raise the limit for the rest.
     peak: usize,
+    /// The limit was exceeded since there were none.
+    overrun: bool,
 }
 
 impl Backlog {
@@ -99,8 +101,16 @@ impl Backlog {
             self.bytes = self.bytes + now - *held;
             self.clients = self.clients + usize::from(now > 0) - usize::from(*held > 0);
             self.peak = if self.clients == 0 { 0 } else { self.peak.max(self.clients) };
+            self.overrun &= self.clients > 0;
             *held = now;
         }
+    }
+
+    /// Whether a client that holds this much has more than its share of a limit that was exceeded. That lasts while the crowd does:
+    /// otherwise the clients that are left would fill the room of each one that is closed.
+    pub(super) fn is_over_share(&mut self, held: usize, limit: usize) -> bool {
+        self.overrun |= self.bytes > limit;
+        self.overrun && held > limit / self.peak.max(1)
     }
 
     /// The limit for all clients together. A few clients with a large backlog are normal; a crowd of them is a fault or an attack.

@@ -10,7 +10,12 @@ use crate::proto::records::MultiHeader;
 
 /// Work after which the next request waits for another turn. A turn holds the tree's read lock.
 pub(crate) const TURN_WORK: usize = 512 << 10;
-/// A connection that uses this much in one turn is heavy: its next turns queue behind those of the other connections.
+/// The same for a connection that is not known to be heavy. A crowd of them may become readable at once, and all of them get a turn
+/// before the next client does.
+pub(super) const PROBE_WORK: usize = 4 << 10;
+/// The system calls of a turn.
+pub(super) const SOCKET_WORK: usize = 16 << 10;
+/// A connection that uses this much in one turn, or leaves requests for the next, is heavy: its turns queue behind those of the others.
 pub(super) const HEAVY_WORK: usize = 64 << 10;
 /// How long it then counts as heavy, ms.
 pub(super) const HEAVY_MS: i64 = 1_000;

@@ -201,7 +201,7 @@ fn bounded_events_for_a_crowd_that_does_not_read_close_the_crowd() {
         assert!(xids(&world.take(good)).contains(&-1) && !world.take(a).is_empty());
         assert!(world.unsent(&deaf) < 2 * POOL_BYTES);
     }
-    assert!(!world.closed.is_empty() && !world.is_closed(good));
+    assert!(deaf.iter().all(|client| world.is_closed(*client)) && !world.is_closed(good));
 }
 
 #[test]
@@ -274,6 +274,20 @@ fn bounded_a_turn_ends_after_its_work_however_small_the_replies() {
     let b = world.connect(0);
     world.turn(0, Some((b.number, &read_of(OpCode::EXISTS, "/a").repeat(100))));
     assert!(world.take(b).len() == 100 && !world.reactors[0].is_heavy(b.number, || 0));
+}
+
+#[test]
+fn bounded_a_connection_gets_a_short_turn_until_it_is_known_to_be_heavy() {
+    let (mut world, _) = with_a_node_of(0);
+    world.reactors[0].probes = true;
+    let (a, read) = (world.connect(0), read_of(OpCode::EXISTS, "/a"));
+    world.turn(0, Some((a.number, &read.repeat(10))));
+    assert!(world.take(a).len() == 10 && !world.reactors[0].is_heavy(a.number, || 0));
+    world.turn(0, Some((a.number, &read.repeat(500))));
+    let first = world.take(a).len();
+    assert!(first < 32 && world.reactors[0].is_heavy(a.number, || 0));
+    world.turn(0, Some((a.number, &[])));
+    assert_eq!(first + world.take(a).len(), 500);
 }
 
 #[test]

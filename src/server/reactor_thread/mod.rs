@@ -160,7 +160,7 @@ pub fn run(
     let (throttle, policy) = (settings.throttle, settings.policy.clone());
     let mut reactor = Reactor::new(id as u16, settings);
     reactor.share_limits(shared.pipeline.mailboxes.len(), Memory::of_this_process().limit);
-    reactor.set_watches_max = shared.set_watches_max;
+    (reactor.set_watches_max, reactor.probes) = (shared.set_watches_max, true);
     let desk = Arc::new(Mutex::new(Desk::new(id, shared.pipeline.clone(), reactor)));
     Desk::lend(&desk);
     let shell = Rc::new(Shell {
@@ -405,7 +405,8 @@ impl Shell {
         }
         let word = self.words.borrow_mut().remove(&number);
         match word {
-            Some(word) => self.answer_word(number, word).await,
+            // Boxed: its state is several KB, which every idle connection's task would hold.
+            Some(word) => Box::pin(self.answer_word(number, word)).await,
             None => drop(self.drain(number).await),
         }
     }
