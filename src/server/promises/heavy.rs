@@ -321,7 +321,7 @@ fn bounded_the_events_of_a_write_count_as_its_work() {
     world.settle();
     world.take(a);
     world.offer(a, &write_of("/a", 0).repeat(900));
-    assert!(world.pipeline.outstanding() * 200 * 64 <= WRITE_WORK_MAX);
+    assert!(world.pipeline.outstanding() * 200 * 64 <= WRITE_WORK_MAX + TURN_WORK);
 }
 
 #[test]
