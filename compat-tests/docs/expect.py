@@ -11,7 +11,7 @@ VARYING = [
     r"\d{4}-\d\d-\d\dT[\d:.]+Z",
     r"(?:(?<=log\.)|(?<=snapshot\.)|(?<=version=))[0-9a-f]+\b",
     r"\d+(?= (?:bytes|nodes|records|transactions|sessions)\b)",
-    r"(?:(?<=offset )|(?<=pid )|(?<=process ))\d+",
+    r"(?:(?<=offset )|(?<=accepted )|(?<=current ))\d+",
     ROLE,
 ]
 TOKEN = re.compile("|".join([r"\.\.\.", HEXADECIMAL, *VARYING]))

@@ -265,12 +265,14 @@ def lost_quorum(reader: Reader) -> None:
 
 def superseded_files(reader: Reader) -> None:
     """Takes the unsafe order that the page warns about: two empty members start before the survivor."""
-    start(reader, "oxkeeper", MEMBERS, reader.file(README, "Three members"))
-    check_members(reader)
+    zoo_cfg = reader.file(README, "Three members")
+    # With only two running, zk1 is in the first quorum. Had it joined later, it would have superseded files already.
+    start(reader, "oxkeeper", ["zk1", "zk2"], zoo_cfg)
+    configure(reader, "zk3", zoo_cfg)
     for host in MEMBERS:
         reader.shell(host, "systemctl stop oxkeeper")
     for host in ("zk2", "zk3"):
-        reader.shell(host, f"rm -r {DATA}; systemctl start oxkeeper")
+        reader.shell(host, f"rm -rf {DATA}; systemctl start oxkeeper")
     wait_until_serving(reader, ["zk2", "zk3"])
     reader.shell("zk1", "systemctl start oxkeeper")
     wait_until_serving(reader, ["zk1"])
