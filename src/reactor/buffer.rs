@@ -64,9 +64,66 @@ impl Buffer {
     }
 }
 
+/// Bytes of all spare buffers of a reactor, and of one.
+const SPARES_MAX: (usize, usize) = (16 << 20, 64 << 10);
+
+/// Empty buffers, kept from one watch event to the next. An event may need a buffer for each of thousands of connections at once. The
+/// allocator does not reuse that much freed memory for small blocks, so allocating them for each event would take ten times the memory.
+#[derive(Debug, Default)]
+pub(super) struct Spares {
+    buffers: Vec<Vec<u8>>,
+    bytes: usize,
+    was_used: bool,
+}
+
+impl Spares {
+    /// Takes the memory of a buffer whose content is sent, if it is worth keeping. Returns whether it did.
+    pub(super) fn keep(&mut self, buffer: &mut Buffer) -> bool {
+        let ((all_max, one_max), capacity) = (SPARES_MAX, buffer.bytes.capacity());
+        let is_kept = capacity > KEEP && capacity <= one_max && self.bytes + capacity <= all_max;
+        if is_kept {
+            self.bytes += capacity;
+            self.buffers.push(std::mem::take(buffer).bytes);
+        }
+        is_kept
+    }
+
+    /// Gives memory to an empty buffer that is about to get this many bytes.
+    pub(super) fn lend(&mut self, buffer: &mut Buffer, wanted: usize) {
+        if wanted > KEEP
+            && buffer.is_empty()
+            && let Some(mut bytes) = self.buffers.pop()
+        {
+            (self.bytes, self.was_used) = (self.bytes - bytes.capacity(), true);
+            bytes.clear();
+            *buffer = Buffer { bytes, taken: 0 };
+        }
+    }
+
+    /// Frees them, unless one was needed since the last call.
+    pub(super) fn free_unused(&mut self) {
+        if !std::mem::take(&mut self.was_used) {
+            *self = Spares::default();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_spare_buffer_is_reused_empty_and_freed_once_it_is_not_needed() {
+        let (mut spares, mut sent, mut next) = (Spares::default(), Buffer::default(), Buffer::default());
+        sent.end().resize(10_000, 7);
+        assert!(spares.keep(&mut sent) && sent.is_empty());
+        spares.lend(&mut next, 10_000);
+        assert!(next.is_empty() && next.bytes.capacity() >= 10_000 && spares.keep(&mut next));
+        spares.free_unused();
+        assert_eq!(spares.buffers.len(), 1);
+        spares.free_unused();
+        assert_eq!((spares.buffers.len(), spares.bytes), (0, 0));
+    }
 
     #[test]
     fn a_long_backlog_is_moved_less_often_than_it_is_taken() {

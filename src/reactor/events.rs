@@ -119,6 +119,7 @@ impl Reactor {
                 let stalled = connection.events_stalled + frame.len();
                 self.limits.stalled_events.set(&mut connection.events_stalled, stalled);
             }
+            self.spares.lend(&mut connection.output, frame.len());
             connection.output.end().extend_from_slice(frame);
             connection.tally.bytes += frame.len() as u64;
             connection.stats.sent += 1;

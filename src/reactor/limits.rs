@@ -289,6 +289,7 @@ impl Reactor {
     /// the memory for the watches of the other reactors.
     pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
         self.limits.other_watches = other_watches;
+        self.spares.free_unused();
         let (limits, mut stalled) = (&self.limits, Vec::new());
         for (number, connection) in &mut self.connections {
             let blocks = |resource: Resource| {

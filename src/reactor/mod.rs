@@ -62,6 +62,7 @@ use crate::talkers::{self, Ledger, Tally, path_bytes, path_of};
 use crate::throttle::{LargeRequests, RequestThrottle};
 use crate::tree::Tree;
 use auditing::{Audited, Departed};
+use buffer::Spares;
 use complaints::Complaints;
 use connection::{Running, State, Waiting};
 use hashbrown::HashMap;
@@ -163,6 +164,7 @@ pub struct Reactor {
     listings: Listings,
     told: Vec<Number>,
     limits: Limits,
+    spares: Spares,
     /// `setWatches.maxBytes`: the longest setWatches request, if that is more than the longest frame.
     pub(crate) set_watches_max: usize,
     /// Who may hear of changes, while these are told.
@@ -219,6 +221,7 @@ impl Reactor {
             complaints: Complaints::default(),
             anyone: talking::ANYONE.into(),
             reads: 0,
+            spares: Spares::default(),
             set_watches_max: 0,
             work: 0,
             work_max: TURN_WORK,

@@ -68,7 +68,10 @@ impl Reactor {
     /// one that is dead, the socket takes no more once it has left something.
     pub fn sent(&mut self, number: Number, count: usize, now_ms: impl FnOnce() -> i64) -> bool {
         let Some(connection) = self.connections.get_mut(&number) else { return false };
-        connection.output.took(count);
+        let has_sent_events = connection.events_waiting > 0 && count == connection.output.len();
+        if !(has_sent_events && self.spares.keep(&mut connection.output)) {
+            connection.output.took(count);
+        }
         let events = connection.events_waiting.min(connection.output.len());
         self.limits.events.set(&mut connection.events_waiting, events);
         if count > 0 {
