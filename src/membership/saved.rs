@@ -9,6 +9,8 @@ use crate::store::{Dirs, Disk, StoreError, read_small, replace_small};
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The name of the file.
+pub(super) const FILE: &str = "membership";
 /// Addresses of this server that are remembered.
 const OWN_ADDRESSES_MAX: usize = 16;
 
@@ -38,7 +40,7 @@ pub(super) fn read_text(disk: &impl Disk, path: &Path) -> Result<Option<String>,
 
 impl Saved {
     pub fn path(dirs: &Dirs) -> PathBuf {
-        dirs.snapshots.join("membership")
+        dirs.snapshots.join(FILE)
     }
 
     pub fn parse(text: &str) -> Option<Saved> {

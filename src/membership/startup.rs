@@ -14,6 +14,8 @@ use std::path::PathBuf;
 pub(crate) const RESET_FILE: &str = "resetMembership";
 /// The version up to which memberships in the data were overridden. The log and the snapshots still hold them.
 const OVERRIDDEN_FILE: &str = "membershipOverridden";
+/// The files in `version-2` that a start needs to choose the membership.
+pub(crate) const STATE_FILES: [&str; 2] = [super::saved::FILE, OVERRIDDEN_FILE];
 
 /// Why a server does not start.
 #[derive(Debug, thiserror::Error)]
@@ -45,10 +47,12 @@ pub(crate) fn effective_config<D: Disk + Clone>(
     let saved = read_text(disk, &saved_path)?.map(|text| Saved::parse(&text));
     let overridden = read_text(disk, &dirs.snapshots.join(OVERRIDDEN_FILE))?;
     let overridden = overridden.and_then(|text| i64::from_str_radix(text.trim(), 16).ok()).unwrap_or(0);
-    // A version with counter 0 comes from no reconfig transaction: a leader gave it to a list from the files.
     let logged = config_node.and_then(|text| parse(text).ok());
-    let logged = logged.filter(|logged| logged.version as u32 > 0 && logged.version > overridden);
-    let held = saved.iter().flatten().flat_map(|saved| [&saved.active, &saved.last_seen]).chain(&logged);
+    let logged = logged.filter(|logged| is_from_reconfig(logged) && logged.version > overridden);
+    let is_damaged = saved == Some(None);
+    // Until the first reconfig the operator maintains the list, and may edit it.
+    let saved = saved.flatten().filter(|saved| logged.is_some() || is_from_reconfig(&saved.last_seen));
+    let held = saved.iter().flat_map(|saved| [&saved.active, &saved.last_seen]).chain(&logged);
     let newest = held.clone().max_by_key(|held| held.version);
     let use_configured = || {
         discard_held(disk, dirs, newest.map_or(0, |newest| newest.version).max(overridden))?;
@@ -58,14 +62,14 @@ pub(crate) fn effective_config<D: Disk + Clone>(
         tracing::warn!("{RESET_FILE} found: the configured server list replaces the membership in the data directory");
         return use_configured();
     }
-    if saved == Some(None) {
+    if is_damaged {
         return Err(Refusal::Damaged(saved_path));
     }
 
     let configured = &config.more.ensemble;
     let next = config.more.next_ensemble.as_ref().filter(|_| config.reconfig_enabled);
     let known_version = next.map_or(0, |next| next.version).max(configured.version);
-    let saved = saved.as_ref().and_then(Option::as_ref);
+    let saved = saved.as_ref();
     let missed_a_commit = saved.is_some_and(|saved| saved.active.version > configured.version);
     let Some(newest) = newest.filter(|newest| newest.version > known_version || missed_a_commit) else {
         return Ok(config.clone());
@@ -74,10 +78,7 @@ pub(crate) fn effective_config<D: Disk + Clone>(
         return Ok(rewrite_files(disk, config, adopted)?);
     }
     let is_safe = match config.is_quorum() {
-        // The same voters make the same quorums, whatever their addresses.
-        true => {
-            held.filter(|held| held.version > configured.version).all(|held| Voters::of(held) == Voters::of(configured))
-        }
+        true => held.filter(|held| held.version > configured.version).all(|held| quorums_intersect(config, held)),
         // A snapshot that was restored into a standalone server does not make it a member.
         false => config.more.my_id.is_none() || read_epoch(disk, dirs, EpochFile::Current)?.is_none(),
     };
@@ -85,6 +86,19 @@ pub(crate) fn effective_config<D: Disk + Clone>(
         true => use_configured(),
         false => Err(Refusal::Outdated { held: Box::new(newest.clone()), reset }),
     }
+}
+
+/// A version with counter 0 comes from no reconfig transaction: a leader gave it to a list from the files.
+fn is_from_reconfig(ensemble: &Ensemble) -> bool {
+    ensemble.version as u32 > 0
+}
+
+/// Whether the configured list has the voters of `held`, whatever their addresses. A server that waits for `reconfig -add`
+/// also lists itself, and a majority of one more voter still overlaps every majority of `held`.
+fn quorums_intersect(config: &Config, held: &Ensemble) -> bool {
+    let mut configured = config.more.ensemble.clone();
+    configured.members.retain(|id, _| Some(*id) != config.more.my_id || held.members.contains_key(id));
+    Voters::of(held) == Voters::of(&configured)
 }
 
 /// The configuration with the saved membership, if this is the server that saved it and it is still a member.
@@ -225,6 +239,23 @@ mod tests {
             let started = server.start_with(ids).unwrap();
             assert_eq!((&started.more.ensemble, started.more.next_ensemble), (&three, None));
         }
+    }
+
+    #[test]
+    fn a_list_that_was_never_reconfigured_may_be_edited() {
+        let server = Server::new();
+        let mut membership = Membership::new(RealDisk, &server.config(&format!("{ENABLED}{}", lines(&[1]))), 1);
+        membership.activate(members(&[1], 1 << 32), Some(1)).unwrap();
+        assert_eq!(server.start_with(&[1, 2]).unwrap().more.ensemble, members(&[1, 2], 0));
+        assert_eq!(server.start(&lines(&[1, 2, 3])).unwrap().more.ensemble, members(&[1, 2, 3], 0));
+    }
+
+    #[test]
+    fn a_server_that_waits_to_be_added_may_restart() {
+        let others = members(&[2, 3, 4], GROWN);
+        assert!(is_outdated(Server::reconfigured(&others).start_with(&[1, 2, 3])));
+        let started = Server::reconfigured(&others).start_with(&[1, 2, 3, 4]).unwrap();
+        assert_eq!(started.more.ensemble, members(&[1, 2, 3, 4], 0));
     }
 
     #[test]
