@@ -123,12 +123,14 @@ fn durable_a_removed_snapshot_is_replaced_while_the_server_runs() {
 
 #[test]
 fn durable_an_ensemble_survives_the_removal_of_all_its_data_directories() {
+    const OVERRIDDEN: &str = "data/version-2/membershipOverridden";
     let homes = [1, 2, 3].map(|id| (id, tempfile::tempdir().unwrap()));
     let line = |id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
     let ensemble = [1, 2, 3].map(line).concat();
     let mut members = homes.each_ref().map(|(id, home)| {
-        fs::create_dir(home.path().join("data")).unwrap();
+        fs::create_dir_all(home.path().join("data/version-2")).unwrap();
         fs::write(home.path().join("data/myid"), id.to_string()).unwrap();
+        fs::write(home.path().join(OVERRIDDEN), "1\n").unwrap();
         Server::start(home.path(), &ensemble)
     });
     members.iter().for_each(|member| member.client(async |_| ()));
@@ -138,6 +140,7 @@ fn durable_an_ensemble_survives_the_removal_of_all_its_data_directories() {
         write_until_refused(client).await
     });
     members.iter().for_each(|member| member.wait_for_log(RESTARTED));
+    assert!(members.iter().all(|member| member.home.join(OVERRIDDEN).is_file()), "the membership files are saved too");
     members.iter_mut().for_each(Server::restart);
     members.iter().for_each(|member| assert_has(member, &acknowledged));
 }

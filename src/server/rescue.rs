@@ -8,6 +8,7 @@ use super::pipeline::{Pipeline, Wakes};
 use super::snapshots::Snapshotter;
 use super::{ServerError, locked, thread};
 use crate::config::Config;
+use crate::membership::startup::STATE_FILES;
 use crate::proto::Zxid;
 use crate::store::{self, Dirs, Disk, EpochFile, FolderLock, Loss, RealDisk, StoreError, folder_of};
 use std::path::{Path, PathBuf};
@@ -42,6 +43,8 @@ pub(super) struct Rescue {
     my_id: Option<i64>,
     /// A member's [`EPOCH_FILES`] as last read.
     epochs: Mutex<[i64; 2]>,
+    /// The membership's [`STATE_FILES`] as last read.
+    membership: Mutex<[Option<Vec<u8>>; STATE_FILES.len()]>,
     stop_requested: AtomicBool,
 }
 
@@ -62,6 +65,7 @@ impl Rescue {
             dirs: dirs.clone(),
             my_id: config.more.my_id.filter(|_| config.is_quorum()),
             epochs: Mutex::default(),
+            membership: Mutex::default(),
             stop_requested: AtomicBool::new(false),
         }))
     }
@@ -102,14 +106,21 @@ impl Rescue {
         }
     }
 
-    /// Checks the files, and remembers a member's epochs while the directory is still its own.
+    /// Checks the files, and remembers the epochs and the membership while the directory is still its own.
     fn check(&self) -> Option<Loss> {
         let read = |which| store::read_epoch(&RealDisk, &self.dirs, which).ok().flatten();
         let found = self.my_id.map(|_| EPOCH_FILES.map(read));
+        let membership = STATE_FILES.map(|name| fs::read(self.dirs.snapshots.join(name)).ok());
         let loss = self.snapshotter.files.check();
-        if let (None, Some(found)) = (&loss, found) {
+        let is_own = !matches!(loss, Some(Loss::Active(_)));
+        if let Some([accepted, current]) = found {
             let mut epochs = locked(&self.epochs);
-            *epochs = [0, 1].map(|at| found[at].unwrap_or(epochs[at]));
+            // A higher accepted epoch is safe wherever it comes from; a lower one would break a promise to a leader.
+            epochs[0] = epochs[0].max(accepted.unwrap_or(0));
+            epochs[1] = current.filter(|_| is_own).unwrap_or(epochs[1]);
+        }
+        for (kept, read) in locked(&self.membership).iter_mut().zip(membership) {
+            *kept = read.filter(|_| is_own).or(kept.take());
         }
         loss
     }
@@ -213,7 +224,7 @@ impl Rescue {
         Ok(snapshot)
     }
 
-    /// Writes the snapshot, and a member's epochs and markers.
+    /// Writes the snapshot, and a member's epochs, membership and markers.
     fn stage(&self, staging: &Dirs) -> Result<PathBuf, StoreError> {
         let _ = fs::remove_dir_all(&staging.snapshots);
         staging.open(&RealDisk, true)?;
@@ -229,6 +240,10 @@ impl Rescue {
             for (which, epoch) in EPOCH_FILES.into_iter().zip([accepted.max(current), current]) {
                 store::write_epoch(&RealDisk, staging, which, epoch)?;
             }
+        }
+        for (name, content) in STATE_FILES.iter().zip(locked(&self.membership).iter()) {
+            let (path, Some(content)) = (staging.snapshots.join(name), content) else { continue };
+            store::replace_small(&RealDisk, &path, content).map_err(StoreError::io(&path, "write the file"))?;
         }
         Ok(snapshot)
     }
