@@ -248,7 +248,8 @@ methods {
          older.";
     accept_damage: bool = Key::prop("txnLog.acceptDamage", Truth, "false", Now),
         "Let a standalone server start with a damaged or incomplete transaction log, and accept the loss of data. Use \
-         it for one start, after copying the data directory.";
+         it for one start, after copying the data directory. On a member of an ensemble it \
+         accepts only a digest mismatch, or logs that end inside the snapshot.";
     digest_enabled: bool = Key::prop("digest.enabled", Truth, "true", Now),
         "Maintain a digest of the data tree, and compare it with the digests in logs, snapshots and proposals.";
     serialize_last_processed_zxid_enabled: bool = Key::prop("serializeLastProcessedZxid.enabled", Truth, "true", Now),

@@ -69,20 +69,11 @@ pub fn load(
             tracing::error!(%path, offset, found, "transactions are lost; continuing because {}=true", store::ACCEPT_DAMAGE);
         }
     }
-    let seen = recovered.snapshot.as_ref().and_then(|(_, summary)| Some(summary.digest?.0));
-    if let Some(seen) = seen.filter(|seen| *seen > recovered.last_zxid) {
-        tracing::error!(
-            logged = %recovered.last_zxid,
-            %seen,
-            "the logs end before the last transaction in the snapshot, so some transactions are applied only in part. \
-             Causes: a power failure with forceSync=no, or files copied from a running server. On a member of an \
-             ensemble, empty version-2 and let it synchronize with the leader"
-        );
-    }
     // The log ends inside the fuzzy range of such a snapshot, where digests cannot agree.
     if store::is_incomplete(&RealDisk, dirs)? {
         replay.digest_mismatches = 0;
     } else {
+        check_fuzzy_range(config, dirs, &recovered)?;
         check_digests(config, dirs, &replay)?;
     }
     let mut tree = replay.tree;
@@ -121,6 +112,29 @@ pub fn load(
         digest_mismatches: replay.digest_mismatches as i64,
     };
     Ok((tree, recovered.fresh, loaded))
+}
+
+/// Refuses logs that end before the last transaction that the snapshot has seen: the tree has parts of the missing ones.
+fn check_fuzzy_range(config: &Config, dirs: &Dirs, recovered: &store::Recovered) -> Result<(), StoreError> {
+    let seen = recovered.snapshot.as_ref().and_then(|(_, summary)| Some(summary.digest?.0));
+    // The start of an epoch is not a transaction.
+    let Some(seen) = seen.filter(|seen| *seen > recovered.last_zxid && seen.counter() > 0) else { return Ok(()) };
+    let what = format!(
+        "the logs end before the last transaction in the snapshot ({} and {seen}), so some transactions are applied only in part",
+        recovered.last_zxid
+    );
+    // With forceSync=no the operator has accepted that a power failure loses the end of the log.
+    if config.accept_damage || !config.force_sync {
+        tracing::error!("{what}; continuing because {}=true or forceSync=no", store::ACCEPT_DAMAGE);
+        return Ok(());
+    }
+    let why = format!(
+        "{what}. A log is missing, or the files were copied from a running server. {}. On a standalone server, restore the \
+         files from a backup, or accept the data as it is with {}=true",
+        store::MEMBER_REMEDY,
+        store::ACCEPT_DAMAGE
+    );
+    Err(StoreError::Folder { path: dirs.logs.clone(), why })
 }
 
 /// Refuses a tree that is not the one that the log was written for. A member may accept it too: all members can have the same
@@ -238,6 +252,22 @@ mod tests {
         assert!(error.contains("log.1: offset 16: digest mismatch") && error.contains(store::ACCEPT_DAMAGE), "{error}");
         loads(&Config { accept_damage: true, ..config.clone() }).unwrap();
         loads(&Config { digest_enabled: false, ..config }).unwrap();
+    }
+
+    #[test]
+    fn logs_that_end_inside_the_snapshot_are_refused_until_that_is_accepted() {
+        let directory = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(directory.path(), None);
+        dirs.open(&RealDisk, true).unwrap();
+        let none = store::Compression::None;
+        let mut snapshot = store::SnapshotWriter::begin(&RealDisk, &dirs, Zxid(5), none, &[], [].into_iter()).unwrap();
+        snapshot.node("", None, -1, &Default::default()).unwrap();
+        snapshot.finish(Some((Zxid(9), TxnDigest { version: DIGEST_VERSION, tree_digest: 1 })), None).unwrap();
+        let loads = |config: Config| load(&config, &dirs, OwnerRules::default(), 1 << 20).map(drop);
+        let error = loads(Config::default()).unwrap_err().to_string();
+        assert!(error.contains("(0x5 and 0x9)") && error.contains(store::ACCEPT_DAMAGE), "{error}");
+        loads(Config { accept_damage: true, ..Config::default() }).unwrap();
+        loads(Config { force_sync: false, ..Config::default() }).unwrap();
     }
 
     /// It won the next election, and the others took its data.
