@@ -20,6 +20,8 @@ const ADDRESSES_MAX: usize = 8;
 const NAMES_MAX: usize = 4;
 /// How much earlier an address is tried than the next one.
 const HEAD_START: Duration = Duration::from_millis(250);
+/// Members that start together refuse each other for a moment; that is not worth a warning.
+const STARTUP_GRACE: Duration = Duration::from_secs(1);
 
 impl Shared {
     /// Dials a peer unless there is a connection or somebody is at it. `extra`: where else it may be.
@@ -86,7 +88,9 @@ impl Shared {
 
     fn warn_unreachable(&self, peer: ServerId, error: &io::Error) {
         let (address, text) = (self.address_of(peer), "cannot connect to a member's election port");
-        if self.may_warn(peer, error) {
+        let may_be_starting =
+            error.kind() == io::ErrorKind::ConnectionRefused && self.started.elapsed() < STARTUP_GRACE;
+        if !may_be_starting && self.may_warn(peer, error) {
             tracing::warn!(peer, address, %error, "{text}");
         } else {
             tracing::debug!(peer, address, %error, "{text}");
@@ -201,9 +205,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let there = listener.local_addr().unwrap();
-        // 192.0.2.1 is nobody's; it is refused, or never answers.
-        let nobody = "192.0.2.1:9".parse().unwrap();
-        for found in [vec![nobody, free, there], vec![there, nobody], vec![free, there], vec![there]] {
+        // A listener whose accept queue is full never answers.
+        let full = TcpListener::bind("127.0.0.1:0").unwrap();
+        socket2::SockRef::from(&full).listen(0).unwrap();
+        let silent = full.local_addr().unwrap();
+        let _queued = TcpStream::connect(silent).unwrap();
+        for found in [vec![silent, free, there], vec![there, silent], vec![free, there], vec![there]] {
             let socket = connect_to_any(found, Duration::from_secs(5)).unwrap();
             assert_eq!(socket.peer_addr().unwrap(), there);
         }
