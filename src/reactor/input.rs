@@ -86,15 +86,15 @@ impl Reactor {
             State::Fresh | State::Open { .. } => {}
             State::Connecting | State::Closing => return false,
         }
-        let keeps_up = || {
-            !self.limits.is_backed_up(connection)
-                && !connection.reads_wait()
-                && connection.lane.len() < LANE_MAX
-                && connection.lane_bytes < self.limits.lane_bytes_max()
-                && !(connection.crowded && connection.is_crowded(self.limits.carried_max()))
-                && !pauses_reading(self.settings.outstanding_max / self.sharers, 0, load, connection.outstanding())
+        let must_wait = || {
+            self.limits.is_backed_up(connection)
+                || connection.reads_wait()
+                || connection.lane.len() >= LANE_MAX
+                || connection.lane_bytes >= self.limits.lane_bytes_max()
+                || connection.crowded && connection.is_crowded(self.limits.carried_max())
+                || pauses_reading(self.settings.outstanding_max / self.sharers, 0, load, connection.outstanding())
         };
-        connection.left || keeps_up()
+        connection.left || !must_wait()
     }
 
     /// Bytes from a client. The first of a connection decide between a four-letter word and a handshake.

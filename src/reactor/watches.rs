@@ -114,6 +114,9 @@ struct Owned {
     persistent: usize,
 }
 
+/// The hashes and paths of a closed connection that are still to be removed.
+type Remaining = hash_table::IntoIter<(u64, Arc<str>)>;
+
 /// All watches of a reactor.
 #[derive(Debug)]
 pub struct Watches {
@@ -123,7 +126,7 @@ pub struct Watches {
     /// with 0, until it closes; one that removed its last watch does not.
     data_paths: HashMap<Number, usize>,
     /// Watches of closed connections that are still in the shards.
-    closed: Vec<(Number, hash_table::IntoIter<(u64, Arc<str>)>)>,
+    closed: Vec<(Number, Remaining)>,
     data_count: usize,
     child_count: usize,
     recursive_count: usize,

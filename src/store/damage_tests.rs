@@ -179,13 +179,13 @@ fn foreign_log(data: &[u8], records: i64) -> (SimDisk, PathBuf, usize) {
 fn zeros_in_the_data_of_a_foreign_log_excuse_no_changed_byte() {
     let (intact, path, used) = foreign_log(&zeros(), 2);
     let bytes = intact.content(&path).unwrap();
-    for at in 16..used {
+    for (at, byte) in bytes.iter().enumerate().take(used).skip(16) {
         // Frames and headers entirely, the zeros here and there.
         let in_record = (at - 16) % ((used - 16) / 2);
         for change in [0x01, 0x40, 0xff].into_iter().filter(|_| !(80..2100).contains(&in_record) || at % 97 == 0) {
             let disk = intact.fork();
             edit(&disk, &path, |bytes| bytes[at] ^= change);
-            assert!(start(&disk).is_err(), "byte {at} was {:#x}, changed by {change:#x}", bytes[at]);
+            assert!(start(&disk).is_err(), "byte {at} was {byte:#x}, changed by {change:#x}");
         }
     }
 }
