@@ -1,4 +1,4 @@
-//! Jute, ZooKeeper's binary encoding: a cursor to read with, a few primitives, and the [`jute!`](crate::jute) macro that
+//! Jute, ZooKeeper's binary encoding: a cursor to read with, a few primitives, and the [`jute!`](crate::jute!) macro that
 //! turns one declaration of a record into its codec. Knows nothing of what the records mean; those live in [`crate::proto`].
 //!
 //! All integers are big-endian and signed. A string or buffer is an `int` length and its bytes, where length -1 is null.

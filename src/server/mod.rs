@@ -472,7 +472,7 @@ impl Server {
         self.wait()
     }
 
-    /// Waits until the log ends, by [`Pipeline::close`] or by a failure.
+    /// Waits until the log ends, by [`Server::closer`] or by a failure.
     pub fn wait(self) -> Result<(), ServerError> {
         let Ok(ended) = self.log_thread.join() else { std::process::abort() };
         if ended.is_ok() {

@@ -151,7 +151,7 @@ impl Dirs {
         Ok(())
     }
 
-    /// The logs that are read, as [`Dirs::list_log_files`] gives them. Of `log.5` and `log.5.bak`, a copy that somebody has left there,
+    /// The logs that are read, as `Dirs::list_log_files` gives them. Of `log.5` and `log.5.bak`, a copy that somebody has left there,
     /// the first counts; the original reads either or both.
     pub fn list_logs<D: Disk>(&self, disk: &D) -> Result<Vec<LogName>, StoreError> {
         let mut logs = self.list_log_files(disk)?;

@@ -71,5 +71,5 @@ pub use tear::Behind;
 pub use truncate::{Truncated, base_snapshot, truncate};
 pub(crate) use watermark::{WATERMARK, Watermark, lower_watermark};
 
-/// The operator's word that records lost to damage may stay lost; [`RecoverOptions::accept_damage`] carries it.
+/// The operator's word that records lost to damage may stay lost; [`ReadOptions::accept_damage`] carries it.
 pub const ACCEPT_DAMAGE: &str = "txnLog.acceptDamage";

@@ -23,7 +23,7 @@ pub(super) const CUT: &str = "superseded-cut-";
 
 /// Sets aside every log and every snapshot but that of `zxid`, which is whole and durable. The log is closed. A power cut on the
 /// way leaves either that snapshot or what stood here before, in each case with the first of what came behind it; the
-/// next start does the rest ([`complete`]).
+/// next start does the rest (`complete`).
 pub fn supersede<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
     watermark::forget(disk, dirs)?;
     if !mutant::is(Mutant::LogsBeforeCopyStay) {

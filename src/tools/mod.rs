@@ -1,6 +1,6 @@
 //! Programs for data folders, on Apache's files as well as ours: show snapshots and logs, judge a folder, clean it, back
 //! it up and restore it. Knows the store, the records and the tree, nothing of a running server but whether there is
-//! one ([`live`]). What only looks never writes; what writes asks first whether a server holds the folder.
+//! one (`live`). What only looks never writes; what writes asks first whether a server holds the folder.
 
 mod backup;
 mod check;

@@ -564,7 +564,7 @@ impl Learner {
         }
     }
 
-    /// Something else was sent to the leader for what an observer's client is said to want ([`Observers::refuse`]).
+    /// Something else was sent to the leader for what an observer's client is said to want (`Observers::refuse`).
     pub fn refuse(&mut self, link: LinkId, session: SessionId, xid: i32) -> i32 {
         self.observers.as_mut().map_or(xid, |observers| observers.refuse(link, session, xid))
     }

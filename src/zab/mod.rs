@@ -101,7 +101,7 @@ pub enum Output {
         /// Where its log ends.
         peer: Zxid,
     },
-    /// As learner: what comes after is taken back; answered by [`Learner::truncated`].
+    /// As learner: truncate the log after this zxid (TRUNC sync).
     Truncate(Zxid),
     /// As learner: a copy of everything follows on the connection; answered by [`Learner::installed`].
     Install(Zxid),
