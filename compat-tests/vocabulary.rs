@@ -1,6 +1,8 @@
 //! Keeps non-standard terms out of everything that an operator reads: the program's messages, its `--help` output, the manual,
 //! and the files in conf/ and docker/. Operators search logs and documents for ZooKeeper's own terms.
 
+#![allow(clippy::unwrap_used)]
+
 use regex::Regex;
 use std::fs;
 use std::path::{Path, PathBuf};

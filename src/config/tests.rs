@@ -245,7 +245,7 @@ fn mistakes_in_names_are_pointed_out() {
         ("my.own", "1"),
     ];
     let config = with_system("", &system);
-    warns(&config, "-Dzookeeper.tickTime", "zoo.cfg only");
+    warns(&config, "-Dzookeeper.tickTime", "only in zoo.cfg");
     warns(&config, "-DsnapCount", "called zookeeper.snapCount");
     warns(&config, "-Dzookeeper.bar", "not known");
     assert_eq!(config.more.notes.len(), 3);
