@@ -391,7 +391,10 @@ fn header<F: DiskFile>(path: &Path, file: &F, last: bool) -> Result<Header, Stor
         count if count < HEADER.len() => format!("the file ends inside its header, after {count} bytes"),
         _ => format!("not a transaction log: magic {:02x?}", &head[..4]),
     };
-    let remedy = "Restore the file from a backup or another member, or move it away if it does not belong here".into();
+    let remedy = format!(
+        "If the file does not belong here, move it away. Otherwise its transactions are lost. {MEMBER_REMEDY}. On a standalone \
+         server, restore the files from a backup, or accept the loss: move the file away and start once with {ACCEPT_DAMAGE}=true"
+    );
     Err(StoreError::Damaged { path: path.to_owned(), offset: 0, what, remedy })
 }
 

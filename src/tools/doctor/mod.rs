@@ -232,11 +232,11 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
     if report.logs.is_empty() {
         let text = format!("there is a snapshot of {base}, but no log at all: any later writes are missing");
         let elsewhere = if report.dirs.logs == report.dirs.snapshots {
-            super::no_log("--log-dir")
+            "Otherwise restore the logs. If they are in a dataLogDir, pass zoo.cfg or --log-dir"
         } else {
-            "restore the logs".into()
+            "Otherwise restore the logs"
         };
-        let remedy = format!("This is normal right after a SNAP sync or a restore; otherwise {elsewhere}");
+        let remedy = format!("This is normal right after a SNAP sync, a restore, or a save of lost files. {elsewhere}");
         // So looks a member that has just got its copy, and a standalone server to which nobody has written.
         let member = is_member(&report.dirs);
         let fresh = if base > Zxid::ZERO { member && report.snapshots.len() == 1 } else { !member };

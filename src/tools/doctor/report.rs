@@ -148,8 +148,8 @@ impl Report {
         writeln!(out, "logs in {}", self.dirs.logs.display())?;
         for log in &self.logs {
             let name = log.path.file_name().unwrap_or_default().to_string_lossy();
-            let range = log.range.map_or_else(|| "no records".into(), |(first, last)| format!("{first} to {last}"));
-            writeln!(out, "  {name:<28} {:>12} bytes  {} records, {range}", log.bytes, log.records)?;
+            let range = log.range.map_or_else(String::new, |(first, last)| format!(", {first} to {last}"));
+            writeln!(out, "  {name:<28} {:>12} bytes  {} records{range}", log.bytes, log.records)?;
         }
         if let (Some(accepted), Some(current)) = self.epochs {
             writeln!(out, "epochs: accepted {accepted}, current {current}")?;
