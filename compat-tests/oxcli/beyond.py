@@ -117,7 +117,7 @@ def test_export_import():
                           input=file.read_text(), capture_output=True, text=True, timeout=30)
     equal((done.returncode, done.stdout), (0, f"{TOP}-pipe: created 9, overwritten 0, kept 0\n"))
     refused = cli(lines="import -\n", ok=False)
-    assert "the commands come from standard input" in refused.stderr, refused
+    assert "standard input is already used for commands" in refused.stderr, refused
     wrong = FOLDER / "wrong.json"
     wrong.write_text(file.read_text().replace('"/workers/2"', '"/nowhere/2"'))
     refused = cli("import", str(wrong), TOP + "-wrong", ok=False)
@@ -141,7 +141,7 @@ def test_export_keeps_secrets_or_fails():
     acl = "digest:u:S8CF+IN5BjxsXxqLBhvfTvLSLTs=:cdrwa"
     script("addauth digest u:p", f"create {TOP}-secret s auth::cdrwa,world:anyone:r")
     refused = cli("export", TOP + "-secret", ok=False)
-    assert refused.returncode == 1 and "addauth helps" in refused.stderr, refused
+    assert refused.returncode == 1 and "authenticate with addauth" in refused.stderr, refused
     file = FOLDER / "secret.json"
     script("addauth digest u:p", f"export -o {file} {TOP}-secret", f"import {file} {TOP}-secret-copy")
     entries = json.loads(file.read_text())["nodes"][0]["acl"]
