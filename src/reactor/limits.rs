@@ -200,7 +200,7 @@ impl Limits {
         for ((pool, share), held) in self.pools.iter_mut().zip(&mut connection.shares).zip(held) {
             pool.set(share, held);
         }
-        let is_ahead = connection.input.len() > SMALL_REQUEST && self.is_backed_up(connection);
+        let is_ahead = connection.input.len() > TIGHT_INPUT && self.is_backed_up(connection);
         self.read_ahead.set(&mut connection.read_ahead, if is_ahead { connection.input.len() } else { 0 });
     }
 
