@@ -357,7 +357,8 @@ impl Maker<'_> {
             2 => framed(&[0, 0, 0, 1, 0, 0, 0]),
             3 => vec![0xff, 0xff, 0xff, 0xff],
             4 => vec![0x80, 0, 0, 0],
-            5 => (max as i32 + 1).to_be_bytes().to_vec(),
+            // With the header of a create: Oxkeeper waits for the opcode, because a setWatches may be this long.
+            5 => [max as i32 + 1, 1, 1].map(i32::to_be_bytes).concat(),
             6 => b"ruok".to_vec(),
             7 => b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
             _ => vec![0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3],
