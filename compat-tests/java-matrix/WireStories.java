@@ -102,7 +102,7 @@ final class WireStories {
         Object[][] frames = {
             {"a frame of length 0", new byte[] {0, 0, 0, 0}}, {"a frame of length 4", new byte[] {0, 0, 0, 4, 0, 0, 0, 1}},
             {"a frame of length -1", new byte[] {-1, -1, -1, -1}}, {"a frame of length 2^31-1", new byte[] {127, -1, -1, -1, 0, 0}},
-            {"a frame above jute.maxbuffer", ByteBuffer.allocate(4).putInt(0x100000).array()}, {"ruok in the middle of a session", Matrix.b("ruok")},
+            {"a frame above jute.maxbuffer", ByteBuffer.allocate(12).putInt(0x100000).putInt(1).putInt(1).array()}, {"ruok in the middle of a session", Matrix.b("ruok")},
         };
         for (Object[] frame : frames) {
             try (Wire w = Wire.open("W")) {
