@@ -317,7 +317,7 @@ impl<D: Disk> Membership<D> {
     }
 
     /// Whether a file was written. Where the operator lets nobody write, as with a file or folder mounted into a container, or has taken
-    /// the folder away, this server goes on as the original does: it knows the configuration while it runs, and finds it in the data
+    /// the directory away, this server continues as Apache ZooKeeper does: it knows the configuration while it runs, and finds it in the data
     /// directory at the next start.
     fn tolerate(&self, written: io::Result<()>, path: &Path) -> Result<bool, StoreError> {
         use io::ErrorKind::{NotFound, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};

@@ -618,7 +618,7 @@ impl Leader {
                     (_, Some((zxid, _))) => Some((*id, format!("no ACK of proposal {zxid} within syncLimit"))),
                     // Bringing up to date ends by itself, with its connection.
                     (Step::Joining, _) => None,
-                    // It has nothing to say before a quorum is in step.
+                    // It sends nothing until a quorum has synchronized.
                     (Step::Ready, _) if self.phase != Phase::Broadcast => None,
                     (step, _) => (heard_ms >= link.deadline_ms)
                         .then(|| (*id, format!("{} expired while waiting for {}", step.limit(), step.awaited()))),
