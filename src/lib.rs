@@ -2,43 +2,32 @@
 //!
 #![doc = include_str!("ARCHITECTURE.md")]
 
-pub mod admin;
-pub mod audit;
-pub mod auth;
-pub mod bench;
-pub mod cli;
-pub mod client;
-pub mod clock;
+mod commands;
 pub mod config;
-pub mod dev;
-pub mod engine;
-pub mod guard;
-pub mod jute;
-mod logging;
-pub mod membership;
-pub mod metrics;
+mod consensus;
 #[doc(hidden)]
 pub mod mutant;
-mod printable;
-pub mod proto;
-pub mod quorum;
+mod os;
+mod policy;
 pub mod reactor;
 pub mod server;
-pub mod signals;
 #[cfg(any(test, feature = "simulation"))]
 #[doc(hidden)]
 pub mod simulation;
+mod state;
 pub mod store;
-pub mod talkers;
-mod terminal;
-pub mod throttle;
-pub mod tls;
-pub mod tools;
-pub mod top;
-pub mod tree;
-pub mod zab;
+mod telemetry;
+mod wire;
 
-pub use logging::log_to_stdout;
+// The layers are private. These are the public paths of their modules.
+pub use commands::{bench, cli, client, dev, tools, top};
+pub use consensus::{membership, quorum, zab};
+pub use os::{clock, signals, tls};
+pub use policy::{auth, guard, throttle};
+pub use state::{engine, tree};
+pub use telemetry::logging::log_to_stdout;
+pub use telemetry::{admin, audit, metrics, talkers};
+pub use wire::{jute, proto};
 
 #[cfg(test)]
 mod tidy;

@@ -59,6 +59,12 @@ const IMPURE: &[&str] = &[
     "TcpStream",
 ];
 
+const LAYERS: &[&str] = &["wire", "os", "policy", "telemetry", "consensus", "state", "commands"];
+
+fn holds(module: &str) -> impl Fn(&PathBuf) -> bool {
+    move |dir| !module.is_empty() && (dir.join(module).is_dir() || dir.join(format!("{module}.rs")).is_file())
+}
+
 fn files(room: &str) -> Vec<PathBuf> {
     fn walk(dir: &Path, out: &mut Vec<PathBuf>) {
         for entry in fs::read_dir(dir).unwrap() {
@@ -71,6 +77,7 @@ fn files(room: &str) -> Vec<PathBuf> {
         }
     }
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let src = LAYERS.iter().map(|layer| src.join(layer)).find(holds(room)).unwrap_or(src);
     let mut out = Vec::new();
     match src.join(room).is_dir() {
         true => walk(&src.join(room), &mut out),
@@ -101,6 +108,8 @@ fn rooms_know_only_whom_they_may() {
             for line in code(&file) {
                 for (at, _) in line.match_indices("crate::") {
                     let rest = &line[at + "crate::".len()..];
+                    let inside = |layer: &&str| rest.strip_prefix(layer)?.strip_prefix("::");
+                    let rest = LAYERS.iter().find_map(inside).unwrap_or(rest);
                     let named: String = rest.chars().take_while(|c| c.is_ascii_lowercase() || *c == '_').collect();
                     let fine =
                         named.is_empty() || named == *room || named == "printable" || allowed.contains(&named.as_str());

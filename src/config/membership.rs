@@ -1,5 +1,5 @@
 //! Membership that changes while servers run: configurations as text, increments to them, and what makes two of them
-//! the same. Pure; who may change them, and when, is the business of `crate::engine`, what a change means for a server
+//! the same. Pure; who may change them, and when, is the business of `crate::state::engine`, what a change means for a server
 //! that of `crate::server`. Rules read from QuorumPeerConfig, QuorumMaj and PrepRequestProcessor.
 
 use super::properties::Properties;

@@ -3,10 +3,10 @@
 
 use super::connection::{Connection, Waiting};
 use super::{Number, Reactor, Settings, Turn};
-use crate::audit::{self, Event};
-use crate::proto::OpCode;
-use crate::proto::acl::Id;
-use crate::proto::session::SessionId;
+use crate::telemetry::audit::{self, Event};
+use crate::wire::proto::OpCode;
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::session::SessionId;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

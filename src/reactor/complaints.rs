@@ -3,8 +3,8 @@
 
 use super::handshake::hint_of;
 use super::{Number, Reactor, Turn};
-use crate::metrics;
-use crate::throttle::{LogLimiter, TooManyLargeRequests};
+use crate::policy::throttle::{LogLimiter, TooManyLargeRequests};
+use crate::telemetry::metrics;
 
 /// Between two lines of a kind.
 const INTERVAL_MS: i64 = 1_000;

@@ -3,10 +3,10 @@
 
 use super::connection::{Connection, ConnectionStats, State};
 use super::{Reactor, ReadRequest, Submission, Wanted};
-use crate::jute::{Decode, Reader};
-use crate::metrics::{self, Provider, Readings};
-use crate::proto::records::{GetDataResponse, MultiHeader, PathWatchRequest};
-use crate::proto::{Class, OpCode};
+use crate::telemetry::metrics::{self, Provider, Readings};
+use crate::wire::jute::{Decode, Reader};
+use crate::wire::proto::records::{GetDataResponse, MultiHeader, PathWatchRequest};
+use crate::wire::proto::{Class, OpCode};
 use std::net::SocketAddr;
 
 /// Bytes of a reply frame in front of its record: length, xid, zxid and error.
@@ -231,7 +231,7 @@ fn count_parts(
     readings: &mut Readings,
     request: &ReadRequest<'_>,
     answer: &[u8],
-) -> Result<(), crate::jute::DecodeError> {
+) -> Result<(), crate::wire::jute::DecodeError> {
     let (mut asked, mut answered) = (Reader::new(request.body, request.field_max), Reader::unlimited(answer));
     while !MultiHeader::decode(&mut asked)?.done {
         let path = PathWatchRequest::decode(&mut asked)?.path.unwrap_or_default();
@@ -323,7 +323,7 @@ impl ReactorStats {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{Counter, Summary};
+    use crate::telemetry::metrics::{Counter, Summary};
 
     fn counted(readings: &Readings, wanted: Counter) -> i64 {
         readings.counters().find(|(counter, ..)| *counter == wanted).map_or(0, |(.., events)| events)

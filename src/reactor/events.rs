@@ -4,10 +4,10 @@
 use super::connection::{Connection, State};
 use super::read::{event, put_event};
 use super::{Number, Reactor, Turn};
-use crate::metrics::{self, Summary};
-use crate::proto::Zxid;
-use crate::proto::acl::READ;
-use crate::tree::{Audience, Change, ChangeKind, Tree};
+use crate::state::tree::{Audience, Change, ChangeKind, Tree};
+use crate::telemetry::metrics::{self, Summary};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::READ;
 
 struct Event<'a> {
     zxid: Zxid,

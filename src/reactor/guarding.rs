@@ -3,13 +3,13 @@
 
 use super::set_watches::is_set_watches;
 use super::{Number, Reactor};
-use crate::guard::Rate;
-use crate::jute::{Decode, Reader};
-use crate::proto::acl::{self, Id};
-use crate::proto::records::{CreateRequest, SetAclRequest};
-use crate::proto::{Class, ErrorCode, OpCode, path};
-use crate::talkers::path_of;
-use crate::tree::Tree;
+use crate::policy::guard::Rate;
+use crate::state::tree::Tree;
+use crate::telemetry::talkers::path_of;
+use crate::wire::jute::{Decode, Reader};
+use crate::wire::proto::acl::{self, Id};
+use crate::wire::proto::records::{CreateRequest, SetAclRequest};
+use crate::wire::proto::{Class, ErrorCode, OpCode, path};
 use std::sync::Arc;
 
 impl Reactor {

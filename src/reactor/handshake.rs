@@ -4,13 +4,13 @@
 use super::connection::{Connection, State, Waiting};
 use super::read::end_reply;
 use super::{Number, Reactor, Submission, Turn, Wanted};
-use crate::engine::{ConnectionKey, Touch};
-use crate::jute::{Decode, Encode, Reader};
-use crate::metrics;
-use crate::proto::records::{ConnectRequest, ConnectResponse};
-use crate::proto::session::{PASSWORD_LEN, SessionId, password};
-use crate::proto::{OpCode, Zxid};
-use crate::tree::Tree;
+use crate::state::engine::{ConnectionKey, Touch};
+use crate::state::tree::Tree;
+use crate::telemetry::metrics;
+use crate::wire::jute::{Decode, Encode, Reader};
+use crate::wire::proto::records::{ConnectRequest, ConnectResponse};
+use crate::wire::proto::session::{PASSWORD_LEN, SessionId, password};
+use crate::wire::proto::{OpCode, Zxid};
 use std::sync::Arc;
 
 impl Reactor {

@@ -3,12 +3,12 @@
 
 use super::read::{begin_reply, end_reply};
 use super::{Number, Reactor, Turn};
-use crate::auth::AuthOutcome;
-use crate::auth::sasl::Step;
-use crate::jute::{Decode, Encode, Reader};
-use crate::metrics;
-use crate::proto::ErrorCode;
-use crate::proto::records::{AuthPacket, SaslToken};
+use crate::policy::auth::AuthOutcome;
+use crate::policy::auth::sasl::Step;
+use crate::telemetry::metrics;
+use crate::wire::jute::{Decode, Encode, Reader};
+use crate::wire::proto::ErrorCode;
+use crate::wire::proto::records::{AuthPacket, SaslToken};
 
 impl Reactor {
     pub(super) fn authenticate(&mut self, number: Number, xid: i32, body: &[u8], now_ms: i64, turn: &mut Turn) {

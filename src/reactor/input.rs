@@ -6,9 +6,9 @@ use super::limits::{Resource, SMALL_REQUEST, TIGHT_INPUT};
 use super::set_watches::is_set_watches;
 use super::work::{self, PROBE_WORK, REQUEST_WORK, SOCKET_WORK, TURN_WORK};
 use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, counts, op_of, travels};
-use crate::metrics;
-use crate::throttle::{Entry, pauses_reading};
-use crate::tree::Tree;
+use crate::policy::throttle::{Entry, pauses_reading};
+use crate::state::tree::Tree;
+use crate::telemetry::metrics;
 
 /// Requests that are kept for a client which does not take its answers yet, bytes.
 pub const INPUT_MAX: usize = 128 << 20;

@@ -9,7 +9,7 @@ use super::pool::{Backlog, Pool};
 use super::work::{HEAVY_MS, HEAVY_WORK};
 use super::{EVENTS_MAX, EVENTS_OF_ALL_MAX, INPUT_MAX, INPUT_OF_ALL_MAX, LANE_BYTES_MAX, OUTPUT_SOFT_MAX};
 use super::{Number, Reactor, Turn};
-use crate::guard::Shortage;
+use crate::policy::guard::Shortage;
 
 /// Large replies that wait for their sockets, on the whole server. Large requests have a pool of the same size.
 pub(crate) const POOL_BYTES: usize = 16 << 20;

@@ -1,8 +1,8 @@
 //! Answers to getChildren of large nodes, encoded once and sent many times. A list is known by its node's birth, its
 //! counters and its length; any change of the children moves one of them, so an entry can be stale but never wrong.
 
-use crate::jute::{put_length, put_text};
-use crate::tree::{Node, NodeId, Tree};
+use crate::state::tree::{Node, NodeId, Tree};
+use crate::wire::jute::{put_length, put_text};
 use hashbrown::HashMap;
 
 /// Lists shorter than this are as quickly encoded as found.
@@ -69,9 +69,9 @@ fn put_children(tree: &Tree, node: &Node, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::OpCode;
-    use crate::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
-    use crate::tree::OwnerRules;
+    use crate::state::tree::OwnerRules;
+    use crate::wire::proto::OpCode;
+    use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
 
     #[test]
     fn a_list_is_sent_from_memory_until_any_child_comes_or_goes() {

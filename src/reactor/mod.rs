@@ -44,23 +44,23 @@ pub(crate) use limits::{POOL_BYTES, STALL_MS, WRITE_WORK_MAX};
 pub(crate) use watches::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::TURN_WORK;
 
-use crate::audit;
-use crate::auth::sasl::Logins;
-use crate::auth::{Policy, Verdicts};
-use crate::engine::ConnectionKey;
-use crate::guard::{Budget, PrefixRates, Rates};
-use crate::jute::{Decode, Reader};
-use crate::metrics::{self, Provider, Readings};
-use crate::metrics::{
+use crate::policy::auth::sasl::Logins;
+use crate::policy::auth::{Policy, Verdicts};
+use crate::policy::guard::{Budget, PrefixRates, Rates};
+use crate::policy::throttle::{LargeRequests, RequestThrottle};
+use crate::state::engine::ConnectionKey;
+use crate::state::tree::Tree;
+use crate::telemetry::audit;
+use crate::telemetry::metrics::{self, Provider, Readings};
+use crate::telemetry::metrics::{
     RESPONSE_PACKET_GET_CHILDREN_CACHE_HITS as CACHE_HITS, RESPONSE_PACKET_GET_CHILDREN_CACHE_MISSES as CACHE_MISSES,
 };
-use crate::proto::acl::Id;
-use crate::proto::records::RequestHeader;
-use crate::proto::session::SessionId;
-use crate::proto::{Class, ErrorCode, OpCode, Zxid};
-use crate::talkers::{self, Ledger, Tally, path_bytes, path_of};
-use crate::throttle::{LargeRequests, RequestThrottle};
-use crate::tree::Tree;
+use crate::telemetry::talkers::{self, Ledger, Tally, path_bytes, path_of};
+use crate::wire::jute::{Decode, Reader};
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::records::RequestHeader;
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{Class, ErrorCode, OpCode, Zxid};
 use auditing::{Audited, Departed};
 use buffer::Spares;
 use complaints::Complaints;
@@ -254,7 +254,8 @@ impl Reactor {
         let number = self.next_number;
         self.next_number += 1;
         let certified = certified.map(|name| self.settings.policy.x509_ids(name)).unwrap_or_default();
-        let identities: Arc<[Id]> = std::iter::once(crate::auth::ip_identity(remote.ip())).chain(certified).collect();
+        let identities: Arc<[Id]> =
+            std::iter::once(crate::policy::auth::ip_identity(remote.ip())).chain(certified).collect();
         let name = self.name_of(&identities);
         let rate = self.rate_of(&identities);
         self.stats.arrived(remote, secure);

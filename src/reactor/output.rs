@@ -4,7 +4,7 @@
 use super::connection::{Connection, State};
 use super::read::{begin_reply, end_reply};
 use super::{Buffer, LANE_BYTES_MAX, Number, Reactor};
-use crate::proto::ErrorCode;
+use crate::wire::proto::ErrorCode;
 
 impl Buffer {
     /// Appends a reply without a record, and says how long it is.

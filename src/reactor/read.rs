@@ -6,16 +6,16 @@ use super::listing::Listings;
 use super::set_watches::{Cursor, is_set_watches};
 use super::watches::{WatchKind, WatcherType};
 use super::work::NODE_WORK;
-use crate::auth::{self, Policy, Verdicts};
-use crate::jute::{Decode, DecodeError, Encode, Reader, put_length, put_text};
-use crate::proto::acl::{self, Id};
-use crate::proto::records::{
+use crate::policy::auth::{self, Policy, Verdicts};
+use crate::state::tree::{CONTAINER_OWNER, Node, NodeId, Owner, TTL_MAX_MS, TTL_OWNER, Tree};
+use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_length, put_text};
+use crate::wire::proto::acl::{self, Id};
+use crate::wire::proto::records::{
     GetAclResponse, GetDataResponse, MULTI_END, MultiHeader, PathModeRequest, PathRequest, PathWatchRequest,
     ReplyHeader, WatcherEvent,
 };
-use crate::proto::session::SessionId;
-use crate::proto::{ErrorCode, OpCode};
-use crate::tree::{CONTAINER_OWNER, Node, NodeId, Owner, TTL_MAX_MS, TTL_OWNER, Tree};
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{ErrorCode, OpCode};
 use std::cell::Cell;
 
 /// The original's watch tables take a null path like any other; no node ever matches it. A text that nobody sends.
@@ -433,7 +433,7 @@ impl<'a> Read<'_, 'a> {
 
     /// A well-formed multi that holds writes only.
     fn is_multi_of_writes(&self) -> bool {
-        crate::engine::is_multi_of_writes(self.request.body, self.request.field_max)
+        crate::state::engine::is_multi_of_writes(self.request.body, self.request.field_max)
     }
 
     fn readable(&self, path: &str) -> Result<(NodeId, &Node), Failure> {

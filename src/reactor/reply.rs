@@ -1,11 +1,11 @@
 //! Replies to writes, encoded once where the transaction is applied.
 
 use super::read::{begin_reply, end_reply};
-use crate::jute::{Encode, put_text};
 use crate::mutant::{self, Mutant};
-use crate::proto::records::{GetDataResponse, MULTI_END, MultiHeader};
-use crate::proto::{ErrorCode, OpCode, Zxid};
-use crate::tree::Outcome;
+use crate::state::tree::Outcome;
+use crate::wire::jute::{Encode, put_text};
+use crate::wire::proto::records::{GetDataResponse, MULTI_END, MultiHeader};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 
 /// Appends the reply frame of a write.
 pub fn put_write_reply(out: &mut Vec<u8>, xid: i32, zxid: Zxid, op: OpCode, outcome: &Outcome<'_>) {

@@ -6,10 +6,10 @@
 use super::read::{NULL_PATH, ReadRequest, WatchAction, event, put_event};
 use super::watches::WatchKind;
 use super::work::WATCH_WORK;
-use crate::jute::{DecodeError, Reader};
 use crate::mutant::{self, Mutant};
-use crate::proto::OpCode;
-use crate::tree::{Node, Tree};
+use crate::state::tree::{Node, Tree};
+use crate::wire::jute::{DecodeError, Reader};
+use crate::wire::proto::OpCode;
 
 /// An event takes at most this many times the bytes that its path takes in the request.
 pub(super) const EVENT_GROWTH: usize = 8;

@@ -2,8 +2,8 @@
 //! busy too long. A line each, a few lines a second at most.
 
 use super::{Connection, Number, Reactor, Settings};
-use crate::proto::OpCode;
-use crate::throttle::LogLimiter;
+use crate::policy::throttle::LogLimiter;
+use crate::wire::proto::OpCode;
 use compact_str::CompactString;
 
 /// Between two lines of a reactor.

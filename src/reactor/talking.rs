@@ -1,9 +1,9 @@
 //! What the reactor tells its ledger of who loads the server, and when. The figures and their promises are in `talkers`.
 
 use super::{HEADER, Number, Reactor};
-use crate::proto::OpCode;
-use crate::proto::acl::Id;
-use crate::talkers::{Ledger, Tally, path_bytes};
+use crate::telemetry::talkers::{Ledger, Tally, path_bytes};
+use crate::wire::proto::OpCode;
+use crate::wire::proto::acl::Id;
 use std::sync::Arc;
 
 /// Who has proven nothing, as access lists call everybody.

@@ -3,10 +3,10 @@
 //! is submitted, because it runs elsewhere.
 
 use super::watches::Watches;
-use crate::jute::{Decode, DecodeError, Reader};
-use crate::proto::OpCode;
-use crate::proto::acl::Id;
-use crate::proto::records::MultiHeader;
+use crate::wire::jute::{Decode, DecodeError, Reader};
+use crate::wire::proto::OpCode;
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::records::MultiHeader;
 
 /// Work after which the next request waits for another turn. A turn holds the tree's read lock.
 pub(crate) const TURN_WORK: usize = 512 << 10;

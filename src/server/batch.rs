@@ -2,11 +2,11 @@
 
 use super::in_flight::InFlight;
 use super::pipeline::RECORD_FRAME;
-use crate::engine::{ConnectionKey, Engine, Prepared, Request, Touch};
-use crate::proto::acl::Id;
-use crate::proto::{ErrorCode, OpCode};
 use crate::reactor::{Submission, WaitingRead, Wanted};
-use crate::tree::Tree;
+use crate::state::engine::{ConnectionKey, Engine, Prepared, Request, Touch};
+use crate::state::tree::Tree;
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::{ErrorCode, OpCode};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Instant;

@@ -4,12 +4,12 @@
 use super::in_flight::InFlight;
 use super::member::{Machine, Role};
 use super::pipeline::{Pipeline, State};
-use crate::metrics::{self, Readings, Summary, namespace_of};
-use crate::proto::txn::Txn;
-use crate::proto::{OpCode, Zxid};
+use crate::consensus::zab::{LinkId, Packet, kind};
 use crate::reactor::{Reactor, Sizes, Submission};
-use crate::tree::{Outcome, Tree};
-use crate::zab::{LinkId, Packet, kind};
+use crate::state::tree::{Outcome, Tree};
+use crate::telemetry::metrics::{self, Readings, Summary, namespace_of};
+use crate::wire::proto::txn::Txn;
+use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -288,9 +288,9 @@ impl Pipeline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jute::Encode;
-    use crate::metrics::Provider;
-    use crate::proto::txn::{CreateKind, CreateTxn, TxnHeader};
+    use crate::telemetry::metrics::Provider;
+    use crate::wire::jute::Encode;
+    use crate::wire::proto::txn::{CreateKind, CreateTxn, TxnHeader};
 
     fn summed(readings: &Readings, wanted: Summary, key: &str) -> (u64, i64) {
         let found = readings.summaries().find(|(summary, of, _)| *summary == wanted && *of == key);
@@ -324,7 +324,11 @@ mod tests {
         };
         let set = Txn::SetData { path: Some("/b/c".into()), data: None, version: 1 };
         count_written(&mut readings, &create("/a", Some(b"123")), &Outcome::Done);
-        count_written(&mut readings, &create("/a", Some(b"123")), &Outcome::Failed(crate::proto::ErrorCode::NO_NODE));
+        count_written(
+            &mut readings,
+            &create("/a", Some(b"123")),
+            &Outcome::Failed(crate::wire::proto::ErrorCode::NO_NODE),
+        );
         count_written(&mut readings, &Txn::Delete { path: Some("/a/x".into()) }, &Outcome::Done);
         count_written(&mut readings, &set, &Outcome::Done);
         let failed = Txn::Multi(vec![(OpCode::SET_DATA, set.clone()), (OpCode::ERROR, Txn::Error { err: -101 })]);

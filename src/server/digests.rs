@@ -1,9 +1,9 @@
 //! The digests of the tree after each transaction: kept for comparison with other servers, and on a learner compared with those that
 //! its leader has prepared.
 
-use crate::metrics::{self, Readings};
-use crate::proto::Zxid;
-use crate::proto::txn::{DIGEST_VERSION, TxnDigest};
+use crate::telemetry::metrics::{self, Readings};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
 use std::collections::VecDeque;
 
 /// A digest is kept every so many transactions (`DataTree.DIGEST_LOG_INTERVAL`).
@@ -62,7 +62,7 @@ impl Digests {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{DIGEST_MISMATCHES_COUNT, Provider};
+    use crate::telemetry::metrics::{DIGEST_MISMATCHES_COUNT, Provider};
 
     /// What came before it was up to date may be in the copy that it took, and a digest of another kind says nothing.
     #[test]

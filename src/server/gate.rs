@@ -1,7 +1,7 @@
 //! The one place where threads meet the tree: many readers in short visits, one writer in short batches. The tree itself
 //! knows nothing of threads.
 
-use crate::tree::Tree;
+use crate::state::tree::Tree;
 use std::sync::{PoisonError, RwLock, TryLockError};
 use std::time::Instant;
 

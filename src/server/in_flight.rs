@@ -1,10 +1,10 @@
 //! Writes between prepare and apply, in the order of their zxids.
 
-use crate::engine::{ConnectionKey, Touch};
-use crate::proto::acl::Id;
-use crate::proto::session::SessionId;
-use crate::proto::{ErrorCode, OpCode, Zxid};
 use crate::reactor::WaitingRead;
+use crate::state::engine::{ConnectionKey, Touch};
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use std::collections::VecDeque;

@@ -3,12 +3,12 @@
 
 use super::ServerError;
 use crate::config::{Config, Ensemble, Member};
-use crate::membership::startup::{self, Refusal};
-use crate::membership::{Activated, Membership, parse};
-use crate::proto::{Zxid, path};
+use crate::consensus::membership::startup::{self, Refusal};
+use crate::consensus::membership::{Activated, Membership, parse};
+use crate::consensus::zab::{self, Pending, ServerId};
+use crate::state::tree::Tree;
 use crate::store::{Dirs, RealDisk, StoreError};
-use crate::tree::Tree;
-use crate::zab::{self, Pending, ServerId};
+use crate::wire::proto::{Zxid, path};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// What is called when a configuration comes into force.
@@ -79,9 +79,9 @@ impl Known {
     }
 
     /// What a leader judges reconfigurations by.
-    pub fn configurations(&self) -> crate::engine::Configurations {
+    pub fn configurations(&self) -> crate::state::engine::Configurations {
         let membership = self.lock();
-        crate::engine::Configurations {
+        crate::state::engine::Configurations {
             active: membership.active().clone(),
             last_seen: membership.last_seen().clone(),
             synced: [self.me].into(),

@@ -4,11 +4,11 @@
 use super::member::{Machine, Role};
 use super::own::PORTION;
 use super::pipeline::{Pipeline, State, Wakes};
-use crate::engine::ConnectionKey;
-use crate::proto::session::SessionId;
-use crate::proto::{ErrorCode, OpCode};
 use crate::reactor::{Delivery, Item, Submission, Wanted, put_write_reply};
-use crate::tree::{Outcome, Tree};
+use crate::state::engine::ConnectionKey;
+use crate::state::tree::{Outcome, Tree};
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{ErrorCode, OpCode};
 use std::sync::atomic::Ordering;
 
 impl Pipeline {

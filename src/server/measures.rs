@@ -1,8 +1,8 @@
 //! What the threads behind the reactors measure: events, which `mntr` shows. One lock that is taken once for each sync and
 //! each snapshot, never for a request.
 
-use crate::metrics::{Provider, Readings};
 use crate::store::LogStats;
+use crate::telemetry::metrics::{Provider, Readings};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 

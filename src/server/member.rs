@@ -1,4 +1,4 @@
-//! The write path of a member of an ensemble: what the pipeline does with the machines of `crate::zab`. All of it happens
+//! The write path of a member of an ensemble: what the pipeline does with the machines of `crate::consensus::zab`. All of it happens
 //! under the lock of the pipeline, so proposals, commits and the joining of a learner have one order.
 
 mod between;
@@ -10,21 +10,21 @@ mod voters;
 
 use super::in_flight::{Forwarded, InFlight};
 use super::known::Known;
-use super::link::Link;
+use super::peers::link::Link;
 use super::pipeline::{Pipeline, State, Wakes};
 use super::resume::{Asker, refusal};
 use crate::config::Ensemble;
-use crate::engine::{Engine, SessionTable};
-use crate::membership::Consequence;
-use crate::proto::session::{self, SessionId};
-use crate::proto::txn::{TxnHeader, TxnRecord};
-use crate::proto::{OpCode, Zxid};
-use crate::store::{EpochFile, Epochs, StoreError};
-use crate::tree::Tree;
-use crate::zab::catch_up::{CatchUp, Next};
-use crate::zab::{
+use crate::consensus::membership::Consequence;
+use crate::consensus::zab::catch_up::{CatchUp, Next};
+use crate::consensus::zab::{
     History, LEADER, Leader, Learner, Learners, LinkId, Membership, Output, Pending, ServerId, Times, Violation,
 };
+use crate::state::engine::{Engine, SessionTable};
+use crate::state::tree::Tree;
+use crate::store::{EpochFile, Epochs, StoreError};
+use crate::wire::proto::session::{self, SessionId};
+use crate::wire::proto::txn::{TxnHeader, TxnRecord};
+use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use std::collections::VecDeque;
@@ -290,7 +290,7 @@ impl Member {
 /// What was promised to others cannot be kept: a quorum survives one lost member better than one wrong member.
 fn give_up(error: StoreError) -> ! {
     tracing::error!(%error, "cannot save the membership; stopping");
-    super::give_up::give_up(&error.into())
+    super::disk::give_up::give_up(&error.into())
 }
 
 impl Pipeline {
@@ -500,7 +500,7 @@ impl Pipeline {
     fn show_configuration(&self, state: &mut State, known: &Known) {
         let (active, wall_ms) = (known.active(), self.clock.wall_ms());
         self.gate.write(|tree| {
-            let node = tree.get(crate::proto::path::CONFIG);
+            let node = tree.get(crate::wire::proto::path::CONFIG);
             if node.is_some_and(|node| node.stat.mzxid < active.version) {
                 tree.set_config(&active.to_string(), active.version, wall_ms);
             }

@@ -1,90 +1,69 @@
 //! The server: threads, sockets and files around the pure core. The way of a request through these rooms is drawn in
 //! `src/ARCHITECTURE.md`.
 
-mod addresses;
-mod allowance;
-mod audit_log;
-mod autopurge;
+mod admin;
 mod batch;
-mod budgets;
-mod client_port;
+mod clients;
 mod counts;
-mod credentials;
 mod digests;
-mod election;
+mod disk;
 mod gate;
-mod give_up;
-mod http;
 mod in_flight;
-mod kerberos;
 mod known;
-mod leader;
-mod learner;
-mod limits;
-mod link;
-mod load;
 mod local;
 mod log_limit;
-mod log_thread;
-mod logins;
-mod mailbox;
 mod measures;
 mod member;
-mod monitor;
 mod own;
-mod own_names;
+mod peers;
 mod pipeline;
 mod quorum;
-mod reactor_thread;
-mod rescue;
 mod resume;
-mod scrape;
-mod snapshots;
+mod security;
 mod stall;
-mod strangers;
 mod syncs;
-mod tls;
-mod words;
 
 #[cfg(test)]
 mod promises;
 
-pub use give_up::{start_over, wait_for_space};
+pub use disk::give_up::{start_over, wait_for_space};
 
-use crate::audit::{Operation, Result as AuditResult};
-use crate::auth::Policy;
-use crate::clock::Clock;
 use crate::config::{Config, SnapshotCompression};
-use crate::engine::{Engine, MemberRules, Reaper, ReaperRules, Rules, SessionTable};
-use crate::guard::PrefixRates;
-use crate::jute::Encode;
-use crate::proto::records::PathRequest;
-use crate::proto::{OpCode, session};
+use crate::os::clock::Clock;
+use crate::policy::auth::Policy;
+use crate::policy::guard::PrefixRates;
+use crate::policy::throttle::{
+    ConnectionThrottle, ConnectionThrottleSettings, LargeRequests, RequestThrottle, SessionWeights,
+};
 use crate::reactor::Settings;
+use crate::state::engine::{Engine, MemberRules, Reaper, ReaperRules, Rules, SessionTable};
+use crate::state::tree::{OwnerRules, Tree};
 use crate::store::{self, Compression, Dirs, FolderLock, Fresh, LogOptions, LogWriter, RealDisk, StoreError};
-use crate::talkers;
-use crate::throttle::{ConnectionThrottle, ConnectionThrottleSettings, LargeRequests, RequestThrottle, SessionWeights};
-use crate::tree::{OwnerRules, Tree};
-use audit_log::AuditLog;
-use client_port::ClientPort;
-pub use http::AdminRefused;
-use http::AdminServer;
-use limits::Connections;
-use load::{load, open_folders, saves_replayed, warn_of_ensemble, warn_of_incomplete};
-use log_thread::Log;
+use crate::telemetry::audit::{Operation, Result as AuditResult};
+use crate::telemetry::talkers;
+use crate::wire::jute::Encode;
+use crate::wire::proto::records::PathRequest;
+use crate::wire::proto::{OpCode, session};
+use admin::audit_log::AuditLog;
+pub use admin::http::AdminRefused;
+use admin::http::AdminServer;
+use admin::monitor::Monitor;
+use admin::words::Words;
+use clients::client_port::ClientPort;
+use clients::limits::Connections;
+use clients::reactor_thread::ReactorShared;
+use disk::load::{load, open_folders, saves_replayed, warn_of_ensemble, warn_of_incomplete};
+use disk::log_thread::Log;
+use disk::rescue::Rescue;
+use disk::snapshots::{SnapshotOptions, Snapshotter};
 use measures::Measures;
-use monitor::Monitor;
 use pipeline::Pipeline;
-use reactor_thread::ReactorShared;
-use rescue::Rescue;
-use snapshots::{SnapshotOptions, Snapshotter};
+use security::tls::SecurePort;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tls::SecurePort;
-use words::Words;
 
 /// Why a server cannot start or go on.
 #[derive(Debug, thiserror::Error)]
@@ -124,7 +103,7 @@ pub enum ServerError {
     Unsupported(String),
     /// Keys, trust stores or what is said of them.
     #[error(transparent)]
-    Tls(#[from] crate::tls::Flaw),
+    Tls(#[from] crate::os::tls::Flaw),
 }
 
 impl ServerError {
@@ -160,8 +139,8 @@ pub struct Server {
 /// Refuses a configuration that [`Server::start`] would refuse; touches nothing.
 pub fn check(config: &Config) -> Result<(), ServerError> {
     if config.is_quorum() {
-        election::has_line(config)?;
-        credentials::Credentials::new(config)?;
+        peers::election::has_line(config)?;
+        security::credentials::Credentials::new(config)?;
     }
     Ok(())
 }
@@ -182,7 +161,7 @@ impl Server {
     }
 
     fn start_audited(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>) -> Result<Server, ServerError> {
-        let config = &own_names::resolve(config);
+        let config = &peers::own_names::resolve(config);
         let started = Instant::now();
         let policy = Arc::new(policy_of(config)?);
         let owners =
@@ -192,8 +171,8 @@ impl Server {
         let field_max = frame_max.saturating_add(usize::try_from(config.jute_extra_size).unwrap_or(0));
         let lock = open_folders(config, &dirs)?;
         store::remove_unfinished(&RealDisk, &dirs)?;
-        let metrics_page = scrape::listen(config)?;
-        let trace_mask = Arc::new(AtomicI64::new(words::TRACE_MASK));
+        let metrics_page = admin::scrape::listen(config)?;
+        let trace_mask = Arc::new(AtomicI64::new(admin::words::TRACE_MASK));
         let admin = AdminServer::start(config, policy.clone(), trace_mask.clone())?;
         let (mut tree, fresh, loaded) = load(config, &dirs, owners, field_max)?;
         let config = &known::effective_config(config, &dirs, &tree)?;
@@ -256,7 +235,7 @@ impl Server {
             pipeline.set_partial();
         }
 
-        pipeline.set_provider(monitor::provider_of(config));
+        pipeline.set_provider(admin::monitor::provider_of(config));
         pipeline.set_ack_logging_frequency(i64::from(config.leader_ack_logging_frequency));
         let snapshot_options = SnapshotOptions {
             compression: match config.snapshot_compression {
@@ -266,9 +245,9 @@ impl Server {
             },
             digest: config.digest_enabled,
             last_zxid: config.serialize_last_processed_zxid_enabled,
-            purge_retain: autopurge::retain_count(config),
+            purge_retain: disk::autopurge::retain_count(config),
         };
-        let measures = Arc::new(Measures::new(monitor::provider_of(config)));
+        let measures = Arc::new(Measures::new(admin::monitor::provider_of(config)));
         let snapshotter = Snapshotter::new(pipeline.clone(), dirs.clone(), snapshot_options, measures.clone());
         let rescue = Rescue::new(config, &dirs, pipeline.clone(), snapshotter.clone())?;
         let replayed = loaded.replay.map_or(0, |(_, replayed)| replayed);
@@ -329,11 +308,11 @@ impl Server {
                 }
             })?;
         }
-        let budget = budgets::start(config, &dirs, pipeline.clone())?;
+        let budget = clients::budgets::start(config, &dirs, pipeline.clone())?;
         let settings = Arc::new(Settings {
             policy,
             eager_acl_check: config.enable_eager_acl_check && config.is_quorum(),
-            sasl: logins::of_clients(config)?,
+            sasl: security::logins::of_clients(config)?,
             frame_max,
             field_max,
             min_session_timeout_ms: config.min_session_timeout_ms,
@@ -350,7 +329,7 @@ impl Server {
                 throttled_op_wait_ms: i64::from(config.throttled_op_wait_time_ms),
             },
             large: Arc::new(LargeRequests::new(config.large_request_threshold, config.large_request_max_bytes)),
-            provider: monitor::provider_of(config),
+            provider: admin::monitor::provider_of(config),
             talkers: config.top_talkers_enabled.then(|| talkers::Settings {
                 half_life_ms: i64::from(config.top_talkers_half_life_ms),
                 prefix_depth: usize::try_from(config.top_talkers_prefix_depth).unwrap_or(1),
@@ -358,10 +337,10 @@ impl Server {
             }),
             audit: audit.is_some(),
             budget: budget.clone(),
-            rates: budgets::rates(config, clock),
+            rates: clients::budgets::rates(config, clock),
             prefix_rates: Arc::new(PrefixRates::new(config.prefix_rates())),
             slow_request_ms: config.slow_request_threshold_ms.max(0),
-            is_word: crate::admin::four_letter::is_word,
+            is_word: crate::telemetry::admin::four_letter::is_word,
         });
         if let Some(known) = &known {
             let (words, (to, wanted)) = (words.clone(), std::sync::mpsc::channel());
@@ -379,14 +358,14 @@ impl Server {
         for id in 0..reactors {
             let (shared, settings, listeners) = (shared.clone(), settings.clone(), listeners.take());
             thread(format!("reactor-{id}"), move || {
-                if let Err(error) = reactor_thread::run(id, shared, settings, listeners) {
+                if let Err(error) = clients::reactor_thread::run(id, shared, settings, listeners) {
                     tracing::error!(%error, "a client I/O thread failed; exiting");
                     std::process::exit(1);
                 }
             })?;
         }
         if let (Some(me), Some(known)) = (my_id, known) {
-            let mut election = Box::new(election::Election::start(config, me)?);
+            let mut election = Box::new(peers::election::Election::start(config, me)?);
             let (again, reloading, configured) = (config.clone(), dirs.clone(), known.clone());
             let (handle, newer, voted) = (election.handle(), known.clone(), pipeline.clone());
             known.listen(Box::new(move |active, proposed, _| handle.install(active, proposed)));
@@ -394,7 +373,7 @@ impl Server {
             election.take_newer(Box::new(move |ensemble| {
                 if let Err(error) = voted.take_up(ensemble, &newer) {
                     tracing::error!(%error, "cannot write the ensemble configuration; stopping this member");
-                    give_up::give_up(&error.into());
+                    disk::give_up::give_up(&error.into());
                 }
             }));
             let setup = quorum::Setup::new(
@@ -420,9 +399,9 @@ impl Server {
             quorum::start(Arc::new(setup), election)?;
         }
         let purging = snapshotter.clone();
-        let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
+        let metrics = metrics_page.map(|page| admin::scrape::start(page, monitor.clone())).transpose()?;
         if let Some(admin) = &admin {
-            admin.set_running(http::Running {
+            admin.set_running(admin::http::Running {
                 words,
                 pipeline: pipeline.clone(),
                 snapshotter,
@@ -436,7 +415,7 @@ impl Server {
         // Their clients could not speak until now, and the snapshot before may have taken longer than they last.
         pipeline.engine(|engine| engine.sessions.touch_all(clock.now_ms()));
         start_ticking(config, pipeline.clone(), measures)?;
-        autopurge::start(config, dirs, purging, budget)?;
+        disk::autopurge::start(config, dirs, purging, budget)?;
         rescue.start()?;
         tracing::info!(
             version = env!("CARGO_PKG_VERSION"),
@@ -522,7 +501,7 @@ fn policy_of(config: &Config) -> Result<Policy, ServerError> {
     let policy = Policy {
         skip_acl: config.skip_acl,
         digest_enabled: config.digest_auth_enabled,
-        digest_algorithm: crate::auth::Algorithm::parse(&config.digest_auth_algorithm)
+        digest_algorithm: crate::policy::auth::Algorithm::parse(&config.digest_auth_algorithm)
             .map_err(|error| ServerError::Unsupported(error.to_string()))?,
         super_digest: config.super_digest.as_ref().map(|digest| digest.expose().to_owned()),
         sasl: schemes.contains("sasl"),

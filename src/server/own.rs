@@ -2,10 +2,10 @@
 
 use super::batch::Batch;
 use super::pipeline::{Pipeline, State, Wakes};
-use crate::engine::{Engine, Request, SessionTable};
-use crate::metrics;
-use crate::proto::session::SessionId;
-use crate::proto::{OpCode, Zxid};
+use crate::state::engine::{Engine, Request, SessionTable};
+use crate::telemetry::metrics;
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{OpCode, Zxid};
 use std::time::Duration;
 
 /// Bytes of records after which no more are proposed together.

@@ -2,15 +2,15 @@
 //! shell, so it decides when bytes arrive, when the disk has synced and when a reactor wakes up. No thread, no sleep.
 
 use super::pipeline::Pipeline;
-use crate::clock::Clock;
-use crate::engine::{Engine, MemberRules, Rules, SessionTable};
-use crate::jute::{Decode, Encode, Reader};
-use crate::proto::acl::AclEntry;
-use crate::proto::records::*;
-use crate::proto::{ErrorCode, OpCode, Zxid};
+use crate::os::clock::Clock;
+use crate::policy::throttle::{ConnectionThrottle, ConnectionThrottleSettings, LargeRequests, RequestThrottle};
 use crate::reactor::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Settings, Submission, Turn};
-use crate::throttle::{ConnectionThrottle, ConnectionThrottleSettings, LargeRequests, RequestThrottle};
-use crate::tree::{OwnerRules, Tree};
+use crate::state::engine::{Engine, MemberRules, Rules, SessionTable};
+use crate::state::tree::{OwnerRules, Tree};
+use crate::wire::jute::{Decode, Encode, Reader};
+use crate::wire::proto::acl::AclEntry;
+use crate::wire::proto::records::*;
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ struct World {
     pipeline: Pipeline,
     reactors: Vec<Reactor>,
     closed: Vec<(usize, Number)>,
-    audited: Vec<crate::audit::Event>,
+    audited: Vec<crate::telemetry::audit::Event>,
 }
 
 #[derive(Clone, Copy)]
@@ -69,7 +69,7 @@ impl World {
         let owners = OwnerRules { extended_types: true, emulate_353: false };
         let mut tree = Tree::new(owners, true);
         tree.set_zxid(zxid);
-        let policy = Arc::new(crate::auth::Policy::default());
+        let policy = Arc::new(crate::policy::auth::Policy::default());
         let rules = Rules {
             policy: policy.clone(),
             owners,
@@ -94,9 +94,9 @@ impl World {
             outstanding_max: 1000,
             throttle: RequestThrottle::default(),
             large: Arc::new(LargeRequests::new(-1, -1)),
-            provider: crate::metrics::Provider::default(),
+            provider: crate::telemetry::metrics::Provider::default(),
             sasl: None,
-            talkers: Some(crate::talkers::Settings { half_life_ms: 60_000, prefix_depth: 2, capacity: 16 }),
+            talkers: Some(crate::telemetry::talkers::Settings { half_life_ms: 60_000, prefix_depth: 2, capacity: 16 }),
             audit: true,
             budget: Arc::default(),
             rates: None,
@@ -633,18 +633,20 @@ fn digests_prepared_ahead_are_those_of_the_tree_also_through_failed_multis() {
     let batch = world.pipeline.next_batch(Duration::ZERO).unwrap();
     let mut replayed = Tree::new(OwnerRules { extended_types: true, emulate_353: false }, true);
     for (zxid, record, _) in &batch {
-        let record = crate::proto::txn::TxnRecord::decode(record).unwrap();
+        let record = crate::wire::proto::txn::TxnRecord::decode(record).unwrap();
         replayed.apply(&record.header, &record.txn, None);
         if let Some(digest) = record.digest {
             assert_eq!(digest.tree_digest as u64, replayed.digest(), "after {zxid}");
         }
     }
-    assert!(batch.iter().any(|(_, record, _)| crate::proto::txn::TxnRecord::decode(record).unwrap().digest.is_none()));
+    assert!(
+        batch.iter().any(|(_, record, _)| crate::wire::proto::txn::TxnRecord::decode(record).unwrap().digest.is_none())
+    );
 }
 
 #[test]
 fn who_loads_the_server_is_known_by_every_dimension() {
-    use crate::talkers::Summary;
+    use crate::telemetry::talkers::Summary;
     let mut world = World::new();
     let (a, b) = (world.connect(0), world.connect(1));
     world.create(a, 1, "/a", 0);
@@ -687,7 +689,7 @@ fn who_loads_the_server_is_known_by_every_dimension() {
 
 #[test]
 fn order_2_what_a_budget_refuses_is_answered_in_its_turn_and_taken_again_later() {
-    use crate::guard::{Budget, Budgets, Usage};
+    use crate::policy::guard::{Budget, Budgets, Usage};
     let budget = Arc::new(Budget::new(Budgets { memory: 100, disk: 0, reserve: 0 }));
     let mut world = World::with(|settings| settings.budget = budget.clone());
     let a = world.connect(0);
@@ -698,7 +700,7 @@ fn order_2_what_a_budget_refuses_is_answered_in_its_turn_and_taken_again_later()
     world.send(a, 2, OpCode::SYNC, &PathRequest { path: Some("/".into()) });
     world.set(a, 3, "/a", b"more");
     world.get(a, 4, "/a", false);
-    let delete = crate::proto::records::PathVersionRequest { path: Some("/a".into()), version: -1 };
+    let delete = crate::wire::proto::records::PathVersionRequest { path: Some("/a".into()), version: -1 };
     world.send(a, 5, OpCode::DELETE, &delete);
     world.create(a, 6, "/b", 0);
     world.get(a, 7, "/a", false);
@@ -716,7 +718,7 @@ fn order_2_what_a_budget_refuses_is_answered_in_its_turn_and_taken_again_later()
 
 #[test]
 fn order_2_a_read_in_front_of_a_refused_request_does_not_see_the_write_behind_both() {
-    use crate::guard::{Budget, Budgets, Usage};
+    use crate::policy::guard::{Budget, Budgets, Usage};
     let budget = Arc::new(Budget::new(Budgets { memory: 100, disk: 0, reserve: 0 }));
     let mut world = World::with(|settings| settings.budget = budget.clone());
     let a = world.connect(0);
@@ -738,7 +740,7 @@ fn order_2_a_read_in_front_of_a_refused_request_does_not_see_the_write_behind_bo
 
 #[test]
 fn a_rate_refuses_requests_but_not_what_keeps_a_session() {
-    use crate::guard::PrefixRates;
+    use crate::policy::guard::PrefixRates;
     let rates = Arc::new(PrefixRates::new([("/a".to_owned(), 2)]));
     let mut world = World::with(|settings| settings.prefix_rates = rates);
     let a = world.connect(0);
@@ -747,7 +749,7 @@ fn a_rate_refuses_requests_but_not_what_keeps_a_session() {
     }
     world.get(a, 5, "/b", false);
     world.send(a, -2, OpCode::PING, &PathRequest { path: None });
-    let watches = crate::proto::records::SetWatches {
+    let watches = crate::wire::proto::records::SetWatches {
         relative_zxid: 0,
         data_watches: Some(vec![Some("/a".into())]),
         exist_watches: Some(Vec::new()),

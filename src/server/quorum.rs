@@ -1,25 +1,25 @@
 //! A member of an ensemble: election, then leading or following, then election again, until the process ends. Each term
 //! begins with the log written out and the tree at its end, so that the vote speaks of what is on disk.
 
-use super::addresses::look_up;
-use super::credentials::Credentials;
-use super::give_up::give_up;
+use super::disk::give_up::give_up;
+use super::disk::log_thread::Log;
+use super::disk::snapshots::Snapshotter;
 use super::known::Known;
-use super::leader;
-use super::learner::{self, Ended};
-use super::link::Backlog;
 use super::log_limit::LogLimit;
-use super::log_thread::Log;
 use super::member::Duties;
+use super::peers::addresses::look_up;
+use super::peers::leader;
+use super::peers::learner::{self, Ended};
+use super::peers::link::Backlog;
 use super::pipeline::Pipeline;
-use super::snapshots::Snapshotter;
+use super::security::credentials::Credentials;
 use super::{ServerError, thread};
 use crate::config::Config;
-use crate::metrics;
-use crate::proto::{Zxid, path};
+use crate::consensus::zab::{ServerId, Times};
+use crate::state::tree::Tree;
 use crate::store::{self, Dirs, Epochs, RealDisk};
-use crate::tree::Tree;
-use crate::zab::{ServerId, Times};
+use crate::telemetry::metrics;
+use crate::wire::proto::{Zxid, path};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

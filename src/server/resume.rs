@@ -5,11 +5,11 @@ use super::batch::Batch;
 use super::in_flight::InFlight;
 use super::member::Machine;
 use super::pipeline::{Pipeline, State};
-use crate::engine::ConnectionKey;
-use crate::proto::session::{self, SessionId};
-use crate::proto::{OpCode, Zxid};
+use crate::consensus::zab::{Client, LinkId, Output};
 use crate::reactor::Item;
-use crate::zab::{Client, LinkId, Output};
+use crate::state::engine::ConnectionKey;
+use crate::wire::proto::session::{self, SessionId};
+use crate::wire::proto::{OpCode, Zxid};
 
 /// Whom an answer of the leader's about a session is for. Each session has as many as it was asked for, in that order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

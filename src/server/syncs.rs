@@ -3,8 +3,8 @@
 
 use super::member::Machine;
 use super::pipeline::{Pipeline, State};
-use crate::metrics;
-use crate::zab::LinkId;
+use crate::consensus::zab::LinkId;
+use crate::telemetry::metrics;
 use std::io;
 use std::time::Duration;
 

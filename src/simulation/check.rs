@@ -2,16 +2,16 @@
 //! clients are told. The names I1 to I9 and D1 to D14 are those of the list of invariants.
 
 use crate::config::Ensemble;
-use crate::jute::{Decode, Reader};
-use crate::membership::parse;
-use crate::proto::acl::Acl;
-use crate::proto::path::CONFIG;
-use crate::proto::records::ReplyHeader;
-use crate::proto::txn::{Txn, TxnRecord};
-use crate::proto::{ErrorCode, OpCode, Zxid};
+use crate::consensus::membership::parse;
+use crate::consensus::zab::Voters;
 use crate::reactor::{event, put_write_reply};
-use crate::tree::{Change, ChangeKind, OwnerRules, Tree, Walk};
-use crate::zab::Voters;
+use crate::state::tree::{Change, ChangeKind, OwnerRules, Tree, Walk};
+use crate::wire::jute::{Decode, Reader};
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::path::CONFIG;
+use crate::wire::proto::records::ReplyHeader;
+use crate::wire::proto::txn::{Txn, TxnRecord};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use std::collections::BTreeMap;

@@ -5,14 +5,14 @@ use super::check::{Found, Wish};
 use super::reconfigurations::{Part, members};
 use super::watches::{Kind, Watch, set_watches};
 use super::world::{Event, World};
-use crate::jute::{Decode, Encode, Reader};
-use crate::proto::acl::Acl;
-use crate::proto::records::{
+use crate::wire::jute::{Decode, Encode, Reader};
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::records::{
     ConnectRequest, ConnectResponse, CreateRequest, MultiHeader, PathModeRequest, PathRequest, PathVersionRequest,
     PathWatchRequest, ReconfigRequest, ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest, WatcherEvent,
 };
-use crate::proto::session::password;
-use crate::proto::{ErrorCode, OpCode, Zxid};
+use crate::wire::proto::session::password;
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -112,7 +112,7 @@ pub fn encode(wish: &Wish) -> (OpCode, Vec<u8>) {
     let list = |which| {
         acl(which)
             .into_iter()
-            .map(|acl| crate::proto::acl::AclEntry {
+            .map(|acl| crate::wire::proto::acl::AclEntry {
                 perms: acl.perms,
                 scheme: Some(acl.id.scheme.clone().into()),
                 id: Some(acl.id.id.clone().into()),
@@ -491,7 +491,7 @@ fn path_request(path: &str) -> PathRequest<'_> {
 
 fn frame(content: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    crate::jute::put_bytes(&mut bytes, content);
+    crate::wire::jute::put_bytes(&mut bytes, content);
     bytes
 }
 

@@ -3,9 +3,9 @@
 use super::check::{dump, empty_tree};
 use super::process::{Loaded, Process, load};
 use super::world::World;
-use crate::engine::Replay;
-use crate::proto::Zxid;
+use crate::state::engine::Replay;
 use crate::store::{self, Dirs, Disk, Epochs, RecoverOptions, SimDisk};
+use crate::wire::proto::Zxid;
 
 impl World {
     /// D5, D6, D7 and that nothing that was durable is gone.

@@ -5,9 +5,9 @@ use super::check::{Check, Wish};
 use super::clients::acl;
 use super::reconfigurations::first;
 use crate::config::Ensemble;
-use crate::proto::path::CONFIG;
-use crate::proto::txn::{CreateKind, CreateTxn, Txn, TxnRecord};
-use crate::proto::{ErrorCode, OpCode};
+use crate::wire::proto::path::CONFIG;
+use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnRecord};
+use crate::wire::proto::{ErrorCode, OpCode};
 
 impl Check {
     /// Looks at a transaction before it is applied (D14).
@@ -122,8 +122,8 @@ fn refusal(txn: &Txn<'_>) -> ErrorCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::Zxid;
-    use crate::proto::txn::TxnHeader;
+    use crate::wire::proto::Zxid;
+    use crate::wire::proto::txn::TxnHeader;
     use bytes::Bytes;
 
     const SESSION: i64 = 7;

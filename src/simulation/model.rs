@@ -1,7 +1,7 @@
 //! The invariants of the protocol over a trace, as the TLA+ specification of ZooKeeper states them (`Zab.tla`, I1 to I9),
 //! evaluated from nothing but the steps: independent of what [`super::check`] thinks during a run.
 
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A step of the protocol that a trace shows.

@@ -1,7 +1,7 @@
 //! Connections that keep their order and break as a whole; messages of elections, of which the newest counts.
 
-use crate::proto::Zxid;
-use crate::zab::LinkId;
+use crate::consensus::zab::LinkId;
+use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use std::collections::VecDeque;
 

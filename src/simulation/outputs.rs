@@ -7,19 +7,19 @@ use super::process::{
     Death, Input, Joining, Process, Role, Write, begin_snapshot, finish_snapshot, load, step_snapshot, write_copy,
 };
 use super::world::{COPY_PAUSE, Event, Fault, World};
-use crate::engine::{Replay, Standing};
-use crate::jute::{Encode, Reader};
-use crate::membership::parse;
+use crate::consensus::membership::parse;
+use crate::consensus::quorum::{self, PeerState};
+use crate::consensus::zab::catch_up::{CatchUp, Next};
+use crate::consensus::zab::{History, LEADER, Leader, Learner, LinkId, Output, Packet, Plan, kind};
 use crate::mutant::{self, Mutant};
-use crate::proto::path::CONFIG;
-use crate::proto::txn::TxnRecord;
-use crate::proto::{OpCode, Zxid};
-use crate::quorum::{self, PeerState};
 use crate::reactor::Item;
+use crate::state::engine::{Replay, Standing};
+use crate::state::tree::SnapshotWalk;
 use crate::store::{self, ReadOptions, STREAM_END, StoreError, encode_node, encode_tables};
-use crate::tree::SnapshotWalk;
-use crate::zab::catch_up::{CatchUp, Next};
-use crate::zab::{History, LEADER, Leader, Learner, LinkId, Output, Packet, Plan, kind};
+use crate::wire::jute::{Encode, Reader};
+use crate::wire::proto::path::CONFIG;
+use crate::wire::proto::txn::TxnRecord;
+use crate::wire::proto::{OpCode, Zxid};
 use bytes::{Bytes, BytesMut};
 
 /// Longest time until a learner's turn comes to get in step, and between two things that it gets then: it has to be quicker than

@@ -2,8 +2,8 @@
 
 use super::process::{Input, Process, Role};
 use super::world::World;
-use crate::proto::Zxid;
-use crate::zab::{History, LinkId, Packet, Rejection, kind};
+use crate::consensus::zab::{History, LinkId, Packet, Rejection, kind};
+use crate::wire::proto::Zxid;
 
 impl World {
     /// A learner's connection was closed. Before the leader's first packet, that counts as a refused connection.

@@ -6,25 +6,25 @@ use super::network::CopyEnd;
 use super::reconfigurations::votes;
 use super::requests::{reply, settings};
 use super::world::{Event, Fault, World};
-use crate::auth::Policy;
 use crate::config::Ensemble;
-use crate::engine::{ConnectionKey, Engine, Replay, Rules, SessionTable, Touch};
-use crate::membership::Membership;
+use crate::consensus::membership::Membership;
+use crate::consensus::quorum::{Election, Notification, Pauses};
+use crate::consensus::zab::catch_up::CatchUp;
+use crate::consensus::zab::{History, Leader, Learner, LinkId, Output, Packet, ServerId};
 use crate::mutant::{self, Mutant};
-use crate::proto::acl::{Acl, Id};
-use crate::proto::path::CONFIG;
-use crate::proto::session::first_id;
-use crate::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
-use crate::proto::{OpCode, Zxid};
-use crate::quorum::{Election, Notification, Pauses};
+use crate::policy::auth::Policy;
 use crate::reactor::{Delivery, Number, Reactor, WaitingRead};
+use crate::state::engine::{ConnectionKey, Engine, Replay, Rules, SessionTable, Touch};
+use crate::state::tree::{OwnerRules, SnapshotWalk, Tree};
 use crate::store::{
     self, Compression, Dirs, Disk, EpochFile, Epochs, Fresh, LogOptions, LogWriter, NodeRefused, RecoverOptions,
     Restore, SimDisk, SnapshotNode, SnapshotWriter, StoreError, encode_node,
 };
-use crate::tree::{OwnerRules, SnapshotWalk, Tree};
-use crate::zab::catch_up::CatchUp;
-use crate::zab::{History, Leader, Learner, LinkId, Output, Packet, ServerId};
+use crate::wire::proto::acl::{Acl, Id};
+use crate::wire::proto::path::CONFIG;
+use crate::wire::proto::session::first_id;
+use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
+use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;

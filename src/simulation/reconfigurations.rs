@@ -4,12 +4,12 @@
 use super::process::{Death, Process, Role};
 use super::world::{EPOCH_MS, World};
 use crate::config::Ensemble;
-use crate::engine::Configurations;
-use crate::membership::{Consequence, Membership, parse};
-use crate::proto::{Zxid, path};
-use crate::quorum;
+use crate::consensus::membership::{Consequence, Membership, parse};
+use crate::consensus::quorum;
+use crate::consensus::zab::{self, Output, ServerId, Voters};
+use crate::state::engine::Configurations;
 use crate::store::{Disk, SimDisk, StoreError, read_small, replace_small};
-use crate::zab::{self, Output, ServerId, Voters};
+use crate::wire::proto::{Zxid, path};
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "/conf/zoo.cfg";

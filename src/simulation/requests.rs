@@ -4,21 +4,21 @@
 use super::clients::{ToClient, ToServer};
 use super::process::{Asker, Connection, Death, Input, Process, Role, Write};
 use super::world::{Event, World};
-use crate::engine::{Prepared, Request, Standing};
-use crate::guard::PrefixRates;
-use crate::jute::{Encode, Reader};
-use crate::metrics::Provider;
+use crate::consensus::zab::{LEADER, LinkId, Packet, kind};
 use crate::mutant::{self, Mutant};
-use crate::proto::acl::Id;
-use crate::proto::session::{self, SessionId};
-use crate::proto::txn::Txn;
-use crate::proto::{ErrorCode, JUTE_MAX_BUFFER, OpCode, Zxid};
+use crate::policy::guard::PrefixRates;
+use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::reactor::{
     Item, Listings, Number, ReadRequest, Settings, Submission, Turn, Wanted, execute, put_write_reply,
 };
-use crate::throttle::{LargeRequests, RequestThrottle};
-use crate::tree::{Change, Outcome};
-use crate::zab::{LEADER, LinkId, Packet, kind};
+use crate::state::engine::{Prepared, Request, Standing};
+use crate::state::tree::{Change, Outcome};
+use crate::telemetry::metrics::Provider;
+use crate::wire::jute::{Encode, Reader};
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::session::{self, SessionId};
+use crate::wire::proto::txn::Txn;
+use crate::wire::proto::{ErrorCode, JUTE_MAX_BUFFER, OpCode, Zxid};
 use bytes::Bytes;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

@@ -5,10 +5,10 @@
 use super::check::Seen;
 use super::clients::Client;
 use super::world::World;
-use crate::proto::Zxid;
-pub use crate::proto::records::WatchKind as Kind;
-use crate::proto::records::{SetPersistentWatches, SetWatches};
 use crate::reactor::event;
+use crate::wire::proto::Zxid;
+pub use crate::wire::proto::records::WatchKind as Kind;
+use crate::wire::proto::records::{SetPersistentWatches, SetWatches};
 use std::fmt;
 
 /// A watch that a client has, and up to where it has heard.

@@ -1,7 +1,7 @@
 //! What a member lacks, from the log files of another one.
 
 use super::{Dirs, Disk, LogReader, ReadOptions};
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 use std::io;
 
 /// Shows `each` transaction of the log files behind `peer` up to `until`; an error if one is not there. Where a snapshot stands without

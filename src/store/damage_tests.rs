@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng};
 
 use super::log_tests::{Collect, record};
 use super::*;
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 
 fn dirs() -> Dirs {
     Dirs::new(Path::new("/data"), None)

@@ -12,7 +12,7 @@ use super::disk::{Disk, DiskFile, is_full};
 use super::error::StoreError;
 use super::supersede::superseded;
 use crate::mutant::{self, Mutant};
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 
 /// The subfolder that holds the files of the format in use.
 const VERSION: &str = "version-2";

@@ -10,7 +10,7 @@ use super::disk::{Disk, read_small, replace_small};
 use super::error::StoreError;
 use super::supersede::begin_copy;
 use super::watermark;
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 
 /// Longer than any number.
 const LENGTH_MAX: usize = 64;

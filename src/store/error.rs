@@ -8,8 +8,8 @@ use super::ACCEPT_DAMAGE;
 use super::dirs::Dirs;
 use super::disk::{Disk, is_full};
 use super::log_reader::{LogReader, ReadOptions};
-use crate::jute::DecodeError;
-use crate::proto::Zxid;
+use crate::wire::jute::DecodeError;
+use crate::wire::proto::Zxid;
 
 /// What mends a member: first of all, for whatever a member gives up alone, it may make the others give up.
 pub const MEMBER_REMEDY: &str = "On a member of an ensemble, empty version-2 in dataDir and in dataLogDir (keep myid) and let it synchronize with \

@@ -74,7 +74,7 @@ pub(super) fn look<F: DiskFile>(
         let clean = window.bytes().iter().all(|byte| *byte == 0);
         return Ok(Err(if clean { Stop::EndOfFile } else { Stop::Partial }));
     }
-    let mut head = crate::jute::Reader::unlimited(window.bytes());
+    let mut head = crate::wire::jute::Reader::unlimited(window.bytes());
     let (Ok(stored), Ok(length)) = (head.long(), head.int()) else { return Ok(Err(Stop::Partial)) };
     if length == 0 {
         return Ok(Err(Stop::Padding));

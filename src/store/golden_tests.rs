@@ -13,9 +13,9 @@ use sha2::{Digest, Sha256};
 
 use super::naive_tree::NaiveTree;
 use super::*;
-use crate::proto::Zxid;
-use crate::proto::acl::Acl;
-use crate::proto::records::StatPersisted;
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::records::StatPersisted;
 
 /// Cases in which recovery does not what the original does.
 const BY_DESIGN: &[(&str, Instead, &str)] = &[

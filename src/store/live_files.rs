@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::dirs::{Dirs, length};
 use super::error::StoreError;
 use super::real_disk::RealDisk;
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 
 /// A path that was removed, renamed, replaced or truncated by another process.
 #[derive(Debug, Clone, PartialEq, Eq)]

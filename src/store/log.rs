@@ -17,7 +17,7 @@ use super::sync_mark;
 use super::tear::{END_OF_RECORD, checksum, first_record_is_whole, time_of};
 use super::watermark::{self, Durable, OpenWatermark};
 use crate::mutant::{self, Mutant};
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 
 /// At most so many bytes are written without a sync between them. The reader relies on the bound when it judges a tear.
 pub(super) const WRITE_MAX: usize = 4 << 20;

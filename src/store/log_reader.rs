@@ -15,9 +15,9 @@ use super::flaw::{self, Verdict, Writer};
 use super::tear::{BODY_MIN, FRAME_HEAD, time_of};
 use super::watermark::{self, Watermark};
 use super::window::Window;
-use crate::jute::DecodeError;
-use crate::proto::Zxid;
-use crate::proto::txn::TxnRecord;
+use crate::wire::jute::DecodeError;
+use crate::wire::proto::Zxid;
+use crate::wire::proto::txn::TxnRecord;
 
 /// `ZKLG`.
 pub(super) const MAGIC: [u8; 4] = *b"ZKLG";
@@ -38,7 +38,7 @@ pub struct ReadOptions {
 
 impl Default for ReadOptions {
     fn default() -> Self {
-        ReadOptions { body_max: 2 * crate::proto::JUTE_MAX_BUFFER, accept_damage: false }
+        ReadOptions { body_max: 2 * crate::wire::proto::JUTE_MAX_BUFFER, accept_damage: false }
     }
 }
 

@@ -101,7 +101,7 @@ impl<D: Disk> LogScan<D> {
             _ if count < HEADER.len() => HeaderFound::Short(count as u64),
             Some(magic) if *magic != MAGIC => HeaderFound::Foreign(*magic),
             _ => {
-                let mut rest = crate::jute::Reader::unlimited(&head[MAGIC.len()..]);
+                let mut rest = crate::wire::jute::Reader::unlimited(&head[MAGIC.len()..]);
                 let version = rest.int().unwrap_or_default();
                 HeaderFound::Log(LogHeader { version, dbid: rest.long().unwrap_or_default() })
             }
@@ -186,7 +186,7 @@ impl<D: Disk> LogScan<D> {
         let left = self.file.len()?.saturating_sub(self.window.position());
         if (FRAME_HEAD + body) as u64 > left {
             // Longer than any field of a client, in a file that ends first: the length is wrong, not the end.
-            let cut = body <= 2 * crate::proto::JUTE_MAX_BUFFER;
+            let cut = body <= 2 * crate::wire::proto::JUTE_MAX_BUFFER;
             return Ok(Some(if cut { ScanEnd::Cut } else { ScanEnd::Length(length) }));
         }
         let whole = self.window.ensure(FRAME_HEAD + body + 1)?;

@@ -11,10 +11,10 @@ use rand::{Rng, SeedableRng};
 use super::log_fill::Filling;
 use super::sim_disk::Faults;
 use super::*;
-use crate::jute::{Buffer, Text};
-use crate::proto::acl::Acl;
-use crate::proto::txn::{Txn, TxnDigest, TxnHeader, TxnRecord};
-use crate::proto::{OpCode, Zxid};
+use crate::wire::jute::{Buffer, Text};
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::txn::{Txn, TxnDigest, TxnHeader, TxnRecord};
+use crate::wire::proto::{OpCode, Zxid};
 
 /// A setData of `zxid` with this data.
 pub(super) fn record(zxid: i64, data: Buffer<'_>) -> Vec<u8> {
@@ -34,7 +34,7 @@ pub(super) type Records = Vec<(i64, Vec<u8>)>;
 #[derive(Default)]
 pub(super) struct Collect {
     pub records: Records,
-    pub nodes: Vec<(String, Option<Vec<u8>>, i64, crate::proto::records::StatPersisted)>,
+    pub nodes: Vec<(String, Option<Vec<u8>>, i64, crate::wire::proto::records::StatPersisted)>,
     pub sessions: Vec<(i64, i32)>,
     pub acls: Vec<(i64, Vec<Acl>)>,
 }

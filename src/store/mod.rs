@@ -1,5 +1,5 @@
 //! Everything that is kept on disk: transaction logs, snapshots, epoch files, and how a server gets its state back from
-//! them. Knows jute and the records of [`crate::proto`], but no tree: recovery fills whatever implements [`Restore`].
+//! them. Knows jute and the records of [`crate::wire::proto`], but no tree: recovery fills whatever implements [`Restore`].
 //! The bytes are those of the original (`org.apache.zookeeper.server.persistence`); [`disk`] is the only way to a file.
 
 mod between;

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::restore::{NodeRefused, Restore, SnapshotNode};
-use crate::jute::Encode;
-use crate::proto::acl::Acl;
-use crate::proto::records::StatPersisted;
-use crate::proto::txn::{CreateKind, CreateTxn, Txn, TxnDigest, TxnHeader, TxnRecord};
-use crate::proto::{OpCode, Zxid};
+use crate::wire::jute::Encode;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::records::StatPersisted;
+use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnDigest, TxnHeader, TxnRecord};
+use crate::wire::proto::{OpCode, Zxid};
 
 const CONTAINER: i64 = i64::MIN;
 const TTL: i64 = 0xffu64.cast_signed() << 56;

@@ -6,7 +6,7 @@ use super::disk::Disk;
 use super::error::StoreError;
 use super::recovery::looks_whole;
 use super::supersede::{forget_outdated, remove};
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 
 /// Fewer snapshots are never kept.
 pub const RETAIN_MIN: usize = 3;

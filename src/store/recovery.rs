@@ -19,7 +19,7 @@ use super::snapshot::{BadSnapshot, END, SnapshotSummary, read_snapshot};
 use super::supersede;
 use super::watermark::Watermark;
 use crate::mutant::{self, Mutant};
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 
 /// More snapshots are not tried.
 const CANDIDATES_MAX: usize = 100;

@@ -1,10 +1,10 @@
 //! The seam between the files and the state they hold: what recovery fills. Knows records, neither files nor trees; the
 //! tree's side of it is in the engine.
 
-use crate::proto::Zxid;
-use crate::proto::acl::Acl;
-use crate::proto::records::StatPersisted;
-use crate::proto::txn::{TxnDigest, TxnRecord};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::records::StatPersisted;
+use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 
 /// A znode as a snapshot holds it, borrowed from the read buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

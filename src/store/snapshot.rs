@@ -6,11 +6,11 @@ use std::io::{self, Read};
 
 use super::restore::{Restore, SnapshotNode};
 use super::window::Window;
-use crate::jute::{Decode, DecodeError, Reader, lossy};
-use crate::proto::Zxid;
-use crate::proto::acl::Acl;
-use crate::proto::records::StatPersisted;
-use crate::proto::txn::TxnDigest;
+use crate::wire::jute::{Decode, DecodeError, Reader, lossy};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::records::StatPersisted;
+use crate::wire::proto::txn::TxnDigest;
 
 /// `ZKSN`.
 pub(super) const MAGIC: [u8; 4] = *b"ZKSN";

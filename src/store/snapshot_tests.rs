@@ -7,10 +7,10 @@ use proptest::prelude::*;
 
 use super::log_tests::Collect;
 use super::*;
-use crate::proto::Zxid;
-use crate::proto::acl::Acl;
-use crate::proto::records::StatPersisted;
-use crate::proto::txn::TxnDigest;
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::records::StatPersisted;
+use crate::wire::proto::txn::TxnDigest;
 
 fn dirs() -> Dirs {
     Dirs::new(Path::new("/data"), None)

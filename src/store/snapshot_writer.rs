@@ -13,12 +13,12 @@ use super::disk::{Disk, DiskFile};
 use super::error::StoreError;
 use super::snapshot::{END, HEADER_REST, MAGIC};
 use super::watermark;
-use crate::jute::{Encode, put_bytes};
 use crate::mutant::{self, Mutant};
-use crate::proto::Zxid;
-use crate::proto::acl::Acl;
-use crate::proto::records::StatPersisted;
-use crate::proto::txn::TxnDigest;
+use crate::wire::jute::{Encode, put_bytes};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::records::StatPersisted;
+use crate::wire::proto::txn::TxnDigest;
 
 /// Encoded bytes that are gathered before they are summed and written.
 const BUFFER: usize = 256 << 10;

@@ -12,7 +12,7 @@ use super::purge::RETAIN_MIN;
 use super::snapshot::SnapshotSummary;
 use super::watermark;
 use crate::mutant::{self, Mutant};
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -377,7 +377,7 @@ mod tests {
             let mut fuzzy = SnapshotWriter::begin(&disk, &dirs, begun, Compression::None, &[], [].into_iter())
                 .expect("room for it");
             fuzzy.node("", None, -1, &Default::default()).expect("room for it");
-            let digest = crate::proto::txn::TxnDigest { version: 2, tree_digest: 1 };
+            let digest = crate::wire::proto::txn::TxnDigest { version: 2, tree_digest: 1 };
             fuzzy.finish(Some((seen, digest)), Some(seen)).expect("room for it");
             log(&disk, &dirs, &[Zxid::new(6, 1)]);
             log(&disk, &dirs, &[seen]);

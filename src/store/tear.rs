@@ -96,7 +96,7 @@ fn plausible_head(view: &[u8], body_max: usize) -> Option<usize> {
 
 /// The length of the whole record at the beginning of the view, whose head is plausible.
 fn whole_record<R: io::Read>(window: &mut Window<R>, body_max: usize) -> io::Result<Option<usize>> {
-    let mut head = crate::jute::Reader::unlimited(window.bytes());
+    let mut head = crate::wire::jute::Reader::unlimited(window.bytes());
     let (Ok(sum), Ok(length)) = (head.long(), head.int()) else { return Ok(None) };
     let total = FRAME_HEAD + usize::try_from(length).unwrap_or(0).min(body_max) + 1;
     if !window.ensure(total)? {

@@ -17,9 +17,9 @@ use super::supersede::{CUT, set_aside, set_tail_aside};
 use super::tear::FRAME_HEAD;
 use super::watermark::lower_watermark;
 use crate::mutant::{self, Mutant};
-use crate::proto::Zxid;
-use crate::proto::acl::Acl;
-use crate::proto::txn::{TxnDigest, TxnRecord};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 
 /// What was taken back.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -142,7 +142,7 @@ impl Restore for Latest {
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
         let stat = &node.stat;
         // The ensemble's configuration carries its own version as mzxid, which is no transaction of this log.
-        if node.path != crate::proto::path::CONFIG {
+        if node.path != crate::wire::proto::path::CONFIG {
             self.0 = self.0.max(Zxid(stat.czxid.max(stat.mzxid).max(stat.pzxid)));
         }
         Ok(())

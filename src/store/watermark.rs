@@ -17,7 +17,7 @@ use super::epoch::{EpochFile, read_epoch};
 use super::error::StoreError;
 use super::flaw::Writer;
 use super::supersede::remove;
-use crate::proto::Zxid;
+use crate::wire::proto::Zxid;
 
 /// The name of the file. It must not start with `log` or `snapshot`: Apache ZooKeeper purges and checks those names.
 pub(crate) const WATERMARK: &str = "durableZxid";

@@ -3,9 +3,9 @@
 use super::super::digests::Digests;
 use super::super::pipeline::{Pipeline, Wakes};
 use super::{Machine, Member, Role};
-use crate::proto::{OpCode, Zxid};
-use crate::tree::Tree;
-use crate::zab::Leader;
+use crate::consensus::zab::Leader;
+use crate::state::tree::Tree;
+use crate::wire::proto::{OpCode, Zxid};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;

@@ -6,14 +6,14 @@ use super::super::in_flight::InFlight;
 use super::super::pipeline::{Pipeline, State, Wakes};
 use super::super::resume::Asker;
 use super::{Machine, Role, Syncing};
-use crate::engine::{Before, Request, Standing};
-use crate::jute::{Encode, Reader};
-use crate::metrics;
-use crate::proto::acl::Id;
-use crate::proto::session::{self, SessionId};
-use crate::proto::{Class, ErrorCode, OpCode, Zxid};
+use crate::consensus::zab::{LEADER, LinkId, Packet, Violation, kind};
 use crate::reactor::{Delivery, Item, Submission, Wanted};
-use crate::zab::{LEADER, LinkId, Packet, Violation, kind};
+use crate::state::engine::{Before, Request, Standing};
+use crate::telemetry::metrics;
+use crate::wire::jute::{Encode, Reader};
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::session::{self, SessionId};
+use crate::wire::proto::{Class, ErrorCode, OpCode, Zxid};
 use bytes::Bytes;
 use hashbrown::HashSet;
 use std::sync::Arc;
@@ -284,7 +284,7 @@ impl Pipeline {
                         });
                         continue;
                     }
-                    match crate::engine::unfit(op, &body, self.field_max) {
+                    match crate::state::engine::unfit(op, &body, self.field_max) {
                         None => ask(session, xid, op, &body, &identities, wakes),
                         Some(error) => {
                             refused = Some(error);

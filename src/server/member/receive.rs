@@ -1,10 +1,10 @@
 //! Packets of other members, as many as came along together: one turn at the lock, one record of the log's and one send
 //! for each link where there can be, because under load a member gets them by the dozen.
 
-use super::super::log_thread::Log;
 use super::super::pipeline::{Pipeline, Wakes};
 use super::{Machine, Work};
-use crate::zab::{LinkId, Packet, Violation, kind};
+use crate::consensus::zab::{LinkId, Packet, Violation, kind};
+use crate::server::disk::log_thread::Log;
 
 /// What came of a learner's packets.
 pub struct Received {

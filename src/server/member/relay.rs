@@ -5,11 +5,11 @@ use super::super::pipeline::{Pipeline, State, Wakes};
 use super::super::resume::Asker;
 use super::Machine;
 use super::forward::{NOTHING, request};
-use crate::jute::{Encode, Reader};
-use crate::proto::acl::Id;
-use crate::proto::session::SessionId;
-use crate::proto::{OpCode, Zxid};
-use crate::zab::{LEADER, LinkId, Packet, kind};
+use crate::consensus::zab::{LEADER, LinkId, Packet, kind};
+use crate::wire::jute::{Encode, Reader};
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 
 impl Pipeline {

@@ -2,9 +2,9 @@
 //! commit did without get proposals and commits in groups, a moment later. They sync once for many, and are not in the way of
 //! those that the client waits for. Only the time of sending changes: nothing of what is sent, nor its order.
 
-use super::super::reactor_thread::LONE_MS;
-use crate::proto::session::SessionId;
-use crate::zab::{Leader, LinkId, kind};
+use crate::consensus::zab::{Leader, LinkId, kind};
+use crate::server::clients::reactor_thread::LONE_MS;
+use crate::wire::proto::session::SessionId;
 
 /// A write that comes later than this behind the last one ends a streak, µs.
 const PAUSE_US: i64 = 1000;
@@ -59,8 +59,8 @@ impl Streak {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::Zxid;
-    use crate::zab::Packet;
+    use crate::consensus::zab::Packet;
+    use crate::wire::proto::Zxid;
 
     fn spared(streak: &Streak, link: LinkId, what: i32) -> bool {
         streak.spares(link, &Packet::bare(what, Zxid(1)).encode())

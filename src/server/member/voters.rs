@@ -1,10 +1,10 @@
 //! What a leader does about voters that do not follow it.
 
-use super::super::election::Desertion;
 use super::super::pipeline::Pipeline;
 use super::Machine;
-use crate::metrics;
-use crate::zab::{Leader, Output, ServerId};
+use crate::consensus::zab::{Leader, Output, ServerId};
+use crate::server::peers::election::Desertion;
+use crate::telemetry::metrics;
 
 impl Pipeline {
     /// The election has heard from a voter that is LOOKING.

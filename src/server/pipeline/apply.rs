@@ -1,19 +1,19 @@
 //! The end of a write's way: what is committed is applied to the tree, and the reactors are told, with the replies.
 
 use super::{Pipeline, State, Wakes};
-use crate::engine::{ConnectionKey, Engine};
-use crate::jute::Text;
-use crate::metrics::{self, Readings};
-use crate::proto::session::SessionId;
-use crate::proto::txn::{Txn, TxnDigest, TxnRecord};
-use crate::proto::{ErrorCode, OpCode, Zxid};
 use crate::reactor::{Delivery, Item, Listings, ReadRequest, WaitingRead, count_namespace, execute, put_write_reply};
-use crate::server::audit_log::AuditLog;
+use crate::server::admin::audit_log::AuditLog;
+use crate::server::clients::mailbox::Mailbox;
 use crate::server::counts::{Visit, count_written};
 use crate::server::in_flight::InFlight;
-use crate::server::link::Link;
-use crate::server::mailbox::Mailbox;
-use crate::tree::{Outcome, Tree};
+use crate::server::peers::link::Link;
+use crate::state::engine::{ConnectionKey, Engine};
+use crate::state::tree::{Outcome, Tree};
+use crate::telemetry::metrics::{self, Readings};
+use crate::wire::jute::Text;
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::txn::{Txn, TxnDigest, TxnRecord};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use std::sync::Arc;
 
 /// Transactions applied in one exclusive visit of the tree.

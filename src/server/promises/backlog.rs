@@ -319,7 +319,7 @@ fn the_end_of_a_session_is_heard_whatever_its_client_left_in_front_of_it() {
         (4..100).for_each(|xid| world.get(client, xid, "/lock", false));
         world.send_body(
             client,
-            &crate::proto::records::RequestHeader { xid: 100, op: OpCode::CLOSE_SESSION.0 }.to_bytes(),
+            &crate::wire::proto::records::RequestHeader { xid: 100, op: OpCode::CLOSE_SESSION.0 }.to_bytes(),
         );
         assert!(!world.reactors[0].can_resume(client.number, 9), "it is held back");
         world.reactors[0].left(client.number);

@@ -1,10 +1,10 @@
 //! What is counted of clients, and from when on.
 
 use super::super::measures::Measures;
-use super::super::monitor::{LoadTimes, Monitor};
 use super::*;
 use crate::config::Config;
-use crate::metrics::{self, Provider, Readings};
+use crate::server::admin::monitor::{LoadTimes, Monitor};
+use crate::telemetry::metrics::{self, Provider, Readings};
 
 /// A client may connect long before it says what it wants, and an old session is no request to the original.
 #[test]

@@ -1,7 +1,7 @@
 //! Many clients or members at once are too much for nobody.
 
 use super::*;
-use crate::engine::Standing;
+use crate::state::engine::Standing;
 
 /// All clients of a lost zone may expire at once, and their ends name all their nodes.
 #[test]

@@ -1,9 +1,9 @@
 //! A heavy client pays for its load, and the others do not. The tests count bytes, turns and writes in flight, never time.
 
 use super::*;
-use crate::guard::{Budget, Budgets, Usage};
-use crate::proto::acl::READ;
+use crate::policy::guard::{Budget, Budgets, Usage};
 use crate::reactor::{POOL_BYTES, STALL_MS, TURN_WORK, WRITE_WORK_MAX, event};
+use crate::wire::proto::acl::READ;
 
 const MB: usize = 1 << 20;
 const SET_WATCHES_MAX: usize = 3 * MB;

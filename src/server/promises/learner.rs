@@ -1,15 +1,15 @@
 //! What a member that follows a leader, or observes, promises its clients. The leader's words come from the test.
 
-use super::super::link::{Link, PacketReader};
 use super::super::member::Machine;
 use super::super::pipeline::Wakes;
 use super::*;
-use crate::metrics;
-use crate::proto::session::{self, SessionId};
-use crate::proto::txn::{Txn, TxnHeader, TxnRecord};
+use crate::consensus::zab::{LEADER, Output, Packet, Times, kind};
 use crate::reactor::Wanted;
+use crate::server::peers::link::{Link, PacketReader};
 use crate::store::{Dirs, Epochs};
-use crate::zab::{LEADER, Output, Packet, Times, kind};
+use crate::telemetry::metrics;
+use crate::wire::proto::session::{self, SessionId};
+use crate::wire::proto::txn::{Txn, TxnHeader, TxnRecord};
 use std::net::{TcpListener, TcpStream};
 
 const TIMES: Times = Times { tick_ms: 1000, init_ms: 10_000, sync_ms: 5000 };
@@ -209,7 +209,7 @@ fn many_sessions_are_told_in_several_packets() {
     follower.world.pipeline.engine(|engine| {
         for id in 1..=25_000 {
             engine.sessions.track(id, 4000, 0);
-            engine.sessions.bind(id, crate::engine::ConnectionKey { reactor: 0, number: 1 });
+            engine.sessions.bind(id, crate::state::engine::ConnectionKey { reactor: 0, number: 1 });
         }
     });
     follower.hears(kind::PING, z(0), &[]);
@@ -324,8 +324,8 @@ fn behind_the_end_of_a_term_nothing_more_is_taken() {
     let follower = Learning::new(false);
     follower.performs(|_| vec![Output::End("another leads on".into())]);
     let folder = tempfile::tempdir().unwrap();
-    let log = super::super::log_thread::tests::log_in(&Dirs::new(folder.path(), None));
-    let more = || -> Result<Option<Packet>, crate::zab::Violation> { panic!("nothing more is asked for") };
+    let log = crate::server::disk::log_thread::tests::log_in(&Dirs::new(folder.path(), None));
+    let more = || -> Result<Option<Packet>, crate::consensus::zab::Violation> { panic!("nothing more is asked for") };
     let received = follower.world.pipeline.receive(Packet::bare(kind::PING, z(0)), more, &log).unwrap();
     assert!(received.ended.is_some());
 }

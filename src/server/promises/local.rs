@@ -1,9 +1,9 @@
 //! Sessions that one server alone knows, and reading while there is no leader.
 
 use super::*;
-use crate::engine::MemberRules;
+use crate::consensus::zab::{Membership, Pending, Times, Voters};
+use crate::state::engine::MemberRules;
 use crate::store::Epochs;
-use crate::zab::{Membership, Pending, Times, Voters};
 
 const TIMES: Times = Times { tick_ms: 1000, init_ms: 10_000, sync_ms: 5000 };
 
@@ -32,7 +32,7 @@ impl World {
     pub(super) fn asks(&mut self, session: i64, read_only: Option<bool>) -> (Client, Vec<u8>) {
         let number = self.reactors[0].open("127.0.0.1:1".parse().unwrap(), 0);
         let client = Client { reactor: 0, number };
-        let password = crate::proto::session::password(session);
+        let password = crate::wire::proto::session::password(session);
         let password = (session != 0).then_some(&password[..]);
         let mut body =
             ConnectRequest { protocol_version: 0, last_zxid_seen: 0, timeout_ms: 5000, session_id: session, password }

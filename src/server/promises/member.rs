@@ -3,9 +3,9 @@
 use super::super::member::Machine;
 use super::super::pipeline::Wakes;
 use super::*;
-use crate::engine::MemberRules;
-use crate::proto::txn::{Txn, TxnHeader};
-use crate::zab::{Output, Packet, kind};
+use crate::consensus::zab::{Output, Packet, kind};
+use crate::state::engine::MemberRules;
+use crate::wire::proto::txn::{Txn, TxnHeader};
 
 #[test]
 fn a_write_that_the_access_lists_here_forbid_takes_no_transaction() {
@@ -78,9 +78,9 @@ fn a_new_leader_ends_what_is_left_of_sessions_that_nobody_knows() {
 fn what_the_engine_has_counted_stays_when_the_next_term_begins() {
     let world = World::new();
     let counted = || {
-        let mut readings = crate::metrics::Readings::new(crate::metrics::Provider::Prometheus);
+        let mut readings = crate::telemetry::metrics::Readings::new(crate::telemetry::metrics::Provider::Prometheus);
         world.pipeline.readings_into(&mut readings);
-        let over_quota = crate::metrics::QUOTA_EXCEEDED_ERROR_PER_NAMESPACE;
+        let over_quota = crate::telemetry::metrics::QUOTA_EXCEEDED_ERROR_PER_NAMESPACE;
         readings.counters().find(|(counter, ..)| *counter == over_quota).map(|(.., times)| times)
     };
     world.pipeline.engine(|engine| engine.over_quota.insert("a".into(), 2));
@@ -91,7 +91,7 @@ fn what_the_engine_has_counted_stays_when_the_next_term_begins() {
 
 #[test]
 fn srst_forgets_the_sizes_of_proposals_and_nothing_that_prometheus_counts() {
-    use crate::metrics::Provider;
+    use crate::telemetry::metrics::Provider;
     for (provider, kept) in [(Provider::Default, false), (Provider::Prometheus, true)] {
         let member = MemberRules { me: 1, local_sessions: false, upgrading: false };
         let mut world = World::build(Some(member), |settings| settings.provider = provider);
@@ -134,7 +134,7 @@ impl World {
     pub(super) fn comes_back(&mut self, session: i64) -> Client {
         let number = self.reactors[1].open("127.0.0.1:1".parse().unwrap(), 0);
         let new = Client { reactor: 1, number };
-        let password = crate::proto::session::password(session);
+        let password = crate::wire::proto::session::password(session);
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
@@ -223,7 +223,7 @@ fn a_client_whose_session_is_said_to_have_moved_is_sent_away_without_an_answer()
         world.pipeline.lock().engine.sessions.set_owner(session, 7);
         match op {
             OpCode::CREATE => world.create(client, 1, "/a", 0),
-            _ => world.send(client, 1, op, &crate::proto::records::MultiHeader { op: -1, done: true, err: -1 }),
+            _ => world.send(client, 1, op, &crate::wire::proto::records::MultiHeader { op: -1, done: true, err: -1 }),
         }
         world.settle();
         assert!(world.replies(client).is_empty());
@@ -272,7 +272,10 @@ fn a_session_that_is_said_to_have_moved_can_be_ended_all_the_same() {
     world.settle();
     world.replies(client);
     world.pipeline.lock().engine.sessions.set_owner(session, 7);
-    world.send_body(client, &crate::proto::records::RequestHeader { xid: 2, op: OpCode::CLOSE_SESSION.0 }.to_bytes());
+    world.send_body(
+        client,
+        &crate::wire::proto::records::RequestHeader { xid: 2, op: OpCode::CLOSE_SESSION.0 }.to_bytes(),
+    );
     world.settle();
     assert_eq!(
         world.replies(client).iter().map(|reply| (reply.xid, reply.err)).collect::<Vec<_>>(),

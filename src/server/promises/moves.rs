@@ -3,15 +3,15 @@
 //! client, packets between two members, a disk, a reactor. Each client writes rising numbers to a node of its own, so what it reads tells
 //! whether a write was lost, came late or was seen early.
 
-use super::super::link::{Link, Outgoing, PacketReader};
-use super::super::log_thread::{Log, tests::log_in};
 use super::super::member::Role;
 use super::*;
-use crate::engine::MemberRules;
-use crate::proto::session;
+use crate::consensus::zab::catch_up::{CatchUp, Next};
+use crate::consensus::zab::{LEADER, Membership, Pending, Times, Voters};
+use crate::server::disk::log_thread::{Log, tests::log_in};
+use crate::server::peers::link::{Link, Outgoing, PacketReader};
+use crate::state::engine::MemberRules;
 use crate::store::{Dirs, Epochs};
-use crate::zab::catch_up::{CatchUp, Next};
-use crate::zab::{LEADER, Membership, Pending, Times, Voters};
+use crate::wire::proto::session;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::VecDeque;
@@ -548,10 +548,10 @@ impl Ensemble {
 
 /// Nothing that a leader says is wrong.
 #[derive(Debug)]
-struct Refusal(#[allow(dead_code)] crate::zab::Violation);
+struct Refusal(#[allow(dead_code)] crate::consensus::zab::Violation);
 
-impl From<crate::zab::Violation> for Refusal {
-    fn from(violation: crate::zab::Violation) -> Self {
+impl From<crate::consensus::zab::Violation> for Refusal {
+    fn from(violation: crate::consensus::zab::Violation) -> Self {
         Refusal(violation)
     }
 }

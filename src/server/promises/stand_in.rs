@@ -2,8 +2,8 @@
 //! sent by somebody else.
 
 use super::*;
+use crate::server::clients::reactor_thread::Desk;
 use crate::server::locked;
-use crate::server::reactor_thread::Desk;
 use std::io::Read;
 use std::sync::Mutex;
 use std::task::{Context, Waker};

@@ -1,0 +1,192 @@
+//! Many nodes at once: ls, deleteall.
+
+use super::{Context, number};
+use crate::commands::cli::datum::Datum;
+use crate::commands::cli::error::Failure;
+use crate::commands::cli::options::{Options, Parsed, flag, valued};
+use crate::commands::cli::path::child;
+use crate::commands::cli::walk::{AHEAD, Children, Order, children, sort, walk};
+use crate::commands::client::{Error, Op, OpResult, Pending, multi_results};
+use crate::wire::proto::ErrorCode;
+use std::collections::{HashSet, VecDeque};
+use std::time::Duration;
+
+pub(super) const LIST: Options =
+    Options::any(&[flag("?", "help"), flag("s", "stat"), flag("w", "watch"), flag("R", "recurse")]);
+pub(super) const DELETE_ALL: Options = Options::any(&[valued("b", "batch size")]);
+
+/// Deletions in one transaction, without a word.
+const BATCH: i32 = 1000;
+/// Transactions under way (`ZKUtil.deleteInBatch`).
+const BATCHES_MAX: usize = 10;
+/// Bytes of one transaction. The first limit fits the default `jute.maxbuffer`. A server with a smaller one closes the
+/// connection, and the next limit is tried.
+const BATCH_BYTES_MAX: [usize; 4] = [1_000_000, 60_000, 4_000, 0];
+/// Bytes of a deletion in a multi request without its path: header, path length and version.
+const DELETE_BYTES: usize = 9 + 4 + 4;
+/// Time for the session to notice that its connection is closed.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+
+pub(super) fn list(cx: &Context, args: &Parsed) -> Result<(), Failure> {
+    if args.has("?") {
+        cx.say(&Datum::Line(&format!("usage: ls [options] path\n{}", LIST.help().trim_end())))?;
+    }
+    let watch = super::nodes::watching(cx, args, "ls", "[-w]");
+    let Some(path) = args.word(1) else {
+        return Err(Failure::Said(super::find("ls").map(super::Command::usage).unwrap_or_default()));
+    };
+    if args.has("R") {
+        return list_below(cx, path, watch);
+    }
+    let (mut names, stat) = cx.session.children(path, watch)?;
+    sort(&mut names);
+    cx.say(&Datum::Children { path, names: &names, stat: args.has("s").then_some(&stat) })
+}
+
+/// A node, then its children, then what is below each of them (`ZKUtil.visitSubTreeDFS`).
+fn list_below(cx: &Context, path: &str, watch: bool) -> Result<(), Failure> {
+    cx.session.data(path, watch)?;
+    cx.say(&Datum::Path { path })?;
+    if watch {
+        return list_watching(cx, path);
+    }
+    walk(cx.session, path, (Order::Depth, AHEAD), children, |node| {
+        let answer = node.answer?;
+        show(cx, &node.path, &answer.names)?;
+        Ok(Some(answer))
+    })
+}
+
+fn show(cx: &Context, path: &str, names: &[String]) -> Result<(), Failure> {
+    names.iter().try_for_each(|name| cx.say(&Datum::Path { path: &child(path, name) }))
+}
+
+/// The same with a watch on each node: one question after the other, so that a failure leaves no watch behind it.
+fn list_watching(cx: &Context, path: &str) -> Result<(), Failure> {
+    let mut next = vec![path.to_owned()];
+    while let Some(path) = next.pop() {
+        let mut names = match cx.session.children(&path, true) {
+            Ok((names, _)) => names,
+            Err(failure) if failure.code() == Some(ErrorCode::NO_NODE) => continue,
+            Err(failure) => return Err(failure),
+        };
+        sort(&mut names);
+        show(cx, &path, &names)?;
+        next.extend(names.iter().rev().map(|name| child(&path, name)));
+    }
+    Ok(())
+}
+
+pub(super) fn delete_all(cx: &Context, args: &Parsed) -> Result<(), Failure> {
+    let batch: i32 = match args.value("b") {
+        Some(text) => number(text).map_err(|_| Failure::Said("-b argument must be an int value".into()))?,
+        None => BATCH,
+    };
+    let path = args.path();
+    crate::commands::cli::path::check(path, false).map_err(Failure::Said)?;
+    let found = leaves_first(cx, path)?;
+    let whole = match usize::try_from(batch).ok().filter(|batch| *batch > 0) {
+        Some(batch) => delete_within_packet_limit(cx, found, batch)?,
+        None => found.iter().try_for_each(|path| cx.session.delete(path, -1)).map(|()| true)?,
+    };
+    cx.say(&Datum::TreeDeleted { path, whole })
+}
+
+/// The paths of a subtree: the leaves first, its root last.
+fn leaves_first(cx: &Context, path: &str) -> Result<Vec<String>, Failure> {
+    let mut found = Vec::new();
+    walk(cx.session, path, (Order::Breadth, AHEAD), children, |node| {
+        let answer: Children = node.answer?;
+        found.push(node.path);
+        Ok(Some(answer))
+    })?;
+    found.reverse();
+    Ok(found)
+}
+
+/// Cuts paths into batches of at most `count_max` deletions and `bytes_max` bytes. A longer path goes alone.
+fn batches(mut paths: &[String], count_max: usize, bytes_max: usize) -> impl Iterator<Item = &[String]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fits = |path: &&String| {
+            bytes += DELETE_BYTES + path.len();
+            bytes <= bytes_max
+        };
+        let count = paths.iter().take(count_max).take_while(fits).count();
+        paths.split_off(..count.max(1))
+    })
+}
+
+/// Deletes `paths`, whose last is the root of the subtree. Returns whether all are gone.
+fn delete_within_packet_limit(cx: &Context, mut paths: Vec<String>, count_max: usize) -> Result<bool, Failure> {
+    let mut limits = BATCH_BYTES_MAX.into_iter();
+    let mut bytes_max = limits.next().unwrap_or_default();
+    loop {
+        let full_paths: Vec<_> = paths.iter().map(|path| cx.session.server_path(path)).collect();
+        let sent: Vec<_> = batches(&full_paths, count_max, bytes_max).collect();
+        match cx.session.wait(delete_batches(cx, &sent))?? {
+            Outcome::Deleted => return Ok(true),
+            Outcome::Refused => return Ok(false),
+            Outcome::ConnectionLost => {}
+        }
+        let is_smaller = |limit: &usize| batches(&full_paths, count_max, *limit).count() > sent.len();
+        let (Some(smaller), Some(root)) = (limits.find(is_smaller), paths.last()) else { return Ok(false) };
+        bytes_max = smaller;
+        std::thread::sleep(RECONNECT_PAUSE);
+        let left: HashSet<_> = match leaves_first(cx, root) {
+            Err(failure) if failure.code() == Some(ErrorCode::NO_NODE) => return Ok(true),
+            left => left?.into_iter().collect(),
+        };
+        paths.retain(|path| left.contains(path));
+    }
+}
+
+/// What became of batches, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Deleted,
+    Refused,
+    ConnectionLost,
+}
+
+/// Deletes in transactions, some of them under way at a time. After a failure no more are begun.
+async fn delete_batches(cx: &Context<'_>, batches: &[&[String]]) -> Result<Outcome, Failure> {
+    let is_deleted = |results: Vec<OpResult>| results.iter().all(|result| !matches!(result, OpResult::Failed(_)));
+    let finish = async |pending: Pending| match pending.reply().await {
+        Ok(reply) if multi_results(&reply).is_ok_and(is_deleted) => Outcome::Deleted,
+        Err(Error::Io(_) | Error::Closed) => Outcome::ConnectionLost,
+        _ => Outcome::Refused,
+    };
+    let client = cx.session.client().await?;
+    let mut under_way = VecDeque::new();
+    let mut outcome = Outcome::Deleted;
+    for batch in batches {
+        if under_way.len() == BATCHES_MAX {
+            outcome = finish(under_way.pop_front().expect("a full queue has a first")).await;
+        }
+        if outcome != Outcome::Deleted {
+            break;
+        }
+        let ops: Vec<_> = batch.iter().map(|path| Op::Delete { path, version: -1 }).collect();
+        let Ok(pending) = client.send_multi(&ops).await else { return Ok(Outcome::ConnectionLost) };
+        under_way.push_back(pending);
+    }
+    for pending in under_way {
+        outcome = outcome.max(finish(pending).await);
+    }
+    Ok(outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_are_cut_by_count_and_by_bytes() {
+        let paths = [3, 3, 3, 3, 500, 23, 23].map(|length| "x".repeat(length));
+        let cut = |count_max, bytes_max| batches(&paths, count_max, bytes_max).map(<[_]>::len).collect::<Vec<_>>();
+        assert_eq!(cut(3, usize::MAX), [3, 3, 1]);
+        assert_eq!(cut(1000, 80), [4, 1, 2]);
+        assert_eq!(cut(1000, 79), [3, 1, 1, 1, 1]);
+    }
+}

@@ -1,0 +1,119 @@
+//! Where the logs of a folder end, while a server may be writing there. The last whole record is looked for first, and
+//! the copy stops at it: so nobody reads where somebody writes, and a record that is half there is never judged.
+
+use std::io::{Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use crate::commands::tools::output::Failure;
+use crate::store::{Dirs, HeaderFound, LOG_LENGTH_MIN, LogScan, RealDisk, Verdict, WATERMARK, Watermark, Writer};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::txn::TxnHeader;
+
+/// A writer needs far less between two whole records that it has begun.
+const SETTLE: Duration = Duration::from_millis(200);
+/// How long a server may take to answer.
+const ANSWER: Duration = Duration::from_secs(5);
+
+/// The last whole record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct End {
+    /// Its transaction.
+    pub zxid: Zxid,
+    /// When it was made.
+    pub time_ms: i64,
+}
+
+/// The last whole record of all logs; `None` when there is none. Fails where a damaged record, or good ones behind a place
+/// that a reader cannot pass, show that the end is not the end.
+pub fn end_of(dirs: &Dirs) -> Result<Option<End>, Failure> {
+    let watermark = Watermark::read(&RealDisk, dirs);
+    let (mut end, mut time_ms) = (None, i64::MIN);
+    for log in dirs.list_logs(&RealDisk)?.into_iter().rev() {
+        let (path, writer) = (dirs.logs.join(&log.name), watermark.writer_of(log.zxid));
+        let mut found = scan(&path, writer)?;
+        if let Some((stuck, _)) = found.damage {
+            // Between the two looks a writer may have filled a gap that was open for an instant.
+            std::thread::sleep(SETTLE);
+            found = scan(&path, writer)?;
+            if let Some((_, what)) = found.damage.filter(|(offset, _)| *offset == stuck) {
+                return Err(Failure::new(format!(
+                    "{}: offset {stuck}: the log is damaged ({what}), and a copy could lack acknowledged transactions. Run oxkeeper \
+                     doctor",
+                    path.display()
+                )));
+            }
+        }
+        if found.end.is_some() {
+            (end, time_ms) = (found.end, found.time_ms);
+            break;
+        }
+    }
+    let snapshot = dirs.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
+    let last = end.map(|end| end.zxid).max(snapshot);
+    match last.zip(watermark.missing_after(last.unwrap_or_default(), time_ms)) {
+        Some((last, durable)) => Err(Failure::new(format!(
+            "{}: the logs end with transaction {last}, but they had been synced up to {durable}: a copy would lack acknowledged \
+             transactions. To accept that, or if the logs were copied from a running server, delete {WATERMARK} there",
+            dirs.logs.display()
+        ))),
+        None => Ok(end),
+    }
+}
+
+struct Found {
+    end: Option<End>,
+    /// The latest timestamp in the file.
+    time_ms: i64,
+    /// Where the file is damaged, and how.
+    damage: Option<(u64, String)>,
+}
+
+fn scan(path: &std::path::Path, writer: Writer) -> Result<Found, Failure> {
+    use crate::wire::jute::{Decode, Reader};
+    let (mut scan, header) = LogScan::open(&RealDisk, path)?;
+    let mut found = Found { end: None, time_ms: i64::MIN, damage: None };
+    let is_log = matches!(header, HeaderFound::Log(_));
+    // The file is being created, or a crash interrupted that.
+    if scan.length() < LOG_LENGTH_MIN || (!is_log && scan.is_blank()?) {
+        return Ok(found);
+    }
+    if !is_log {
+        return Ok(Found { damage: Some((0, "not a transaction log".into())), ..found });
+    }
+    loop {
+        let offset = scan.position();
+        match scan.next_frame()? {
+            Ok(frame) if frame.is_good() => {
+                if let Ok(header) = TxnHeader::decode(&mut Reader::unlimited(frame.body)) {
+                    found.end = Some(End { zxid: header.zxid(), time_ms: header.time_ms });
+                    found.time_ms = found.time_ms.max(header.time_ms);
+                }
+            }
+            _ => match scan.examine(offset, writer)? {
+                Verdict::Record => {}
+                Verdict::Flawed(flaw) if !flaw.torn => return Ok(Found { damage: Some((offset, flaw.what)), ..found }),
+                Verdict::Flawed(_) | Verdict::End => return Ok(found),
+            },
+        }
+    }
+}
+
+/// The last committed transaction that a server names in its answer to `srvr`.
+pub fn committed_by(server: &str) -> Result<Zxid, Failure> {
+    let failed = |why: String| Failure::new(format!("{server}: cannot ask for its last zxid: {why}"));
+    let address = server.to_socket_addrs().map_err(|error| failed(error.to_string()))?.next();
+    let address = address.ok_or_else(|| failed("the name has no address".into()))?;
+    let ask = || -> std::io::Result<String> {
+        let mut stream = TcpStream::connect_timeout(&address, ANSWER)?;
+        stream.set_read_timeout(Some(ANSWER))?;
+        stream.write_all(b"srvr")?;
+        let mut answer = String::new();
+        stream.take(64 << 10).read_to_string(&mut answer)?;
+        Ok(answer)
+    };
+    let answer = ask().map_err(|error| failed(error.to_string()))?;
+    let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: "));
+    let zxid = zxid.ok_or_else(|| failed(format!("it answered {:?}", answer.lines().next().unwrap_or_default())))?;
+    crate::commands::tools::parse_zxid(zxid.trim()).map_err(failed)
+}

@@ -1,0 +1,310 @@
+//! Making a data folder of a backup: as it was at its end, at a transaction, or at a time.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+
+use super::command::{Latest, base_for, discard, is_unfinished, newest};
+use super::copy::{Copied, Copies};
+use super::live_end::end_of;
+use super::manifest::Manifest;
+use crate::commands::tools::output::{Failure, Output, complain, parse_time, rfc3339};
+use crate::commands::tools::{folders, named_folders, parse_zxid, refuse_without_log};
+use crate::store::disk::FileStream;
+use crate::store::{
+    Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, FolderLock, LogReader, ReadOptions, RealDisk,
+    SnapshotName, StoreError, WATERMARK, folder_of, read_epoch, read_snapshot, write_epoch,
+};
+use crate::wire::proto::Zxid;
+
+/// Where a restore is made, within the folders: no server looks there.
+const UNFINISHED: &str = "unfinished-restore";
+
+/// Arguments of `restore`.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// A backup, a data directory, a zoo.cfg that names one, or a single snapshot from the admin server.
+    backup: PathBuf,
+    /// The data directory to create (dataDir), or a zoo.cfg that names dataDir and dataLogDir. They must not contain data.
+    dir: PathBuf,
+    /// The directory for the restored transaction logs, if it is separate (dataLogDir).
+    #[arg(long)]
+    log_dir: Option<PathBuf>,
+    /// The directory of the transaction logs of the source, if it is separate (its dataLogDir).
+    #[arg(long)]
+    from_log_dir: Option<PathBuf>,
+    /// The last transaction to restore, such as 0x1f or 31, or the one before it if this zxid does not exist. Default: all
+    /// transactions.
+    #[arg(long, value_parser = parse_zxid)]
+    zxid: Option<Zxid>,
+    /// Leave out transactions after this time: RFC 3339, such as 2026-11-22T08:50:20Z, or ms since 1970.
+    #[arg(long, value_parser = parse_time, conflicts_with = "zxid")]
+    time: Option<i64>,
+    /// Start a new ensemble from this data: reset the epochs to that of the last transaction. Restore the same data on every
+    /// member. Znodes, sessions and sequence counters are unchanged.
+    #[arg(long)]
+    new_ensemble: bool,
+}
+
+/// Restores. Exit code 1 when the digests of the files do not agree.
+pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
+    let (data_dir, log_dir) = if args.dir.is_file() { named_folders(&args.dir)? } else { (args.dir.clone(), None) };
+    let to = Dirs::new(&data_dir, args.log_dir.as_deref().or(log_dir.as_deref()));
+    refuse_used(&to)?;
+    let source = match single(args)? {
+        Some(source) => source,
+        None => source(args)?,
+    };
+    to.open(&RealDisk, true)?;
+    let _lock = FolderLock::take(&to)?;
+    let watermark = to.logs.join(WATERMARK);
+    if watermark.is_file() {
+        RealDisk.remove(&watermark).map_err(StoreError::io(&watermark, "remove the file"))?;
+    }
+    let unfinished = Dirs { snapshots: to.snapshots.join(UNFINISHED), logs: to.logs.join(UNFINISHED) };
+    // Of one that was interrupted.
+    discard(&unfinished);
+    unfinished.open(&RealDisk, true)?;
+    let made = make(args, &source, &unfinished).and_then(|copied| put_in_place(&unfinished, &to).map(|()| copied));
+    if made.is_err() {
+        // Half a folder would be served by the next server that starts there.
+        discard(&to);
+        discard(&unfinished);
+    }
+    for dir in [&unfinished.snapshots, &unfinished.logs] {
+        // It is empty, and harms nobody.
+        let _ = std::fs::remove_dir(dir);
+    }
+    let copied = made?;
+    let made = copied.time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
+    let (nodes, digest) = (copied.nodes(), copied.replay.tree.digest());
+    writeln!(out, "{}: {}{made}: {nodes} nodes, digest {digest:#x}", data_dir.display(), copied.zxid)?;
+    out.flush()?;
+    if let Some(differences) = copied.differences() {
+        complain(&differences);
+    }
+    if args.new_ensemble {
+        complain(&format!("Copy {to} onto every member of the new ensemble before the first of them starts"));
+    } else if read_epoch(&RealDisk, &to, EpochFile::Current)?.is_some() {
+        complain(
+            "This is the data of a member of an ensemble. If the other members have later data, do not start it with \
+             them: empty its version-2 and let it synchronize with the leader. If all members have lost their data, \
+             use --new-ensemble",
+        );
+    }
+    Ok(u8::from(copied.replay.digest_mismatches > 0))
+}
+
+/// What is restored.
+struct Source {
+    from: Dirs,
+    manifest: Option<Manifest>,
+    /// The snapshot to begin with, and the name it gets.
+    snapshot: PathBuf,
+    base: SnapshotName,
+    /// The last transaction.
+    target: Zxid,
+}
+
+fn source(args: &RestoreArgs) -> Result<Source, Failure> {
+    let from = folders(&args.backup, args.from_log_dir.as_deref())?;
+    if !from.snapshots.is_dir() {
+        return Err(Failure::new(format!("{}: there is neither a backup nor a data directory", args.backup.display())));
+    }
+    let manifest = if args.backup.is_dir() { Manifest::read(&args.backup)? } else { None };
+    if manifest.is_none() {
+        if is_unfinished(&from) {
+            return Err(Failure::new(format!("{}: this backup was never finished", args.backup.display())));
+        }
+        refuse_without_log(&args.backup, &from, args.from_log_dir.as_deref(), "--from-log-dir")?;
+    }
+    let target = target(args, &from)?;
+    let newest = if args.zxid.is_none() && args.time.is_none() { Some(newest(&from)?) } else { None };
+    let base = match newest {
+        Some((base, seen)) if seen <= target => base,
+        // Where the logs end too early for the newest one, it holds transactions in part.
+        _ => base_for(&from, target)?,
+    };
+    Ok(Source { snapshot: from.snapshots.join(&base.name), from, manifest, base, target })
+}
+
+/// A snapshot without a folder: its last transaction stands in it. `None` for everything else, such as a zoo.cfg.
+fn single(args: &RestoreArgs) -> Result<Option<Source>, Failure> {
+    let path = &args.backup;
+    if !path.is_file() {
+        return Ok(None);
+    }
+    let file = RealDisk.open(path).map_err(StoreError::io(path, "open the file"))?;
+    let mut head = [0; 8];
+    let length = file.read_full_at(&mut head, 0).map_err(StoreError::io(path, "read the file"))?;
+    let compression = Compression::of_content(&head[..length]);
+    if compression == Compression::None && !head.starts_with(b"ZKSN") {
+        return Ok(None);
+    }
+    let failed = |why: &str| Failure::new(format!("{}: {why}", path.display()));
+    if args.zxid.is_some() || args.time.is_some() {
+        return Err(failed("--zxid and --time do not apply to a single snapshot"));
+    }
+    let beside = folder_of(path);
+    let from = Dirs { snapshots: beside.clone(), logs: beside };
+    if args.from_log_dir.is_some() || !from.list_logs(&RealDisk)?.is_empty() {
+        return Err(failed("this snapshot is complete only with its logs: name the directory that contains it"));
+    }
+    let stream = Decompress::new(FileStream::new(Arc::new(file), 0), compression);
+    let summary = read_snapshot(stream, Zxid::ZERO, &mut Latest(Zxid::ZERO));
+    let summary = summary.map_err(|why| failed(&format!("not a valid snapshot: {why}")))?;
+    let target = summary.last_zxid.or(summary.digest.map(|(zxid, _)| zxid));
+    let base = target.and_then(|zxid| SnapshotName::parse(&format!("snapshot.{:x}{}", zxid.0, compression.suffix())));
+    let base = base.ok_or_else(|| failed("the snapshot does not record its last transaction"))?;
+    Ok(Some(Source { from, manifest: None, snapshot: path.clone(), target: base.zxid, base }))
+}
+
+fn make(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<Copied, Failure> {
+    let Source { from, manifest, snapshot, base, target } = source;
+    let (manifest, target) = (manifest.as_ref(), *target);
+    let mut copied = Copied::begin(snapshot, base, to)?;
+    copied.follow(from, target)?;
+    if args.zxid.is_none() && copied.zxid < target {
+        return Err(Failure::new(format!(
+            "{}: the logs end with {}, before {target}",
+            from.logs.display(),
+            copied.zxid
+        )));
+    }
+    copied.read_back()?;
+    if let Some(manifest) = manifest {
+        agree(manifest, &copied)?;
+    }
+    epochs(args, manifest, from, to, copied.zxid)?;
+    if args.new_ensemble {
+        // The data may hold the membership of the old ensemble, which the new server list is to replace.
+        let reset = to.snapshots.join(crate::consensus::membership::startup::RESET_FILE);
+        crate::store::replace_small(&RealDisk, &reset, b"").map_err(StoreError::io(&reset, "create the file"))?;
+    }
+    Ok(copied)
+}
+
+/// Gives the files the names that servers read, the snapshot last: without one, no server begins with the logs.
+fn put_in_place(made: &Dirs, to: &Dirs) -> Result<(), Failure> {
+    for snapshots in [false, true] {
+        for (from, to) in [(&made.logs, &to.logs), (&made.snapshots, &to.snapshots)] {
+            let failed = StoreError::io(to, "move the restored files into place");
+            let moved = RealDisk.list(from).and_then(|names| {
+                let names = names.iter().filter(|name| SnapshotName::parse(name).is_some() == snapshots);
+                names.into_iter().try_for_each(|name| RealDisk.rename(&from.join(name), &to.join(name)))?;
+                RealDisk.sync_dir(to)
+            });
+            moved.map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Data is never written over.
+fn refuse_used(to: &Dirs) -> Result<(), Failure> {
+    crate::commands::tools::live::refuse_if_held(to)?;
+    for dir in [&to.snapshots, &to.logs] {
+        let names = if dir.is_dir() { RealDisk.list(dir).unwrap_or_else(|_| vec!["?".into()]) } else { Vec::new() };
+        // A watermark without logs is not data; the restore removes it.
+        if let Some(name) = names.iter().find(|name| *name != WATERMARK) {
+            let why = format!("the directory is not empty ({name}): move its content away first. Nothing was changed");
+            return Err(Failure::new(format!("{}: {why}", dir.display())));
+        }
+    }
+    Ok(())
+}
+
+/// The last transaction to restore.
+fn target(args: &RestoreArgs, from: &Dirs) -> Result<Zxid, Failure> {
+    let end = end_of(from)?;
+    let newest = from.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
+    let last = end.map(|end| end.zxid).max(newest);
+    let last = last.ok_or_else(|| Failure::new(format!("{}: there is no data", from.snapshots.display())))?;
+    if let Some(time_ms) = args.time {
+        return at_time(from, time_ms, last);
+    }
+    match args.zxid {
+        Some(zxid) if zxid > last => {
+            Err(Failure::new(format!("transaction {zxid} is not in the data: the last transaction is {last}")))
+        }
+        Some(zxid) => Ok(zxid),
+        None => Ok(last),
+    }
+}
+
+/// The transaction in front of the first one that was made later. Logs of a member that got a copy have a hole, which a snapshot
+/// covers.
+fn at_time(from: &Dirs, time_ms: i64, last: Zxid) -> Result<Zxid, Failure> {
+    let snapshots = from.list_snapshots(&RealDisk)?;
+    let mut starts = snapshots.iter().rev().map(|name| name.zxid);
+    let mut start = starts.next().unwrap_or(Zxid::ZERO);
+    loop {
+        match at_time_behind(from, start, time_ms, last) {
+            Ok(found) => return found,
+            Err(hole) => {
+                let covers = |zxid: &Zxid| matches!(hole, StoreError::Hole { found, .. } if zxid.next() >= found);
+                start = starts.find(covers).ok_or(hole)?;
+            }
+        }
+    }
+}
+
+/// The same behind a snapshot. The clock of a leader may go back: what comes after a later one is left out even if it claims to be
+/// older.
+fn at_time_behind(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<Result<Zxid, Failure>, StoreError> {
+    let mut reader = LogReader::open(&RealDisk, from, start.next(), Some(start), ReadOptions::default())?;
+    let mut copies = Copies::within(from, start, last)?;
+    let mut before = start;
+    while let Some(record) = reader.next_record()? {
+        if let Some(copy) = copies.passed_by(record.zxid) {
+            return at_time_behind(from, copy, time_ms, last);
+        }
+        let header = match record.decode() {
+            Ok(decoded) => decoded.header,
+            Err(why) => return Ok(Err(Failure::new(format!("transaction {}: {why}", record.zxid)))),
+        };
+        if header.time_ms > time_ms {
+            let why = || {
+                format!(
+                    "{} is too early: the first transaction in the logs is from {}",
+                    rfc3339(time_ms),
+                    rfc3339(header.time_ms)
+                )
+            };
+            return Ok(if before == start && start > Zxid::ZERO { Err(Failure::new(why())) } else { Ok(before) });
+        }
+        before = record.zxid;
+    }
+    Ok(Ok(before.max(last)))
+}
+
+/// A restore of the whole backup must lead to the digest that the backup names.
+fn agree(manifest: &Manifest, copied: &Copied) -> Result<(), Failure> {
+    let digest = format!("{:#x}", copied.replay.tree.digest());
+    if manifest.zxid()? == copied.zxid && manifest.digest != digest {
+        return Err(Failure::new(format!(
+            "the backup is damaged: its manifest has the digest {} for {}, but its files lead to {digest}",
+            manifest.digest, manifest.zxid
+        )));
+    }
+    Ok(())
+}
+
+fn epochs(args: &RestoreArgs, manifest: Option<&Manifest>, from: &Dirs, to: &Dirs, zxid: Zxid) -> Result<(), Failure> {
+    let (accepted, current) = match manifest {
+        _ if args.new_ensemble => (Some(i64::from(zxid.epoch())), Some(i64::from(zxid.epoch()))),
+        Some(manifest) => (manifest.accepted_epoch, manifest.current_epoch),
+        None => (read_epoch(&RealDisk, from, EpochFile::Accepted)?, read_epoch(&RealDisk, from, EpochFile::Current)?),
+    };
+    // Of a later epoch's history it has nothing: by that epoch, it would be elected before members that have more.
+    let current = current.map(|current| current.min(i64::from(zxid.epoch())));
+    // The promise first: a current epoch above it would be refused.
+    for (which, epoch) in [(EpochFile::Accepted, accepted), (EpochFile::Current, current)] {
+        if let Some(epoch) = epoch {
+            write_epoch(&RealDisk, to, which, epoch)?;
+        }
+    }
+    Ok(())
+}

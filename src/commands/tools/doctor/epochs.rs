@@ -1,0 +1,59 @@
+//! The epoch files and myid against the data: what the start of a quorum member would say.
+
+use super::{Finding, Level, Report};
+use crate::commands::tools::output::Failure;
+use crate::store::{Dirs, EpochFile, RealDisk, examine_epochs, folder_of, read_epoch};
+use crate::wire::proto::Zxid;
+
+/// Looks at them. A standalone server has none, and none of this concerns it.
+pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
+    // What cannot be read is told by the look at both.
+    let read = |which: EpochFile| read_epoch(&RealDisk, dirs, which).ok().flatten();
+    let (accepted, current) = (read(EpochFile::Accepted), read(EpochFile::Current));
+    report.epochs = (accepted, current);
+    let last = report.safe.unwrap_or(Zxid::ZERO);
+    let of_data = i64::from(last.epoch());
+    match examine_epochs(&RealDisk, dirs, last) {
+        Err(error) => {
+            let text = format!("a member of an ensemble refuses to start: {error}");
+            report.findings.push(Finding::new(Level::Risk, text));
+        }
+        Ok(settled) => {
+            if let Some(current) = current.filter(|current| settled.current > *current) {
+                report.findings.push(behind(dirs, current, of_data, settled.current));
+            }
+            if accepted.is_some() != current.is_some() {
+                let missing = if accepted.is_some() { "currentEpoch" } else { "acceptedEpoch" };
+                let text =
+                    format!("{missing} is missing: the next start recreates it from the data, with epoch {of_data}");
+                let remedy = "A member that forgets its accepted epoch can follow two leaders: if the file was lost, empty the \
+                     member and let it synchronize with the leader";
+                report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
+            }
+        }
+    }
+    let my_id = folder_of(&dirs.snapshots).join("myid");
+    if let Ok(text) = std::fs::read_to_string(&my_id)
+        && text.lines().next().unwrap_or_default().trim().parse::<u64>().is_err()
+    {
+        let text = format!("{}: the first line is not a number", my_id.display());
+        report.findings.push(Finding::new(Level::Warning, text).remedy("Write this member's server id into it"));
+    }
+    Ok(())
+}
+
+/// A current epoch older than the data, with which a member starts all the same.
+fn behind(dirs: &Dirs, current: i64, of_data: i64, settled: i64) -> Finding {
+    let text = format!("currentEpoch says {current}, the data is of epoch {of_data}");
+    let pending = ["currentEpoch.tmp", "updatingEpoch"].into_iter().find(|name| dirs.snapshots.join(name).is_file());
+    match pending {
+        Some(name) => Finding::new(Level::Warning, format!("{text}; {name} lets the next start continue")),
+        None => {
+            let why = "the member stopped while it was synchronizing with a leader";
+            let who = format!("Oxkeeper starts with epoch {settled}, Apache ZooKeeper refuses");
+            let remedy = "No action is needed for Oxkeeper. Its next start corrects the file, after which Apache ZooKeeper \
+                 starts too";
+            Finding::new(Level::Warning, format!("{text}: {why}. {who}")).remedy(remedy)
+        }
+    }
+}

@@ -1,0 +1,395 @@
+//! `oxkeeper doctor`: what state a data folder is in, what of it is provably safe, and what to do. Reads everything and
+//! changes nothing; a start is played through in memory, by the code that a server starts with.
+
+mod epochs;
+mod report;
+mod snapshots;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use super::check::{self, Finding, Level, LogReport, Sort, TORN_TAIL};
+use super::output::{Failure, Output};
+use super::{is_there, live, unreadable};
+use crate::state::engine::Replay;
+use crate::state::tree::{OwnerRules, Tree};
+use crate::store::{
+    Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, Watermark,
+    examine, is_incomplete,
+};
+use crate::wire::proto::Zxid;
+use report::Report;
+
+/// Owners with all kinds of nodes: the folder does not say how its server is configured.
+const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
+/// From here on the end of a counter is near enough to plan for.
+const ZXID_COUNTER_NEAR: u32 = 0xf000_0000;
+
+/// Arguments.
+#[derive(Debug, Args)]
+pub struct Doctor {
+    /// The data directory: dataDir, its version-2, or the zoo.cfg that names it.
+    dir: PathBuf,
+    /// The directory of the transaction logs, if it is separate (dataLogDir).
+    #[arg(long)]
+    log_dir: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Examines and reports. Exit code 0: healthy, 1: warnings, 2: data is at risk, cannot be read, or a server would not start.
+pub fn run(args: &Doctor, out: &mut Output) -> Result<u8, Failure> {
+    let report = examined(args).map_err(Failure::at_risk)?;
+    if args.json {
+        report.json(out)?
+    } else {
+        report.text(out)?
+    }
+    Ok(report.level().exit_code())
+}
+
+fn examined(args: &Doctor) -> Result<Report, Failure> {
+    for dir in [Some(&args.dir), args.log_dir.as_ref()].into_iter().flatten() {
+        if !is_there(dir)? {
+            return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
+        }
+    }
+    diagnose(&super::folders(&args.dir, args.log_dir.as_deref())?)
+}
+
+/// Everything that can be said of the folders.
+pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
+    let mut report = Report::new(dirs, live::holder(dirs));
+    report.findings.extend(names(dirs)?);
+    if !dirs.snapshots.is_dir() && !dirs.logs.is_dir() {
+        report.findings.push(empty(dirs));
+        return Ok(report);
+    }
+    report.snapshots = if dirs.snapshots.is_dir() { snapshots::check(dirs)? } else { Vec::new() };
+    let watermark = Watermark::read(&RealDisk, dirs);
+    let logs: Vec<_> = list_logs(dirs)?.into_iter().map(|log| dirs.logs.join(log.name)).collect();
+    report.logs = check::logs_in(dirs, &watermark, &logs, true);
+    report.logs.retain(|log| !snapshots::is_gone(&log.path));
+    start(dirs, &mut report);
+    epochs::check(dirs, &mut report)?;
+    report.excuse_the_server();
+    Ok(report)
+}
+
+/// Members of an ensemble keep their epochs.
+fn is_member(dirs: &Dirs) -> bool {
+    dirs.snapshots.join("currentEpoch").is_file()
+}
+
+fn list_logs(dirs: &Dirs) -> Result<Vec<LogName>, Failure> {
+    Ok(if dirs.logs.is_dir() { dirs.list_logs(&RealDisk)? } else { Vec::new() })
+}
+
+fn empty(dirs: &Dirs) -> Finding {
+    let marker = if dirs.may_initialize(&RealDisk) { " (the file initialize allows it)" } else { "" };
+    let text = format!("there is no data: a server creates a new database here{marker}");
+    let remedy = if marker.is_empty() {
+        "With db.autocreate=false it needs the file initialize, which oxkeeper init creates"
+    } else {
+        ""
+    };
+    Finding::new(Level::Fine, text).remedy(remedy)
+}
+
+/// Files that do not belong, and folders that are swapped.
+fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
+    let mut findings = Vec::new();
+    let list = |dir: &Path| {
+        if dir.is_dir() { RealDisk.list(dir).map_err(|error| unreadable(dir, &error)) } else { Ok(Vec::new()) }
+    };
+    if dirs.logs != dirs.snapshots {
+        for (dir, prefix, what) in [(&dirs.logs, "snapshot.", "snapshots"), (&dirs.snapshots, "log.", "logs")] {
+            if let Some(name) = list(dir)?.into_iter().find(|name| name.starts_with(prefix)) {
+                let text = format!(
+                    "{}: {name}: the directory contains {what}, which belong in the other data directory; a server \
+                     refuses to start",
+                    dir.display()
+                );
+                let remedy = "Check whether dataDir and dataLogDir are swapped; if not, move these files over";
+                findings.push(Finding::new(Level::Risk, text).remedy(remedy));
+            }
+        }
+    }
+    let mut all = list(&dirs.snapshots)?;
+    if dirs.logs != dirs.snapshots {
+        all.extend(list(&dirs.logs)?);
+    }
+    all.sort();
+    for name in all {
+        let (text, remedy) = if name.starts_with("snapshot.") && name.ends_with(".tmp") {
+            (
+                "an unfinished snapshot: Oxkeeper ignores it, but Apache ZooKeeper tries to read it",
+                "Remove it, or let oxkeeper purge do it",
+            )
+        } else if name.starts_with("unfinished-snapshot.") {
+            ("an unfinished snapshot: no server reads it", "Remove it, or let oxkeeper purge do it")
+        } else if name.starts_with("given-up-log.") {
+            (
+                "a copy of a log, made before a start truncated records from it",
+                "Remove it once you are sure that no data is missing",
+            )
+        } else if name.starts_with(SUPERSEDED) {
+            (
+                "data that a SNAP sync replaced, or that a TRUNC sync removed (superseded-cut-*)",
+                "Remove it once you are sure that the ensemble has all its data, or let oxkeeper purge do it later",
+            )
+        } else if odd_suffix(&name) {
+            (
+                "the name of a log or snapshot with an extra suffix: a server may read the file as data",
+                "Move it elsewhere",
+            )
+        } else if (name.starts_with("log") && LogName::parse(&name).is_none())
+            || (name.starts_with("snapshot") && SnapshotName::parse(&name).is_none())
+        {
+            ("not a valid name for a log or snapshot: servers ignore it", "Move it out of the data directory")
+        } else {
+            continue;
+        };
+        let level = if name.starts_with(SUPERSEDED) { Level::Fine } else { Level::Warning };
+        let finding = Finding::new(level, format!("{name}: {text}")).remedy(remedy);
+        findings.push(if name.ends_with(".tmp") { finding.sort(Sort::Unfinished) } else { finding });
+    }
+    Ok(findings)
+}
+
+/// `log.4c.fixed`, or `snapshot.4a.bak`: the second part alone counts for a server.
+fn odd_suffix(name: &str) -> bool {
+    let suffix = name.splitn(3, '.').nth(2);
+    let known = if LogName::parse(name).is_some() {
+        suffix.is_none()
+    } else {
+        SnapshotName::parse(name).is_none() || matches!(suffix, None | Some("gz" | "snappy"))
+    };
+    !known
+}
+
+/// Plays a start through, and judges by it what the files showed.
+fn start(dirs: &Dirs, report: &mut Report) {
+    let mut replay = Replay::new(Tree::new(OWNERS, true));
+    let result = match [&dirs.snapshots, &dirs.logs].into_iter().find(|dir| !dir.is_dir()) {
+        Some(dir) => Err(StoreError::Folder {
+            path: dir.clone(),
+            why: "this data directory is missing, but the other one exists".into(),
+        }),
+        None => examine(&RealDisk, dirs, &RecoverOptions::default(), &mut replay),
+    };
+    match result {
+        Ok(recovered) if recovered.fresh != Fresh::No => report.findings.push(empty(dirs)),
+        Ok(recovered) => match replay.diverged_at().filter(|_| !matches!(is_incomplete(&RealDisk, dirs), Ok(true))) {
+            Some(zxid) => {
+                refused(&StoreError::diverged(&RealDisk, dirs, zxid), &replay, report);
+                // The digests do not show where the history went wrong.
+                report.safe = None;
+            }
+            None => loaded(recovered, replay, report),
+        },
+        Err(error) => refused(&error, &replay, report),
+    }
+}
+
+fn refused(error: &StoreError, replay: &Replay, report: &mut Report) {
+    let safe = replay.tree.zxid();
+    report.safe = (safe > Zxid::ZERO || replay.replayed > 0).then_some(safe);
+    // The way out is part of the error's text.
+    report.findings.push(Finding::new(Level::Risk, format!("a server refuses to start: {error}")));
+}
+
+fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
+    let base = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |(name, _)| name.zxid);
+    relieve(base, report);
+    for (at, (name, why)) in recovered.skipped.iter().enumerate() {
+        let text = format!("{name} cannot be used ({why}); an older snapshot and the logs after it contain all data");
+        let remedy = "Remove the file, or keep it aside for analysis; the next snapshot takes its place";
+        // Apache's server writes snapshots in place: the newest may be in the making.
+        let sort = if at == 0 { Sort::Unfinished } else { Sort::Fault };
+        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).sort(sort));
+    }
+    for end in &recovered.ends {
+        let path = end.path.file_name().unwrap_or_default().to_string_lossy();
+        let apache =
+            if end.blocks_original { "; Apache ZooKeeper refuses to start on it, Oxkeeper truncates it" } else { "" };
+        let text = format!("{path}: offset {}: {}: {TORN_TAIL}{apache}", end.offset, end.what);
+        let remedy = "No action is needed: the next start continues after the last valid record";
+        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).sort(Sort::Unfinished));
+    }
+    if recovered.backwards > 0 {
+        let text = format!("{} transactions are out of order in the logs", recovered.backwards);
+        report
+            .findings
+            .push(Finding::new(Level::Warning, text).remedy("Compare this server's tree with another member's"));
+    }
+    behind_the_walk(&recovered, report);
+    unknown_to_the_logs(&recovered, report);
+    if report.logs.is_empty() {
+        let text = format!("there is a snapshot of {base}, but no log at all: any later writes are missing");
+        let elsewhere = if report.dirs.logs == report.dirs.snapshots {
+            "Otherwise restore the logs. If they are in a dataLogDir, pass zoo.cfg or --log-dir"
+        } else {
+            "Otherwise restore the logs"
+        };
+        let remedy = format!("This is normal right after a SNAP sync, a restore, or a save of lost files. {elsewhere}");
+        // So looks a member that has just got its copy, and a standalone server to which nobody has written.
+        let member = is_member(&report.dirs);
+        let fresh = if base > Zxid::ZERO { member && report.snapshots.len() == 1 } else { !member };
+        report.findings.push(Finding::new(if fresh { Level::Fine } else { Level::Warning }, text).remedy(remedy));
+    }
+    if recovered.snapshot.as_ref().is_some_and(|(_, summary)| summary.digest.is_none() && summary.last_zxid.is_some()) {
+        let text = "the newest snapshot was written with digest.enabled=false: Apache ZooKeeper can read it only with that \
+             setting";
+        report.findings.push(
+            Finding::new(Level::Warning, text).remedy("No action is needed for Oxkeeper, which reads both formats"),
+        );
+    }
+    tree(&recovered, replay, report);
+}
+
+/// What the start does not need cannot keep it from starting.
+fn relieve(base: Zxid, report: &mut Report) {
+    let from = base.next();
+    let name =
+        |log: &LogReport| log.path.file_name().and_then(|name| LogName::parse(name.to_str()?)).map(|log| log.zxid);
+    let needed = report.logs.iter().rposition(|log| name(log).is_some_and(|zxid| zxid <= from)).unwrap_or(0);
+    let member = is_member(&report.dirs);
+    let whole: Vec<_> = report.snapshots.iter().filter(|snapshot| snapshot.bad.is_none()).collect();
+    for (at, log) in report.logs.iter_mut().enumerate() {
+        for finding in log.findings.iter_mut().filter(|finding| finding.level == Level::Risk) {
+            finding.level = Level::Warning;
+            if let (Sort::Gap(before), Some((first, _))) = (finding.sort, log.range)
+                && let Some(copy) = whole.iter().find(|copy| copy.zxid > before && check::follows(copy.zxid, first))
+                && member
+            {
+                finding.text = format!(
+                    "continues after {}, but the older logs end with {before}: this is normal after a SNAP sync, \
+                     otherwise a log was lost; a start does not need the missing transactions",
+                    copy.name
+                );
+                finding.remedy = "No action is needed; the next purge removes the older files".into();
+            } else if at < needed {
+                finding.text += "; no start needs this file, but older snapshots cannot be used without it";
+                finding.remedy = "Let oxkeeper purge remove it with the snapshots it belongs to".into();
+            }
+        }
+    }
+}
+
+/// A snapshot holds some changes of later transactions; they are whole only with the logs up to the end of its walk.
+fn behind_the_walk(recovered: &Recovered, report: &mut Report) {
+    let Some((name, summary)) = &recovered.snapshot else { return };
+    let Some(seen) = report.snapshots.iter().find(|snapshot| snapshot.name == name.name) else { return };
+    let last = recovered.last_zxid;
+    if seen.latest > last {
+        let text = format!(
+            "{} holds changes up to {}, but the logs end with {last}: the transactions in between are applied only in \
+             part",
+            name.name, seen.latest
+        );
+        let remedy = "Restore the missing logs, or empty the member and let it synchronize with the leader";
+        report.findings.push(Finding::new(Level::Risk, text).remedy(remedy));
+    } else if let Some(ended) = summary.seen().filter(|ended| *ended > last) {
+        let text = format!(
+            "{} was finished at {ended}, but the logs end with {last}; no change of a node is missing",
+            name.name
+        );
+        report
+            .findings
+            .push(Finding::new(Level::Warning, text).remedy("Compare the sessions and ACLs with another member's"));
+    }
+}
+
+/// Changes that a snapshot saw while it was written came from transactions that were logged. Where no log has any of
+/// them, logs are lost, or they were cut and the snapshots left: so transactions come back that an ensemble had taken
+/// back (ZOOKEEPER-4837).
+fn unknown_to_the_logs(recovered: &Recovered, report: &mut Report) {
+    let base = recovered.snapshot.as_ref().map(|(name, _)| name.name.as_str());
+    let mut found = Vec::new();
+    for snapshot in report.snapshots.iter().filter(|snapshot| snapshot.bad.is_none() && snapshot.latest > snapshot.zxid)
+    {
+        let logged =
+            |log: &LogReport| log.range.is_some_and(|(first, last)| first <= snapshot.latest && last > snapshot.zxid);
+        if Some(snapshot.name.as_str()) == base || report.logs.iter().any(logged) {
+            continue;
+        }
+        let text = format!(
+            "{} holds changes up to {}, which no log has: logs were lost, or transactions that a TRUNC sync removed \
+             have reappeared",
+            snapshot.name, snapshot.latest
+        );
+        let remedy = "On a member of an ensemble, empty version-2 and let it synchronize with the leader. On a standalone \
+             server, compare with a backup";
+        found.push(Finding::new(Level::Risk, text).remedy(remedy));
+    }
+    report.findings.extend(found);
+}
+
+/// The state that a server would serve.
+fn tree(recovered: &Recovered, mut replay: Replay, report: &mut Report) {
+    for path in replay.tree.restore_done() {
+        let text = format!("{path}: its ACL is missing: only a super user can access the znode");
+        report.findings.push(Finding::new(Level::Risk, text).remedy("Set a new ACL as a super user"));
+    }
+    if replay.digest_mismatches > 0 {
+        let first = replay.first_mismatch.unwrap_or_default();
+        let text = format!(
+            "digest mismatch after {} transactions, first after {first}; healthy Java servers also produce this kind, \
+             and a server starts",
+            replay.digest_mismatches
+        );
+        let remedy = "To be sure, compare this server's tree with another member's (oxkeeper snapshot compare)";
+        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
+    }
+    let last = recovered.last_zxid;
+    // A standalone server counts on into the next epoch.
+    if last.counter() >= ZXID_COUNTER_NEAR && is_member(&report.dirs) {
+        let left = u32::MAX - last.counter();
+        let text = format!("{left} transactions are left in this epoch");
+        report.findings.push(
+            Finding::new(Level::Warning, text).remedy("Plan an election of a new leader, which begins a new epoch"),
+        );
+    }
+    for (path, children) in exhausted(&replay.tree) {
+        let text = format!(
+            "{path}: the counter for sequential nodes is exhausted ({children}): the next sequential create fails"
+        );
+        report.findings.push(Finding::new(Level::Warning, text).remedy("Use another parent for sequential nodes"));
+    }
+    let orphans = replay.tree.orphaned_sessions();
+    if !orphans.is_empty() {
+        let text =
+            format!("ephemerals of {} sessions that no longer exist; a standalone server removes them", orphans.len());
+        report.findings.push(Finding::new(Level::Fine, text));
+    }
+    if replay.tree.ttls().next().is_some() {
+        let text = "there are TTL nodes: without extendedTypesEnabled=true they never expire, and a standalone Java server \
+             removes them at startup";
+        report.findings.push(Finding::new(Level::Fine, text));
+    }
+    report.safe = Some(last);
+    report.state = Some(report::State {
+        snapshot: recovered.snapshot.as_ref().map(|(name, _)| name.name.clone()),
+        replayed: recovered.replayed,
+        nodes: replay.tree.node_count() as u64 - 1,
+        sessions: replay.tree.sessions().len() as u64,
+        digest: replay.tree.digest(),
+        digest_proven: replay.digest_mismatches == 0 && replay.compared == Some(last),
+    });
+}
+
+/// Parents whose counter of sequence nodes cannot go on.
+fn exhausted(tree: &Tree) -> Vec<(String, i32)> {
+    let mut found = Vec::new();
+    crate::state::tree::Walk::default().chunk(tree, usize::MAX, |path, node| {
+        if node.stat.cversion == i32::MAX {
+            found.push((path.to_owned(), node.stat.cversion));
+        }
+    });
+    found
+}

@@ -1,0 +1,171 @@
+//! Programs for data folders, on Apache's files as well as ours: show snapshots and logs, judge a folder, clean it, back
+//! it up and restore it. Knows the store, the records and the tree, nothing of a running server but whether there is
+//! one (`live`). What only looks never writes; what writes asks first whether a server holds the folder.
+
+mod backup;
+mod check;
+mod doctor;
+mod init;
+mod live;
+mod output;
+mod purge;
+mod snapshot;
+mod txnlog;
+
+#[cfg(test)]
+mod command_tests;
+#[cfg(test)]
+mod java_tests;
+#[cfg(test)]
+mod testing;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+
+use crate::config::Properties;
+use crate::store::{Dirs, Disk, LogName, RealDisk, SnapshotName};
+use crate::wire::proto::Zxid;
+
+pub use output::{Failure, Output};
+
+/// The command line.
+#[derive(Debug, Parser)]
+#[command(name = "oxkeeper", version, about = "Tools for the data directories of Oxkeeper and Apache ZooKeeper")]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Inspect and compare snapshots.
+    #[command(subcommand)]
+    Snapshot(snapshot::Command),
+    /// Inspect, verify and repair transaction logs.
+    #[command(subcommand)]
+    Txnlog(txnlog::Command),
+    /// Create a consistent backup of a server's data. The server may be running.
+    Backup(backup::Backup),
+    /// Restore a backup into a data directory: completely, up to a zxid, or up to a point in time.
+    Restore(backup::RestoreArgs),
+    /// Verify a backup by replaying it. Exit code 0: intact, 1: digest mismatch, 2: cannot be restored.
+    Verify(backup::Verify),
+    /// Delete old snapshots and transaction logs that recovery no longer needs.
+    Purge(purge::Purge),
+    /// Check a data directory and recommend repairs. Exit code 0: healthy, 1: warnings, 2: data is at risk.
+    Doctor(doctor::Doctor),
+    /// Create the data directories of a new server.
+    Init(init::Init),
+}
+
+/// A zxid as the original's tools take it: decimal, or hexadecimal behind 0x.
+fn parse_zxid(text: &str) -> Result<Zxid, String> {
+    let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+        Some(hex) => i64::from_str_radix(hex, 16),
+        None => text.parse(),
+    };
+    number.map(Zxid).map_err(|_| format!("{text} is not a zxid: use decimal (31) or hexadecimal (0x1f)"))
+}
+
+/// What a zoo.cfg says. The configuration of a member cannot be loaded as a whole before there is a myid.
+fn settings(file: &Path) -> Result<Properties, Failure> {
+    let failed =
+        |why: &dyn std::fmt::Display| Failure::new(format!("{}: cannot read the configuration: {why}", file.display()));
+    Properties::parse(&std::fs::read(file).map_err(|error| failed(&error))?).map_err(|error| failed(&error))
+}
+
+/// The folders that a zoo.cfg names: dataDir, and dataLogDir where there is one.
+fn named_folders(file: &Path) -> Result<(PathBuf, Option<PathBuf>), Failure> {
+    let config = settings(file)?;
+    let named = |key| config.get(key).map(|entry| PathBuf::from(&entry.value));
+    let data_dir = named("dataDir").ok_or_else(|| Failure::new(format!("{}: dataDir is not set", file.display())))?;
+    // Left empty, it is dataDir.
+    Ok((data_dir, named("dataLogDir").filter(|dir| !dir.as_os_str().is_empty())))
+}
+
+/// The folders that an operator means by a path: dataDir, the folder version-2 itself, or a zoo.cfg that names both.
+fn folders(path: &Path, log_dir: Option<&Path>) -> Result<Dirs, Failure> {
+    let (data_dir, named_log_dir) = if path.is_file() { named_folders(path)? } else { (path.to_owned(), None) };
+    let inner = |dir: &Path| {
+        let version = dir.join("version-2");
+        Ok::<_, Failure>(if is_there(&version)? || !holds_data(dir)? { version } else { dir.to_owned() })
+    };
+    let logs = inner(log_dir.or(named_log_dir.as_deref()).unwrap_or(&data_dir))?;
+    Ok(Dirs { snapshots: inner(&data_dir)?, logs })
+}
+
+/// False only where there is nothing: what may not be looked at is not missing.
+fn is_there(path: &Path) -> Result<bool, Failure> {
+    path.try_exists().map_err(|error| unreadable(path, &error))
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::new(format!("{}: cannot read: {error}", path.display()))
+}
+
+/// What to say where there is no log, and nobody has said where the logs are with this option.
+fn no_log(option: &str) -> String {
+    format!(
+        "if zoo.cfg has a dataLogDir, pass it with {option}, or pass zoo.cfg instead of the directory; otherwise pass this directory with {option}"
+    )
+}
+
+/// Refuses a folder without any log, unless somebody, or a zoo.cfg, has said where the logs are: what they hold would be left out in
+/// silence.
+fn refuse_without_log(named: &Path, dirs: &Dirs, log_dir: Option<&Path>, option: &str) -> Result<(), Failure> {
+    if log_dir.is_none()
+        && named.is_dir()
+        && dirs.logs == dirs.snapshots
+        && dirs.list_logs(&RealDisk).is_ok_and(|logs| logs.is_empty())
+    {
+        return Err(Failure::new(format!("{}: no transaction log found: {}", dirs.logs.display(), no_log(option))));
+    }
+    Ok(())
+}
+
+fn holds_data(dir: &Path) -> Result<bool, Failure> {
+    let names = if is_there(dir)? { RealDisk.list(dir).map_err(|error| unreadable(dir, &error))? } else { Vec::new() };
+    Ok(names.iter().any(|name| LogName::parse(name).is_some() || SnapshotName::parse(name).is_some()))
+}
+
+/// True for the first word of a command line that belongs here.
+pub fn knows(word: &str) -> bool {
+    use clap::CommandFactory;
+    Cli::command().get_subcommands().any(|command| command.get_name() == word)
+}
+
+/// Runs the program's arguments, the program's name first.
+pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
+    let cli = match Cli::try_parse_from(arguments) {
+        Ok(cli) => cli,
+        Err(error) => error.exit(),
+    };
+    let mut out = Output::to_stdout();
+    let result = execute(cli.command, &mut out);
+    let result = result.and_then(|code| out.flush().map(|()| code));
+    match result {
+        Ok(code) => ExitCode::from(code),
+        Err(failure) => {
+            // What was shown before the failure belongs in front of it.
+            let _ = out.flush();
+            failure.tell();
+            ExitCode::from(failure.code)
+        }
+    }
+}
+
+/// Runs a command; the result is the exit code.
+fn execute(command: Command, out: &mut Output) -> Result<u8, Failure> {
+    match command {
+        Command::Snapshot(command) => snapshot::run(command, out),
+        Command::Txnlog(command) => txnlog::run(command, out),
+        Command::Backup(args) => backup::backup(&args, out),
+        Command::Restore(args) => backup::restore(&args, out),
+        Command::Verify(args) => backup::verify(&args, out),
+        Command::Purge(args) => purge::run(&args, out),
+        Command::Doctor(args) => doctor::run(&args, out),
+        Command::Init(args) => init::run(&args, out),
+    }
+}

@@ -1,0 +1,306 @@
+//! Mended copies of log files: with right checksums (`recover`), or ending with a zxid (`chop`). The file itself is only
+//! read; the copy must not exist before.
+
+use std::fs::File;
+use std::io::{BufRead, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use super::{bad_length, dirs_around, head_line, line, name, no_mark, open, parse_zxid, unreadable, zxid_of};
+use crate::commands::tools::live;
+use crate::commands::tools::output::{Failure, Output, complain};
+use crate::store::{
+    Behind, Frame, LogHeader, LogName, LogScan, ReadOptions, RealDisk, ScanEnd, WATERMARK, lower_watermark,
+};
+use crate::wire::proto::Zxid;
+
+/// Arguments of `recover`.
+#[derive(Debug, Args)]
+pub struct Recover {
+    /// The log file.
+    pub(in crate::commands::tools) file: PathBuf,
+    /// Fix all checksums without asking.
+    #[arg(short = 'y', long)]
+    pub(in crate::commands::tools) yes: bool,
+    /// Print all transactions, not only the fixed ones.
+    #[arg(short = 'v', long)]
+    pub(in crate::commands::tools) verbose: bool,
+    /// The output file. Default: FILE.fixed.
+    #[arg(short = 'o', long)]
+    pub(in crate::commands::tools) output: Option<PathBuf>,
+}
+
+/// Arguments of `chop`.
+#[derive(Debug, Args)]
+pub struct Chop {
+    /// The log file.
+    file: PathBuf,
+    /// The last zxid to keep, such as 0x1f or 31.
+    #[arg(short = 'z', long, value_parser = parse_zxid)]
+    zxid: Zxid,
+    /// The output file. Default: FILE.chopped followed by the zxid in decimal.
+    #[arg(short = 'o', long)]
+    output: Option<PathBuf>,
+}
+
+/// A log file being written, removed again when it is not finished.
+struct Copy {
+    path: PathBuf,
+    file: BufWriter<File>,
+    done: bool,
+}
+
+impl Copy {
+    fn create(path: PathBuf, what: &str) -> Result<Self, Failure> {
+        live::refuse_if_held(&dirs_around(&path))?;
+        match File::options().write(true).create_new(true).open(&path) {
+            Ok(file) => Ok(Copy { path, file: BufWriter::new(file), done: false }),
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
+                Err(Failure::new(format!("{what} file {} already exists or not writable", path.display())))
+            }
+            Err(error) => Err(Failure::new(format!("{}: cannot create the file: {error}", path.display()))),
+        }
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        let path = &self.path;
+        self.file.write_all(bytes).map_err(|error| Failure::new(format!("{}: cannot write: {error}", path.display())))
+    }
+
+    fn header(&mut self, header: LogHeader) -> Result<(), Failure> {
+        self.write(b"ZKLG")?;
+        self.write(&header.version.to_be_bytes())?;
+        self.write(&header.dbid.to_be_bytes())
+    }
+
+    fn frame(&mut self, frame: &Frame<'_>, checksum: i64) -> Result<(), Failure> {
+        self.write(&checksum.to_be_bytes())?;
+        // It was read behind a length of four bytes.
+        self.write(&(frame.body.len() as u32).to_be_bytes())?;
+        self.write(frame.body)?;
+        self.write(b"B")
+    }
+
+    fn finish(mut self) -> Result<(), Failure> {
+        let path = self.path.clone();
+        let failed = |error: std::io::Error| Failure::new(format!("{}: cannot write: {error}", path.display()));
+        self.file.flush().map_err(failed)?;
+        self.file.get_ref().sync_all().map_err(failed)?;
+        self.done = true;
+        Ok(())
+    }
+}
+
+impl Drop for Copy {
+    fn drop(&mut self) {
+        if !self.done {
+            // An unfinished copy would look like a log to a server.
+            let _ = std::fs::remove_file(&self.path);
+        }
+    }
+}
+
+fn beside(file: &Path, suffix: &str) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(suffix);
+    PathBuf::from(name)
+}
+
+enum Answer {
+    Yes,
+    No,
+    Abort,
+}
+
+fn ask(out: &mut Output, answers: &mut impl BufRead) -> Result<Answer, Failure> {
+    loop {
+        write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
+        out.flush()?;
+        let mut answer = String::new();
+        match answers.read_line(&mut answer) {
+            Ok(0) => return Ok(Answer::Abort),
+            Ok(_) => {}
+            Err(error) => return Err(Failure::new(format!("cannot read the answer: {error}"))),
+        }
+        match answer.trim().chars().next().map(|first| first.to_ascii_lowercase()) {
+            Some('y') => return Ok(Answer::Yes),
+            Some('n') => return Ok(Answer::No),
+            Some('a') => return Ok(Answer::Abort),
+            _ => {}
+        }
+    }
+}
+
+/// Copies every record, with a new checksum where the operator agrees. Where no more can be read, the copy ends, and the exit
+/// code is 1.
+pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> Result<u8, Failure> {
+    let (mut scan, header) = open(&args.file)?;
+    let mut copy = Copy::create(args.output.clone().unwrap_or_else(|| beside(&args.file, ".fixed")), "Recovery")?;
+    writeln!(out, "{}", head_line(header))?;
+    copy.header(header)?;
+    let (mut count, mut fixed) = (0u64, 0u64);
+    let (mut left_out, mut last) = (None, None);
+    let torn = loop {
+        let at = scan.position();
+        let frame = match scan.next_frame()? {
+            Ok(frame) => frame,
+            Err(ScanEnd::Length(length)) => break Some(bad_length(&args.file, at, length)),
+            Err(ScanEnd::Clean | ScanEnd::Cut) => {
+                left_out = behind(&scan, at)?;
+                break None;
+            }
+        };
+        let text = match line(frame.body) {
+            Ok(text) => text,
+            Err(why) => break Some(unreadable(&args.file, frame.offset, why)),
+        };
+        let mut checksum = frame.checksum;
+        if frame.checksum != frame.sum {
+            let mend = if args.yes {
+                writeln!(out, "CRC FIXED - {text}")?;
+                Answer::Yes
+            } else {
+                writeln!(out, "CRC ERROR - {text}")?;
+                ask(out, answers)?
+            };
+            match mend {
+                Answer::Yes => (checksum, fixed) = (frame.sum, fixed + 1),
+                Answer::No => {}
+                Answer::Abort => {
+                    out.flush()?;
+                    complain("Recovery aborted.");
+                    return Ok(0);
+                }
+            }
+        }
+        if args.verbose {
+            writeln!(out, "{text}")?;
+        }
+        if !frame.has_mark() {
+            break Some(no_mark(&args.file, frame.offset, frame.mark));
+        }
+        copy.frame(&frame, checksum)?;
+        last = zxid_of(frame.body);
+        count += 1;
+    };
+    let path = copy.path.clone();
+    copy.finish()?;
+    if let Some(name) = newest_log(&args.file) {
+        allow_end(&args.file, last.unwrap_or(Zxid(name.zxid.0 - 1)));
+    }
+    if let Some(Failure { text, code }) = torn {
+        warn_of_name(&path);
+        let text = format!("{text}\n{} has been written with the {count} records in front of it", path.display());
+        return Err(Failure { text, code });
+    }
+    writeln!(out, "EOF reached after {count} txns.")?;
+    writeln!(out, "Recovery file {} has been written with {fixed} fixed CRC error(s)", path.display())?;
+    out.flush()?;
+    if let Some(left_out) = left_out {
+        complain(&format!("{}: {left_out}", args.file.display()));
+    }
+    warn_of_name(&path);
+    Ok(0)
+}
+
+/// What to say of good records behind the place where they seem to end: the original leaves them out without a word.
+fn behind(scan: &LogScan<RealDisk>, at: u64) -> Result<Option<String>, Failure> {
+    let behind = scan.records_behind(at + 1, ReadOptions::default().body_max)?;
+    Ok(behind.map(|Behind { first, records, .. }| {
+        format!(
+            "the records end at offset {at}, but {records} good records follow from offset {first} on: the copy lacks \
+             them"
+        )
+    }))
+}
+
+/// Copies the records up to a zxid.
+pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
+    let (mut scan, header) = open(&args.file)?;
+    let path = args.output.clone().unwrap_or_else(|| beside(&args.file, &format!(".chopped{}", args.zxid.0)));
+    let mut copy = Copy::create(path.clone(), "Chopped")?;
+    writeln!(out, "{}", head_line(header))?;
+    copy.header(header)?;
+    let mut count = 0u64;
+    loop {
+        let at = scan.position();
+        let frame = match scan.next_frame()? {
+            Ok(frame) => frame,
+            Err(ScanEnd::Length(length)) => return Err(bad_length(&args.file, at, length)),
+            Err(ScanEnd::Clean | ScanEnd::Cut) => {
+                writeln!(out, "EOF reached after {count} txns.")?;
+                return Err(Failure::new(format!("Failed to chop {}", name(&args.file))));
+            }
+        };
+        if frame.checksum != frame.sum || !frame.has_mark() {
+            let what = "a record up to the zxid is damaged: run oxkeeper txnlog verify";
+            return Err(Failure::new(format!("{}: offset {at}: {what}", args.file.display())));
+        }
+        let zxid = zxid_of(frame.body)
+            .ok_or_else(|| Failure::new(format!("{}: offset {at}: a record without a header", args.file.display())))?;
+        count += 1;
+        copy.frame(&frame, frame.checksum)?;
+        if zxid == args.zxid {
+            break;
+        }
+    }
+    copy.finish()?;
+    writeln!(out, "Chopping at {:x} new log has {count} records", args.zxid.0)?;
+    out.flush()?;
+    allow_end(&args.file, args.zxid);
+    warn_of_name(&path);
+    Ok(0)
+}
+
+/// The name of `file`, if it is the newest log of its directory.
+fn newest_log(file: &Path) -> Option<LogName> {
+    let newest = dirs_around(file).list_logs(&RealDisk).ok()?.pop()?;
+    LogName::parse(&name(file)).filter(|log| log.zxid == newest.zxid)
+}
+
+/// The copy ends with `zxid` and is meant to replace `file`: the next start must not take that for a loss.
+fn allow_end(file: &Path, zxid: Zxid) {
+    let dirs = dirs_around(file);
+    let path = dirs.logs.join(WATERMARK);
+    if !path.is_file() {
+        return;
+    }
+    let lowered = live::hold(&dirs).and_then(|_lock| Ok(lower_watermark(&RealDisk, &dirs, zxid)?));
+    match lowered {
+        Ok(false) => {}
+        Ok(true) => complain(&format!("{} was lowered to {zxid}, so that a server accepts the copy", path.display())),
+        Err(_) => complain(&format!("If you replace the log with a shorter copy, also delete {}", path.display())),
+    }
+}
+
+/// Servers look at the part of a name behind the first dot alone.
+fn warn_of_name(path: &Path) {
+    if LogName::parse(&name(path)).is_some() {
+        complain(&format!(
+            "Before the next start, rename or remove either {} or its source file: in a data directory, Apache \
+             ZooKeeper may read both",
+            path.display()
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::tools::testing::golden;
+
+    #[test]
+    fn good_records_behind_a_hole_are_not_left_out_in_silence() {
+        for (case, expected) in [("log-zero-mid", "9 good records follow"), ("small", "")] {
+            let folder = golden(case);
+            let (mut scan, _) = open(&folder.path().join("data/version-2/log.4c")).unwrap();
+            let mut at = scan.position();
+            while scan.next_frame().unwrap().is_ok() {
+                at = scan.position();
+            }
+            let said = behind(&scan, at).unwrap().unwrap_or_default();
+            assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{case}: {said}");
+        }
+    }
+}

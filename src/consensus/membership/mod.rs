@@ -1,0 +1,665 @@
+//! The configurations a member knows, and the files that keep them: the active one in `zoo.cfg.dynamic.<version>`, the one
+//! proposed last in `zoo.cfg.dynamic.next`, zoo.cfg without members' lines. After a crash between any two writes the next
+//! start finds the old configuration or the new one, and never less than it had promised (QuorumPeer.setQuorumVerifier,
+//! setLastSeenQuorumVerifier). What a configuration means for the votes is `quorum`'s business.
+//!
+//! Both configurations are also saved in the data directory (`saved`), where a start finds them if the files are
+//! read-only or outdated (`startup`).
+
+mod saved;
+pub(crate) mod startup;
+
+use crate::config::dynamic::{self, NEXT};
+use crate::config::{ClientAddress, Config, Ensemble, Flaw, PeerType};
+use crate::consensus::zab::{self, Pending, ServerId, Voters};
+use crate::store::{Dirs, Disk, StoreError, folder_of, is_full, read_small, replace_small, replace_small_like};
+use saved::Saved;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Longest zoo.cfg.
+const CONFIG_BYTES_MAX: usize = 16 << 20;
+
+/// Both configurations of a member.
+#[derive(Debug)]
+pub struct Membership<D> {
+    disk: D,
+    /// Those of the data.
+    dirs: Option<Dirs>,
+    me: ServerId,
+    /// This server's addresses at the start; a later configuration may not list it.
+    own: Option<String>,
+    /// zoo.cfg, when there is one.
+    file: Option<PathBuf>,
+    enabled: bool,
+    active: Ensemble,
+    last_seen: Ensemble,
+}
+
+/// What a new configuration changes for the server that activates it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Activated {
+    /// The members differ, and not the version alone.
+    pub differs: bool,
+    /// This server is something else now.
+    pub role_changed: bool,
+    /// Clients are to be served here, and elsewhere before.
+    pub client: Option<ClientAddress>,
+    /// The leader before is no voter any more, or has another address.
+    pub leader_gone: bool,
+}
+
+/// What an activated configuration makes of a term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Consequence {
+    /// It goes on.
+    Nothing,
+    /// It is over.
+    Ends,
+    /// It is over once the learners have heard who leads on.
+    EndsBehindLearners,
+}
+
+impl Activated {
+    /// Nothing at all.
+    pub const NOTHING: Activated = Activated { differs: false, role_changed: false, client: None, leader_gone: false };
+
+    /// What becomes of the term of this server, that leads or learns from `leader`, when that has said who leads on
+    /// (`QuorumPeer.processReconfig`).
+    pub fn consequence(&self, leads: bool, leader: ServerId, designated: Option<ServerId>) -> Consequence {
+        let handed_over = designated.is_some_and(|designated| designated != leader);
+        // Nobody else could lead on: the next term is this server's as well, at its new address.
+        let moves = leads && self.leader_gone && designated == Some(leader);
+        let ends = match designated {
+            Some(_) => self.role_changed || handed_over || moves,
+            None => self.role_changed || self.leader_gone,
+        };
+        match self.differs && ends {
+            false => Consequence::Nothing,
+            // A leader goes when its learners have heard.
+            true if leads && !moves && (handed_over || !self.role_changed) => Consequence::EndsBehindLearners,
+            true => Consequence::Ends,
+        }
+    }
+}
+
+impl<D: Disk> Membership<D> {
+    /// What a configuration lists; reads the proposed one if there is one.
+    pub fn new(disk: D, config: &Config, me: ServerId) -> Self {
+        let active = config.more.ensemble.clone();
+        let last_seen = match &config.more.next_ensemble {
+            Some(next) if config.reconfig_enabled => next.clone(),
+            _ => active.clone(),
+        };
+        Membership {
+            disk,
+            dirs: Some(Dirs::new(&config.data_dir, Some(&config.data_log_dir))),
+            me,
+            own: active.members.get(&me).map(saved::addresses),
+            file: config.more.file.clone(),
+            enabled: config.reconfig_enabled,
+            active,
+            last_seen,
+        }
+    }
+
+    /// Of a server whose configurations were read elsewhere, with membership changes enabled or not.
+    pub fn of(disk: D, file: PathBuf, me: ServerId, enabled: bool, active: Ensemble, last_seen: Ensemble) -> Self {
+        Membership { disk, dirs: None, me, own: None, file: Some(file), enabled, active, last_seen }
+    }
+
+    /// Keeps zoo.cfg as the operator wrote it, before the first rewrite takes the members out of it.
+    pub fn back_up(&self) -> Result<(), StoreError> {
+        let Some(file) = self.file.as_deref().filter(|_| self.enabled) else { return Ok(()) };
+        let text =
+            read_small(&self.disk, file, CONFIG_BYTES_MAX).map_err(StoreError::io(file, "read the configuration"))?;
+        let backup = beside(file, ".bak");
+        let written = replace_small_like(&self.disk, &backup, &text, file);
+        self.tolerate(written, &backup).map(drop)
+    }
+
+    /// In force.
+    pub fn active(&self) -> &Ensemble {
+        &self.active
+    }
+
+    /// Proposed last; the active one when nothing is pending.
+    pub fn last_seen(&self) -> &Ensemble {
+        // An outdated one can be left, by a crash or a leader that had not heard of the active one.
+        if self.is_pending() { &self.last_seen } else { &self.active }
+    }
+
+    /// Whether a proposed configuration waits for its commit: until then quorums of both are needed.
+    pub fn is_pending(&self) -> bool {
+        self.last_seen.version > self.active.version
+    }
+
+    /// Whether this server has no vote by the will of the active configuration, nor will have one by that of the proposed:
+    /// that can come into force only if those who get a vote acknowledge it.
+    pub fn observes(&self) -> bool {
+        let observes = |ensemble: &Ensemble| ensemble.role(self.me) == PeerType::Observer;
+        observes(&self.active) && (!self.is_pending() || observes(&self.last_seen))
+    }
+
+    /// What a term as leader begins with.
+    pub fn term(&self) -> (zab::Membership, Pending) {
+        let pending = if self.is_pending() {
+            Pending::Proposed(self.told(&self.last_seen))
+        } else if self.enabled && self.active.version == 0 {
+            Pending::Unversioned
+        } else {
+            Pending::Nothing
+        };
+        (self.told(&self.active), pending)
+    }
+
+    /// The configuration that was proposed last, as Zab wants it.
+    pub fn proposed(&self) -> zab::Membership {
+        self.told(&self.last_seen)
+    }
+
+    /// A configuration as Zab wants it, when this server leads in the active one.
+    fn told(&self, ensemble: &Ensemble) -> zab::Membership {
+        let address = |ensemble: &Ensemble| {
+            let member = ensemble.members.get(&self.me).filter(|member| member.role == PeerType::Participant)?;
+            Some(member.addresses.iter().map(|at| (at.host.clone(), at.quorum_port)).collect::<Vec<_>>())
+        };
+        let leads_on = address(ensemble).is_some() && address(ensemble) == address(&self.active);
+        let text = ensemble.to_string().into();
+        zab::Membership { voters: Voters::of(ensemble), text, version: ensemble.version, leads_on }
+    }
+
+    /// A configuration is proposed. Durable when this returns, so that it may be acknowledged. Without
+    /// `reconfigEnabled` nothing happens.
+    pub fn propose(&mut self, next: Ensemble) -> Result<(), StoreError> {
+        if !self.enabled || self.last_seen.version == next.version {
+            return Ok(());
+        }
+        if next.version <= self.active.version {
+            self.last_seen = next;
+            return self.settle();
+        }
+        if let Some(file) = &self.file {
+            let path = beside(file, NEXT);
+            let written = replace_small(&self.disk, &path, dynamic::dynamic_text(&next, true).as_bytes());
+            self.tolerate(written, &path)?;
+        }
+        self.last_seen = next;
+        self.save()
+    }
+
+    /// This server looks for a leader, with a history that ends at `last` and has made this configuration. What was proposed
+    /// behind that it has never acknowledged, and it may be lost: who has it tells it again. What was proposed before and is not there
+    /// is lost: a copy of everything has taken the place of the log that had it. What the history has made counts on, in force here or not.
+    pub fn forget_lost(&mut self, last: i64, made: Option<&[u8]>) -> Result<(), StoreError> {
+        let (proposed, made) = (self.last_seen.version, made.and_then(|text| parse(text).ok()));
+        let is_there = made.as_ref().is_some_and(|made| made.version >= proposed);
+        if self.is_pending() && (proposed > last || self.proposes_transaction() && !is_there) {
+            let made = made.filter(|made| made.version > self.active.version);
+            self.propose(made.unwrap_or_else(|| self.active.clone()))?;
+        }
+        Ok(())
+    }
+
+    /// Whether the configuration of this version, found in the data, is not in force yet and counts all the same. While nothing is
+    /// proposed it does not: an operator has written other members into the files.
+    pub fn awaits(&self, found: i64) -> bool {
+        self.proposes_transaction() && found > self.active.version
+    }
+
+    /// A term gives its first configuration the number of its beginning, which is no transaction.
+    fn proposes_transaction(&self) -> bool {
+        self.is_pending() && self.last_seen.version as u32 > 0
+    }
+
+    /// What a copy of everything says of the members. A later configuration than this server has heard of counts as proposed until
+    /// the leader says more: who holds its transaction and does not know it would elect by the old one alone. On disk before
+    /// the copy is.
+    pub fn copied(&mut self, text: Option<&[u8]>) -> Result<(), StoreError> {
+        match text.map(parse) {
+            Some(Ok(next)) if next.version > self.last_seen.version => self.propose(next),
+            _ => Ok(()),
+        }
+    }
+
+    /// A configuration is in force from here on; an older one than the active changes nothing. `leader` is whom this
+    /// server follows, or itself.
+    pub fn activate(&mut self, next: Ensemble, leader: Option<ServerId>) -> Result<Activated, StoreError> {
+        if !self.enabled || next.version <= self.active.version {
+            return Ok(Activated::NOTHING);
+        }
+        if let Some(file) = self.file.clone() {
+            self.write(&file, &next)?;
+        }
+        let observed = self.observes();
+        if next.version > self.last_seen.version {
+            self.last_seen = next.clone();
+        }
+        let before = std::mem::replace(&mut self.active, next);
+        self.settle()?;
+        if before.is_same(&self.active) {
+            return Ok(Activated::NOTHING);
+        }
+        let client = |ensemble: &Ensemble| ensemble.members.get(&self.me).and_then(|member| member.client.clone());
+        let voter = |ensemble: &Ensemble, id| {
+            let member = ensemble.members.get(&id).filter(|member| member.role == PeerType::Participant)?;
+            Some(member.addresses.iter().map(|at| (at.host.clone(), at.quorum_port)).collect::<Vec<_>>())
+        };
+        let (old, new) = leader.map_or((None, None), |id| (voter(&before, id), voter(&self.active, id)));
+        Ok(Activated {
+            differs: true,
+            role_changed: observed != self.observes(),
+            client: client(&self.active).filter(|address| Some(address) != client(&before).as_ref()),
+            leader_gone: old.is_none() || old != new,
+        })
+    }
+
+    /// At a start. The server before may have been killed between a rename and its sync: what was read is made durable, for it is
+    /// not written again before it is acknowledged.
+    pub fn start(&self) -> Result<(), StoreError> {
+        if let Some(folder) = self.file.as_deref().filter(|_| self.enabled).map(folder_of)
+            && let Err(error) = self.disk.sync_dir(&folder)
+        {
+            // Some file systems that nobody writes to know no sync.
+            tracing::warn!(directory = %folder.display(), %error, "cannot fsync the configuration directory");
+        }
+        self.settle()
+    }
+
+    /// Saves both configurations in the data directory. Unlike a failure in the configuration directory, a failure here
+    /// is an error: the change must not be acknowledged.
+    fn save(&self) -> Result<(), StoreError> {
+        let Some(dirs) = self.dirs.as_ref().filter(|_| self.enabled) else { return Ok(()) };
+        if self.last_seen().version == 0 && !self.disk.is_file(&Saved::path(dirs)) {
+            return Ok(());
+        }
+        let own = self.own.iter().cloned().chain(self.active.members.get(&self.me).map(saved::addresses)).collect();
+        Saved { own, active: self.active.clone(), last_seen: self.last_seen().clone() }.write(&self.disk, dirs)
+    }
+
+    /// Saves the state, and removes the `.next` file if nothing is proposed. A crash right after the rewrite of zoo.cfg leaves one.
+    fn settle(&self) -> Result<(), StoreError> {
+        self.save()?;
+        let Some(file) = self.file.as_ref().filter(|_| self.enabled && !self.is_pending()) else { return Ok(()) };
+        let path = beside(file, NEXT);
+        if self.disk.is_file(&path) {
+            self.tolerate(self.disk.remove(&path).and_then(|()| self.disk.sync_dir(&folder_of(&path))), &path)?;
+        }
+        Ok(())
+    }
+
+    /// The dynamic file first: zoo.cfg must never name one that is not there.
+    fn write(&self, file: &Path, next: &Ensemble) -> Result<(), StoreError> {
+        let path = beside(file, &dynamic::dynamic_ending(next.version));
+        let written = replace_small(&self.disk, &path, dynamic::dynamic_text(next, false).as_bytes());
+        if !self.tolerate(written, &path)? {
+            return Ok(());
+        }
+        let before = match read_small(&self.disk, file, CONFIG_BYTES_MAX) {
+            Ok(before) => before,
+            Err(error) => return self.tolerate(Err(error), file).map(drop),
+        };
+        let erase = next.members.get(&self.me).is_some_and(|member| member.client.is_some());
+        // It was read at the start; who breaks it afterwards hears of it at the next start.
+        let absolute = std::path::absolute(&path).unwrap_or(path);
+        match dynamic::static_text(&before, &absolute, erase) {
+            Ok(text) if text.as_bytes() == before => Ok(()),
+            Ok(text) => {
+                // It may hold passwords.
+                let written = replace_small_like(&self.disk, file, text.as_bytes(), file);
+                self.tolerate(written, file).map(drop)
+            }
+            Err(error) => {
+                tracing::error!(file = %file.display(), %error, "cannot rewrite the configuration file: correct the error and set dynamicConfigFile={}", absolute.display());
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether a file was written. Where the operator lets nobody write, as with a file or folder mounted into a container, or has taken
+    /// the directory away, this server continues as Apache ZooKeeper does: it knows the configuration while it runs, and finds it in the data
+    /// directory at the next start.
+    fn tolerate(&self, written: io::Result<()>, path: &Path) -> Result<bool, StoreError> {
+        use io::ErrorKind::{NotFound, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
+        // Where the data has no space either, the server ends, waits for some and knows everything again. Elsewhere it would not
+        // wait, and end again.
+        let only_here = || self.dirs.as_ref().is_some_and(|dirs| dirs.have_space(&self.disk));
+        match written {
+            Ok(()) => Ok(true),
+            Err(error)
+                if matches!(error.kind(), NotFound | PermissionDenied | ReadOnlyFilesystem | ResourceBusy)
+                    || is_full(&error) && only_here() =>
+            {
+                let path = path.display();
+                tracing::warn!(
+                    %path,
+                    %error,
+                    "cannot save the membership in the configuration directory; it is kept in the data directory only, \
+                     where Apache ZooKeeper does not look for it"
+                );
+                Ok(false)
+            }
+            Err(error) => Err(StoreError::io(path, "write the configuration")(error)),
+        }
+    }
+}
+
+/// A configuration that another server has accepted already.
+pub fn parse(text: &[u8]) -> Result<Ensemble, Flaw> {
+    let text = std::str::from_utf8(text).map_err(|_| Flaw::Unreadable("it is not valid UTF-8".into()))?;
+    Ensemble::parse_text(text, false, true)
+}
+
+fn beside(file: &Path, ending: &str) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(ending);
+    name.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::SystemProperties;
+    use crate::store::{DiskFile, RealDisk, SimDisk};
+    use std::collections::BTreeMap;
+
+    /// The files of a folder, with what belongs to the machine written as in the test data.
+    fn files(folder: &Path) -> BTreeMap<String, String> {
+        let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
+        let files = entries.filter(|entry| entry.path().is_file());
+        let text = |path: PathBuf| std::fs::read_to_string(path).unwrap().replace(folder.to_str().unwrap(), "/zk/1");
+        files.map(|entry| (entry.file_name().into_string().unwrap(), text(entry.path()))).collect()
+    }
+
+    fn recorded(name: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("src/consensus/membership/testdata/reconfig").join(name)
+    }
+
+    fn parsed(text: &str) -> Ensemble {
+        Ensemble::parse_text(text, true, false).unwrap()
+    }
+
+    fn load(file: &Path) -> Config {
+        Config::load(file, &SystemProperties::default()).unwrap()
+    }
+
+    /// The same sequence as the original was led through, and file by file what it left.
+    #[test]
+    fn files_are_as_the_original_leaves_them() {
+        for name in ["in-line", "static"] {
+            let home = tempfile::tempdir().unwrap();
+            let folder = home.path().canonicalize().unwrap();
+            std::fs::create_dir_all(folder.join("data/version-2")).unwrap();
+            std::fs::write(folder.join("data/myid"), "1\n").unwrap();
+            let file = folder.join("zoo.cfg");
+            let before = std::fs::read_to_string(recorded(name).join("0-before/1/zoo.cfg")).unwrap();
+            std::fs::write(&file, before.replace("/zk/1", folder.to_str().unwrap())).unwrap();
+            let mut membership = Membership::new(RealDisk, &load(&file), 1);
+            membership.back_up().unwrap();
+            // The first leader gives the configuration the version of its epoch.
+            let first = Ensemble { version: 1 << 32, ..membership.active().clone() };
+            membership.propose(first.clone()).unwrap();
+            membership.activate(first, Some(3)).unwrap();
+            assert_eq!(files(&folder), files(&recorded(name).join("1-started/1")), "{name}");
+            let steps = std::fs::read_to_string(recorded(name).join("steps.txt")).unwrap();
+            for step in steps.trim().split("\n\n") {
+                let (step, text) = step.split_once('\n').unwrap();
+                membership.propose(parsed(text)).unwrap();
+                assert!(membership.is_pending() && folder.join("zoo.cfg.dynamic.next").is_file());
+                membership.activate(parsed(text), Some(3)).unwrap();
+                assert!(!membership.is_pending());
+                // As a crash in the middle leaves it.
+                std::fs::write(folder.join("zoo.cfg.dynamic.next"), "version=1\n").unwrap();
+                membership.start().unwrap();
+                assert_eq!(files(&folder), files(&recorded(name).join(step).join("1")), "{name} {step}");
+                let found = load(&file);
+                assert!(found.more.ensemble.is_same(membership.active()), "{name} {step}");
+                assert_eq!(found.more.ensemble.version, membership.active().version);
+            }
+        }
+    }
+
+    const TWO: &str =
+        "server.1=h1:2888:3888:participant;0.0.0.0:2181\nserver.2=h2:2888:3888:participant;0.0.0.0:2181\n";
+
+    fn simulated(disk: &SimDisk, enabled: bool) -> Membership<SimDisk> {
+        let active = parsed(&format!("{TWO}version=5"));
+        let file = Some(PathBuf::from("/etc/zoo.cfg"));
+        Membership {
+            disk: disk.clone(),
+            dirs: None,
+            me: 1,
+            own: None,
+            file,
+            enabled,
+            last_seen: active.clone(),
+            active,
+        }
+    }
+
+    #[test]
+    fn a_copy_that_holds_a_later_configuration_makes_it_a_proposed_one_on_disk() {
+        let disk = SimDisk::new(1);
+        disk.create_dir(Path::new("/etc")).unwrap();
+        let mut membership = simulated(&disk, true);
+        membership.copied(Some(format!("{TWO}version=5").as_bytes())).unwrap();
+        membership.copied(Some(b"no configuration")).unwrap();
+        membership.copied(None).unwrap();
+        assert!(!membership.is_pending());
+        membership.copied(Some(b"server.1=h1:2888:3888:participant\nversion=7")).unwrap();
+        assert_eq!((membership.active().version, membership.last_seen().version), (5, 7));
+        assert!(disk.is_file(Path::new("/etc/zoo.cfg.dynamic.next")));
+    }
+
+    /// Its leader died right after it was asked: until the next reconfiguration the server wanted quorums of something that nobody knew.
+    #[test]
+    fn a_proposal_that_is_in_no_log_is_forgotten_when_a_leader_is_looked_for() {
+        let disk = SimDisk::new(1);
+        disk.create_dir(Path::new("/etc")).unwrap();
+        let (mut membership, next) = (simulated(&disk, true), Path::new("/etc/zoo.cfg.dynamic.next"));
+        membership.propose(parsed("server.1=h1:2888:3888:participant\nversion=9")).unwrap();
+        membership.forget_lost(9, Some(b"server.1=h1:2888:3888:participant\nversion=9")).unwrap();
+        assert!(membership.is_pending() && disk.is_file(next), "the log has it");
+        membership.forget_lost(8, None).unwrap();
+        assert!(!membership.is_pending() && !disk.is_file(next));
+        membership.propose(parsed("server.1=h1:2888:3888:participant\nversion=9")).unwrap();
+        membership.forget_lost(20, Some(b"server.1=h1:2888:3888:participant\nversion=5")).unwrap();
+        assert!(!membership.is_pending() && !disk.is_file(next), "a copy took the place of the log that had it");
+    }
+
+    /// The proposal behind it had taken its place in the file: this server would have elected by the configuration before both.
+    #[test]
+    fn a_lost_proposal_leaves_the_configuration_that_the_log_holds() {
+        let disk = SimDisk::new(1);
+        disk.create_dir(Path::new("/etc")).unwrap();
+        let mut membership = simulated(&disk, true);
+        let seven = "server.1=h1:2888:3888:participant\nversion=7";
+        membership.propose(parsed(seven)).unwrap();
+        membership.propose(parsed(&format!("{TWO}version=9"))).unwrap();
+        assert!(membership.awaits(7) && !membership.awaits(5), "a restart leaves it in the tree");
+        membership.forget_lost(8, Some(seven.as_bytes())).unwrap();
+        assert!(membership.is_pending());
+        assert_eq!(membership.last_seen(), &parsed(seven));
+        let next = read_small(&disk, Path::new("/etc/zoo.cfg.dynamic.next"), 1 << 10).unwrap();
+        assert_eq!(next, seven.as_bytes());
+    }
+
+    #[test]
+    fn members_that_an_operator_has_written_count_more_than_those_in_the_log() {
+        let mut membership = simulated(&SimDisk::new(1), true);
+        assert!(!membership.awaits(7));
+        membership.last_seen.version = 1 << 32;
+        assert!(!membership.awaits(7), "the first term begins with them");
+    }
+
+    #[test]
+    fn what_a_configuration_changes_for_a_server() {
+        let disk = SimDisk::new(1);
+        disk.create_dir(Path::new("/etc")).unwrap();
+        replace_small(&disk, Path::new("/etc/zoo.cfg"), b"dataDir=/d\n").unwrap();
+        let activated = |text: String, leader| {
+            let mut membership = simulated(&disk, true);
+            membership.activate(parsed(&text), Some(leader)).unwrap()
+        };
+        let seven = |from: &str, to: &str| format!("{TWO}version=7").replacen(from, to, 1);
+        assert_eq!(activated(seven("", ""), 2), Activated::NOTHING, "a version alone");
+        let moved = Activated { differs: true, ..Activated::NOTHING };
+        assert_eq!(activated(seven("h1:2888", "h1:2889"), 2), moved);
+        assert_eq!(activated(seven("h1:2888", "h1:2889"), 1), Activated { leader_gone: true, ..moved.clone() });
+        assert_eq!(activated(seven("2181", "2182"), 2).client.map(|address| address.port), Some(2182));
+        assert!(!activated(seven("2181", "2182"), 2).leader_gone);
+        let observer = format!(
+            "server.3=h3:2888:3888:participant\n{}",
+            seven("1=h1:2888:3888:participant", "1=h1:2888:3888:observer")
+        );
+        assert!(activated(observer, 2).role_changed);
+        let leads_elsewhere = activated(seven("h1:2888", "h1:2889"), 1);
+        assert_eq!(leads_elsewhere.consequence(true, 1, Some(1)), Consequence::Ends, "nobody else could lead on");
+        assert_eq!(leads_elsewhere.consequence(true, 1, Some(2)), Consequence::EndsBehindLearners);
+        assert_eq!(activated(seven("h2:2888", "h2:2889"), 1).consequence(true, 1, Some(1)), Consequence::Nothing);
+        let gone = format!("{}\nserver.3=h3:1:2\nversion=7", TWO.lines().nth(1).unwrap());
+        assert!(!activated(gone.clone(), 2).role_changed, "who is not listed is no observer");
+        assert!(activated(gone, 1).leader_gone);
+        assert_eq!(activated(seven("version=7", "version=4"), 2), Activated::NOTHING, "an old one");
+        let mut disabled = simulated(&disk, false);
+        disabled.propose(parsed(&seven("2181", "2182"))).unwrap();
+        assert_eq!(disabled.activate(parsed(&seven("2181", "2182")), Some(2)).unwrap(), Activated::NOTHING);
+        assert_eq!((disabled.active().version, disabled.is_pending()), (5, false));
+    }
+
+    /// A zoo.cfg that is mounted into a container can be read, and nothing can take its place: each member ended in its first term.
+    #[test]
+    fn a_member_goes_on_where_nobody_may_write() {
+        let active = parsed(&format!("{TWO}version=5"));
+        // No file can be made there, whoever asks.
+        let mut membership = Membership::of(RealDisk, "/sys/zoo.cfg".into(), 1, true, active.clone(), active);
+        let goes_on = |membership: &Membership<_>, code| {
+            membership.tolerate(Err(io::Error::from_raw_os_error(code)), Path::new("/etc/zoo.cfg")).ok() == Some(false)
+        };
+        for (code, expected) in [(libc::EBUSY, true), (libc::EROFS, true), (libc::EACCES, true), (libc::EIO, false)] {
+            assert_eq!(goes_on(&membership, code), expected, "{code}");
+        }
+        assert!(!goes_on(&membership, libc::ENOSPC), "the data may have no space either");
+        let data = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(data.path(), None);
+        dirs.open(&RealDisk, true).unwrap();
+        membership.dirs = Some(dirs);
+        assert!(goes_on(&membership, libc::ENOSPC) && goes_on(&membership, libc::EDQUOT));
+        membership.propose(parsed(&format!("{TWO}version=6"))).unwrap();
+        membership.activate(parsed(&format!("{TWO}version=6")), Some(2)).unwrap();
+        assert_eq!(membership.active().version, 6);
+    }
+
+    /// The next leader would have taken it for a reconfiguration in progress, for as long as it led.
+    #[test]
+    fn an_outdated_proposal_is_none() {
+        let active = parsed(&format!("{TWO}version=5"));
+        let outdated = parsed(&format!("{TWO}version=4"));
+        let membership = Membership::of(SimDisk::new(1), "/etc/zoo.cfg".into(), 1, true, active, outdated);
+        assert_eq!(membership.last_seen().version, 5);
+    }
+
+    #[test]
+    fn a_member_goes_on_when_its_configuration_is_taken_away() {
+        let disk = SimDisk::new(1);
+        let mut membership = simulated(&disk, true);
+        membership.propose(parsed(&format!("{TWO}version=6"))).unwrap();
+        membership.activate(parsed(&format!("{TWO}version=6")), Some(2)).unwrap();
+        // Now the folder is there, and zoo.cfg is not.
+        disk.create_dir(Path::new("/etc")).unwrap();
+        membership.activate(parsed(&format!("{TWO}version=7")), Some(2)).unwrap();
+        assert_eq!(membership.active().version, 7);
+    }
+
+    #[test]
+    fn who_may_not_read_the_passwords_in_zoo_cfg_may_not_read_its_successor_or_copy() {
+        use std::os::unix::fs::PermissionsExt;
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join("zoo.cfg");
+        std::fs::write(&file, "ssl.keyStore.password=secret\n").unwrap();
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
+        // Left by a crash.
+        std::fs::write(home.path().join("zoo.cfg.tmp"), "").unwrap();
+        let active = parsed(&format!("{TWO}version=5"));
+        let mut membership = Membership::of(RealDisk, file.clone(), 1, true, active.clone(), active);
+        membership.back_up().unwrap();
+        membership.activate(parsed(&format!("{TWO}version=6")), Some(2)).unwrap();
+        assert!(std::fs::read_to_string(&file).unwrap().contains("dynamicConfigFile="));
+        for name in ["zoo.cfg", "zoo.cfg.bak"] {
+            let mode = std::fs::metadata(home.path().join(name)).unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "{name}");
+        }
+    }
+
+    /// The simulator's seed 1950: the reconfiguration waited for a vote that an observer cannot give.
+    #[test]
+    fn who_is_to_get_a_vote_observes_no_more() {
+        let disk = SimDisk::new(1);
+        disk.create_dir(Path::new("/etc")).unwrap();
+        let observing = format!("server.3=h3:2888:3888\n{}", TWO.replacen("participant", "observer", 1));
+        let active = parsed(&format!("{observing}version=5"));
+        let file = PathBuf::from("/etc/zoo.cfg");
+        let mut membership = Membership::of(disk, file, 1, true, active.clone(), active);
+        assert!(membership.observes());
+        membership.propose(parsed(&format!("{TWO}server.3=h3:2888:3888\nversion=7"))).unwrap();
+        assert!(!membership.observes());
+    }
+
+    #[test]
+    fn a_proposal_that_a_start_has_read_outlasts_a_power_cut() {
+        let next = parsed(&format!("{TWO}server.3=h3:2888:3888:participant;0.0.0.0:2181\nversion=9"));
+        let pending = Path::new("/etc/zoo.cfg.dynamic.next");
+        for seed in 0..80 {
+            let disk = SimDisk::new(seed);
+            disk.create_dir(Path::new("/etc")).unwrap();
+            disk.sync_dir(Path::new("/")).unwrap();
+            disk.burn_fuse(seed % 8);
+            let _ = simulated(&disk, true).propose(next.clone());
+            disk.orphan_files();
+            if disk.is_file(pending) {
+                disk.burn_fuse(u64::MAX);
+                Membership { last_seen: next.clone(), ..simulated(&disk, true) }.start().unwrap();
+                disk.power_cut();
+                assert!(disk.is_file(pending), "seed {seed}");
+            }
+        }
+    }
+
+    /// DURABLE: what was proposed is known after any crash, and zoo.cfg always names a dynamic file that is whole.
+    #[test]
+    fn a_power_cut_leaves_the_old_configuration_or_the_new() {
+        let zoo_cfg = Path::new("/etc/zoo.cfg");
+        let next = parsed(&format!("{TWO}server.3=h3:2888:3888:participant;0.0.0.0:2181\nversion=9"));
+        let mut seen = [0; 2];
+        for seed in 0..400 {
+            let disk = SimDisk::new(seed);
+            disk.create_dir(Path::new("/etc")).unwrap();
+            disk.sync_dir(Path::new("/")).unwrap();
+            replace_small(&disk, zoo_cfg, b"tickTime=5\nserver.1=h1:2888:3888\n").unwrap();
+            let mut membership = simulated(&disk, true);
+            membership.activate(parsed(&format!("{TWO}version=6")), Some(1)).unwrap();
+            disk.burn_fuse(seed % 24);
+            let proposed = membership.propose(next.clone()).is_ok();
+            let activated = proposed && membership.activate(next.clone(), Some(1)).is_ok();
+            disk.power_cut();
+            let read = |path: &Path| {
+                let file = disk.open(path).unwrap();
+                let mut bytes = vec![0; file.len().unwrap() as usize];
+                file.read_full_at(&mut bytes, 0).unwrap();
+                String::from_utf8(bytes).unwrap()
+            };
+            let text = read(zoo_cfg);
+            let named = text.lines().find_map(|line| line.strip_prefix("dynamicConfigFile=")).unwrap();
+            assert!(text.contains("tickTime=5"), "seed {seed}: {text}");
+            let is_new = named.ends_with(".9");
+            let expected = if is_new { dynamic::dynamic_text(&next, false) } else { TWO.trim_end().to_owned() };
+            assert_eq!(read(Path::new(named)), expected, "seed {seed}");
+            let pending = Path::new("/etc/zoo.cfg.dynamic.next");
+            let waits = disk.is_file(pending) && read(pending) == dynamic::dynamic_text(&next, true);
+            assert!(is_new || waits || !proposed, "seed {seed}: a proposed configuration is forgotten");
+            assert!(is_new || !activated, "seed {seed}");
+            seen[usize::from(is_new)] += 1;
+        }
+        assert!(seen[0] > 50 && seen[1] > 50, "{seen:?}");
+    }
+}

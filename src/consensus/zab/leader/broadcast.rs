@@ -1,0 +1,197 @@
+//! A leader that serves: proposals go out, acknowledgements come in, and what a quorum has on disk is committed, told and
+//! answered in its order.
+
+use super::{Leader, Membership, Phase, Step};
+use crate::consensus::zab::{LinkId, Output, Packet, Rejection, ServerId, kind};
+use crate::mutant::{self, Mutant};
+use crate::wire::jute::Encode;
+use crate::wire::proto::Zxid;
+use bytes::Bytes;
+use std::collections::VecDeque;
+
+impl Leader {
+    pub(super) fn acknowledged(
+        &mut self,
+        id: LinkId,
+        zxid: Zxid,
+        now_ms: i64,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Rejection> {
+        // The start of an epoch is nobody's transaction.
+        if zxid.counter() == 0 {
+            return Ok(());
+        }
+        let last = self.history.last();
+        if zxid > last {
+            return Err(Rejection::UnexpectedAck { zxid, last });
+        }
+        let link = self.links.get_mut(&id).expect("the caller has it");
+        // Whoever goes on acknowledging may be behind: its way may be narrow.
+        if zxid > link.acked {
+            link.acked = zxid;
+            link.awaited = (zxid < last).then_some((last, now_ms));
+        }
+        let (member, acked) = (link.member, link.acked);
+        self.logged.insert(member, acked);
+        self.commit(None, out);
+        Ok(())
+    }
+
+    pub(super) fn sync(&mut self, id: LinkId, out: &mut Vec<Output>) {
+        self.syncs.push_back((self.history.last(), id));
+        let committed = if mutant::is(Mutant::SyncAnsweredAtOnce) { Zxid(i64::MAX) } else { self.committed };
+        answer_syncs(&mut self.syncs, committed, out);
+    }
+
+    /// A transaction of this leader's is on its way to its log. A reconfiguration comes with what it makes of the ensemble.
+    pub fn propose(
+        &mut self,
+        zxid: Zxid,
+        record: Bytes,
+        reconfiguration: Option<Membership>,
+        now_ms: i64,
+        out: &mut Vec<Output>,
+    ) {
+        assert!(self.serves(), "a proposal by a leader that does not serve");
+        if !self.links.is_empty() {
+            let packet = Packet::with(kind::PROPOSAL, zxid, record.clone()).encode();
+            for (id, link) in &mut self.links {
+                if link.gets_proposals() && !link.observer {
+                    out.push(Output::Send { link: *id, packet: packet.clone() });
+                    link.awaited = link.awaited.or(Some((zxid, now_ms)));
+                }
+            }
+        }
+        if let Some(next) = reconfiguration {
+            assert!(self.next.is_none(), "one reconfiguration at a time");
+            self.next = Some((zxid, next));
+        }
+        let appended = self.history.append(zxid, record);
+        assert_eq!(appended, Ok(()), "a leader's own transactions follow each other");
+    }
+
+    /// This server's log has synced everything up to `zxid`.
+    pub fn logged(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
+        self.history.synced(zxid.min(self.history.last()));
+        if self.phase == Phase::Broadcast {
+            self.logged.insert(self.me, self.history.logged());
+            self.commit(None, out);
+            if self.granted_alone().is_some() && self.history.undecided().next().is_some() {
+                out.push(Output::AskOracle);
+            }
+        }
+    }
+
+    /// Commits what a quorum has, or this server `alone`, when the oracle has just said that it may: its older word may be taken back.
+    pub(super) fn commit(&mut self, alone: Option<ServerId>, out: &mut Vec<Output>) {
+        if self.phase != Phase::Broadcast || self.ended || self.retired.is_some() {
+            return;
+        }
+        // A quorum does without this disk, as long as nobody has to know who leads on, and this server can still make up for it.
+        let before = self.committed;
+        let lags = self.history.lags_behind();
+        let limit = if lags || self.next.is_some() { self.history.logged() } else { Zxid(i64::MAX) };
+        for (zxid, _) in self.history.undecided().take_while(|(zxid, _)| *zxid <= limit) {
+            let has = |id: ServerId| self.logged.get(&id).is_some_and(|logged| logged >= zxid);
+            let pending = self.next.as_ref().filter(|(since, _)| zxid >= since);
+            let old = self.active.voters.decide(alone, has)
+                || pending.is_some() && mutant::is(Mutant::ReconfiguredByTheNewAlone);
+            if !old || !pending.is_none_or(|(_, next)| next.voters.decide(alone, has)) {
+                break;
+            }
+            self.committed = *zxid;
+            if pending.is_some_and(|(since, _)| since == zxid) {
+                break;
+            }
+        }
+        if self.committed > before {
+            for link in self.links.values_mut() {
+                link.done_without = link.step == Step::Serving && !link.observer && link.acked < self.committed;
+            }
+        }
+        let reconfigured = self.next.as_ref().map(|(zxid, _)| *zxid).filter(|zxid| *zxid <= self.committed);
+        let leader = reconfigured.map(|zxid| self.designated(zxid));
+        let (links, observed) = (&self.links, self.links.values().any(|link| link.observer));
+        let syncs = &mut self.syncs;
+        let mut told = Vec::new();
+        self.history.await_learner(links.values().any(|link| link.step == Step::Joining));
+        self.history.decide(self.committed, |zxid, record| {
+            if links.is_empty() {
+                return;
+            }
+            let activates = leader.filter(|_| Some(zxid) == reconfigured);
+            let (commit, inform) = match activates {
+                None => (
+                    Packet::bare(kind::COMMIT, zxid).encode(),
+                    observed.then(|| Packet::with(kind::INFORM, zxid, record.clone()).encode()),
+                ),
+                Some(leader) => {
+                    let with_leader = [&leader.to_bytes()[..], record].concat();
+                    (
+                        Packet::with(kind::COMMITANDACTIVATE, zxid, leader.to_bytes()).encode(),
+                        observed.then(|| Packet::with(kind::INFORMANDACTIVATE, zxid, with_leader).encode()),
+                    )
+                }
+            };
+            for (id, link) in links.iter().filter(|(_, link)| link.gets_proposals()) {
+                let packet = if link.observer { inform.clone().unwrap_or_default() } else { commit.clone() };
+                told.push(Output::Send { link: *id, packet });
+            }
+            // Each behind its transaction and before the next: answers to a session keep the order of its requests (ORDER-2).
+            answer_syncs(syncs, zxid, &mut told);
+        });
+        out.append(&mut told);
+        let Some(applied) = self.history.advance(self.committed, |_, _| {}) else { return };
+        out.push(Output::Apply(applied));
+        if let (Some(zxid), Some(leader)) = (reconfigured.filter(|zxid| *zxid <= applied), leader) {
+            tracing::info!(%zxid, leader, "reconfiguration committed");
+            self.activate(leader, out);
+            // A follower of the original that is still getting in step was told the configuration before, and would keep it.
+            let late =
+                self.links.iter().filter(|(_, link)| !link.observer && matches!(link.step, Step::Synchronizing(_)));
+            for id in Vec::from_iter(late.map(|(id, _)| *id)) {
+                self.close(
+                    id,
+                    "a reconfiguration was committed while it was synchronizing; it must reconnect".into(),
+                    out,
+                );
+            }
+            // What follows may need only the new configuration.
+            self.commit(alone, out);
+        } else if lags && !self.history.lags_behind() {
+            // A quorum may have what follows, and nobody else is to say so again.
+            self.commit(alone, out);
+        }
+    }
+
+    /// The proposed configuration is in force. When another leads on, nothing is committed here any more: learners leave
+    /// when they hear of it, so that a quorum surely hears.
+    pub(super) fn activate(&mut self, leader: ServerId, out: &mut Vec<Output>) {
+        let (_, next) = self.next.take().expect("the caller has seen it");
+        self.active = next;
+        out.push(Output::Activate { text: Some(self.active.text.clone()), leader: Some(leader) });
+        if leader != self.me {
+            self.retired = Some(None);
+        }
+    }
+
+    /// Who leads on after a reconfiguration (`Leader.getDesignatedLeader`): this server if it still votes, otherwise the
+    /// new voter with the longest log, of those that are there.
+    pub(super) fn designated(&self, zxid: Zxid) -> ServerId {
+        let Some((_, next)) = &self.next else { return self.me };
+        if next.leads_on {
+            return self.me;
+        }
+        let has = next.voters.ids().filter_map(|id| self.logged.get(&id).map(|logged| (*logged, id)));
+        let has = has.filter(|(logged, id)| *id != self.me && *logged >= zxid);
+        let follows = |id| self.links.values().any(|link| link.member == id && !link.observer);
+        has.max_by_key(|(logged, id)| (follows(*id), *logged, *id)).map_or(self.me, |(_, id)| id)
+    }
+}
+
+/// Answers the syncs that waited for nothing behind `zxid`.
+fn answer_syncs(syncs: &mut VecDeque<(Zxid, LinkId)>, zxid: Zxid, out: &mut Vec<Output>) {
+    while let Some((_, link)) = syncs.pop_front_if(|(waits_for, _)| *waits_for <= zxid) {
+        out.push(Output::Send { link, packet: Packet::bare(kind::SYNC, Zxid(0)).encode() });
+    }
+}

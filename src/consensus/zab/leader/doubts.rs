@@ -1,0 +1,128 @@
+//! A session that a leader does not know may have begun with the next one, of whom it is the last to hear. So it calls none expired
+//! before a quorum has answered a ping that was sent behind the question: these members had not left then, and nobody else can have
+//! served (D13). No clock has a part in that. The original does not look at all.
+
+use super::{Leader, Link, Step};
+use crate::consensus::zab::{LinkId, Output, Packet, ROUNDS, kind};
+use crate::wire::proto::Zxid;
+use bytes::Bytes;
+use std::collections::VecDeque;
+
+/// So many questions wait at most; who asks one more is sent away.
+const WAITING_MAX: usize = 1 << 20;
+
+/// A connection of one of this server's own clients, by two numbers that its caller understands.
+pub type Client = (u16, u64);
+
+/// Questions that wait for a round of pings. Rounds count from 1.
+#[derive(Debug, Default)]
+pub(super) struct Doubts {
+    /// The last round that was sent.
+    sent: i64,
+    /// Round, who asks, session and timeout.
+    learners: VecDeque<(i64, LinkId, [u8; 12])>,
+    /// Round, who asks, since when.
+    clients: VecDeque<(i64, Client, i64)>,
+}
+
+impl Doubts {
+    /// The round that the oldest question waits for.
+    fn first(&self) -> Option<i64> {
+        let learner = self.learners.front().map(|(round, ..)| *round);
+        learner.into_iter().chain(self.clients.front().map(|(round, ..)| *round)).min()
+    }
+
+    pub fn forget(&mut self, link: LinkId) {
+        self.learners.retain(|(_, asker, _)| *asker != link);
+    }
+
+    /// A learner has answered a ping. Those of the original repeat its zxid too, and do not look at it.
+    pub fn answered(&self, link: &mut Link, Zxid(zxid): Zxid) {
+        if zxid <= ROUNDS.start + self.sent {
+            link.round = link.round.max(zxid - ROUNDS.start);
+        }
+    }
+}
+
+impl Leader {
+    /// Whether a learner's question about a session may be answered now. Otherwise it is put out again, as sure; if the term ends first,
+    /// the client asks elsewhere. Answers keep their order, for a follower of the original matches those for its observers by that alone.
+    pub fn may_answer(&mut self, id: LinkId, asked: &[u8], alive: bool, out: &mut Vec<Output>) -> bool {
+        let waits = !alive || self.links.get(&id).is_some_and(|link| link.doubts > 0);
+        if waits {
+            self.doubt(id, asked, out);
+        }
+        !waits
+    }
+
+    fn doubt(&mut self, id: LinkId, asked: &[u8], out: &mut Vec<Output>) {
+        let Some(link) = self.links.get_mut(&id) else { return };
+        match asked.first_chunk() {
+            None => self.close(id, "REVALIDATE packet lacks the session id or the timeout".into(), out),
+            Some(_) if self.doubts.learners.len() >= WAITING_MAX => {
+                self.close(id, "too many session revalidations are waiting for a quorum to answer a ping".into(), out);
+            }
+            Some(asked) => {
+                link.doubts += 1;
+                self.doubts.learners.push_back((self.doubts.sent + 1, id, *asked));
+                self.settle_doubts(out);
+            }
+        }
+    }
+
+    /// The session that a client of this server wants does not live here. [`Output::Refuse`] follows within a tick.
+    pub fn refuse(&mut self, client: Client, now_ms: i64, out: &mut Vec<Output>) {
+        if self.doubts.clients.len() >= WAITING_MAX {
+            return out.push(Output::Refuse { client, expired: false });
+        }
+        self.doubts.clients.push_back((self.doubts.sent + 1, client, now_ms));
+        self.settle_doubts(out);
+    }
+
+    /// Puts out what a quorum has answered for, and begins the next round when none is on its way.
+    pub(super) fn settle_doubts(&mut self, out: &mut Vec<Output>) {
+        while let Some(round) = self.doubts.first() {
+            if round > self.doubts.sent {
+                self.send_round(out);
+            }
+            if !self.has_led_in(round) {
+                return;
+            }
+            while let Some((_, id, asked)) = self.doubts.learners.pop_front_if(|(of, ..)| *of <= round) {
+                self.links.get_mut(&id).expect("questions go with their link").doubts -= 1;
+                out.push(Output::Revalidate { link: id, data: Bytes::copy_from_slice(&asked), sure: true });
+            }
+            while let Some((_, client, _)) = self.doubts.clients.pop_front_if(|(of, ..)| *of <= round) {
+                out.push(Output::Refuse { client, expired: true });
+            }
+        }
+    }
+
+    /// With every ping: who has come meanwhile is asked too, and clients that have waited since the last one try elsewhere.
+    pub(super) fn ask_again(&mut self, now_ms: i64, out: &mut Vec<Output>) {
+        let patience_ms = self.times.tick_ms / 2;
+        while let Some((_, client, _)) = self.doubts.clients.pop_front_if(|(.., since)| now_ms - *since >= patience_ms)
+        {
+            out.push(Output::Refuse { client, expired: false });
+        }
+        if self.doubts.first().is_some() {
+            self.send_round(out);
+            // By another configuration this server may be a quorum alone.
+            self.settle_doubts(out);
+        }
+    }
+
+    fn send_round(&mut self, out: &mut Vec<Output>) {
+        self.doubts.sent += 1;
+        let ping = Packet::bare(kind::PING, Zxid(ROUNDS.start + self.doubts.sent)).encode();
+        let asked = self.links.iter().filter(|(_, link)| !link.observer && link.step == Step::Serving);
+        out.extend(asked.map(|(id, _)| Output::Send { link: *id, packet: ping.clone() }));
+    }
+
+    /// Whether a quorum has answered this round or a later one, and this server has not named another to lead on.
+    fn has_led_in(&self, round: i64) -> bool {
+        let answered = |link: &Link| !link.observer && link.round >= round;
+        let has = |id| id == self.me || self.links.values().any(|link| link.member == id && answered(link));
+        self.retired.is_none() && self.active.voters.decide(self.granted_alone(), has)
+    }
+}

@@ -1,0 +1,243 @@
+//! Packets of the quorum port (`QuorumPacket`): records that follow each other without a frame. Decoding is told how long
+//! a packet may be, and believes no length before the bytes are there.
+
+use super::{LinkId, Output, ServerId, Violation};
+use crate::wire::jute::{Encode, Reader, lossy, put_text};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Id;
+use bytes::{Bytes, BytesMut};
+
+/// Types of packets (`Leader`).
+pub mod kind {
+    #![allow(missing_docs)]
+    pub const REQUEST: i32 = 1;
+    pub const PROPOSAL: i32 = 2;
+    pub const ACK: i32 = 3;
+    pub const COMMIT: i32 = 4;
+    pub const PING: i32 = 5;
+    pub const REVALIDATE: i32 = 6;
+    pub const SYNC: i32 = 7;
+    pub const INFORM: i32 = 8;
+    pub const COMMITANDACTIVATE: i32 = 9;
+    pub const NEWLEADER: i32 = 10;
+    pub const FOLLOWERINFO: i32 = 11;
+    pub const UPTODATE: i32 = 12;
+    pub const DIFF: i32 = 13;
+    pub const TRUNC: i32 = 14;
+    pub const SNAP: i32 = 15;
+    pub const OBSERVERINFO: i32 = 16;
+    pub const LEADERINFO: i32 = 17;
+    pub const ACKEPOCH: i32 = 18;
+    pub const INFORMANDACTIVATE: i32 = 19;
+}
+
+/// What is spoken (`LearnerInfo.protocolVersion`).
+pub const PROTOCOL: i32 = 0x10000;
+/// Bytes of all identities in a packet. A server of the original lets a client collect as many as it likes, of up to 1 MB.
+const IDS_BYTES_MAX: usize = 16 << 20;
+
+/// A packet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Packet {
+    /// Type, one of [`kind`].
+    pub kind: i32,
+    /// Transaction id, or what the type makes of it.
+    pub zxid: Zxid,
+    /// Data; absent is not empty.
+    pub data: Option<Bytes>,
+    /// Identities of a client.
+    pub ids: Option<Vec<Id>>,
+}
+
+impl Packet {
+    /// A packet without data.
+    pub fn bare(kind: i32, zxid: Zxid) -> Self {
+        Packet { kind, zxid, data: None, ids: None }
+    }
+
+    /// A packet with data.
+    pub fn with(kind: i32, zxid: Zxid, data: impl Into<Bytes>) -> Self {
+        Packet { kind, zxid, data: Some(data.into()), ids: None }
+    }
+
+    /// A transaction of history for a learner that gets in step: proposed and committed.
+    pub fn history(zxid: Zxid, record: impl Into<Bytes>) -> [Self; 2] {
+        [Packet::with(kind::PROPOSAL, zxid, record), Packet::bare(kind::COMMIT, zxid)]
+    }
+
+    /// The bytes on the wire.
+    pub fn encode(&self) -> Bytes {
+        let ids: usize = self.ids.iter().flatten().map(|id| 8 + id.scheme.len() + id.id.len()).sum();
+        let mut out = Vec::with_capacity(20 + self.data.as_ref().map_or(0, Bytes::len) + ids);
+        self.kind.encode(&mut out);
+        self.zxid.0.encode(&mut out);
+        self.data.as_deref().encode(&mut out);
+        match &self.ids {
+            None => (-1i32).encode(&mut out),
+            Some(ids) => {
+                (ids.len() as i32).encode(&mut out);
+                for id in ids {
+                    put_text(&mut out, &id.scheme);
+                    put_text(&mut out, &id.id);
+                }
+            }
+        }
+        out.into()
+    }
+
+    /// Takes a packet with at most `max` bytes of data off the front; `None` while it is not whole.
+    pub fn decode(buffer: &mut BytesMut, max: usize) -> Result<Option<Packet>, Violation> {
+        let mut look = Look { bytes: buffer, at: 0 };
+        let Some((kind, zxid, data, ids)) = look.packet(max)? else { return Ok(None) };
+        let bytes = buffer.split_to(look.at).freeze();
+        Ok(Some(Packet { kind, zxid, data: data.map(|range| bytes.slice(range)), ids }))
+    }
+}
+
+type Parts = (i32, Zxid, Option<std::ops::Range<usize>>, Option<Vec<Id>>);
+
+struct Look<'a> {
+    bytes: &'a [u8],
+    at: usize,
+}
+
+impl Look<'_> {
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let array = self.bytes.get(self.at..)?.first_chunk()?;
+        self.at += N;
+        Some(*array)
+    }
+
+    fn int(&mut self) -> Option<i32> {
+        self.array().map(i32::from_be_bytes)
+    }
+
+    /// `Ok(None)`: not there yet; `Ok(Some(None))`: absent.
+    #[allow(clippy::option_option)]
+    fn buffer(&mut self, max: usize) -> Result<Option<Option<std::ops::Range<usize>>>, Violation> {
+        let Some(length) = self.int() else { return Ok(None) };
+        if length == -1 {
+            return Ok(Some(None));
+        }
+        let length = usize::try_from(length).ok().filter(|length| *length <= max);
+        let length =
+            length.ok_or_else(|| Violation::new("packet length is negative or above the limit (jute.maxbuffer)"))?;
+        let range = self.at..self.at + length;
+        if range.end > self.bytes.len() {
+            return Ok(None);
+        }
+        self.at = range.end;
+        Ok(Some(Some(range)))
+    }
+
+    fn packet(&mut self, max: usize) -> Result<Option<Parts>, Violation> {
+        let Some(kind) = self.int() else { return Ok(None) };
+        let Some(zxid) = self.array().map(i64::from_be_bytes) else { return Ok(None) };
+        let Some(data) = self.buffer(max)? else { return Ok(None) };
+        let Some(count) = self.int() else { return Ok(None) };
+        let begin = self.at;
+        // Nothing is made of them until the last one is there.
+        for _ in 0..i64::from(count) * 2 {
+            let Some(_) = self.buffer(IDS_BYTES_MAX)? else { return Ok(None) };
+            if self.at - begin > IDS_BYTES_MAX {
+                return Err(Violation::new("the authentication data of a packet exceeds 16 MB"));
+            }
+        }
+        self.at = begin;
+        let mut text =
+            || self.buffer(IDS_BYTES_MAX).ok().flatten().flatten().map_or("".into(), |range| lossy(&self.bytes[range]));
+        let ids = (count >= 0).then(|| (0..count).map(|_| Id::new(&*text(), &*text())).collect());
+        Ok(Some((kind, Zxid(zxid), data, ids)))
+    }
+}
+
+/// Who greets with FOLLOWERINFO or OBSERVERINFO, if that may be: `me` is greeted, whose active configuration has this
+/// version.
+pub(super) fn greeting(packet: &Packet, me: ServerId, version: i64) -> Result<ServerId, Violation> {
+    let info = packet.data.as_deref().unwrap_or_default();
+    let member = long_of(info).ok_or_else(|| Violation::new("FOLLOWERINFO or OBSERVERINFO lacks the server id"))?;
+    if info.len() < 12 {
+        return Err(Violation::new("it uses a quorum protocol older than that of ZooKeeper 3.4"));
+    }
+    if info.get(12..).and_then(long_of).is_some_and(|newer| newer > version) {
+        return Err(Violation::new("it has a newer configuration version than this server"));
+    }
+    if member == me {
+        return Err(Violation(format!("it uses this server's id {member}; check its myid file")));
+    }
+    Ok(member)
+}
+
+/// See [`Packet::history`].
+pub(super) fn put_history(link: LinkId, zxid: Zxid, record: &Bytes, out: &mut Vec<Output>) {
+    out.extend(Packet::history(zxid, record.clone()).map(|packet| Output::Send { link, packet: packet.encode() }));
+}
+
+/// The number in the first eight bytes.
+pub(super) fn long_of(data: &[u8]) -> Option<i64> {
+    Reader::unlimited(data).long().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hex(text: &str) -> Vec<u8> {
+        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
+    }
+
+    /// Every different packet of the quorum port that was captured between real servers of 3.8 and 3.9. A line is:
+    /// capture, bytes.
+    #[test]
+    fn captured_packets_are_read_and_written_byte_for_byte() {
+        let mut kinds = std::collections::BTreeSet::new();
+        for line in include_str!("testdata/packets.txt").lines() {
+            let bytes = hex(line.split(' ').nth(1).unwrap());
+            let mut buffer = BytesMut::from(&bytes[..]);
+            let packet = Packet::decode(&mut buffer, 1 << 20).unwrap().expect(line);
+            assert!(buffer.is_empty(), "{line}");
+            assert_eq!(packet.encode(), bytes, "{line}");
+            kinds.insert(packet.kind);
+        }
+        assert_eq!(kinds, (1..=19).collect(), "each type was captured");
+    }
+
+    #[test]
+    fn a_packet_comes_in_pieces_and_nothing_hostile_takes_memory() {
+        let ids = vec![Id::new("digest", "me:x"), Id::new("ip", "127.0.0.1")];
+        let mut packet = Packet::with(kind::REQUEST, Zxid(-1), &b"body"[..]);
+        packet.ids = Some(ids);
+        let bytes = packet.encode();
+        assert_eq!(Packet::decode(&mut BytesMut::from(&bytes[..]), 4), Ok(Some(packet)));
+        assert!(Packet::decode(&mut BytesMut::from(&bytes[..]), 3).is_err(), "more data than allowed");
+        for cut in 0..bytes.len() {
+            let mut part = BytesMut::from(&bytes[..cut]);
+            assert_eq!(Packet::decode(&mut part, 4), Ok(None), "{cut} bytes");
+            assert_eq!(part.len(), cut, "nothing is taken");
+        }
+        for (at, value) in [(12, i32::MAX), (12, -2), (24, i32::MAX)] {
+            let mut hostile = bytes.to_vec();
+            hostile[at..at + 4].copy_from_slice(&value.to_be_bytes());
+            assert!(Packet::decode(&mut BytesMut::from(&hostile[..]), 1 << 20).is_err(), "{value} at {at}");
+        }
+    }
+
+    /// Who has nothing but a connection to a server of the original may call itself what it likes: that ends no link between members.
+    #[test]
+    fn identities_are_as_long_and_as_strange_as_a_client_of_the_original_makes_them() {
+        let long = "x".repeat(1 << 20);
+        let packet = Packet { ids: Some(vec![Id::new("digest", &long); 3]), ..Packet::bare(kind::REQUEST, Zxid(-1)) };
+        assert_eq!(Packet::decode(&mut BytesMut::from(&packet.encode()[..]), 4), Ok(Some(packet.clone())));
+        let endless = Packet { ids: Some(vec![Id::new("digest", &long); 16]), ..packet };
+        assert!(Packet::decode(&mut BytesMut::from(&endless.encode()[..]), 4).is_err());
+        // Java writes a character above U+FFFF as two surrogates.
+        let mut strange =
+            Packet { ids: Some(vec![Id::new("digest", "123456")]), ..Packet::bare(kind::REQUEST, Zxid(-1)) }
+                .encode()
+                .to_vec();
+        let end = strange.len();
+        strange[end - 6..].copy_from_slice(&[0xed, 0xa0, 0xbd, 0xed, 0xb8, 0x80]);
+        let read = Packet::decode(&mut BytesMut::from(&strange[..]), 4).unwrap().unwrap();
+        assert_eq!(read.ids, Some(vec![Id::new("digest", "\u{fffd}\u{fffd}")]));
+    }
+}

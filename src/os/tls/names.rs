@@ -1,0 +1,227 @@
+//! The names in a certificate: its holder's, and those of the hosts that it is for.
+
+use rustls::pki_types::CertificateDer;
+use std::fmt::Write as _;
+use std::io;
+use std::net::IpAddr;
+use x509_parser::asn1_rs::{Tag, ToDer};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::{FromDer, X509Name};
+use x509_parser::x509::AttributeTypeAndValue;
+
+/// Attributes that have a word; the others are numbers.
+const WORDS: &[(&str, &str)] = &[
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("2.5.4.9", "STREET"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+];
+/// Alternative names of a certificate that an error message lists.
+const NAMES_SHOWN: usize = 10;
+/// What a backslash stands before, besides blanks at both ends.
+const ESCAPED: &str = ",=+<>#;\"\\";
+
+/// The holder's, as Java writes it (`X500Principal.getName`, RFC 2253): access lists of the scheme x509 are compared with it letter by
+/// letter. The last part comes first.
+pub fn rfc2253(name: &X509Name<'_>) -> String {
+    let parts: Vec<String> = name.iter().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+")).collect();
+    parts.into_iter().rev().collect::<Vec<_>>().join(",")
+}
+
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
+    let number = attribute.attr_type().to_id_string();
+    let word = WORDS.iter().find(|(known, _)| *known == number).map(|(_, word)| *word);
+    if let (Some(word), Some(text)) = (word, text(attribute)) {
+        return format!("{word}={}", escaped(&text));
+    }
+    // As its bytes.
+    let bytes = attribute.attr_value().to_der_vec().unwrap_or_default();
+    bytes.iter().fold(format!("{}=#", word.unwrap_or(&number)), |mut hex, byte| {
+        let _ = write!(hex, "{byte:02x}");
+        hex
+    })
+}
+
+/// The text of an attribute. Java 17 reads all as UTF-8; newer ones read old kinds of text as what they are, and so they are read here.
+fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let bytes = attribute.as_slice();
+    match attribute.attr_value().tag() {
+        Tag::T61String => Some(bytes.iter().copied().map(char::from).collect()),
+        Tag::BmpString => {
+            let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect();
+            Some(String::from_utf16_lossy(&units))
+        }
+        _ => attribute.as_str().ok().map(str::to_owned),
+    }
+}
+
+fn escaped(text: &str) -> String {
+    let (first, last) = (text.len() - text.trim_start_matches(' ').len(), text.trim_end_matches(' ').len());
+    let mut escaped = String::with_capacity(text.len());
+    for (at, letter) in text.char_indices() {
+        if ESCAPED.contains(letter) || letter == ' ' && (at < first || at >= last) {
+            escaped.push('\\');
+        }
+        escaped.push(letter);
+    }
+    escaped
+}
+
+/// By which rules a name is one of a certificate's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rules {
+    /// Members and, without `fips-mode`, clients of the original (`ZKHostnameVerifier`).
+    Own,
+    /// Java's check for HTTPS (`sun.security.util.HostnameChecker`): stars may be in every part but the last, and an address is no common
+    /// name.
+    Https,
+}
+
+/// Refuses a certificate that is for none of these names and addresses; `key` is the setting that would not.
+pub fn check_host(chain: Option<&[CertificateDer<'_>]>, hosts: &[String], rules: Rules, key: &str) -> io::Result<()> {
+    let certificate = chain.and_then(<[_]>::first);
+    if certificate.is_some_and(|certificate| hosts.iter().any(|host| is_of(certificate, host, rules))) {
+        return Ok(());
+    }
+    let why = format!(
+        "host name verification failed: the peer's certificate ({}) is not valid for {}; reissue it with the peer's host name or \
+         IP address as a subject alternative name, or set {key}=false",
+        certificate.and_then(describe).unwrap_or_else(|| "missing or unreadable".into()),
+        hosts.join(" or "),
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidData, why))
+}
+
+/// The subject and the first alternative names of a certificate, for an error message.
+fn describe(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    let names = certificate.subject_alternative_name().ok().flatten();
+    let names = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some(format!("DNS:{name}")),
+        GeneralName::IPAddress(bytes) => {
+            let address =
+                <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+            Some(format!("IP:{}", address.ok()?))
+        }
+        _ => None,
+    });
+    let names = names.take(NAMES_SHOWN).collect::<Vec<_>>().join(", ");
+    let names = if names.is_empty() { "none" } else { &names };
+    let text = format!("subject {}; alternative names: {names}", rfc2253(certificate.subject()));
+    Some(crate::wire::printable::escape(&text).into_owned())
+}
+
+/// Whether a certificate is for this host name or address.
+fn is_of(certificate: &CertificateDer<'_>, host: &str, rules: Rules) -> bool {
+    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
+    let names = certificate.subject_alternative_name().ok().flatten();
+    let names = names.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
+    let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
+    for name in names {
+        match name {
+            GeneralName::DNSName(name) => hosts.push(*name),
+            GeneralName::IPAddress(address) => addresses.push(*address),
+            _ => {}
+        }
+    }
+    let is_subject = || {
+        let name = certificate.subject().iter_common_name().last().and_then(text);
+        name.is_some_and(|name| fits(&name, host, rules))
+    };
+    match host.parse() {
+        Ok(_) if rules == Rules::Own && hosts.is_empty() && addresses.is_empty() => is_subject(),
+        Ok(IpAddr::V4(address)) => addresses.contains(&&address.octets()[..]),
+        Ok(IpAddr::V6(address)) => addresses.contains(&&address.octets()[..]),
+        Err(_) if hosts.is_empty() => is_subject(),
+        Err(_) => hosts.iter().any(|name| fits(name, host, rules)),
+    }
+}
+
+/// A star stands for anything without a dot, wherever it is.
+fn fits(pattern: &str, host: &str, rules: Rules) -> bool {
+    let [pattern, host] = [pattern, host].map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+    match (pattern.split_once('*'), rules) {
+        (None, _) => pattern == host,
+        // A second one is a letter (`ZKHostnameVerifier.matchIdentity`).
+        (Some((start, end)), Rules::Own) => {
+            let part = host.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+            part.is_some_and(|part| !part.contains('.'))
+        }
+        (Some(_), Rules::Https) => {
+            let ends_with_star = pattern.rsplit('.').next().is_some_and(|last| last.contains('*'));
+            let (patterns, parts) = (pattern.split('.'), host.split('.'));
+            !ends_with_star && patterns.clone().count() == parts.clone().count() && patterns.zip(parts).all(part_fits)
+        }
+    }
+}
+
+/// Whether the texts between the stars stand in a part of a name, in their order.
+fn part_fits((pattern, part): (&str, &str)) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else { return pattern == part };
+    let Some(mut left) = part.strip_prefix(start) else { return false };
+    let (between, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    for text in between.split('*') {
+        let Some((_, behind)) = left.split_once(text) else { return false };
+        left = behind;
+    }
+    left.ends_with(end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustls::pki_types::pem::PemObject;
+
+    #[test]
+    fn names_are_written_as_java_writes_them() {
+        for line in include_str!("testdata/names.txt").lines() {
+            let (der, expected) = line.split_once('\t').unwrap();
+            let der: Vec<u8> =
+                (0..der.len()).step_by(2).map(|at| u8::from_str_radix(&der[at..at + 2], 16).unwrap()).collect();
+            assert_eq!(rfc2253(&X509Name::from_der(&der).unwrap().1), expected);
+        }
+    }
+
+    /// The last column is what `HostnameChecker` answers.
+    #[test]
+    fn a_star_stands_for_anything_without_a_dot() {
+        for (pattern, host, own, https) in [
+            ("zk1.example.com", "ZK1.example.com.", true, true),
+            ("*.example.com", "zk1.example.com", true, true),
+            ("*.example.com", "a.zk1.example.com", false, false),
+            ("*.example.com", "example.com", false, false),
+            ("zk*.Example.com", "zk1.example.com", true, true),
+            ("zk-*-a.example.com", "zk-1-a.example.com", true, true),
+            ("zk1.*.com", "zk1.example.com", true, true),
+            ("*.internal", "zk1.internal", true, true),
+            ("zk*k1.internal", "zk1.internal", false, false),
+            ("*.*.com", "zk1.example.com", false, true),
+            ("*z*1*.internal", "zk1.internal", false, true),
+            ("*1*z*.internal", "zk1.internal", false, false),
+            ("a*b*ba.internal", "aba.internal", false, false),
+            ("zk*", "zk1", true, false),
+            ("zk1.*", "zk1.internal", true, false),
+            ("zk1", "zk2", false, false),
+        ] {
+            let found = [Rules::Own, Rules::Https].map(|rules| fits(pattern, host, rules));
+            assert_eq!(found, [own, https], "{pattern} {host}");
+        }
+    }
+
+    /// Made by openssl: one for CN=10.0.0.1 and nothing else; CN=zk1 with the address 10.0.0.2; CN=zk1 with zk2 and zk*.example.com.
+    #[test]
+    fn a_common_name_counts_where_nothing_else_is_named() {
+        let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(include_bytes!("testdata/hosts.pem")).collect();
+        let hosts = ["10.0.0.1", "10.0.0.2", "zk1", "zk2", "zk3.example.com"];
+        let found = read.unwrap().iter().map(|one| hosts.map(|host| is_of(one, host, Rules::Own))).collect::<Vec<_>>();
+        let expected =
+            [[true, false, false, false, false], [false, true, true, false, false], [false, false, false, true, true]];
+        assert_eq!(found, expected);
+    }
+}

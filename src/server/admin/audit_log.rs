@@ -1,0 +1,350 @@
+//! The audit log's thread and file. Events come in batches through a bounded queue: who makes them faster than they are
+//! written waits, as with the original, whose requests write the log themselves. What an event says is in `audit`.
+
+use crate::config::{AuditFormat, Config};
+use crate::os::clock::Clock;
+use crate::policy::throttle::LogLimiter;
+use crate::server::ServerError;
+use crate::telemetry::audit::{Event, Operation, Result};
+use crate::wire::proto::session::SessionId;
+use crossbeam_channel::{Receiver, Sender};
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Batches that may wait to be written.
+const BATCHES_MAX: usize = 1024;
+/// Bytes of events that may wait. A rejected request can have a path or an ACL as large as the packet limit.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
+/// The logger of the original, in full and as its pattern `%c{2}` shortens it.
+const LOGGER: &str = "org.apache.zookeeper.audit.Slf4jAuditLogger";
+const LOGGER_SHORT: &str = "o.a.z.a.Slf4jAuditLogger";
+/// Between two lines in the server's log about an audit file that cannot be written.
+const COMPLAINT_INTERVAL_MS: i64 = 10_000;
+
+enum Message {
+    Events(i64, Vec<Event>),
+    /// Answered once everything before it is written.
+    Flush(Sender<()>),
+}
+
+/// The audit log of a server.
+pub struct AuditLog {
+    to: Sender<Message>,
+    /// Bytes of the events in the queue.
+    queued: Arc<AtomicUsize>,
+    clock: Clock,
+    user: String,
+}
+
+impl AuditLog {
+    /// Opens the file and starts the thread; `None` when `audit.enable` is false.
+    pub fn open(config: &Config, clock: Clock) -> std::result::Result<Option<AuditLog>, ServerError> {
+        if !config.audit_enable {
+            return Ok(None);
+        }
+        let file = match &config.audit_file {
+            None => None,
+            Some(path) => Some(Rolling::open(
+                path.clone(),
+                u64::try_from(config.audit_file_size_kb).unwrap_or(1) << 10,
+                usize::try_from(config.audit_file_count).unwrap_or(1),
+            )?),
+        };
+        let (to, from) = crossbeam_channel::bounded(BATCHES_MAX);
+        let (format, clock_of_thread) = (config.audit_format, clock);
+        let queued = Arc::new(AtomicUsize::new(0));
+        let counter = queued.clone();
+        crate::server::thread("audit".into(), move || write_all(&from, &counter, file, format, &clock_of_thread))?;
+        Ok(Some(AuditLog { to, queued, clock, user: account() }))
+    }
+
+    /// Takes events of clients.
+    pub fn write(&self, events: Vec<Event>) {
+        let bytes = size(&events);
+        let queued_before = self.queued.fetch_add(bytes, Ordering::Relaxed);
+        // The thread ends with this sender, not before.
+        let _ = self.to.send(Message::Events(self.clock.wall_ms(), events));
+        if queued_before > QUEUED_BYTES_MAX {
+            self.flush();
+        }
+    }
+
+    /// Something of the server itself.
+    pub fn server(&self, operation: Operation, result: Result) {
+        self.write(vec![Event { user: Some(self.user.clone()), ..Event::new(operation, result) }]);
+    }
+
+    /// Ephemeral nodes went with their session; those that were gone already are failures.
+    pub fn ephemerals(&self, session: SessionId, paths: impl Iterator<Item = (String, bool)>) {
+        let events = paths.map(|(path, there)| Event {
+            session: Some(session),
+            user: Some(self.user.clone()),
+            znode: Some(path),
+            ..Event::new(Operation::EphemeralDeletion, if there { Result::Success } else { Result::Failure })
+        });
+        let events: Vec<_> = events.collect();
+        if !events.is_empty() {
+            self.write(events);
+        }
+    }
+
+    /// Until everything is written.
+    pub fn flush(&self) {
+        let (done, told) = crossbeam_channel::bounded(1);
+        if self.to.send(Message::Flush(done)).is_ok() {
+            let _ = told.recv();
+        }
+    }
+}
+
+/// The memory that these events take.
+fn size(events: &[Event]) -> usize {
+    let texts = events.iter().flat_map(|event| [&event.user, &event.ip, &event.znode, &event.acl]);
+    size_of_val(events) + texts.flatten().map(String::len).sum::<usize>()
+}
+
+fn write_all(
+    from: &Receiver<Message>,
+    queued: &AtomicUsize,
+    mut file: Option<Rolling>,
+    format: AuditFormat,
+    clock: &Clock,
+) {
+    let (mut lost, mut complaints) = (0u64, LogLimiter::new(COMPLAINT_INTERVAL_MS));
+    for message in from {
+        let (time_ms, events) = match message {
+            Message::Flush(done) => {
+                let _ = done.send(());
+                continue;
+            }
+            Message::Events(time_ms, events) => (time_ms, events),
+        };
+        queued.fetch_sub(size(&events), Ordering::Relaxed);
+        let Some(file) = &mut file else {
+            events.iter().for_each(|event| to_server_log(event, format, time_ms));
+            continue;
+        };
+        let text: String = events.iter().map(|event| line(event, format, time_ms)).collect();
+        match file.write(text.as_bytes()) {
+            Ok(()) if lost > 0 => {
+                tracing::warn!(lost, "the audit log is writable again; events were lost in the meantime");
+                lost = 0;
+            }
+            Ok(()) => {}
+            Err(error) => {
+                lost += events.len() as u64;
+                if complaints.pass(clock.now_ms()).is_some() {
+                    tracing::error!(%error, file = %file.path.display(), lost, "cannot write the audit log");
+                }
+            }
+        }
+    }
+}
+
+/// As the original's own pattern has it: `%d{ISO8601} %p %c{2}: %m%n`, in local time; JSON in UTC.
+fn line(event: &Event, format: AuditFormat, time_ms: i64) -> String {
+    let time = jiff::Timestamp::from_millisecond(time_ms).unwrap_or_default();
+    match format {
+        AuditFormat::Text => {
+            let time =
+                time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S,%3f").to_string();
+            format!("{time} {} {LOGGER_SHORT}: {}\n", event.level(), event.line())
+        }
+        AuditFormat::Json => format!("{}\n", event.json(&time.strftime("%Y-%m-%dT%H:%M:%S.%3fZ").to_string())),
+    }
+}
+
+/// Without a file, the events stand among the other lines of the server, as with the original's sample configuration.
+fn to_server_log(event: &Event, format: AuditFormat, time_ms: i64) {
+    let text = match format {
+        AuditFormat::Text => event.line(),
+        AuditFormat::Json => line(event, format, time_ms).trim_end().to_owned(),
+    };
+    match event.result {
+        Result::Failure => tracing::error!(target: LOGGER, "{text}"),
+        _ => tracing::info!(target: LOGGER, "{text}"),
+    }
+}
+
+/// A file that is renamed to `.1`, `.2`, ... when it is full; the oldest one goes.
+struct Rolling {
+    path: PathBuf,
+    size_max: u64,
+    count: usize,
+    /// None after a failure: the next write tries again.
+    file: Option<File>,
+    /// Of what was written since the last try to roll.
+    size: u64,
+    /// The last try was in vain, which was said.
+    stuck: bool,
+}
+
+impl Rolling {
+    fn open(path: PathBuf, size_max: u64, count: usize) -> std::result::Result<Self, ServerError> {
+        let mut rolling = Rolling { path, size_max, count, file: None, size: 0, stuck: false };
+        match rolling.reopen() {
+            Ok(()) => Ok(rolling),
+            Err(error) => Err(ServerError::AuditLog { path: rolling.path, error }),
+        }
+    }
+
+    fn reopen(&mut self) -> io::Result<()> {
+        let file = OpenOptions::new().create(true).append(true).open(&self.path)?;
+        self.size = file.metadata()?.len();
+        self.file = Some(file);
+        Ok(())
+    }
+
+    fn write(&mut self, text: &[u8]) -> io::Result<()> {
+        if self.file.is_none() {
+            self.reopen()?;
+        }
+        if self.size > 0 && self.size + text.len() as u64 > self.size_max {
+            match self.roll() {
+                Ok(()) => self.stuck = false,
+                Err(error) => self.go_on(&error)?,
+            }
+        }
+        let Some(file) = &mut self.file else { return Err(io::Error::other("the file is closed")) };
+        let written = file.write_all(text);
+        match written {
+            Ok(()) => self.size += text.len() as u64,
+            Err(_) => self.file = None,
+        }
+        written
+    }
+
+    fn roll(&mut self) -> io::Result<()> {
+        self.file = None;
+        // Older files move up to the first gap alone: who tries in vain again and again loses none of them.
+        let gap = (1..self.count).find(|number| !numbered(&self.path, *number).exists()).unwrap_or(self.count);
+        for number in (1..gap).rev() {
+            std::fs::rename(numbered(&self.path, number), numbered(&self.path, number + 1))?;
+        }
+        if self.count > 0 {
+            std::fs::rename(&self.path, numbered(&self.path, 1))?;
+        } else {
+            std::fs::remove_file(&self.path)?;
+        }
+        self.reopen()
+    }
+
+    /// The file cannot be renamed, as one that is mounted by itself: it grows, and is tried again when it is full once more.
+    fn go_on(&mut self, error: &io::Error) -> io::Result<()> {
+        self.reopen()?;
+        self.size = 0;
+        if !std::mem::replace(&mut self.stuck, true) {
+            tracing::warn!(%error, file = %self.path.display(), "cannot rotate the audit log; the current file keeps growing");
+        }
+        Ok(())
+    }
+}
+
+fn numbered(path: &Path, number: usize) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(format!(".{number}"));
+    name.into()
+}
+
+/// The account this process runs under, as the original's `user.name`.
+fn account() -> String {
+    let uid = rustix::process::getuid().as_raw().to_string();
+    let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let name = accounts.lines().find_map(|line| {
+        let mut fields = line.split(':');
+        let name = fields.next()?;
+        (fields.nth(1)? == uid).then(|| name.to_owned())
+    });
+    name.or_else(|| std::env::var("USER").ok()).unwrap_or(uid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(path: &Path) -> String {
+        std::fs::read_to_string(path).unwrap_or_else(|_| "-".into())
+    }
+
+    #[test]
+    fn a_writer_waits_once_the_queue_is_full_in_bytes() {
+        let (to, from) = crossbeam_channel::bounded(BATCHES_MAX);
+        let log = AuditLog { to, queued: Arc::default(), clock: Clock::default(), user: String::new() };
+        let large =
+            Event { znode: Some("n".repeat(QUEUED_BYTES_MAX)), ..Event::new(Operation::Create, Result::Failure) };
+        let writer = std::thread::spawn(move || (0..2).for_each(|_| log.write(vec![large.clone()])));
+        let waits: Vec<_> = from.iter().map(|message| matches!(message, Message::Flush(_))).collect();
+        writer.join().unwrap();
+        assert_eq!(waits, [false, false, true]);
+    }
+
+    #[test]
+    fn a_full_file_is_rolled_and_the_oldest_goes() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("audit.log");
+        let mut file = Rolling::open(path.clone(), 10, 2).unwrap();
+        for text in ["aaaa\n", "bbbb\n", "cccc\n", "a line that is too long\n", "dddd\n", "eeee\n", "ffff\n"] {
+            file.write(text.as_bytes()).unwrap();
+        }
+        let found = [path.clone(), numbered(&path, 1), numbered(&path, 2), numbered(&path, 3)].map(|path| read(&path));
+        assert_eq!(found, ["ffff\n", "dddd\neeee\n", "a line that is too long\n", "-"]);
+        // A restart goes on where the file ends.
+        let mut file = Rolling::open(path.clone(), 10, 2).unwrap();
+        file.write(b"gggg\n").unwrap();
+        file.write(b"hhhh\n").unwrap();
+        assert_eq!([read(&path), read(&numbered(&path, 1))], ["hhhh\n", "ffff\ngggg\n"]);
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_rolled_takes_all_events() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("audit.log");
+        // No file can take the place of a folder.
+        std::fs::create_dir(numbered(&path, 1)).unwrap();
+        let mut file = Rolling::open(path.clone(), 10, 1).unwrap();
+        let lines = ["aaaa\n", "bbbb\n", "cccc\n", "dddd\n", "eeee\n", "ffff\n"];
+        lines.iter().for_each(|line| file.write(line.as_bytes()).unwrap());
+        assert_eq!(read(&path), lines.concat());
+        std::fs::remove_dir(numbered(&path, 1)).unwrap();
+        file.write(b"gggg, and more\n").unwrap();
+        assert_eq!([read(&path), read(&numbered(&path, 1))], ["gggg, and more\n", &lines.concat()]);
+    }
+
+    #[test]
+    fn a_file_that_went_away_is_written_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("there/audit.log");
+        assert!(Rolling::open(path.clone(), 10, 2).is_err(), "a server does not start without its audit log");
+        std::fs::create_dir(folder.path().join("there")).unwrap();
+        let mut file = Rolling::open(path.clone(), 10, 2).unwrap();
+        file.write(b"aaaa\n").unwrap();
+        std::fs::remove_dir_all(folder.path().join("there")).unwrap();
+        assert!(file.write(b"bbbb too long\n").is_err(), "the folder is gone when the file is to be rolled");
+        std::fs::create_dir(folder.path().join("there")).unwrap();
+        file.write(b"cccc\n").unwrap();
+        assert_eq!(read(&path), "cccc\n");
+    }
+
+    #[test]
+    fn a_line_has_the_form_of_the_originals_pattern() {
+        let event = Event::new(Operation::ServerStart, Result::Failure);
+        let text = line(&event, AuditFormat::Text, 1_795_336_768_686);
+        let (date, rest) = text.split_at(10);
+        assert!(date.starts_with("2026-11-2"), "{text}");
+        assert!(
+            rest.ends_with(",686 ERROR o.a.z.a.Slf4jAuditLogger: operation=serverStart\tresult=failure\n"),
+            "{text}"
+        );
+        let json = line(&event, AuditFormat::Json, 1_795_336_768_686);
+        let head = r#"{"time":"2026-11-22T"#;
+        assert!(
+            json.starts_with(head)
+                && json
+                    .ends_with(".686Z\",\"level\":\"ERROR\",\"operation\":\"serverStart\",\"result\":\"failure\"}\n"),
+            "{json}"
+        );
+    }
+}

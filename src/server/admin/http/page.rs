@@ -1,0 +1,297 @@
+//! The web page at the root of the admin port, and what it asks for below `/api`: everything is in the program, nothing
+//! comes from elsewhere. It only looks. The tree is shown with the permissions of the identity that the request proves.
+
+use super::super::words::Viewer;
+use super::commands::{proven, viewer};
+use super::routes::{ASTRAY, body, is_led_astray, text};
+use super::{Shared, query};
+use crate::policy::auth;
+use crate::state::tree::{AclList, Node, Owner, Tree};
+use crate::telemetry::admin::commands::named;
+use crate::telemetry::admin::{Part, View};
+use crate::wire::printable;
+use crate::wire::proto::acl;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, StatusCode, header};
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use base64::Engine;
+use serde_json::{Map, Value, json};
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Children in one answer.
+const CHILDREN_MAX: usize = 200;
+/// Bytes of names that are sorted, and that one response holds. A response has at least one name, however long.
+const NAME_BYTES_MAX: usize = 1 << 20;
+/// Connections in one answer.
+pub(super) const CONNECTIONS_MAX: usize = 200;
+/// Children that are sorted; of more, each answer has some, in the order of the tree: sorting holds up writers.
+const SORTED_MAX: usize = 5_000;
+/// Bytes of a node's data that are shown.
+const DATA_MAX: usize = 64 << 10;
+/// What the page may load: itself.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; \
+                      img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
+
+/// Said to who asks for a node and could be no client.
+const NO_VISITOR: &str = "znodes are hidden because the server has no plain-text client port on this address; \
+                          set admin.page.enabled=true in zoo.cfg to show them\n";
+
+/// Files of the page: address, type, content.
+const FILES: [(&str, &str, &str); 5] = [
+    ("/page.css", "text/css; charset=utf-8", include_str!("page/page.css")),
+    ("/page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
+    ("/chart.js", "text/javascript; charset=utf-8", include_str!("page/chart.js")),
+    ("/parts.js", "text/javascript; charset=utf-8", include_str!("page/parts.js")),
+    ("/tree.js", "text/javascript; charset=utf-8", include_str!("page/tree.js")),
+];
+
+/// The page and what it asks for.
+pub(super) fn routes(commands: &str) -> Router<Arc<Shared>> {
+    let index = include_str!("page/index.html").replace("{commands}", &escaped(commands));
+    let mut routes = Router::new()
+        .route("/api/overview", get(overview))
+        .route("/api/connections", get(connections))
+        .route("/api/watches", get(watches))
+        .route("/api/top", get(top))
+        .route("/api/node", get(node))
+        .route_layer(from_fn(own_names))
+        .route("/", get(move || async move { asset("text/html; charset=utf-8", index) }));
+    for (address, kind, content) in FILES {
+        routes = routes.route(address, get(move || async move { asset(kind, content) }));
+    }
+    routes
+}
+
+/// What the page asks for is not for other websites.
+async fn own_names(request: Request, next: Next) -> Response {
+    if is_led_astray(&request) { text(StatusCode::FORBIDDEN, ASTRAY) } else { next.run(request).await }
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('"', "&quot;").replace('<', "&lt;")
+}
+
+fn asset(kind: &'static str, content: impl IntoResponse) -> Response {
+    let nosniff = (HeaderName::from_static("x-content-type-options"), "nosniff");
+    let policy = (header::CONTENT_SECURITY_POLICY, POLICY);
+    let referrer = (header::REFERRER_POLICY, "no-referrer");
+    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "no-cache"), nosniff, policy, referrer], content)
+        .into_response()
+}
+
+fn json_text(value: &Value) -> String {
+    printable::escape_json(&value.to_string()).into_owned()
+}
+
+/// Gathers these parts for the caller, and responds with what `render` makes of them.
+async fn report(
+    shared: &Shared,
+    request: Request,
+    parts: Vec<Part>,
+    render: impl FnOnce(View) -> Value + Send + 'static,
+) -> Response {
+    let Some(running) = shared.running.get() else { return not_loaded() };
+    let viewer = viewer(shared, &request);
+    let output = running.words.report(parts, viewer, |view, _| json_text(&render(view))).await;
+    asset("application/json", body(output))
+}
+
+fn not_loaded() -> Response {
+    text(StatusCode::SERVICE_UNAVAILABLE, "the server is loading its data\n")
+}
+
+/// The fields of a command, of a view that has its parts.
+fn fields(name: &str, view: &View) -> Value {
+    named(name).map_or(Value::Null, |command| Value::Object(command.answer(view)))
+}
+
+async fn overview(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let since = query::parameters(request.uri().query()).get("since").and_then(|since| since.parse().ok());
+    let parts = vec![Part::Statistics, Part::Sizes, Part::Settings, Part::Ensemble, Part::Snapshot];
+    let server = shared.clone();
+    report(&shared, request, parts, move |view| overview_of(&view, server.history.since(since.unwrap_or(0)))).await
+}
+
+fn overview_of(view: &View, history: Value) -> Value {
+    let mut out = Map::new();
+    out.insert("serving".into(), view.serving.into());
+    out.insert("zxid".into(), format!("0x{:x}", view.statistics.zxid.0).into());
+    out.insert("peer_state".into(), view.statistics.peer_state.clone().into());
+    for name in ["server_stats", "voting_view", "observers", "leader", "last_snapshot", "configuration"] {
+        out.insert(name.into(), fields(name, view));
+    }
+    let (free, total) = space(Path::new(&view.settings.data_dir));
+    out.insert("disk".into(), json!({ "free": free, "total": total }));
+    out.insert("history".into(), history);
+    Value::Object(out)
+}
+
+/// Free and all bytes of the disk that holds a folder; 0 where the system does not say.
+fn space(folder: &Path) -> (u64, u64) {
+    rustix::fs::statvfs(folder).map_or((0, 0), |disk| (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
+}
+
+/// The first connections that have the text `filter`, by the field `sort`. Session ids have more digits than a browser's numbers:
+/// they are texts here.
+async fn connections(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let parameters = query::parameters(request.uri().query());
+    report(&shared, request, vec![Part::Connections], move |view| connections_of(view, &parameters)).await
+}
+
+fn connections_of(mut view: View, parameters: &BTreeMap<String, String>) -> Value {
+    let parameter = |name: &str| parameters.get(name).map_or("", String::as_str);
+    let (filter, sort) = (parameter("filter").to_lowercase(), parameter("sort"));
+    view.connections.append(&mut view.secure_connections);
+    let total = view.connections.len();
+    let Value::Array(mut found) = fields("connections", &view)["connections"].take() else { return Value::Null };
+    for connection in &mut found {
+        let session = connection["session_id"].as_i64().filter(|session| *session != 0);
+        connection["session_id"] = session.map(|session| format!("0x{session:x}")).into();
+    }
+    let searched = ["remote_socket_address", "session_id", "last_operation"];
+    let texts = |connection: &Value| searched.map(|name| connection[name].as_str().unwrap_or_default()).join(" ");
+    found.retain(|connection| texts(connection).to_lowercase().contains(&filter));
+    found.sort_by(|one, other| falling_numbers(&one[sort], &other[sort]));
+    if parameter("reversed") == "true" {
+        found.reverse();
+    }
+    let number = found.len();
+    found.truncate(CONNECTIONS_MAX);
+    json!({ "connections": found, "found": number, "total": total })
+}
+
+/// The most first; texts as in a dictionary.
+fn falling_numbers(one: &Value, other: &Value) -> Ordering {
+    other.as_i64().cmp(&one.as_i64()).then_with(|| one.as_str().cmp(&other.as_str()))
+}
+
+async fn watches(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    report(&shared, request, vec![Part::WatchSummary], |view| fields("watch_summary", &view)).await
+}
+
+/// Who loads the server.
+async fn top(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let Some(command) = named("top") else { return text(StatusCode::NOT_FOUND, "top talkers are not available\n") };
+    report(&shared, request, command.needs(), |view| Value::Object(command.answer(&view))).await
+}
+
+async fn node(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let Some(running) = shared.serving() else {
+        return text(StatusCode::SERVICE_UNAVAILABLE, "this server is not serving clients\n");
+    };
+    let viewer = viewer(&shared, &request);
+    if !viewer.may_connect {
+        return text(StatusCode::FORBIDDEN, NO_VISITOR);
+    }
+    if request.headers().contains_key(header::AUTHORIZATION) && proven(&viewer.policy, &request).is_none() {
+        return text(StatusCode::UNAUTHORIZED, "authentication failed: check the scheme and the credentials\n");
+    }
+    if !viewer.policy.admits(&viewer.identities) {
+        return text(StatusCode::FORBIDDEN, "this server requires authentication: enter credentials\n");
+    }
+    let mut parameters = query::parameters(request.uri().query());
+    let path = parameters.remove("path").unwrap_or_else(|| "/".into());
+    let offset = parameters.get("offset").and_then(|offset| offset.parse().ok()).unwrap_or(0);
+    let pipeline = running.pipeline.clone();
+    let output = running.words.reports.run_with(async move {
+        let Some((mut fields, list)) = pipeline.gate.read(|tree| shown(tree, &path, offset, &viewer)) else {
+            return (false, String::new());
+        };
+        fields.extend(list.map(|list| ("acl".to_owned(), list.into_json())));
+        (true, json_text(&Value::Object(fields)))
+    });
+    match output.await {
+        Ok((false, _)) => text(StatusCode::NOT_FOUND, "the znode does not exist\n"),
+        output => asset("application/json", body(output.map(|(_, output)| output))),
+    }
+}
+
+/// A node's ACL, which may be long and is therefore rendered after the tree's lock is released.
+struct ShownAcl {
+    list: Option<AclList>,
+    /// As in getACL, only administrators see password digests.
+    with_digests: bool,
+}
+
+impl ShownAcl {
+    fn into_json(self) -> Value {
+        let list = match self.list {
+            Some(list) if self.with_digests => list.to_vec(),
+            Some(list) => auth::redact(&list),
+            None => acl::Acl::open_unsafe(),
+        };
+        list.iter().map(|entry| json!({"perms": entry.perms, "scheme": entry.id.scheme, "id": entry.id.id})).collect()
+    }
+}
+
+/// A node as far as the caller may see it: as for any client, its data and the names of its children need READ, its stat and
+/// ACL need READ or ADMIN.
+fn shown(tree: &Tree, path: &str, offset: usize, viewer: &Viewer) -> Option<(Map<String, Value>, Option<ShownAcl>)> {
+    let node = tree.get(path)?;
+    let list = tree.acl(node.acl());
+    let may = |wanted| viewer.policy.permits(list.map(|list| &**list), wanted, &viewer.identities);
+    let (readable, administrates) = (may(acl::READ), may(acl::ADMIN));
+    let mut out = Map::new();
+    out.insert("path".into(), path.into());
+    out.insert("readable".into(), readable.into());
+    if !readable && !administrates {
+        return Some((out, None));
+    }
+    let stat = tree.stat(node);
+    let zxid = |zxid: i64| format!("0x{zxid:x}");
+    let owner = (stat.ephemeral_owner != 0).then(|| zxid(stat.ephemeral_owner));
+    out.insert("kind".into(), kind(tree, node).into());
+    out.insert("owner".into(), owner.filter(|_| matches!(tree.owner(node), Owner::Session(_))).into());
+    out.insert(
+        "stat".into(),
+        json!({
+            "czxid": zxid(stat.czxid), "mzxid": zxid(stat.mzxid), "pzxid": zxid(stat.pzxid),
+            "ctime": stat.ctime, "mtime": stat.mtime,
+            "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
+            "data_length": stat.data_length, "num_children": stat.num_children,
+        }),
+    );
+    if readable {
+        let data = node.data().map(|data| &data[..data.len().min(DATA_MAX)]);
+        out.insert("data_truncated".into(), (node.data_len() > DATA_MAX).into());
+        let text = data.map(|data| base64::engine::general_purpose::STANDARD.encode(data));
+        out.insert("data".into(), text.into());
+        out.insert("children_total".into(), node.children().len().into());
+        out.insert("children".into(), json!(children(tree, node, offset)));
+    }
+    Some((out, Some(ShownAcl { list: list.cloned(), with_digests: administrates })))
+}
+
+/// One page of the names of a node's children.
+fn children<'t>(tree: &'t Tree, node: &'t Node, offset: usize) -> Vec<&'t str> {
+    let all = node.children();
+    let name = |id: &_| tree.node(*id).name();
+    if all.len() <= SORTED_MAX && all.iter().map(|id| name(id).len()).sum::<usize>() <= NAME_BYTES_MAX {
+        let mut names: Vec<&str> = all.iter().map(name).collect();
+        names.sort_unstable();
+        return names.into_iter().skip(offset).take(CHILDREN_MAX).collect();
+    }
+    let mut bytes = 0;
+    let names = all.get(offset..).unwrap_or_default().iter().map(name).take(CHILDREN_MAX);
+    let fits = |name: &&str| {
+        let is_first = bytes == 0;
+        bytes += name.len();
+        is_first || bytes <= NAME_BYTES_MAX
+    };
+    names.take_while(fits).collect()
+}
+
+fn kind(tree: &Tree, node: &Node) -> &'static str {
+    match tree.owner(node) {
+        Owner::Session(_) => "ephemeral",
+        Owner::Container => "container",
+        Owner::Ttl(_) => "TTL",
+        Owner::Nobody => "persistent",
+    }
+}

@@ -1,0 +1,202 @@
+//! The command `restore`: the body of a POST, a snapshot, takes the place of all data. The stream is read into a new tree
+//! beside the old one; only a whole and sound snapshot is put in its place, and it is on disk before anybody is served.
+
+use super::Shared;
+use super::commands::document;
+use super::upload;
+use crate::telemetry::admin::json::{self, Fields};
+use crate::telemetry::admin::memory::Memory;
+use crate::telemetry::admin::{Command, View};
+use crate::telemetry::metrics;
+use crate::wire::proto::Zxid;
+use axum::body::{Body, Bytes};
+use axum::http::{StatusCode, header};
+use axum::response::Response;
+use http_body_util::BodyExt;
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, oneshot};
+
+/// Pieces of the body that wait to be read.
+const PIECES_MAX: usize = 8;
+/// Bytes that a sender must manage in each [`PACE_TIME`], or it is cut off.
+const PACE_BYTES: u64 = 256 << 10;
+const PACE_TIME: Duration = Duration::from_secs(30);
+/// The share of the available memory that a restore may use; the rest stays for the clients.
+const MEMORY_PERCENT_MAX: u64 = 66;
+/// The available memory that is assumed where the system does not say.
+const MEMORY_UNKNOWN_BYTES: u64 = 256 << 20;
+/// Longer reasons for a refusal are cut.
+const ERROR_CHARS_MAX: usize = 1000;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Runs a job on the one restore thread of the process. Concurrent restores would each count on the same free memory,
+/// and a new thread might get another allocator arena and not reuse what the last restore has freed.
+fn enqueue(job: Job) -> io::Result<()> {
+    static QUEUE: Mutex<Option<std::sync::mpsc::Sender<Job>>> = Mutex::new(None);
+    let mut queue = QUEUE.lock().unwrap_or_else(PoisonError::into_inner);
+    if queue.is_none() {
+        let (sender, jobs) = std::sync::mpsc::channel::<Job>();
+        std::thread::Builder::new().name("restore".into()).spawn(move || jobs.into_iter().for_each(|job| job()))?;
+        *queue = Some(sender);
+    }
+    queue.as_ref().and_then(|queue| queue.send(job).ok()).ok_or_else(|| io::Error::other(THREAD_ENDED))
+}
+
+const THREAD_ENDED: &str = "the restore thread has ended";
+
+/// One call in an interval (`RateLimiter`).
+#[derive(Debug)]
+pub(super) struct Rate {
+    interval: Duration,
+    last: Mutex<Option<Instant>>,
+}
+
+impl Rate {
+    pub(super) fn new(interval: Duration) -> Self {
+        Rate { interval, last: Mutex::new(None) }
+    }
+
+    /// Takes the turn of a call; if it is too early for one, what says when the next may be.
+    pub(super) fn too_early(&self, command: &Command) -> Option<Response> {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let wait = last.and_then(|last| self.interval.checked_sub(last.elapsed()));
+        let Some(wait) = wait.filter(|_| !self.interval.is_zero()) else {
+            *last = Some(Instant::now());
+            return None;
+        };
+        let (seconds, each) = (wait.as_secs() + 1, self.interval.as_millis());
+        let why = format!("limited to one call in {each} ms (admin.rateLimiterIntervalInMS); the next in {seconds} s");
+        tracing::warn!(command = command.name, why, "admin command refused by the rate limit");
+        let mut response = document(StatusCode::TOO_MANY_REQUESTS, &json::refusal(command.name, &why));
+        response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+        Some(response)
+    }
+
+    /// The call before came to nothing.
+    fn give_back(&self) {
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
+
+/// Reads the body and puts it in the place of the tree.
+pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut body: Body) -> Response {
+    let Some(running) = shared.serving() else {
+        return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(command.name));
+    };
+    let plain = |status| document(status, &command.answer(&View::not_serving()));
+    let failed = |why: &str| document(StatusCode::INTERNAL_SERVER_ERROR, &json::refusal(command.name, why));
+    if !shared.settings.restore_enabled {
+        tracing::warn!("restore refused: admin.restore.enabled is off");
+        return plain(StatusCode::SERVICE_UNAVAILABLE);
+    }
+    if !shared.settings.last_zxid {
+        tracing::warn!("restore refused: serializeLastProcessedZxid.enabled is off");
+        return plain(StatusCode::INTERNAL_SERVER_ERROR);
+    }
+    if running.ensemble {
+        return failed(
+            "a member of an ensemble cannot be restored while it runs: stop all members, and restore the file with oxkeeper restore --new-ensemble",
+        );
+    }
+    if let Some(limited) = shared.settings.restores.too_early(command) {
+        running.measures.with(|readings| readings.add(metrics::RESTORE_RATE_LIMITED_COUNT, 1));
+        return limited;
+    }
+    let (pieces, source) = mpsc::channel(PIECES_MAX);
+    let (to, from) = oneshot::channel();
+    let shared = shared.clone();
+    let queued = enqueue(Box::new(move || {
+        let started = Instant::now();
+        // Nobody waits any more when the caller hung up; what was whole is restored all the same.
+        let _ = to.send(restore(&shared, source, started));
+    }));
+    if let Err(error) = queued {
+        return failed(&error.to_string());
+    }
+    pass_on(&mut body, pieces).await;
+    match from.await.unwrap_or_else(|_| Err(THREAD_ENDED.into())) {
+        Ok(zxid) => {
+            let mut fields = Fields::new();
+            fields.insert("last_zxid".into(), zxid.0.into());
+            fields.extend(command.answer(&View::not_serving()));
+            document(StatusCode::OK, &fields)
+        }
+        Err(why) => failed(&why),
+    }
+}
+
+/// Hands the body over, until it ends, or comes too slowly, or nobody reads it any more.
+async fn pass_on(body: &mut Body, pieces: mpsc::Sender<io::Result<Bytes>>) {
+    let (mut deadline, mut since) = (tokio::time::Instant::now() + PACE_TIME, 0);
+    loop {
+        let frame = match tokio::time::timeout_at(deadline, body.frame()).await {
+            Ok(None) => return,
+            Ok(Some(frame)) => frame.map_err(|error| io::Error::other(error.to_string())),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the sender is too slow")),
+        };
+        let piece = match frame.map(|frame| frame.into_data()) {
+            Ok(Ok(data)) => Ok(data),
+            // Trailers.
+            Ok(Err(_)) => continue,
+            Err(error) => Err(error),
+        };
+        since += piece.as_ref().map_or(0, Bytes::len) as u64;
+        let (last, handing) = (piece.is_err(), tokio::time::Instant::now());
+        if pieces.send(piece).await.is_err() || last {
+            return;
+        }
+        // The reader's own time is not the sender's.
+        deadline += handing.elapsed();
+        if since >= PACE_BYTES {
+            (deadline, since) = (tokio::time::Instant::now() + PACE_TIME, 0);
+        }
+    }
+}
+
+fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: Instant) -> Result<Zxid, String> {
+    let Some(running) = shared.running.get() else { return Err("the server is not loaded".into()) };
+    let limit = Memory::of_this_process().available.unwrap_or(MEMORY_UNKNOWN_BYTES) / 100 * MEMORY_PERCENT_MAX;
+    let pieces = Pieces { source, piece: Bytes::new() };
+    let restored = upload::read(pieces, limit, running.owners, running.digest);
+    // The error may quote a path of any length.
+    let put = restored.map_err(|error| error.to_string().chars().take(ERROR_CHARS_MAX).collect()).and_then(|tree| {
+        tracing::warn!(nodes = tree.node_count(), zxid = %tree.zxid(), "replacing all data with the uploaded snapshot");
+        running.snapshotter.restore(tree).map_err(|error| error.to_string())
+    });
+    match &put {
+        Ok(zxid) => {
+            let ms = started.elapsed().as_millis() as i64;
+            running.measures.with(|readings| readings.record(metrics::RESTORE_TIME, ms));
+            tracing::info!(%zxid, ms, "restored");
+        }
+        Err(why) => {
+            shared.settings.restores.give_back();
+            running.measures.with(|readings| readings.add(metrics::RESTORE_ERROR_COUNT, 1));
+            tracing::warn!(why, "restore failed; the data is unchanged");
+        }
+    }
+    put
+}
+
+/// The body as the reading thread sees it.
+struct Pieces {
+    source: mpsc::Receiver<io::Result<Bytes>>,
+    piece: Bytes,
+}
+
+impl Read for Pieces {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() {
+            match self.source.blocking_recv() {
+                Some(piece) => self.piece = piece?,
+                None => return Ok(0),
+            }
+        }
+        let count = buffer.len().min(self.piece.len());
+        buffer[..count].copy_from_slice(&self.piece.split_to(count));
+        Ok(count)
+    }
+}

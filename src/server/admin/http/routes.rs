@@ -1,0 +1,91 @@
+//! Which address is answered by what: the commands below `admin.commandURL`, probes beside them.
+
+use super::super::scrape;
+use super::super::words::Output;
+use super::{Shared, commands, page};
+use crate::telemetry::admin::environment::host_name;
+use crate::telemetry::admin::prometheus;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{RawQuery, Request, State};
+use axum::http::uri::Authority;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// Who asks, by the two ends of the connection. What a header says of them is not believed.
+#[derive(Debug, Clone, Copy)]
+pub struct Peer {
+    pub address: IpAddr,
+    /// The address of this machine that the connection came to.
+    pub came_to: IpAddr,
+}
+
+/// Said to who is led astray.
+pub(super) const ASTRAY: &str = "Host header rejected to prevent DNS rebinding: on the server's own machine, use localhost, its host name or an IP address";
+
+/// Whether a browser on this machine may have been led here by a website whose name means this machine now (DNS rebinding): to
+/// the browser the answers are that site's. Tools need not name a host.
+pub(super) fn is_led_astray(request: &Request) -> bool {
+    let from_here = request.extensions().get::<Peer>().is_some_and(|peer| peer.address.is_loopback());
+    let Some(host) = request.headers().get(header::HOST).filter(|_| from_here) else { return false };
+    let host = host.to_str().ok().and_then(|host| host.parse::<Authority>().ok());
+    !host.is_some_and(|host| {
+        let name = host.host().trim_matches(['[', ']']);
+        let is = |own: &str| name.eq_ignore_ascii_case(own);
+        is("localhost") || name.parse::<IpAddr>().is_ok() || host_name().is_some_and(|own| is(&own))
+    })
+}
+
+/// All addresses.
+pub(super) fn router(shared: Arc<Shared>) -> Router {
+    let probes = Router::new().route("/livez", get(live)).route("/readyz", get(ready)).route("/metrics", get(metrics));
+    let url = &shared.settings.command_url;
+    // Commands at the root leave no room for it.
+    let routes = if shared.settings.page && !url.is_empty() { probes.merge(page::routes(url)) } else { probes };
+    routes.fallback(commands::answer).with_state(shared)
+}
+
+/// The process answers. It says nothing of whether clients are served.
+async fn live() -> Response {
+    text(StatusCode::OK, "ok\n")
+}
+
+/// Clients are served, here or, by a leader with `leaderServes=no`, by the others: whoever restarts one member after the other
+/// waits for this.
+async fn ready(State(shared): State<Arc<Shared>>) -> Response {
+    match (shared.serving(), shared.running.get()) {
+        (Some(_), _) => text(StatusCode::OK, "ok\n"),
+        (None, Some(_)) => {
+            text(StatusCode::SERVICE_UNAVAILABLE, "not serving: there is no leader, or the server is shutting down\n")
+        }
+        (None, None) => text(StatusCode::SERVICE_UNAVAILABLE, "not serving: the server is loading its data\n"),
+    }
+}
+
+/// What the port of metrics shows, whichever provider is configured.
+async fn metrics(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) -> Response {
+    let Some(running) = shared.running.get() else {
+        return text(StatusCode::SERVICE_UNAVAILABLE, "no metrics yet: the server is loading its data\n");
+    };
+    let names = scrape::names(query.as_deref().unwrap_or(""));
+    ([(header::CONTENT_TYPE, prometheus::CONTENT_TYPE)], body(running.monitor.scrape(names).await)).into_response()
+}
+
+/// The output of a worker as a response without a content type.
+pub(super) fn body(output: io::Result<Output>) -> Response {
+    match output {
+        Ok(output) => Response::new(Body::new(output)),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("cannot start a thread for the command: {error}\n"))
+            .into_response(),
+    }
+}
+
+/// A short plain answer.
+pub(super) fn text(status: StatusCode, text: &'static str) -> Response {
+    (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::CACHE_CONTROL, "no-store")], text)
+        .into_response()
+}

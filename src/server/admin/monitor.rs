@@ -1,0 +1,326 @@
+//! Gathers what all threads have counted, and what stands at this moment, into one set of readings: for `mntr`, for the page of
+//! metrics, and for the admin server. Each thread's readings are asked of that thread, or lie behind a lock that is taken for
+//! batches; nothing is shared on the way of a request.
+
+use super::words::{Output, Worker, listing};
+use crate::config::Config;
+use crate::reactor::{Reactor, ReactorStats};
+use crate::server::known::Known;
+use crate::server::measures::Measures;
+use crate::server::member::Role;
+use crate::server::pipeline::Pipeline;
+use crate::telemetry::admin::process::{Process, open_fds};
+use crate::telemetry::admin::prometheus;
+use crate::telemetry::metrics::{self, Provider, Readings};
+use std::collections::HashSet;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+
+/// How long reactors are waited for. One that writes a lone record itself hears nobody while the disk stalls, and that is when
+/// operators look.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Loading of the data at the start.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LoadTimes {
+    /// Reading the snapshot, ms.
+    pub snapshot_ms: i64,
+    /// Replaying the logs, ms, and the transactions replayed; nothing if there were no files.
+    pub replay: Option<(i64, i64)>,
+    /// Transactions after which the tree's digest was not the one in the log.
+    pub digest_mismatches: i64,
+}
+
+/// Whoever gathers readings.
+pub struct Monitor {
+    provider: Provider,
+    /// `metricsProvider.exportJvmInfo`.
+    shows_process: bool,
+    /// `memoryBudgetInMb`, bytes.
+    pub(in crate::server) memory_budget: Option<u64>,
+    /// Clients may come by TLS.
+    speaks_tls: bool,
+    /// `observerMasterPort`.
+    serves_observers: bool,
+    pub(in crate::server) pipeline: Arc<Pipeline>,
+    pub(in crate::server) measures: Arc<Measures>,
+    pub(in crate::server) known: Option<Arc<Known>>,
+    /// The keys that were shown, without events.
+    keys: Mutex<Readings>,
+    /// By reactor.
+    told_last: Mutex<Vec<Option<Arc<Told>>>>,
+    /// Runs scrapes and `mntr`.
+    pub(in crate::server) worker: Worker,
+}
+
+/// What one reactor tells.
+struct Told {
+    at: Instant,
+    stats: ReactorStats,
+    readings: Readings,
+    watches: usize,
+    waiting: usize,
+}
+
+impl Monitor {
+    /// For a server with this configuration.
+    pub fn new(
+        config: &Config,
+        pipeline: Arc<Pipeline>,
+        measures: Arc<Measures>,
+        loaded: LoadTimes,
+        known: Option<Arc<Known>>,
+    ) -> Arc<Self> {
+        measures.with(|readings| count_start(loaded, readings));
+        let told_last = Mutex::new(vec![None; pipeline.mailboxes.len()]);
+        Arc::new(Monitor {
+            provider: provider_of(config),
+            shows_process: config.metrics_export_jvm_info,
+            memory_budget: u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20),
+            speaks_tls: config.secure_client_port.is_some() || config.client_port_unification,
+            serves_observers: config.observer_master_port > 0,
+            pipeline,
+            measures,
+            known,
+            keys: Mutex::new(Readings::new(provider_of(config))),
+            told_last,
+            worker: Worker::new("admin-metrics"),
+        })
+    }
+
+    /// The text of a scrape; only samples with these names, unless there are none.
+    pub(in crate::server) async fn scrape(self: &Arc<Self>, names: HashSet<String>) -> io::Result<Output> {
+        let monitor = self.clone();
+        self.worker.run(async move { monitor.scrape_text(&names).await }).await
+    }
+
+    async fn scrape_text(&self, names: &HashSet<String>) -> String {
+        let started = Instant::now();
+        let process = self.process();
+        let mut readings = self.readings().await;
+        for (state, bytes) in [("allocated", process.heap_used), ("active", process.heap_committed)] {
+            readings.set_own(metrics::HEAP_BYTES, state, bytes as f64);
+        }
+        readings.set_own(metrics::THREADS, "", process.threads as f64);
+        readings.set_own(metrics::SCRAPE_SECONDS, "", started.elapsed().as_secs_f64());
+        prometheus::filtered(prometheus::text(&readings, self.shows_process.then_some(&process)), names)
+    }
+
+    /// The process, whose heap has the budget for its bound if there is one.
+    fn process(&self) -> Process {
+        let process = Process::this();
+        Process { heap_max: self.memory_budget.or(process.heap_max), ..process }
+    }
+
+    /// The same for `mntr`, if the original's would have it.
+    pub fn shown_process(&self) -> Option<Process> {
+        (self.shows_process && self.provider == Provider::Prometheus).then(|| self.process())
+    }
+
+    /// Readings of all threads, and gauges as of now.
+    pub async fn readings(&self) -> Readings {
+        let all = self.told().await;
+        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readings = keys.clone();
+        let (mut stats, mut watches, mut waiting) = (ReactorStats::default(), 0, 0);
+        for told in all {
+            stats.merge(&told.stats);
+            readings.merge(&told.readings);
+            watches += told.watches;
+            waiting += told.waiting;
+        }
+        readings.add(metrics::BYTES_RECEIVED_COUNT, stats.bytes_received as i64);
+        self.measures.with(|theirs| {
+            theirs.turn(self.pipeline.clock.now_ms());
+            readings.merge(theirs);
+        });
+        self.pipeline.readings_into(&mut readings);
+        *keys = readings.keys();
+        drop(keys);
+        self.put_refused(&stats, &mut readings);
+        // Without a leader they would look healthy; the original takes them away with the term (`ZooKeeperServer.unregisterMetrics`).
+        if self.pipeline.is_serving() {
+            self.put_connections(&stats, watches, &mut readings);
+            self.put_tree(&mut readings);
+        }
+        self.put_member(&mut readings);
+        readings.set_own(metrics::QUEUE_LENGTH, "lanes", waiting as f64);
+        readings
+    }
+
+    /// What the reactors tell; of one that hears nobody, what it told last.
+    async fn told(&self) -> Vec<Arc<Told>> {
+        let tell = |reactor: &mut Reactor| Told {
+            at: Instant::now(),
+            stats: reactor.stats,
+            readings: reactor.readings.clone(),
+            watches: reactor.watches().count(),
+            waiting: reactor.waiting(),
+        };
+        let mut asked = Vec::new();
+        for mailbox in &self.pipeline.mailboxes {
+            let (to, from) = oneshot::channel();
+            mailbox.ask(Box::new(move |reactor| {
+                if !to.is_closed() {
+                    drop(to.send(Arc::new(tell(reactor))));
+                }
+            }));
+            asked.push(from);
+        }
+        let (end, mut all) = (tokio::time::Instant::now() + PATIENCE, Vec::new());
+        for (id, from) in asked.into_iter().enumerate() {
+            let told = tokio::time::timeout_at(end, from).await.ok().and_then(Result::ok);
+            let last = &mut self.told_last.lock().unwrap_or_else(PoisonError::into_inner)[id];
+            keep_newest(last, told);
+            all.extend(last.clone());
+        }
+        all
+    }
+
+    fn put_refused(&self, stats: &ReactorStats, readings: &mut Readings) {
+        let budget = stats.refused - stats.refused_for_rate;
+        for (limit, refused) in [("budget", budget), ("rate", stats.refused_for_rate)] {
+            readings.set_own(metrics::REFUSED_TOTAL, limit, refused as f64);
+        }
+        readings.set_own(metrics::AUTH_REFUSED_TOTAL, "", stats.identities_refused as f64);
+    }
+
+    fn put_connections(&self, stats: &ReactorStats, watches: usize, readings: &mut Readings) {
+        let mailboxes = &self.pipeline.mailboxes;
+        let connections: usize = mailboxes.iter().map(|mailbox| mailbox.connections.load(Ordering::Relaxed)).sum();
+        let mean =
+            if stats.latency_count == 0 { 0.0 } else { stats.latency_sum_ms as f64 / stats.latency_count as f64 };
+        readings.set(metrics::AVG_LATENCY, mean);
+        let [last, least, greatest] = stats.responses.shown();
+        // Counted by the original's Netty server alone, which it needs for TLS and does not use otherwise.
+        let plain = |arrived: u64| if self.speaks_tls { arrived as i64 } else { 0 };
+        for (gauge, value) in [
+            (metrics::MIN_LATENCY, stats.min_latency_ms.unwrap_or(0)),
+            (metrics::MAX_LATENCY, stats.max_latency_ms),
+            (metrics::PACKETS_RECEIVED, stats.received as i64),
+            (metrics::PACKETS_SENT, stats.sent as i64),
+            (metrics::NUM_ALIVE_CONNECTIONS, connections as i64),
+            (metrics::OUTSTANDING_REQUESTS, self.pipeline.outstanding() as i64),
+            (metrics::WATCH_COUNT, watches as i64),
+            (metrics::AUTH_FAILED_COUNT, self.pipeline.auth_failed.load(Ordering::Relaxed)),
+            (metrics::OPEN_FILE_DESCRIPTOR_COUNT, open_fds() as i64),
+            (metrics::MAX_FILE_DESCRIPTOR_COUNT, file_descriptors_max()),
+            (metrics::UPTIME, self.pipeline.uptime_ms()),
+            (metrics::LAST_CLIENT_RESPONSE_SIZE, last),
+            (metrics::MIN_CLIENT_RESPONSE_SIZE, least),
+            (metrics::MAX_CLIENT_RESPONSE_SIZE, greatest),
+            (metrics::OUTSTANDING_TLS_HANDSHAKE, self.pipeline.handshakes.load(Ordering::Relaxed) as i64),
+            (metrics::NON_MTLS_LOCAL_CONN_COUNT, plain(stats.plain_local)),
+            (metrics::NON_MTLS_REMOTE_CONN_COUNT, plain(stats.plain_remote)),
+        ] {
+            readings.set(gauge, value);
+        }
+    }
+
+    fn put_tree(&self, readings: &mut Readings) {
+        let (nodes, ephemerals, bytes, sessions) = self.pipeline.gate.read(|tree| {
+            (tree.node_count(), tree.ephemeral_count(), tree.approximate_data_size(), tree.sessions().len())
+        });
+        for (namespace, [count_limit, bytes_limit, count, bytes]) in listing::quotas(&self.pipeline.gate) {
+            readings.set_for(metrics::QUOTA_COUNT_LIMIT_PER_NAMESPACE, &namespace, count_limit);
+            readings.set_for(metrics::QUOTA_BYTES_LIMIT_PER_NAMESPACE, &namespace, bytes_limit);
+            readings.set_for(metrics::QUOTA_COUNT_USAGE_PER_NAMESPACE, &namespace, count);
+            readings.set_for(metrics::QUOTA_BYTES_USAGE_PER_NAMESPACE, &namespace, bytes);
+        }
+        let local_sessions = self.pipeline.engine(|engine| engine.local_sessions.len());
+        for (gauge, value) in [
+            (metrics::ZNODE_COUNT, nodes as i64),
+            (metrics::EPHEMERALS_COUNT, ephemerals as i64),
+            (metrics::APPROXIMATE_DATA_SIZE, bytes as i64),
+            (metrics::GLOBAL_SESSIONS, sessions as i64),
+            (metrics::LOCAL_SESSIONS, local_sessions as i64),
+        ] {
+            readings.set(gauge, value);
+        }
+    }
+
+    fn put_member(&self, readings: &mut Readings) {
+        let role = self.pipeline.role();
+        if role == Role::Leading {
+            let learners = self.pipeline.learners();
+            for (gauge, value) in [
+                (metrics::LEARNERS, learners.connected),
+                (metrics::SYNCED_FOLLOWERS, learners.followers),
+                (metrics::SYNCED_NON_VOTING_FOLLOWERS, learners.without_vote),
+                (metrics::SYNCED_OBSERVERS, learners.observers),
+            ] {
+                readings.set(gauge, value as i64);
+            }
+        }
+        // Also without a leader, other than the original: who wants to be told of just that needs a number to go by.
+        if let Some(known) = &self.known {
+            readings.set(metrics::QUORUM_SIZE, known.active().voters().count() as i64);
+        }
+        // The original's default provider is silent where there is nothing to tell.
+        if role == Role::Following && (self.serves_observers || self.provider == Provider::Prometheus) {
+            readings.set(metrics::SYNCED_OBSERVERS, self.pipeline.learners().observers as i64);
+        }
+        let led = self.pipeline.leader_counts();
+        readings.add(metrics::PROPOSAL_COUNT, led.proposals);
+        readings.add(metrics::COMMIT_COUNT, led.commits);
+        readings.add(metrics::SNAP_COUNT, led.snaps);
+        readings.add(metrics::DIFF_COUNT, led.diffs);
+    }
+}
+
+/// Of two who ask, the first may get to an answer last: counters would go back.
+fn keep_newest(last: &mut Option<Arc<Told>>, told: Option<Arc<Told>>) {
+    if told.as_ref().map(|told| told.at) >= last.as_ref().map(|last| last.at) {
+        *last = told;
+    }
+}
+
+fn count_start(loaded: LoadTimes, readings: &mut Readings) {
+    let LoadTimes { snapshot_ms, replay, digest_mismatches } = loaded;
+    readings.record(metrics::STARTUP_SNAP_LOAD_TIME, snapshot_ms);
+    if let Some((replay_ms, replayed)) = replay {
+        readings.record(metrics::STARTUP_TXNS_LOAD_TIME, replay_ms);
+        readings.record(metrics::STARTUP_TXNS_LOADED, replayed);
+    }
+    readings.record(metrics::DBINITTIME, snapshot_ms + replay.map_or(0, |(ms, _)| ms));
+    readings.add(metrics::DIGEST_MISMATCHES_COUNT, digest_mismatches);
+}
+
+/// The provider of metrics that a configuration names (`metricsProvider.className`).
+pub fn provider_of(config: &Config) -> Provider {
+    match config.metrics_provider_class.rsplit('.').next() {
+        Some("PrometheusMetricsProvider") => Provider::Prometheus,
+        Some("NullMetricsProvider") => Provider::None,
+        _ => Provider::Default,
+    }
+}
+
+fn file_descriptors_max() -> i64 {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile)
+        .current
+        .map_or(-1, |soft| i64::try_from(soft).unwrap_or(i64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_that_is_read_late_replaces_no_newer_one() {
+        let start = Instant::now();
+        let told = |ms| {
+            let (stats, readings) = (ReactorStats::default(), Readings::new(Provider::Default));
+            Some(Arc::new(Told { at: start + Duration::from_millis(ms), stats, readings, watches: 0, waiting: 0 }))
+        };
+        let mut last = None;
+        for (answer, kept) in
+            [(None, None), (told(2), Some(2)), (told(1), Some(2)), (None, Some(2)), (told(3), Some(3))]
+        {
+            keep_newest(&mut last, answer);
+            assert_eq!(last.as_ref().map(|last| last.at), kept.map(|ms| start + Duration::from_millis(ms)));
+        }
+    }
+}

@@ -1,0 +1,522 @@
+//! Answers four-letter words and admin commands: gathers what the command's table entry needs, and lets `admin` render it.
+//! Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
+
+pub(in crate::server) mod listing;
+mod viewer;
+mod watches;
+mod worker;
+
+pub(in crate::server) use listing::Allowance;
+pub(in crate::server) use viewer::Viewer;
+pub(in crate::server) use worker::{Output, Worker};
+
+use super::http::Row;
+use super::monitor::Monitor;
+use crate::config::{self, Config, PeerType};
+use crate::consensus::zab::ServerId;
+use crate::reactor::{Reactor, ReactorStats};
+use crate::server::known::Known;
+use crate::server::measures::Measures;
+use crate::server::member::Role;
+use crate::server::peers::link::Link;
+use crate::server::pipeline::Pipeline;
+use crate::store::{Dirs, size_below};
+use crate::telemetry::admin::top::{TALKERS_SHOWN, Talk};
+use crate::telemetry::admin::view::Extent;
+use crate::telemetry::admin::view::{
+    ConnectedSession, Connection, Endpoints, Ensemble, Latency, MemberSettings, Mode, Observer, Settings, Sizes,
+    Statistics, Voter,
+};
+use crate::telemetry::admin::{Effect, Part, View, environment::Environment, four_letter};
+use crate::telemetry::metrics::Readings;
+use crate::telemetry::talkers::{Ledger, Summary};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::UNIX_EPOCH;
+use tokio::sync::oneshot;
+
+/// The default of ZooTrace's mask.
+pub const TRACE_MASK: i64 = 306;
+
+/// Ends a listing that exceeds its [`Allowance`].
+const TRUNCATED: &str = "The listing is incomplete because it exceeds the size limit for admin responses";
+
+/// The operator's four-letter words.
+pub struct Words {
+    allowed: Vec<&'static str>,
+    settings: Settings,
+    dirs: Dirs,
+    trace_mask: Arc<AtomicI64>,
+    pipeline: Arc<Pipeline>,
+    measures: Arc<Measures>,
+    monitor: Arc<Monitor>,
+    /// What a member knows of its ensemble.
+    known: Option<Arc<Known>>,
+    client_port: AtomicI32,
+    /// Where a reconfiguration has put it.
+    moved_to: Mutex<Option<IpAddr>>,
+    /// Where clients are served, if that is what this member's own line says when it says nothing (`QuorumPeerConfig.setupClientPort`).
+    client_address: Option<String>,
+    /// Runs the commands that list paths. They can take seconds, so no other command queues behind them.
+    listings: Worker,
+    /// Runs the other commands that are too expensive for the caller's thread.
+    pub(in crate::server) reports: Worker,
+}
+
+/// What one reactor tells of itself.
+#[derive(Default)]
+struct Told {
+    stats: ReactorStats,
+    connections: Vec<Connection>,
+    secure_connections: Vec<Connection>,
+}
+
+impl Words {
+    /// For a server with this configuration.
+    pub fn new(config: &Config, port: i32, dirs: Dirs, monitor: Arc<Monitor>, trace_mask: Arc<AtomicI64>) -> Self {
+        let allowed = crate::telemetry::admin::commands::all().map(|command| command.word);
+        let allowed = allowed.filter(|word| !word.is_empty());
+        Words {
+            allowed: allowed.filter(|word| config.four_letter_word_allowed(word)).collect(),
+            settings: Settings {
+                client_port: port,
+                secure_client_port: config.secure_client_port.map_or(-1, i32::from),
+                data_dir: absolute(&dirs.snapshots),
+                data_log_dir: absolute(&dirs.logs),
+                tick_time_ms: config.tick_time_ms,
+                max_client_cnxns: config.max_client_cnxns,
+                min_session_timeout_ms: config.min_session_timeout_ms,
+                max_session_timeout_ms: config.max_session_timeout_ms,
+                client_port_listen_backlog: config.client_port_listen_backlog,
+                server_id: config.more.my_id.filter(|_| config.is_quorum()).unwrap_or(0),
+                member: config.is_quorum().then(|| member_settings(config, &config.more.ensemble)),
+                text: config.shown_text().filter(|_| !config.is_quorum()),
+            },
+            dirs,
+            trace_mask,
+            pipeline: monitor.pipeline.clone(),
+            measures: monitor.measures.clone(),
+            known: monitor.known.clone(),
+            monitor,
+            client_port: AtomicI32::new(port),
+            moved_to: Mutex::default(),
+            listings: Worker::new("admin-listing"),
+            reports: Worker::new("admin-report"),
+            client_address: (port >= 0 && !config.reconfig_enabled).then(|| {
+                let address = config.client_port_address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+                SocketAddr::new(address, port as u16).to_string()
+            }),
+        }
+    }
+
+    /// Clients are served elsewhere.
+    pub fn set_client_address(&self, address: SocketAddr) {
+        self.client_port.store(i32::from(address.port()), Ordering::Relaxed);
+        *self.moved_to.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.ip());
+    }
+
+    /// At which address clients are served since a reconfiguration.
+    pub fn moved_to(&self) -> Option<IpAddr> {
+        *self.moved_to.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What `conf` shows, as it is now.
+    fn settings(&self) -> Settings {
+        let mut settings = self.settings.clone();
+        settings.client_port = self.client_port.load(Ordering::Relaxed);
+        if let (Some(member), Some(known)) = (&mut settings.member, &self.known) {
+            let (init_limit, sync_limit) = (member.init_limit, member.sync_limit);
+            *member = MemberSettings { init_limit, sync_limit, ..settings_of(&known.active(), settings.server_id) };
+            if self.pipeline.is_read_only() {
+                // As `ReadOnlyZooKeeperServer.dumpConf`.
+                member.membership = None;
+            }
+        }
+        settings
+    }
+
+    /// The text of a word that came to the port for TLS, or the plain one; the connection is closed behind it.
+    pub(in crate::server) async fn answer(
+        self: &Arc<Self>,
+        word: [u8; 4],
+        argument: &[u8],
+        secure: bool,
+        viewer: Viewer,
+    ) -> Output {
+        // What a telnet client says when it hangs up is known and answered by nothing.
+        let Some(command) = four_letter::command(word) else { return String::new().into() };
+        if !self.allowed.contains(&command.word) {
+            return four_letter::not_whitelisted(command).into();
+        }
+        // Words come by the client port. What is not served there is seen by the admin server alone.
+        let serving = self.pipeline.serves_clients();
+        if let Some(effect) = command.effect(serving, argument) {
+            self.perform(effect).await;
+        }
+        let output = self.report(command.parts.to_vec(), viewer, move |view, warning| {
+            let mut view = View { serving, ..view };
+            if secure {
+                view.connections = std::mem::take(&mut view.secure_connections);
+            }
+            let mut text = command.text(&view);
+            text.extend(warning.map(|warning| format!("{warning}\n")));
+            text
+        });
+        output.await.unwrap_or_else(|error| format!("{} cannot start a thread: {error}\n", command.word).into())
+    }
+
+    /// Gathers these parts for a caller and renders them, on a worker unless they are cheap. `render` also receives a warning if
+    /// a listing is incomplete.
+    pub(in crate::server) async fn report(
+        self: &Arc<Self>,
+        parts: Vec<Part>,
+        viewer: Viewer,
+        render: impl FnOnce(View, Option<&'static str>) -> String + Send + 'static,
+    ) -> io::Result<Output> {
+        let (worker, words) = (self.worker_for(&parts), self.clone());
+        let command = async move {
+            let mut allowance = Allowance::new(words.monitor.memory_budget);
+            let mut view = words.view(&parts, &mut allowance).await;
+            if parts.contains(&Part::Talk) {
+                viewer.redact(&words.pipeline.gate, &mut view.talk.talkers);
+            }
+            render(view, allowance.is_exceeded().then_some(TRUNCATED))
+        };
+        match worker {
+            Some(worker) => worker.run(command).await,
+            None => Ok(command.await.into()),
+        }
+    }
+
+    /// `None` for the commands of health checks, such as `ruok` and `srvr`: they take constant time and never queue.
+    fn worker_for(&self, parts: &[Part]) -> Option<&Worker> {
+        let is_cheap = |part: &Part| {
+            matches!(part, Part::Statistics | Part::Settings | Part::Ensemble | Part::Environment | Part::Properties)
+        };
+        match parts {
+            // The other workers wait for a stalled reactor; metrics must not.
+            [Part::Metrics] => Some(&self.monitor.worker),
+            _ if parts.contains(&Part::Sessions) || parts.contains(&Part::Watches) => Some(&self.listings),
+            _ => (!parts.iter().all(is_cheap)).then_some(&self.reports),
+        }
+    }
+
+    /// Whether there is a leader, and this server does not end.
+    pub fn is_serving(&self) -> bool {
+        self.pipeline.is_serving()
+    }
+
+    /// Changes what a command changes.
+    pub async fn perform(&self, effect: Effect) {
+        match effect {
+            Effect::SetTraceMask(mask) => self.trace_mask.store(mask, Ordering::Relaxed),
+            Effect::ResetStatistics => {
+                self.measures.with(Readings::reset);
+                self.pipeline.reset_readings();
+                drop(self.ask(|reactor, _| reactor.reset_statistics()).await);
+            }
+            Effect::ResetConnections => drop(self.ask(|reactor, _| reactor.reset_connections()).await),
+            Effect::ResetObservers => self.pipeline.observers().iter().for_each(|(_, link)| link.reset_traffic()),
+        }
+    }
+
+    /// A row of the admin server's history: cheap enough to be taken each second.
+    pub async fn pulse(&self) -> Row {
+        let mut sum = ReactorStats::default();
+        for stats in self.ask(|reactor, _| reactor.stats).await {
+            sum.received += stats.received;
+            sum.sent += stats.sent;
+            sum.bytes_received += stats.bytes_received;
+            sum.latency_sum_ms += stats.latency_sum_ms;
+            sum.latency_count += stats.latency_count;
+        }
+        let (syncs, sync_us) = self.measures.syncs();
+        let of = |number: u64| number as i64;
+        [
+            self.pipeline.clock.wall_ms(),
+            of(sum.received),
+            of(sum.sent),
+            of(sum.bytes_received),
+            sum.latency_sum_ms,
+            sum.latency_count,
+            of(syncs),
+            of(sync_us),
+            self.connections() as i64,
+            self.pipeline.outstanding() as i64,
+        ]
+    }
+
+    async fn ask<R: Send + 'static>(
+        &self,
+        question: impl Fn(&mut Reactor, &Pipeline) -> R + Clone + Send + 'static,
+    ) -> Vec<R> {
+        let mut answers = Vec::new();
+        for mailbox in &self.pipeline.mailboxes {
+            let (to, from) = oneshot::channel();
+            let (question, pipeline) = (question.clone(), self.pipeline.clone());
+            mailbox.ask(Box::new(move |reactor| drop(to.send(question(reactor, &pipeline)))));
+            answers.extend(from.await);
+        }
+        answers
+    }
+
+    /// The parts that a command needs, without redaction.
+    async fn view(&self, parts: &[Part], allowance: &mut Allowance) -> View {
+        let wants = |part: Part| parts.contains(&part);
+        let role = self.pipeline.role();
+        let mut view = View {
+            serving: self.is_serving(),
+            read_only: role == Role::ReadOnly,
+            trace_mask: self.trace_mask.load(Ordering::Relaxed),
+            ..View::not_serving()
+        };
+        let mut all = Told::default();
+        if wants(Part::Connections) || wants(Part::Statistics) {
+            let parts = parts.to_vec();
+            for told in self.ask(move |reactor, pipeline| tell(reactor, pipeline, &parts)).await {
+                all.add(told);
+            }
+        }
+        (view.connections, view.secure_connections) = (all.connections, all.secure_connections);
+        if wants(Part::Watches) {
+            view.watches = watches::listing(self, allowance).await;
+        }
+        if wants(Part::WatchSummary) {
+            view.watch_summary = watches::summary(self).await;
+        }
+        let latency = Latency {
+            min: all.stats.min_latency_ms.unwrap_or(0),
+            max: all.stats.max_latency_ms,
+            sum: all.stats.latency_sum_ms,
+            count: all.stats.latency_count as u64,
+        };
+        // What is said of the ensemble, or with the readings, says also what this server is. No reactor is asked for that.
+        if [Part::Statistics, Part::Ensemble, Part::Metrics].into_iter().any(wants) {
+            let (zxid, nodes) = self.pipeline.gate.read(|tree| (tree.zxid(), tree.node_count()));
+            view.statistics = Statistics {
+                latency,
+                received: all.stats.received,
+                sent: all.stats.sent,
+                connections: self.connections(),
+                outstanding: self.pipeline.outstanding(),
+                zxid,
+                mode: match role {
+                    Role::Leading => Mode::Leader,
+                    Role::ReadOnly => Mode::ReadOnly,
+                    Role::Following => Mode::Follower,
+                    Role::Observing => Mode::Observer,
+                    _ => Mode::Standalone,
+                },
+                peer_state: match role {
+                    Role::Leading => Some("leading - broadcast".into()),
+                    Role::Following => Some("following - broadcast".into()),
+                    Role::Observing => Some("observing - broadcast".into()),
+                    _ => None,
+                },
+                observer_master: (role == Role::Observing).then(|| self.pipeline.learner_master()),
+                nodes,
+                uptime_ms: self.pipeline.uptime_ms(),
+                auth_failed: self.pipeline.auth_failed.load(Ordering::Relaxed),
+                slow_syncs: self.measures.slow_syncs(),
+                proposals: self.pipeline.proposal_sizes().map(|[last, min, max]| Extent { last, min, max }),
+            };
+        }
+        if wants(Part::Sessions) {
+            view.sessions = listing::sessions(&self.pipeline, !role.learns() && role != Role::ReadOnly);
+            view.ephemerals = listing::ephemerals(&self.pipeline.gate, allowance);
+        }
+        if wants(Part::Sizes) {
+            view.sizes = Sizes { data_dir: size_below(&self.dirs.snapshots), log_dir: size_below(&self.dirs.logs) };
+        }
+        if wants(Part::Settings) {
+            view.settings = self.settings();
+        }
+        if wants(Part::Digests) {
+            view.digests = self.pipeline.digests();
+        }
+        if wants(Part::Snapshot) {
+            view.snapshot = self.dirs.newest_snapshot();
+        }
+        if wants(Part::Ensemble) {
+            let ensemble = self.known.as_ref().map(|known| ensemble_of(self.settings.server_id, &known.active()));
+            view.ensemble = ensemble.map(|ensemble| self.ensemble_now(ensemble));
+        }
+        if wants(Part::Environment) {
+            view.environment = Environment::of_this_process();
+        }
+        if wants(Part::Talk) {
+            view.talk = self.talk(&all.stats).await;
+        }
+        if wants(Part::Metrics) {
+            view.metrics = self.monitor.readings().await;
+            view.process = self.monitor.shown_process();
+        }
+        view
+    }
+
+    fn ensemble_now(&self, mut ensemble: Ensemble) -> Ensemble {
+        if ensemble.own_client.is_none() {
+            ensemble.own_client = self.client_address.clone();
+            let own = ensemble.voters.iter_mut().find(|voter| voter.id == ensemble.my_id);
+            own.into_iter().for_each(|own| own.client = self.client_address.clone());
+        }
+        ensemble.leader = self.pipeline.elected().map(|leader| {
+            let hosts = ensemble.voters.iter().find(|voter| voter.id == leader).map(|voter| &voter.quorum);
+            let hosts: Vec<_> =
+                hosts.into_iter().flat_map(|hosts| hosts.0.iter().map(|(host, _)| host.clone())).collect();
+            (leader, hosts.join("|"))
+        });
+        ensemble.observers = self.pipeline.observers().into_iter().map(|(id, link)| observer(id, &link)).collect();
+        ensemble
+    }
+
+    async fn talk(&self, stats: &ReactorStats) -> Talk {
+        let mut talk = Talk {
+            sessions: self.pipeline.gate.read(|tree| tree.sessions().len()),
+            uptime_ms: self.pipeline.clock.now_ms(),
+            now_ms: self.pipeline.clock.wall_ms(),
+            bytes_received: stats.bytes_received,
+            refused: stats.refused,
+            ..Talk::default()
+        };
+        let mut ledgers = Vec::new();
+        for (ledger, clients, watches) in self.ask(tell_talk).await {
+            ledgers.extend(ledger);
+            talk.clients.extend(clients);
+            talk.watches.extend(watches);
+        }
+        talk.talkers = Summary::of(&ledgers, TALKERS_SHOWN);
+        talk
+    }
+
+    fn connections(&self) -> usize {
+        self.pipeline.mailboxes.iter().map(|mailbox| mailbox.connections.load(Ordering::Relaxed)).sum()
+    }
+}
+
+impl Told {
+    fn add(&mut self, other: Told) {
+        self.stats.merge(&other.stats);
+        self.connections.extend(other.connections);
+        self.secure_connections.extend(other.secure_connections);
+    }
+}
+
+/// The ledger, the clients and the numbers of watches of one reactor.
+type ToldTalk = (Option<Ledger>, Vec<(i64, std::net::SocketAddr)>, Vec<(i64, usize)>);
+
+fn tell_talk(reactor: &mut Reactor, pipeline: &Pipeline) -> ToldTalk {
+    // Up to this moment, not to the last second.
+    reactor.count_talkers(pipeline.clock.now_ms());
+    let clients =
+        reactor.connections().filter_map(|(_, connection)| Some((connection.session()?, connection.remote())));
+    let session = |number| reactor.connection(number).and_then(|connection| connection.session());
+    let watches = reactor.watches().paths_by_connection();
+    let watches = watches.filter_map(|(number, paths)| Some((session(number)?, paths)).filter(|_| paths > 0));
+    (reactor.ledger().cloned(), clients.collect(), watches.collect())
+}
+
+fn tell(reactor: &Reactor, pipeline: &Pipeline, parts: &[Part]) -> Told {
+    let offset = pipeline.clock.wall_ms() - pipeline.clock.now_ms();
+    let mut told = Told { stats: reactor.stats, ..Told::default() };
+    if parts.contains(&Part::Connections) {
+        for (_, connection) in reactor.connections() {
+            let port = if connection.is_secure() { &mut told.secure_connections } else { &mut told.connections };
+            port.push(shown(connection, offset));
+        }
+    }
+    told
+}
+
+fn shown(connection: &crate::reactor::Connection, offset: i64) -> Connection {
+    let stats = connection.stats();
+    Connection {
+        remote: connection.remote(),
+        reads: true,
+        writes: connection.has_output(),
+        queued: connection.queued(),
+        received: stats.received,
+        sent: stats.sent,
+        established_ms: stats.established_ms + offset,
+        session: connection.session().map(|id| ConnectedSession {
+            id,
+            last_operation: stats.last_op,
+            timeout_ms: connection.timeout_ms(),
+            last_cxid: stats.last_cxid,
+            last_zxid: stats.last_zxid,
+            last_response_ms: stats.last_response_ms,
+            last_latency_ms: stats.last_latency_ms,
+            latency: Latency {
+                min: stats.min_latency_ms.unwrap_or(0),
+                max: stats.max_latency_ms,
+                sum: stats.latency_sum_ms,
+                count: stats.latency_count as u64,
+            },
+        }),
+        expires_ms: connection.heard_ms() + i64::from(connection.timeout_ms()) + offset,
+    }
+}
+
+fn member_settings(config: &Config, ensemble: &config::Ensemble) -> MemberSettings {
+    let id = config.more.my_id.unwrap_or_default();
+    MemberSettings {
+        init_limit: config.init_limit_ticks,
+        sync_limit: config.sync_limit_ticks,
+        ..settings_of(ensemble, id)
+    }
+}
+
+/// What a configuration says of a member.
+fn settings_of(ensemble: &config::Ensemble, id: ServerId) -> MemberSettings {
+    let addresses = ensemble.members.get(&id).map(|member| member.addresses.as_slice()).unwrap_or_default();
+    MemberSettings {
+        init_limit: 0,
+        sync_limit: 0,
+        election_alg: 3,
+        election_ports: addresses.iter().map(|address| address.election_port).collect(),
+        quorum_ports: addresses.iter().map(|address| address.quorum_port).collect(),
+        observer: ensemble.role(id) == PeerType::Observer,
+        membership: Some(ensemble.to_string()),
+    }
+}
+
+fn observer(id: ServerId, link: &Link) -> Observer {
+    let (traffic, queued, queued_bytes) = link.traffic();
+    Observer {
+        id,
+        remote: link.peer,
+        established_ms: link.since.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64),
+        queued,
+        queued_bytes,
+        received: traffic.received,
+        sent: traffic.queued.saturating_sub(queued),
+        requests: traffic.requests,
+        last_zxid: traffic.last_zxid,
+    }
+}
+
+fn ensemble_of(my_id: ServerId, ensemble: &config::Ensemble) -> Ensemble {
+    let shown = |host: &config::Host| host.to_string();
+    let told = |member: &config::Member| Voter {
+        id: member.id,
+        quorum: Endpoints(member.addresses.iter().map(|at| (shown(&at.host), at.quorum_port)).collect()),
+        election: Endpoints(member.addresses.iter().map(|at| (shown(&at.host), at.election_port)).collect()),
+        client: member.client.as_ref().map(ToString::to_string),
+    };
+    let own = ensemble.members.get(&my_id).map(told);
+    Ensemble {
+        my_id,
+        own_quorum: own.as_ref().map(|own| own.quorum.clone()).unwrap_or_default(),
+        own_election: own.as_ref().map(|own| own.election.clone()).unwrap_or_default(),
+        own_client: own.and_then(|own| own.client),
+        leader: None,
+        voters: ensemble.voters().map(told).collect(),
+        observers: Vec::new(),
+    }
+}
+
+fn absolute(path: &std::path::Path) -> String {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
+}

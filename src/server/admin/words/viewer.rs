@@ -1,0 +1,83 @@
+//! Decides which names the caller of `top` may see. Path prefixes and user names come from other clients' requests, so they
+//! follow the ACLs. A hidden name is replaced; its rates stay visible.
+
+use crate::policy::auth::Policy;
+use crate::server::gate::Gate;
+use crate::state::tree::AclList;
+use crate::telemetry::talkers::Summary;
+use crate::wire::proto::acl::{self, Acl, Id};
+use std::sync::Arc;
+
+/// Replaces a name that the caller may not see.
+const HIDDEN: &str = "(hidden)";
+
+/// The caller of an admin command.
+pub(in crate::server) struct Viewer {
+    pub policy: Arc<Policy>,
+    /// Its address, and the identities that it has authenticated.
+    pub identities: Vec<Id>,
+    /// False if it could not open a client connection, for example without a certificate. It then sees no names.
+    pub may_connect: bool,
+}
+
+impl Viewer {
+    /// Replaces the path prefixes and user names that this caller may not see.
+    pub(super) fn redact(&self, gate: &Gate, talkers: &mut Summary) {
+        let is_admitted = self.may_connect && self.policy.admits(&self.identities);
+        // The outer `None` is a missing node, the inner one the open ACL. ACLs are searched outside the lock.
+        let acl_of = |path: &str| -> Option<Option<AclList>> {
+            gate.read(|tree| tree.get(path).map(|node| tree.acl(node.acl()).cloned()))
+        };
+        if is_admitted && self.is_administrator(acl_of("/").flatten().as_deref().unwrap_or_default()) {
+            return;
+        }
+        let may_list = |path: &str| {
+            is_admitted
+                && acl_of(path).is_some_and(|list| self.policy.permits(list.as_deref(), acl::READ, &self.identities))
+        };
+        for talker in talkers.prefixes.by.iter_mut().flatten() {
+            hide_path(&mut talker.key, may_list);
+        }
+        // Not even the caller's own name: anybody can authenticate as any digest user name, with a password of their choice.
+        for talker in talkers.identities.by.iter_mut().flatten() {
+            if let Some((scheme, _)) = talker.key.split_once(':').filter(|(scheme, _)| *scheme != "world") {
+                talker.key = format!("{scheme}:{HIDDEN}");
+            }
+        }
+    }
+
+    /// A super user, or an identity to which the root's ACL grants ADMIN. `world:anyone` does not count: the root is open by
+    /// default, also where applications protect their own subtrees.
+    fn is_administrator(&self, root: &[Acl]) -> bool {
+        let grants = |entry: &Acl| self.policy.permits(Some(std::slice::from_ref(entry)), acl::ADMIN, &self.identities);
+        self.policy.is_unbound(&self.identities) || root.iter().any(|entry| entry.id.scheme != "world" && grants(entry))
+    }
+}
+
+/// Cuts a path at the first name whose parent cannot be listed. A parent that does not exist hides its children too: it may
+/// have been protected until it was deleted.
+fn hide_path(path: &mut String, may_list: impl Fn(&str) -> bool) {
+    let mut slashes = path.match_indices('/').map(|(at, _)| at);
+    if let Some(slash) = slashes.find(|slash| slash + 1 < path.len() && !may_list(&path[..(*slash).max(1)])) {
+        path.replace_range(slash + 1.., HIDDEN);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_cut_below_the_first_parent_that_cannot_be_listed() {
+        let shown = |path: &str, listable: &[&str]| {
+            let mut path = path.to_owned();
+            hide_path(&mut path, |parent| listable.contains(&parent));
+            path
+        };
+        assert_eq!(shown("/a/b/c", &["/", "/a", "/a/b"]), "/a/b/c");
+        assert_eq!(shown("/a/b/c", &["/", "/a/b"]), "/a/(hidden)");
+        assert_eq!(shown("/a//c", &["/", "/a"]), "/a//(hidden)");
+        assert_eq!(shown("/a/b", &["/a"]), "/(hidden)");
+        assert_eq!(shown("/", &[]), "/");
+    }
+}

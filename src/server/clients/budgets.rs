@@ -1,0 +1,281 @@
+//! Measures memory and disk for the budgets, and keeps the rates of identities. What is decided by them is in `guard`.
+
+use crate::config::Config;
+use crate::os::clock::Clock;
+use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
+use crate::server::ServerError;
+use crate::server::pipeline::Pipeline;
+use crate::state::tree::Tree;
+use crate::store::{self, Dirs, Disk, RealDisk};
+use hashbrown::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tikv_jemalloc_ctl::{background_thread, epoch, stats};
+
+/// Between two measurements. Until the next one, clients may write what they can send in this time.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The budgets of a configuration; starts the thread that measures if there are any.
+pub fn start(config: &Config, dirs: &Dirs, pipeline: Arc<Pipeline>) -> Result<Arc<Budget>, ServerError> {
+    let bytes = |mb: i64| u64::try_from(mb).unwrap_or(0) << 20;
+    let budget = Arc::new(Budget::new(Budgets {
+        memory: bytes(config.memory_budget_mb),
+        disk: bytes(config.disk_budget_mb),
+        reserve: bytes(config.disk_reserve_mb),
+    }));
+    if budget.is_limited() {
+        let (budget, dirs) = (budget.clone(), dirs.clone());
+        // The first measurement comes before the first client.
+        let vacant = move || pipeline.gate.read(Tree::free_bytes) as u64;
+        let has_files = config.disk_budget_mb > 0;
+        let mut latest = Latest::default().measure(&dirs, vacant(), has_files);
+        apply(&budget, &dirs, latest);
+        for (key, limit, measured) in [
+            ("memoryBudgetInMb", config.memory_budget_mb, latest.memory),
+            ("diskBudgetInMb", config.disk_budget_mb, latest.disk),
+            ("diskReserveInMb", config.disk_reserve_mb, latest.free),
+        ] {
+            if limit > 0 && measured.is_none() {
+                tracing::warn!(key, "cannot measure the usage that this setting limits; the limit is not enforced");
+            }
+        }
+        // The allocator gives pages back by and by; without this, only while its threads ask it for something.
+        if let Err(error) = background_thread::write(true) {
+            tracing::debug!(%error, "cannot start the allocator's background thread");
+        }
+        crate::server::thread("budgets".into(), move || {
+            loop {
+                std::thread::sleep(INTERVAL);
+                latest = latest.measure(&dirs, vacant(), has_files);
+                apply(&budget, &dirs, latest);
+            }
+        })?;
+    }
+    Ok(budget)
+}
+
+/// What was measured last, bytes; `None` before it could be.
+#[derive(Debug, Clone, Copy, Default)]
+struct Latest {
+    memory: Option<u64>,
+    disk: Option<u64>,
+    free: Option<u64>,
+}
+
+impl Latest {
+    /// What cannot be measured now is taken to be as it was. `vacant` bytes of the memory wait for new nodes. The files are
+    /// looked at only where a budget speaks of them: there may be thousands.
+    fn measure(self, dirs: &Dirs, vacant: u64, has_files: bool) -> Latest {
+        let sizes = if has_files { dirs.sizes(&RealDisk).ok() } else { None };
+        let free = |dir| RealDisk.free_space(dir).ok();
+        let free = free(&dirs.snapshots).zip(free(&dirs.logs)).map(|(one, other)| one.min(other));
+        Latest {
+            memory: resident().map(|bytes| bytes.saturating_sub(spare() + vacant)).or(self.memory),
+            disk: sizes.map(|sizes| sizes.snapshots + sizes.logs).or(self.disk),
+            free: free.or(self.free),
+        }
+    }
+}
+
+fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
+    let usage = Usage {
+        memory: latest.memory.unwrap_or(0),
+        disk: latest.disk.unwrap_or(0),
+        free: latest.free.unwrap_or(u64::MAX),
+    };
+    let (began, ended) = budget.measured(&usage);
+    // Also what a copy replaces during a shortage.
+    if budget.lacks_disk() {
+        forget_superseded(dirs);
+    }
+    let mb = |bytes: u64| bytes >> 20;
+    for shortage in began {
+        tracing::error!(
+            limit = shortage.name(),
+            memory_mb = latest.memory.map(mb),
+            disk_mb = latest.disk.map(mb),
+            free_mb = latest.free.map(mb),
+            "a limit is reached: {}; reads, deletes and sessions still work",
+            advice(shortage)
+        );
+    }
+    for shortage in ended {
+        tracing::warn!(
+            limit = shortage.name(),
+            memory_mb = latest.memory.map(mb),
+            disk_mb = latest.disk.map(mb),
+            free_mb = latest.free.map(mb),
+            "below the limit again: accepting writes"
+        );
+    }
+}
+
+/// For space: what a leader's copy has replaced.
+pub(in crate::server) fn forget_superseded(dirs: &Dirs) {
+    match store::forget_superseded(&RealDisk, dirs) {
+        Ok(files) if files.is_empty() => {}
+        Ok(files) => {
+            tracing::warn!(?files, "disk space is short: removed the files that a SNAP or TRUNC sync had superseded")
+        }
+        Err(error) => tracing::error!(%error, "cannot remove the files that a SNAP or TRUNC sync superseded"),
+    }
+}
+
+fn advice(shortage: Shortage) -> &'static str {
+    match shortage {
+        Shortage::Memory => "writes that add data are refused until nodes are deleted (memoryBudgetInMb)",
+        Shortage::Disk => {
+            "writes that add data are refused until old snapshots and logs are purged (diskBudgetInMb; \
+             the admin server's snapshot command writes a new snapshot, which lets a purge remove older files)"
+        }
+        Shortage::Reserve => "writes that add data are refused until the disk has more free space (diskReserveInMb)",
+    }
+}
+
+/// Memory of this process that is in the machine, bytes, where the system says.
+fn resident() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
+}
+
+/// Pages in the machine that the allocator keeps for what comes next, bytes: nothing is in them, and they are taken before
+/// memory grows. With them, deletes would not end a shortage while nobody asks the allocator for anything.
+fn spare() -> u64 {
+    let spare = || -> Option<usize> {
+        epoch::advance().ok()?;
+        let used = stats::active::read().ok()?.saturating_add(stats::metadata::read().ok()?);
+        Some(stats::resident::read().ok()?.saturating_sub(used))
+    };
+    spare().unwrap_or(0) as u64
+}
+
+/// The rates of identities that a configuration sets; `None` when it sets none.
+pub fn rates(config: &Config, clock: Clock) -> Option<Arc<dyn Rates>> {
+    let own: HashMap<String, u32> = config.identity_rates().collect();
+    let default = u32::try_from(config.request_rate_per_identity).ok().filter(|rate| *rate > 0);
+    if own.is_empty() && default.is_none() {
+        return None;
+    }
+    Some(Arc::new(Registry { own, default, clock, buckets: Mutex::default() }))
+}
+
+/// Buckets by identity, so that its connections share one, on all reactors. Asked when a connection comes or proves
+/// something, not for a request.
+#[derive(Debug)]
+struct Registry {
+    own: HashMap<String, u32>,
+    default: Option<u32>,
+    clock: Clock,
+    buckets: Mutex<HashMap<String, Arc<Rate>>>,
+}
+
+/// Buckets that are kept without looking which of them are still of use.
+const BUCKETS_MIN: usize = 1024;
+
+impl Rates for Registry {
+    fn of(&self, address: &str, proven: &[String]) -> Option<Arc<Rate>> {
+        // Any password makes a name of the scheme digest. Such a name has the rate that the configuration gives it, at each
+        // address for itself; without one it changes nothing.
+        let is_anybodys = |name: &str| name == "digest" || name.starts_with("digest:");
+        let known = proven.iter().find(|name| self.own.contains_key(*name));
+        let (name, identity) = match known.or_else(|| proven.iter().find(|name| !is_anybodys(name))) {
+            Some(name) if is_anybodys(name) => (name.as_str(), format!("{name} {address}")),
+            Some(name) => (name.as_str(), name.clone()),
+            None => (address, address.to_owned()),
+        };
+        let per_second = self.own.get(name).copied().or(self.default)?;
+        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(bucket) = buckets.get(&identity) {
+            return Some(bucket.clone());
+        }
+        if buckets.len() >= BUCKETS_MIN && buckets.len().is_power_of_two() {
+            // A rested bucket that nobody holds is no different from a new one.
+            let now_ms = self.clock.now_ms();
+            buckets.retain(|_, bucket| Arc::strong_count(bucket) > 1 || !bucket.is_rested(now_ms));
+        }
+        let bucket = Arc::new(Rate::new(per_second));
+        buckets.insert(identity, bucket.clone());
+        Some(bucket)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::proto::Zxid;
+
+    fn registry(default: Option<u32>) -> Registry {
+        let own = [("digest:bob".to_owned(), 2)].into();
+        Registry { own, default, clock: Clock::default(), buckets: Mutex::default() }
+    }
+
+    const HERE: &str = "ip:10.0.0.1";
+
+    fn same(one: &Option<Arc<Rate>>, other: &Option<Arc<Rate>>) -> bool {
+        Arc::ptr_eq(one.as_ref().unwrap(), other.as_ref().unwrap())
+    }
+
+    #[test]
+    fn who_shares_a_bucket() {
+        let registry = registry(Some(100));
+        let of = |address: &str, proven: &[&str]| {
+            registry.of(address, &proven.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
+        };
+        let anybody = of(HERE, &[]);
+        assert!(same(&anybody, &of(HERE, &[])) && !same(&anybody, &of("ip:10.0.0.2", &[])));
+        assert!(
+            same(&anybody, &of(HERE, &["digest:eve", "digest"])),
+            "a name that costs nothing is no way around the address's rate"
+        );
+        assert!(
+            same(&of(HERE, &["sasl:eve"]), &of("ip:10.0.0.2", &["sasl:eve"])),
+            "one who is known has one rate everywhere"
+        );
+        let bob = of(HERE, &["digest:eve", "digest:bob"]);
+        assert!(!same(&bob, &anybody) && same(&bob, &of(HERE, &["digest:bob"])));
+        assert!(
+            !same(&bob, &of("ip:10.0.0.2", &["digest:bob"])),
+            "who takes bob's name elsewhere does not use up his rate"
+        );
+        let bob = bob.unwrap();
+        assert!(bob.admits(0) && bob.admits(0) && !bob.admits(0), "two each second");
+    }
+
+    #[test]
+    fn without_a_rate_for_all_only_the_named_are_limited() {
+        let registry = registry(None);
+        assert!(registry.of(HERE, &["sasl:eve".to_owned()]).is_none());
+        assert!(registry.of(HERE, &["digest:bob".to_owned()]).is_some());
+    }
+
+    #[test]
+    fn bounded_buckets_that_nobody_needs_go() {
+        let registry = registry(Some(1));
+        let held = registry.of("ip:held", &[]).unwrap();
+        for number in 0..10_000 {
+            registry.of(&format!("ip:{number}"), &[]);
+        }
+        let buckets = registry.buckets.lock().unwrap();
+        assert!(buckets.len() <= 2 * BUCKETS_MIN, "{}", buckets.len());
+        assert!(Arc::ptr_eq(&buckets["ip:held"], &held));
+    }
+
+    #[test]
+    fn this_process_has_memory() {
+        assert!(resident() > Some(1 << 20));
+    }
+
+    #[test]
+    fn what_cannot_be_measured_is_as_it_was() {
+        let folder = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(folder.path(), None);
+        dirs.open(&RealDisk, true).unwrap();
+        std::fs::write(dirs.log_path(Zxid(1)), [0; 100]).unwrap();
+        let before = Latest::default().measure(&dirs, 0, true);
+        drop(folder);
+        let after = before.measure(&dirs, 0, true);
+        assert_eq!((before.disk, after.disk, after.free), (Some(100), Some(100), before.free));
+        assert_eq!(Latest::default().measure(&dirs, 0, true).disk, None);
+    }
+}

@@ -1,0 +1,220 @@
+//! Where clients connect: the listener of the start, and its successors when a reconfiguration moves it. Who accepts is
+//! `reactor_thread`.
+
+use crate::config::{ClientAddress, Config};
+use crate::server::ServerError;
+use crate::server::peers::addresses::{place_of, socket_at};
+use crate::server::peers::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, is_foreign, is_name};
+use std::io;
+use std::net::{Ipv6Addr, SocketAddr, TcpListener};
+use std::sync::mpsc::Receiver;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+/// How long an address may take to be free once the listener that was in its way has ended.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Listeners, each in the place of the one before; `None` only ends that.
+pub(in crate::server) type Listeners = UnboundedReceiver<Option<TcpListener>>;
+
+/// The client port of a server.
+pub(in crate::server) struct ClientPort {
+    at: SocketAddr,
+    listeners: UnboundedSender<Option<TcpListener>>,
+    backlog: i32,
+    keep_alive: bool,
+}
+
+impl ClientPort {
+    /// Listens where zoo.cfg says. Connections wait until somebody accepts them. Without a clientPort there is nothing to listen
+    /// for, and `secure` is where clients connect; a member of an ensemble may do without both, and has port 0 then.
+    pub fn open(
+        config: &Config,
+        secure: Option<SocketAddr>,
+    ) -> Result<(ClientPort, SocketAddr, Listeners), ServerError> {
+        let (backlog, keep_alive) = (config.client_port_listen_backlog, config.client_tcp_keep_alive);
+        let (to, listeners) = unbounded_channel();
+        let Some(port) = config.client_port else {
+            let address = match secure {
+                Some(address) => address,
+                None if config.is_quorum() => {
+                    tracing::warn!(
+                        "no client port is configured: this member serves no clients until a reconfiguration names one"
+                    );
+                    SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0)
+                }
+                None => {
+                    let why = "neither clientPort nor secureClientPort is set; set one of them";
+                    return Err(ServerError::Unsupported(why.into()));
+                }
+            };
+            return Ok((ClientPort { at: address, listeners: to, backlog, keep_alive }, address, listeners));
+        };
+        let address = SocketAddr::new(config.client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port);
+        tracing::info!("binding to port {address}");
+        let listener =
+            listen_on(address, backlog, keep_alive).map_err(|error| ServerError::Listen { address, error })?;
+        let address = match config.client_port_address {
+            Some(written) => place_of(&listener, written),
+            None => listener.local_addr(),
+        };
+        let address = address.map_err(|error| ServerError::System { what: "address", error })?;
+        let port = ClientPort { at: address, listeners: to, backlog, keep_alive };
+        port.accept_at(Some(listener));
+        Ok((port, address, listeners))
+    }
+
+    fn accept_at(&self, listener: Option<TcpListener>) {
+        // Without a reactor the process ends.
+        let _ = self.listeners.send(listener);
+    }
+
+    /// Moves to each address that is wanted, one after the other, for as long as somebody may want another; `moved` hears of it. Since a
+    /// name server may take its time, newer ones may wait by then: the last one counts.
+    pub fn follow(mut self, wanted: &Receiver<ClientAddress>, moved: impl Fn(SocketAddr)) {
+        while let Ok(client) = wanted.recv() {
+            let mut client = wanted.try_iter().last().unwrap_or(client);
+            let deadline = Instant::now() + STALE_NAME_TIMEOUT;
+            let mut outcome = self.move_to(&client);
+            // The name may still resolve to this server's previous address.
+            while outcome.as_ref().is_err_and(is_foreign) && is_name(client.host.as_str()) && Instant::now() < deadline
+            {
+                std::thread::sleep(RETRY_PAUSE);
+                client = wanted.try_iter().last().unwrap_or(client);
+                outcome = self.move_to(&client);
+            }
+            match outcome {
+                Ok(None) => {}
+                Ok(Some(address)) => {
+                    tracing::info!(%address, "the client port has moved after a reconfiguration");
+                    moved(address);
+                }
+                Err(error) => {
+                    tracing::error!(%client, %error, "cannot bind the client address of the new configuration; the old client port stays open");
+                }
+            }
+        }
+    }
+
+    /// Listens where a new configuration says, if that is elsewhere (`NIOServerCnxnFactory.reconfigure`). Clients that are
+    /// connected stay. Where it cannot listen, the old address goes on; the original then has none.
+    fn move_to(&mut self, client: &ClientAddress) -> io::Result<Option<SocketAddr>> {
+        let to = client.resolve().map_err(io::Error::other)?;
+        let at = self.at;
+        let open = |address| listen_on(address, self.backlog, self.keep_alive);
+        let everywhere = |address: SocketAddr| address.ip().is_unspecified();
+        let listener = match to.port() == at.port() {
+            true if to == at || everywhere(to) && everywhere(at) => return Ok(None),
+            // All addresses and one of them exclude each other.
+            true if everywhere(to) || everywhere(at) => {
+                self.accept_at(None);
+                let listener = patiently(|| open(to));
+                if listener.is_err() {
+                    self.accept_at(Some(patiently(|| open(at))?));
+                }
+                listener?
+            }
+            _ => open(to)?,
+        };
+        self.at = to;
+        self.accept_at(Some(listener));
+        Ok(Some(to))
+    }
+}
+
+fn patiently(open: impl Fn() -> io::Result<TcpListener>) -> io::Result<TcpListener> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match open() {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            opened => return opened,
+        }
+    }
+}
+
+pub(in crate::server) fn listen_on(address: SocketAddr, backlog: i32, keep_alive: bool) -> io::Result<TcpListener> {
+    let socket = socket_at(address)?;
+    // On Linux, what is accepted inherits these: two system calls less for each connection.
+    socket.set_tcp_nodelay(true)?;
+    socket.set_keepalive(keep_alive)?;
+    // The original's -1 is Java's 50; a restart with thousands of clients wants more, and the system caps it.
+    socket.listen(if backlog > 0 { backlog } else { 4096 })?;
+    Ok(socket.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Ensemble, Member};
+    use std::cell::RefCell;
+    use std::net::{IpAddr, Ipv4Addr, TcpStream};
+    use std::sync::mpsc::channel;
+
+    #[test]
+    fn every_ipv4_address_means_those_of_ipv6_too() {
+        let everywhere = Some(Ipv4Addr::UNSPECIFIED.into());
+        let config = Config { client_port: Some(0), client_port_address: everywhere, ..Config::default() };
+        let (_port, address, _listeners) = ClientPort::open(&config, None).unwrap();
+        assert_eq!(Some(address.ip()), everywhere, "shown as it was written");
+        TcpStream::connect((Ipv4Addr::LOCALHOST, address.port())).unwrap();
+        if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+            TcpStream::connect((Ipv6Addr::LOCALHOST, address.port())).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_member_may_begin_without_a_port_and_get_one() {
+        let mut member = Config { client_port: None, ..Config::default() };
+        assert_eq!(ClientPort::open(&member, None).err().map(|error| error.exit_code()), Some(2), "standalone");
+        member.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
+        let (mut port, address, mut listeners) = ClientPort::open(&member, None).unwrap();
+        assert!(address.port() == 0 && listeners.try_recv().is_err());
+        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let client = Member::parse(1, &format!("a:1:2;{free}")).unwrap().client.unwrap();
+        assert_eq!(port.move_to(&client).unwrap(), Some(free));
+        assert!(listeners.try_recv().unwrap().is_some());
+    }
+
+    #[test]
+    fn of_several_moves_the_last_one_counts() {
+        let config = Config { client_port: Some(0), ..Config::default() };
+        let (port, _, _listeners) = ClientPort::open(&config, None).unwrap();
+        // At an address where no other test takes them meanwhile.
+        let free = [(); 2].map(|()| TcpListener::bind("127.0.0.77:0").unwrap()).map(|free| free.local_addr().unwrap());
+        let (to, wanted) = channel();
+        for address in free {
+            to.send(Member::parse(1, &format!("a:1:2;{address}")).unwrap().client.unwrap()).unwrap();
+        }
+        drop(to);
+        let moves = RefCell::new(Vec::new());
+        port.follow(&wanted, |address| moves.borrow_mut().push(address));
+        assert_eq!(moves.into_inner(), [free[1]]);
+    }
+
+    #[test]
+    fn clients_are_served_at_another_address_of_the_same_port() {
+        let config = Config { client_port: Some(0), ..Config::default() };
+        let (mut port, address, mut listeners) = ClientPort::open(&config, None).unwrap();
+        // As the reactor: one listener at a time.
+        let accepting = std::thread::spawn(move || {
+            let mut now = None;
+            while let Some(next) = listeners.blocking_recv() {
+                drop(std::mem::replace(&mut now, next));
+            }
+        });
+        let number = address.port();
+        let reached = |host: [u8; 4]| TcpStream::connect((IpAddr::from(host), number)).is_ok();
+        let mut moves = |host: &str| {
+            let client = Member::parse(1, &format!("a:1:2;{host}:{number}")).unwrap().client.unwrap();
+            port.move_to(&client).unwrap().is_some()
+        };
+        assert!(!moves("0.0.0.0"), "it is there");
+        assert!(moves("127.0.0.1") && reached([127, 0, 0, 1]) && !reached([127, 0, 0, 2]));
+        assert!(moves("127.0.0.2") && reached([127, 0, 0, 2]));
+        assert!(moves("0.0.0.0") && reached([127, 0, 0, 1]) && reached([127, 0, 0, 2]));
+        drop(port);
+        accepting.join().unwrap();
+    }
+}

@@ -1,0 +1,151 @@
+//! From the committing side to one reactor: deliveries in the order of application, new connections, and questions of
+//! the operator's commands. The reactor is woken once, however much there is.
+
+use super::limits::Admitted;
+use crate::reactor::{Delivery, Item, Reactor};
+use crate::server::security::tls::Secured;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use tokio::sync::Notify;
+
+/// A question that the reactor's own thread answers.
+pub type Question = Box<dyn FnOnce(&mut Reactor) + Send>;
+
+/// Items that another thread works off for a reactor, at most: a reply, and the changes of a small transaction.
+const LITTLE: usize = 8;
+
+/// A client that has come.
+pub struct Arrival {
+    /// Its socket.
+    pub socket: TcpStream,
+    /// Its address.
+    pub peer: SocketAddr,
+    /// Its place among all connections.
+    pub place: Admitted,
+    /// With TLS: what its bytes are unlocked with.
+    pub secured: Option<Secured>,
+}
+
+/// What waits for a reactor.
+#[derive(Default)]
+pub struct Mail {
+    /// In order.
+    pub deliveries: Vec<Delivery>,
+    /// Bytes of their replies.
+    bytes: usize,
+    /// Accepted sockets.
+    pub arrivals: Vec<Arrival>,
+    /// Commands.
+    pub questions: Vec<Question>,
+}
+
+/// The mailbox of a reactor.
+#[derive(Default)]
+pub struct Mailbox {
+    mail: Mutex<Mail>,
+    wake: Notify,
+    /// Takes a turn for the reactor on the caller's thread, unless it is busy; says whether nothing is left for its own.
+    stand_in: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    /// Set under shared access to the tree when the first watch is registered, read under exclusive access before changes
+    /// are told: the gate orders the two.
+    watching: AtomicBool,
+    /// All clients are sent away, and the reactor has not heard of it yet.
+    closes_all: AtomicBool,
+    /// Connections of this reactor, for placing new ones.
+    pub connections: AtomicUsize,
+}
+
+impl Mailbox {
+    fn lock(&self) -> MutexGuard<'_, Mail> {
+        self.mail.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds what was committed; the caller has exclusive access to the tree.
+    pub fn deliver(&self, delivery: Delivery) {
+        let mut mail = self.lock();
+        mail.bytes += delivery.bytes.len();
+        mail.deliveries.push(delivery);
+    }
+
+    /// Bytes of replies that the reactor has not taken yet.
+    pub fn undelivered(&self) -> usize {
+        self.lock().bytes
+    }
+
+    /// Hands a client over.
+    pub fn arrive(&self, arrival: Arrival) {
+        self.lock().arrivals.push(arrival);
+        self.wake.notify_one();
+    }
+
+    /// Asks something.
+    pub fn ask(&self, question: Question) {
+        self.lock().questions.push(question);
+        self.wake.notify_one();
+    }
+
+    /// Wakes the reactor.
+    pub fn wake(&self) {
+        self.wake.notify_one();
+    }
+
+    /// As [`Mailbox::wake`], by a thread that has nothing else to do and no access to the tree: where there is little, to do it is
+    /// quicker than to wake somebody.
+    pub fn hurry(&self) {
+        let is_little = matches!(&self.lock().deliveries[..], [only] if only.items.len() <= LITTLE);
+        if !(is_little && self.stand_in.get().is_some_and(|stand_in| stand_in())) {
+            self.wake();
+        }
+    }
+
+    /// How a turn is taken for the reactor. Said once, by its thread.
+    pub fn set_stand_in(&self, stand_in: impl Fn() -> bool + Send + Sync + 'static) {
+        assert!(self.stand_in.set(Box::new(stand_in)).is_ok(), "two reactors have one mailbox");
+    }
+
+    /// Until somebody wakes the reactor.
+    pub async fn woken(&self) {
+        self.wake.notified().await;
+    }
+
+    /// Sends all clients away.
+    pub fn close_all(&self) {
+        let mut mail = self.lock();
+        mail.deliveries.push(Delivery { items: vec![Item::CloseAll], bytes: Vec::new() });
+        self.closes_all.store(true, Ordering::Relaxed);
+        drop(mail);
+        self.wake();
+    }
+
+    /// Whether they are, and the reactor does not know it yet: what it still hands on belongs to a term that has ended.
+    pub fn closes_all(&self) -> bool {
+        self.closes_all.load(Ordering::Relaxed)
+    }
+
+    /// Takes the deliveries; the caller has shared access to the tree.
+    pub fn deliveries(&self) -> Vec<Delivery> {
+        let mut mail = self.lock();
+        self.closes_all.store(false, Ordering::Relaxed);
+        mail.bytes = 0;
+        std::mem::take(&mut mail.deliveries)
+    }
+
+    /// Takes sockets and questions.
+    pub fn others(&self) -> (Vec<Arrival>, Vec<Question>) {
+        let mut mail = self.lock();
+        (std::mem::take(&mut mail.arrivals), std::mem::take(&mut mail.questions))
+    }
+
+    /// Whether this reactor wants to hear of changes.
+    pub fn is_watching(&self) -> bool {
+        self.watching.load(Ordering::Relaxed)
+    }
+
+    /// Says whether this reactor wants to hear of changes; the caller has shared access to the tree.
+    pub fn set_watching(&self, watching: bool) {
+        if self.is_watching() != watching {
+            self.watching.store(watching, Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! Reacts when another process removes or replaces data files under the running server.
+//!
+//! A lost snapshot or closed log is repaired by a new snapshot. A lost data directory or open log stops the server,
+//! which saves its state from memory to the configured directories and starts again from there.
+
+use super::snapshots::Snapshotter;
+use crate::config::Config;
+use crate::consensus::membership::startup::STATE_FILES;
+use crate::server::member::{Machine, Role};
+use crate::server::pipeline::{Pipeline, Wakes};
+use crate::server::{ServerError, locked, thread};
+use crate::store::{self, Dirs, Disk, EpochFile, FolderLock, Loss, RealDisk, StoreError, folder_of};
+use crate::wire::proto::Zxid;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+/// The `doing` of the error that ends a server whose state is saved. [`crate::server::start_over`] restarts after it.
+pub(in crate::server) const USE_LOST_FILE: &str = "use a file or directory that was removed, renamed or replaced";
+/// Time between two checks of the files.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Time between two snapshots that repair a lost closed file.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
+/// Time between two attempts to save the state.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Attempts of a member, or of a server that was told to stop. A standalone server has the only copy and keeps trying.
+const ATTEMPTS_MAX: u64 = 3;
+/// One in this many failed attempts is logged.
+const ATTEMPTS_PER_MESSAGE: u64 = 30;
+/// The subdirectory in which the saved files are written before they get their names.
+const STAGING: &str = "rescue.tmp";
+/// In the order in which they are written: a start refuses a current epoch above the accepted one.
+const EPOCH_FILES: [EpochFile; 2] = [EpochFile::Accepted, EpochFile::Current];
+
+/// Watches the data files of one server.
+pub(in crate::server) struct Rescue {
+    pipeline: Arc<Pipeline>,
+    snapshotter: Arc<Snapshotter>,
+    dirs: Dirs,
+    /// Set on a member of an ensemble.
+    my_id: Option<i64>,
+    /// A member's [`EPOCH_FILES`] as last read.
+    epochs: Mutex<[i64; 2]>,
+    /// The membership's [`STATE_FILES`] as last read.
+    membership: Mutex<[Option<Vec<u8>>; STATE_FILES.len()]>,
+    stop_requested: AtomicBool,
+}
+
+impl Rescue {
+    /// The data must be loaded, and no log may be open yet.
+    pub(in crate::server) fn new(
+        config: &Config,
+        dirs: &Dirs,
+        pipeline: Arc<Pipeline>,
+        snapshotter: Arc<Snapshotter>,
+    ) -> Result<Arc<Rescue>, ServerError> {
+        dirs.sync_parents();
+        snapshotter.files.expect_directories()?;
+        snapshotter.expect_files()?;
+        Ok(Arc::new(Rescue {
+            pipeline,
+            snapshotter,
+            dirs: dirs.clone(),
+            my_id: config.more.my_id.filter(|_| config.is_quorum()),
+            epochs: Mutex::default(),
+            membership: Mutex::default(),
+            stop_requested: AtomicBool::new(false),
+        }))
+    }
+
+    /// Starts the thread that checks the files.
+    pub(in crate::server) fn start(self: &Arc<Self>) -> Result<(), ServerError> {
+        let rescue = self.clone();
+        thread("data-files".into(), move || rescue.watch()).map(drop)
+    }
+
+    /// Stops the server at the operator's request.
+    pub(in crate::server) fn request_stop(&self) {
+        self.stop_requested.store(true, Ordering::Relaxed);
+        self.pipeline.close();
+    }
+
+    fn watch(&self) {
+        let mut repaired: Option<Instant> = None;
+        while !self.pipeline.is_closed() {
+            let may_repair = repaired.is_none_or(|at| at.elapsed() >= REPAIR_INTERVAL)
+                && !self.snapshotter.is_busy()
+                && !matches!(self.pipeline.role(), Role::Looking | Role::Syncing);
+            match self.check() {
+                // `Server::wait` does the rest once the log thread has ended.
+                Some(Loss::Active(_)) => return self.pipeline.close(),
+                Some(Loss::Closed(path)) if may_repair => {
+                    tracing::warn!(
+                        path = %path.display(),
+                        "a file that a restart needs was removed or truncated; writing a new snapshot. Remove old files \
+                         only with autopurge or zkCleanup.sh"
+                    );
+                    self.snapshotter.start();
+                    repaired = Some(Instant::now());
+                }
+                _ => {}
+            }
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+    }
+
+    /// Checks the files, and remembers the epochs and the membership while the directory is still its own.
+    fn check(&self) -> Option<Loss> {
+        let read = |which| store::read_epoch(&RealDisk, &self.dirs, which).ok().flatten();
+        let found = self.my_id.map(|_| EPOCH_FILES.map(read));
+        let membership = STATE_FILES.map(|name| fs::read(self.dirs.snapshots.join(name)).ok());
+        let loss = self.snapshotter.files.check();
+        let is_own = !matches!(loss, Some(Loss::Active(_)));
+        if let Some([accepted, current]) = found {
+            let mut epochs = locked(&self.epochs);
+            // A higher accepted epoch is safe wherever it comes from; a lower one would break a promise to a leader.
+            epochs[0] = epochs[0].max(accepted.unwrap_or(0));
+            epochs[1] = current.filter(|_| is_own).unwrap_or(epochs[1]);
+        }
+        for (kept, read) in locked(&self.membership).iter_mut().zip(membership) {
+            *kept = read.filter(|_| is_own).or(kept.take());
+        }
+        loss
+    }
+
+    /// Saves the state if files are lost. The log thread must have ended. Returns an error if the state could not be
+    /// saved, or if the loss is what stopped the server.
+    pub(in crate::server) fn save_if_lost(&self, lock: FolderLock) -> Result<(), StoreError> {
+        let Some(Loss::Active(path) | Loss::Closed(path)) = self.check() else { return Ok(()) };
+        tracing::error!(
+            path = %path.display(),
+            "a data directory or file was removed, renamed or replaced under the running server; disconnecting clients \
+             and saving the state from memory"
+        );
+        self.pipeline.close();
+        self.apply_logged();
+        let _no_other_snapshot = self.snapshotter.lock();
+        drop(lock);
+        let outcome = match self.save_with_retries() {
+            Ok(_) if self.stop_requested.load(Ordering::Relaxed) => return Ok(()),
+            Ok(snapshot) => {
+                let source = io::Error::other(format!("the state is saved in {}", snapshot.display()));
+                return Err(StoreError::Io { path, doing: USE_LOST_FILE, source });
+            }
+            Err(why) if self.my_id.is_some() => format!("The state is not saved ({why}). {}", store::MEMBER_REMEDY),
+            Err(why) => format!("The state is NOT saved ({why}); restore a backup before you start the server again"),
+        };
+        Err(StoreError::Folder { path, why: format!("removed, renamed or replaced while the server ran. {outcome}") })
+    }
+
+    /// Disconnects clients and peers, and applies every logged transaction, as a restart would: a follower has
+    /// acknowledged them to its leader.
+    fn apply_logged(&self) {
+        self.pipeline.part_from_all();
+        let mut state = self.pipeline.lock();
+        if let Machine::Resting(history) = &mut state.member.machine {
+            history.advance(Zxid(i64::MAX), |_, _| {});
+            let applied = history.applied();
+            self.pipeline.apply(&mut state, applied, &mut Wakes::default());
+        }
+    }
+
+    fn save_with_retries(&self) -> Result<PathBuf, String> {
+        if !self.snapshotter.has_whole_tree() {
+            return Err("this member was not synchronized with a leader".into());
+        }
+        let mut attempts = 0;
+        loop {
+            let error = match self.save() {
+                Ok(snapshot) => return Ok(snapshot),
+                Err(error) => error,
+            };
+            let may_give_up = self.my_id.is_some() || self.stop_requested.load(Ordering::Relaxed);
+            if attempts % ATTEMPTS_PER_MESSAGE == 0 {
+                tracing::error!(
+                    %error,
+                    "cannot save the state yet; retrying. Make {} writable before you stop this process",
+                    self.dirs
+                );
+            }
+            attempts += 1;
+            if may_give_up && attempts >= ATTEMPTS_MAX {
+                return Err(error.to_string());
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Makes the state in memory the only content of the data directories. Returns the snapshot.
+    fn save(&self) -> Result<PathBuf, StoreError> {
+        let dirs = &self.dirs;
+        let created: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| !dir.is_dir()).collect();
+        dirs.open(&RealDisk, true)?;
+        if let Some(permissions) = self.snapshotter.files.directory_permissions() {
+            for dir in created {
+                fs::set_permissions(dir, permissions.clone()).map_err(StoreError::io(dir, "set the permissions"))?;
+            }
+        }
+        // Another server may have started on the new directories.
+        let _lock = FolderLock::take(dirs)?;
+        let staging = dirs.snapshots.join(STAGING);
+        let staged = self.stage(&Dirs { snapshots: staging.clone(), logs: staging.clone() });
+        let installed = staged.and_then(|snapshot| Ok((snapshot, install(&staging, dirs)?)));
+        // What stays behind is not read, and the next attempt removes it.
+        let _ = fs::remove_dir_all(&staging);
+        let (staged, displaced) = installed?;
+        let snapshot = dirs.snapshots.join(staged.file_name().unwrap_or_default());
+        let my_id_file = folder_of(&dirs.snapshots).join("myid");
+        if let Some(id) = self.my_id.filter(|_| !my_id_file.exists()) {
+            let written = store::replace_small(&RealDisk, &my_id_file, format!("{id}\n").as_bytes());
+            written.map_err(StoreError::io(&my_id_file, "write the file"))?;
+        }
+        dirs.sync_parents();
+        // A recursive removal may still be running.
+        std::thread::sleep(CHECK_INTERVAL);
+        fs::metadata(&snapshot).map_err(StoreError::io(&snapshot, "find the saved snapshot"))?;
+        tracing::warn!(
+            snapshot = %snapshot.display(),
+            ?displaced,
+            "the state is saved; any other files of the data directories were moved to the displaced-* subdirectories"
+        );
+        Ok(snapshot)
+    }
+
+    /// Writes the snapshot, and a member's epochs, membership and markers.
+    fn stage(&self, staging: &Dirs) -> Result<PathBuf, StoreError> {
+        let _ = fs::remove_dir_all(&staging.snapshots);
+        staging.open(&RealDisk, true)?;
+        let is_partial = self.pipeline.lock().member.is_partial;
+        let (zxid, snapshot) = self.snapshotter.save_to(staging, is_partial)?;
+        if is_partial {
+            store::begin_copy(&RealDisk, staging, zxid)?;
+        }
+        if self.my_id.is_some() {
+            let [accepted, current] = *locked(&self.epochs);
+            // An epoch may have begun since the files were last read.
+            let current = current.max(i64::from(zxid.epoch()));
+            for (which, epoch) in EPOCH_FILES.into_iter().zip([accepted.max(current), current]) {
+                store::write_epoch(&RealDisk, staging, which, epoch)?;
+            }
+        }
+        for (name, content) in STATE_FILES.iter().zip(locked(&self.membership).iter()) {
+            let (path, Some(content)) = (staging.snapshots.join(name), content) else { continue };
+            store::replace_small(&RealDisk, &path, content).map_err(StoreError::io(&path, "write the file"))?;
+        }
+        Ok(snapshot)
+    }
+}
+
+/// Moves the staged files into the snapshot directory, and all other files into a subdirectory, where no server reads
+/// or purges them: they may have a gap, or belong to another history. Returns those subdirectories.
+fn install(staging: &Path, dirs: &Dirs) -> Result<Vec<PathBuf>, StoreError> {
+    let list = |dir: &Path| RealDisk.list(dir).map_err(StoreError::io(dir, "list the directory"));
+    let rename = |from: PathBuf, to: PathBuf| fs::rename(&from, to).map_err(StoreError::io(&from, "move the file"));
+    let subdirectory = format!("displaced-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ"));
+    let displace = |dir: &Path, name: &str| {
+        let aside = dir.join(&subdirectory);
+        fs::create_dir_all(&aside).map_err(StoreError::io(&aside, "create the directory"))?;
+        rename(dir.join(name), aside.join(name))
+    };
+    // The new files come first, so that a crash never leaves a directory that looks like a new server's.
+    let mut staged = list(staging)?;
+    staged.sort();
+    for name in &staged {
+        if dirs.snapshots.join(name).exists() {
+            displace(&dirs.snapshots, name)?;
+        }
+        rename(staging.join(name), dirs.snapshots.join(name))?;
+    }
+    let mut displaced = Vec::new();
+    for dir in [&dirs.snapshots, &dirs.logs] {
+        let sync = |dir: &Path| RealDisk.sync_dir(dir).map_err(StoreError::io(dir, "fsync the directory"));
+        sync(dir)?;
+        list(dir)?.iter().filter(|name| !staged.contains(name)).try_for_each(|name| displace(dir, name))?;
+        let aside = dir.join(&subdirectory);
+        if aside.is_dir() && !displaced.contains(&aside) {
+            sync(&aside)?;
+            displaced.push(aside);
+        }
+        sync(dir)?;
+    }
+    Ok(displaced)
+}

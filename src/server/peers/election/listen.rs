@@ -1,0 +1,323 @@
+//! The own election addresses: a listener each, on a thread that looks the name up, binds, and takes connections
+//! (`QuorumCnxManager.Listener`). An accepted connection says first whose it is.
+
+use super::super::addresses::{anywhere, bind, look_up};
+use super::super::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
+use super::{HostPort, Shared, bad, bracketed, locked};
+use crate::consensus::quorum::{Greeting, PeerState};
+use crate::os::tls::HANDSHAKE;
+use crate::server::log_limit::LogLimit;
+use crate::server::{ServerError, thread};
+use socket2::SockRef;
+use std::io::{self, Read};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// Attempts at binding unless `electionPortBindRetry` says otherwise.
+pub(super) const BIND_ATTEMPTS: u32 = 3;
+/// The exit code of the original when it cannot listen for other members (`ExitCode.UNABLE_TO_BIND_QUORUM_PORT`).
+const UNABLE_TO_BIND: i32 = 14;
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The listeners of this server.
+#[derive(Default)]
+pub(super) struct Listeners(Mutex<Vec<Arc<One>>>);
+
+/// One of them; its socket once it is bound.
+#[derive(Default)]
+struct One {
+    closed: AtomicBool,
+    socket: Mutex<Option<Arc<TcpListener>>>,
+}
+
+impl Listeners {
+    /// Closes those there are and listens on these addresses.
+    pub fn replace(&self, shared: &Arc<Shared>, own: &[HostPort]) -> Result<(), ServerError> {
+        self.close();
+        let mut addresses = own.to_vec();
+        if shared.options.listen_on_all {
+            addresses.iter_mut().for_each(|(host, _)| host.clear());
+            addresses.sort();
+            addresses.dedup();
+        }
+        let alive = Arc::new(AtomicUsize::new(addresses.len()));
+        for address in addresses {
+            let one = Arc::new(One::default());
+            locked(&self.0).push(one.clone());
+            let (shared, alive) = (shared.clone(), alive.clone());
+            thread("election".into(), move || {
+                let Some(error) = one.run(&shared, &address) else { return };
+                let (address, me) = (bracketed(&address), shared.me);
+                tracing::error!(
+                    address,
+                    %error,
+                    "cannot listen on the election address of server.{me}: check that the address belongs to this host, \
+                     that myid is correct, and that no other process uses the port"
+                );
+                if alive.fetch_sub(1, Ordering::Relaxed) == 1 {
+                    std::process::exit(UNABLE_TO_BIND);
+                }
+            })?;
+        }
+        Ok(())
+    }
+
+    pub fn close(&self) {
+        for one in locked(&self.0).drain(..) {
+            one.closed.store(true, Ordering::Relaxed);
+            if let Some(socket) = &*locked(&one.socket) {
+                // Wakes the thread that accepts.
+                let _ = SockRef::from(&**socket).shutdown(Shutdown::Both);
+            }
+        }
+    }
+}
+
+impl One {
+    fn closed(&self) -> bool {
+        self.closed.load(Ordering::Relaxed)
+    }
+
+    /// Returns why there is no listening, unless it was told to end.
+    fn run(&self, shared: &Arc<Shared>, address: &HostPort) -> Option<io::Error> {
+        let listener = match bind_patiently(address, shared.options.bind_attempts, || self.closed()) {
+            Ok(listener) => listener?,
+            Err(error) => return Some(error),
+        };
+        self.listen(listener);
+        std::thread::scope(|scope| {
+            if is_name(&address.0) {
+                let following = std::thread::Builder::new().spawn_scoped(scope, || self.follow_name(shared, address));
+                drop(following.inspect_err(|error| tracing::warn!(%error, "cannot watch this server's own host name")));
+            }
+            self.accept(shared);
+        });
+        None
+    }
+
+    /// Replaces the socket, and wakes the thread that accepts on the previous one.
+    fn listen(&self, listener: TcpListener) {
+        if let Some(previous) = locked(&self.socket).replace(Arc::new(listener)) {
+            let _ = SockRef::from(&*previous).shutdown(Shutdown::Both);
+        }
+    }
+
+    fn accept(&self, shared: &Arc<Shared>) {
+        let current = || locked(&self.socket).clone().filter(|_| !self.closed());
+        while let Some(listener) = current() {
+            match listener.accept() {
+                _ if self.closed() => return,
+                Ok((socket, from)) if shared.strangers.may_keep(&socket) => shared.welcome(socket, from),
+                Ok(_) => {}
+                Err(_) => std::thread::sleep(Duration::from_millis(100)),
+            }
+        }
+    }
+
+    /// A stale name can point to an address that this host still has. While the server is LOOKING, this moves the listener
+    /// to where the other members now dial it.
+    fn follow_name(&self, shared: &Shared, (host, port): &HostPort) {
+        while !self.closed() {
+            std::thread::sleep(PAUSE);
+            if locked(&shared.core).state() != PeerState::Looking {
+                continue;
+            }
+            let bound = locked(&self.socket).as_ref().and_then(|socket| socket.local_addr().ok());
+            let found = look_up(host, *port);
+            if bound.is_some_and(|bound| !bound.ip().is_unspecified() && !found.contains(&bound))
+                && !self.closed()
+                && let Some(listener) = found.iter().find_map(|address| bind(*address).ok())
+            {
+                tracing::info!(host, addresses = ?found, "this server's own host name has a new address; listening there");
+                self.listen(listener);
+            }
+        }
+    }
+}
+
+/// Binds, with so many attempts a second apart; 0 never gives up. A name that does not resolve yet costs none, nor for a
+/// while does one that resolves to another host. `None` when it was told to end.
+fn bind_patiently(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) -> io::Result<Option<TcpListener>> {
+    let (host, port) = address;
+    let mut failed = 0;
+    let (began, warnings) = (Instant::now(), LogLimit::<&str>::default());
+    while !closed() {
+        let found = match host.as_str() {
+            "" => anywhere(*port).to_vec(),
+            host => look_up(host, *port),
+        };
+        let mut outcome = Err(io::ErrorKind::NotFound.into());
+        for candidate in &found {
+            outcome = bind(*candidate);
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        match outcome {
+            Ok(listener) => return Ok(Some(listener)),
+            Err(_) if found.is_empty() => {
+                if warnings.allows("unknown") {
+                    tracing::warn!(host, "cannot resolve this server's own host name; retrying");
+                }
+            }
+            Err(error) if is_foreign(&error) && is_name(host) && began.elapsed() < STALE_NAME_TIMEOUT => {
+                if warnings.allows("stale") {
+                    warn_stale(host, found[0].ip());
+                }
+            }
+            Err(error) => {
+                failed += 1;
+                if failed == attempts {
+                    return Err(error);
+                }
+                if warnings.allows("failed") {
+                    tracing::warn!(address = bracketed(address), %error, "cannot listen on the election port; retrying");
+                }
+            }
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Ok(None)
+}
+
+impl Shared {
+    /// Hears out a connection on a thread of its own.
+    fn welcome(self: &Arc<Self>, socket: TcpStream, from: SocketAddr) {
+        let shared = self.clone();
+        let greeted = thread("election-peer".into(), move || {
+            if let Err(error) = shared.greeted(socket, from) {
+                if error.kind() == io::ErrorKind::InvalidData && shared.strangers.may_remark(Some(from.ip())) {
+                    tracing::warn!(%from, %error, "closing a connection on the election port: invalid handshake");
+                } else {
+                    tracing::debug!(%from, %error, "a connection on the election port was closed");
+                }
+            }
+        });
+        if let Err(error) = greeted {
+            tracing::debug!(%error, "cannot start a thread for a connection on the election port");
+        }
+    }
+
+    /// Where members are, as the configuration says.
+    fn names(&self) -> Vec<String> {
+        locked(&self.book).0.values().flatten().map(|(host, _)| host.clone()).collect()
+    }
+
+    /// Somebody dialled. The larger id keeps the connection it dialled; to a smaller one this server dials back.
+    fn greeted(self: &Arc<Self>, socket: TcpStream, from: SocketAddr) -> io::Result<()> {
+        self.prepare(&socket, None)?;
+        let wire = Arc::new(socket.try_clone()?);
+        let place = self.strangers.admit(wire.clone())?;
+        let names = self.names();
+        let mut socket = self.credentials.accepted(socket, &names, self.options.handshake)?;
+        let greeting = read_greeting(&mut socket, self.options.handshake)?;
+        self.credentials.judge(&socket, &names, self.options.handshake)?;
+        drop(place);
+        let broken = |error: crate::wire::jute::DecodeError| bad(error.to_string());
+        let addresses = greeting.dialable().map_err(broken)?;
+        let peer = greeting.server;
+        if peer == self.me {
+            if self.strangers.may_remark(Some(from.ip())) {
+                tracing::error!(
+                    %from,
+                    addresses = greeting.addresses.join("|"),
+                    "refusing a peer that says it is server {peer}, which is this server's id: one of the two has a \
+                     wrong myid, or a server line lists this server's address under another id"
+                );
+            }
+            return Ok(());
+        }
+        // An observer without an id of its own (`QuorumPeer.OBSERVER_ID`) cannot be dialled; so says the original, too.
+        if !(0..i64::MAX).contains(&peer) {
+            return Err(bad(format!("invalid server id {peer}; give that server a myid file")));
+        }
+        if self.peers.dialled_from(peer, from.ip()) {
+            tracing::error!(
+                peer,
+                %from,
+                "this server id connects from alternating addresses; check whether two servers have the same myid"
+            );
+        }
+        if peer < self.me {
+            self.peers.drop_old(peer);
+            drop((socket, wire));
+            self.dial_back(peer, addresses);
+            return Ok(());
+        }
+        self.prepare(&wire, Some(peer))?;
+        socket.set_read_timeout(None)?;
+        drop(wire);
+        if let Some(conversation) = self.join(peer, socket) {
+            conversation.hear();
+        }
+        Ok(())
+    }
+}
+
+/// Reads a greeting, which must be whole in so much time, however slowly it comes.
+fn read_greeting(socket: &mut TcpStream, patience: Duration) -> io::Result<Greeting> {
+    let broken = |error: crate::wire::jute::DecodeError| bad(error.to_string());
+    let deadline = Instant::now() + patience;
+    let mut bytes = Vec::new();
+    loop {
+        let wanted = Greeting::wanted(&bytes).map_err(broken)?;
+        if wanted == 0 {
+            return Greeting::decode(&bytes).map_err(broken);
+        }
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        socket.set_read_timeout(Some(left))?;
+        let start = bytes.len();
+        bytes.resize(start + wanted, 0);
+        let read = socket.read(&mut bytes[start..])?;
+        bytes.truncate(start + read);
+        if read == 0 {
+            // Who says nothing at all asks whether the port is open.
+            return Err(if start == 0 {
+                io::ErrorKind::UnexpectedEof.into()
+            } else {
+                bad("the connection was closed during the handshake")
+            });
+        }
+        if bytes[0] == HANDSHAKE {
+            return Err(bad("the peer uses TLS, but sslQuorum is false on this server"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_that_others_have_is_asked_for_as_often_as_told() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = ("127.0.0.1".to_owned(), taken.local_addr().unwrap().port());
+        let error = bind_patiently(&address, 1, || false).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
+        let held = std::thread::spawn({
+            let address = address.clone();
+            move || bind_patiently(&address, 0, || false)
+        });
+        drop(taken);
+        assert_eq!(held.join().unwrap().unwrap().unwrap().local_addr().unwrap().port(), address.1);
+    }
+
+    #[test]
+    fn a_name_that_nobody_knows_costs_no_attempt() {
+        let asked = AtomicUsize::new(0);
+        let closed = || asked.fetch_add(1, Ordering::Relaxed) == 2;
+        assert!(bind_patiently(&("no-such-host.invalid".into(), 1), 1, closed).unwrap().is_none());
+    }
+
+    #[test]
+    fn all_interfaces_of_both_kinds_are_listened_on() {
+        let listener = bind_patiently(&(String::new(), 0), 1, || false).unwrap().unwrap();
+        let port = listener.local_addr().unwrap().port();
+        TcpStream::connect(("127.0.0.1", port)).unwrap();
+    }
+}

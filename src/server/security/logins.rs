@@ -1,0 +1,198 @@
+//! The logins of SASL, from the JAAS file that the original reads them from (`java.security.auth.login.config`): passwords or
+//! Kerberos.
+
+use super::kerberos::{self, Tickets};
+use crate::config::{Config, LoginModule, Secret, jaas};
+use crate::policy::auth::kerberos::Surroundings;
+use crate::policy::auth::sasl::{Logins, Mechanism};
+use crate::server::ServerError;
+use crate::telemetry::admin::environment::{Environment, NOTHING};
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The module that has names and passwords as options.
+const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+/// The one that has a keytab.
+const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
+/// What the option of a user begins with.
+const USER: &str = "user_";
+
+/// Names and passwords of a section, as `user_name="password"`.
+fn users(modules: Vec<LoginModule>) -> HashMap<String, String> {
+    let options = modules.into_iter().flat_map(|module| module.options);
+    options.filter_map(|(name, password)| Some((name.strip_prefix(USER)?.to_owned(), password))).collect()
+}
+
+/// Which members may come (`quorum.auth.server.saslLoginContext`).
+pub enum Admission {
+    /// Those with these names and passwords.
+    Passwords(HashMap<String, String>),
+    /// Those with a ticket for this server, whose names are of a host of the ensemble.
+    Tickets(Box<dyn Surroundings>),
+}
+
+/// Who this member is to others (`quorum.auth.learner.saslLoginContext`).
+pub enum Identity {
+    /// A name and its password.
+    Password(String, String),
+    /// A principal.
+    Tickets(Box<Tickets>),
+}
+
+/// The logins of members.
+pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), ServerError> {
+    let modules_of = |name: &String| {
+        section(config, name)?.ok_or_else(|| {
+            ServerError::Unsupported(format!(
+                "quorum.auth.enableSasl needs a section {name} in the JAAS file (-Djava.security.auth.login.config)"
+            ))
+        })
+    };
+    let modules = modules_of(&config.quorum_auth_server_login_context)?;
+    let admission = match with_keytab(&modules) {
+        Some(module) => Admission::Tickets(kerberos::of_members(config, module)?),
+        None => Admission::Passwords(users(modules)),
+    };
+    let modules = modules_of(&config.quorum_auth_learner_login_context)?;
+    let identity = match with_keytab(&modules) {
+        // It needs no KDC, then.
+        Some(_) if !config.quorum_auth_learner_require_sasl => None,
+        Some(module) => Some(Identity::Tickets(Tickets::new(config, module)?.into())),
+        None => modules.iter().find_map(|module| {
+            Some(Identity::Password(module.options.get("username")?.clone(), module.options.get("password")?.clone()))
+        }),
+    };
+    Ok((admission, identity))
+}
+
+fn with_keytab(modules: &[LoginModule]) -> Option<&LoginModule> {
+    modules.iter().find(|module| module.class == KERBEROS)
+}
+
+/// The JAAS file. As in Java, a second `=` in front of it means this file alone, and it may be a URL.
+fn file(config: &Config) -> Option<PathBuf> {
+    let written = config.jaas_config_file.as_ref()?.to_string_lossy();
+    let place = written.strip_prefix('=').unwrap_or(&written);
+    let path = place.strip_prefix("file:").map(|path| path.strip_prefix("//").unwrap_or(path));
+    Some(path.unwrap_or(place).into())
+}
+
+/// The modules of a section; `None` without a file, or without the section in it.
+fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, ServerError> {
+    let Some(file) = file(config) else { return Ok(None) };
+    let flawed = |why: String| ServerError::Unsupported(format!("the JAAS file {}: {why}", file.display()));
+    let text = std::fs::read_to_string(&file).map_err(|error| flawed(error.to_string()))?;
+    let mut sections = jaas::parse(&text).map_err(|line| {
+        flawed(format!("syntax error in the section that begins on line {line}; expected `Name {{ Module required name=\"value\"; }};`"))
+    })?;
+    let Some(mut modules) = sections.remove(name) else { return Ok(None) };
+    // What a JVM knows by itself: user.home, java.io.tmpdir and so on.
+    let machine = Environment::of_this_process().entries;
+    let known_by_itself = |name: &str| machine.iter().find(|(key, value)| *key == name && value != NOTHING);
+    let property = |name: &str| {
+        let given = config.more.system.get(name).map(Secret::expose);
+        given.or_else(|| known_by_itself(name).map(|(_, value)| value.as_str()))
+    };
+    for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
+        *value = jaas::expand(value, property).map_err(|named| {
+            flawed(format!("cannot expand {named}: the system property is empty or not set (-Dname=value)"))
+        })?;
+    }
+    match modules.iter().find(|module| ![DIGEST, KERBEROS].contains(&module.class.as_str())) {
+        Some(other) => Err(flawed(format!(
+            "the section {name} uses the unsupported login module {}; use {DIGEST} or {KERBEROS}",
+            other.class
+        ))),
+        None => Ok(Some(modules)),
+    }
+}
+
+/// Who may log in as a client; `None` when nobody has to.
+pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
+    let Some(modules) = section(config, &config.sasl_server_config)? else {
+        if let Some(file) = file(config) {
+            tracing::warn!(
+                ?file,
+                section = config.sasl_server_config,
+                "SASL authentication of clients is disabled: the JAAS file has no such section"
+            );
+        }
+        return Ok(None);
+    };
+    let tolerant = config.allow_sasl_failed_clients;
+    if let Some(module) = with_keytab(&modules) {
+        return Ok(Some(Arc::new(Logins::new(kerberos::mechanism(config, module)?, tolerant))));
+    }
+    let mut users = users(modules);
+    // As in the original, who is no user of the section has no password to replace.
+    if let (Some(password), Some(own)) = (&config.sasl_super_password, users.get_mut("super")) {
+        password.expose().clone_into(own);
+    }
+    tracing::info!(users = users.len(), "SASL DIGEST-MD5 authentication is enabled");
+    Ok(Some(Arc::new(Logins::new(Mechanism::Passwords { users, seed: rand::random() }, tolerant))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::SystemProperties;
+
+    fn logins(text: &str, more: &str) -> Result<Option<Arc<Logins>>, String> {
+        logins_at("", text, more)
+    }
+
+    fn logins_at(prefix: &str, text: &str, more: &str) -> Result<Option<Arc<Logins>>, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), text).unwrap();
+        let text = format!("dataDir=/d\nclientPort=1\n{more}");
+        let mut config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
+        config.jaas_config_file = Some(format!("{prefix}{}", file.path().display()).into());
+        of_clients(&config).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn users_are_those_of_the_section() {
+        let digest = format!("{DIGEST} required user_bob=\"b\" other=\"c\";");
+        let found = logins(&format!("Server {{ {digest} }};"), "").unwrap().unwrap();
+        assert!(format!("{found:?}").contains("users: Some(1)"));
+        let found = logins(&format!("Server {{ {digest} }};"), "SASLAuthenticationProvider.superPassword=s").unwrap();
+        assert!(format!("{found:?}").contains("users: Some(1)"), "a password makes no user");
+        assert!(logins("", "").unwrap().is_none(), "no section, no SASL");
+        assert!(logins(&format!("Zk {{ {digest} }};"), "sasl.serverconfig=Zk").unwrap().is_some());
+    }
+
+    #[test]
+    fn a_password_may_be_a_system_property_and_is_never_its_name() {
+        let text = format!("Server {{ {DIGEST} required user_bob=\"${{bob.password}}\"; }};");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), text).unwrap();
+        let place = file.path().to_str().unwrap();
+        let users_with = |more: &[(&str, &str)]| {
+            let system = [("java.security.auth.login.config", place)].into_iter().chain(more.iter().copied());
+            let config = Config::embedded(&SystemProperties::of(system)).unwrap();
+            section(&config, "Server").map(|modules| users(modules.unwrap())["bob"].clone())
+        };
+        assert_eq!(users_with(&[("bob.password", "hush")]).unwrap(), "hush");
+        assert!(users_with(&[]).unwrap_err().to_string().contains("${bob.password}"));
+    }
+
+    #[test]
+    fn the_file_is_named_as_java_lets_it_be_named() {
+        let text = format!("Server {{ {DIGEST} required user_bob=\"b\"; }};");
+        for prefix in ["", "=", "file:", "file://", "=file:"] {
+            assert!(logins_at(prefix, &text, "").unwrap().is_some(), "{prefix}");
+        }
+    }
+
+    #[test]
+    fn what_would_let_nobody_in_is_refused_at_the_start() {
+        let kerberos = |more: &str| logins(&format!("Server {{ {KERBEROS} required keyTab=\"/none\" {more}; }};"), "");
+        assert!(kerberos("principal=\"zookeeper/h@A.COM\"").unwrap_err().contains("/none"));
+        for anybody in ["", "principal=\"*\""] {
+            assert!(kerberos(anybody).unwrap_err().contains("must name the service"));
+        }
+        assert!(logins("Server { com.acme.Login required; };", "").unwrap_err().contains("com.acme.Login"));
+        assert!(logins("Server {", "").unwrap_err().contains("line 1"));
+    }
+}

@@ -1,0 +1,154 @@
+//! Changes that have a zxid and are not applied yet: an overlay over the tree, so that a pipelined request is judged by
+//! the state it will meet (`outstandingChanges` of the original).
+
+use crate::policy::auth::IndexedAcl;
+use crate::state::tree::{AclId, Tree};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::records::StatPersisted;
+use crate::wire::proto::session::SessionId;
+use hashbrown::HashMap;
+use hashbrown::hash_map::{Entry, EntryRef};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// The access list of a node that may not be in the tree yet.
+#[derive(Debug, Clone)]
+pub(super) enum AclOf {
+    Stored(AclId),
+    Pending(IndexedAcl),
+}
+
+/// What prepare needs to know of a node.
+#[derive(Debug, Clone)]
+pub(super) struct NodeView {
+    pub stat: StatPersisted,
+    pub children: i64,
+    pub acl: AclOf,
+    pub content_crc: u32,
+    pub data_len: usize,
+}
+
+#[derive(Debug, Clone)]
+struct Record {
+    zxid: Zxid,
+    /// `None` once deleted.
+    node: Option<NodeView>,
+}
+
+#[derive(Debug)]
+struct Change {
+    zxid: Zxid,
+    path: Arc<str>,
+    /// Who owns the node behind it; 0 for nobody.
+    owner: SessionId,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Outstanding {
+    by_path: HashMap<Arc<str>, Record>,
+    in_order: VecDeque<Change>,
+    /// Paths of changes behind which a session owns the node, in their order.
+    by_owner: HashMap<SessionId, VecDeque<Arc<str>>>,
+    /// What a multi overwrote, to be put back when it fails.
+    undo: Option<Vec<(Arc<str>, Option<Record>)>>,
+    /// Changes put in and, once applied, taken out, since the start.
+    pub(super) queued: u64,
+    pub(super) removed: u64,
+}
+
+impl Outstanding {
+    /// The node as it will be once everything in flight is applied.
+    pub(super) fn node(&self, tree: &Tree, path: &str) -> Option<NodeView> {
+        let path = if path == "/" { "" } else { path };
+        if !self.by_path.is_empty()
+            && let Some(record) = self.by_path.get(path)
+        {
+            return record.node.clone();
+        }
+        tree.get(path).map(|node| NodeView {
+            stat: node.stat,
+            children: node.children().len() as i64,
+            acl: AclOf::Stored(node.acl()),
+            content_crc: tree.content_crc(node),
+            data_len: node.data_len(),
+        })
+    }
+
+    pub(super) fn put(&mut self, zxid: Zxid, path: &str, node: Option<NodeView>) {
+        let path = if path == "/" { "" } else { path };
+        let owner = node.as_ref().map_or(0, |node| node.stat.ephemeral_owner);
+        let record = Record { zxid, node };
+        let (path, before) = match self.by_path.entry_ref(path) {
+            EntryRef::Occupied(mut entry) => {
+                let before = entry.insert(record);
+                (entry.key().clone(), Some(before))
+            }
+            EntryRef::Vacant(entry) => (entry.insert_entry(record).key().clone(), None),
+        };
+        if let Some(undo) = &mut self.undo {
+            undo.push((path.clone(), before));
+        }
+        if owner != 0 {
+            self.by_owner.entry(owner).or_default().push_back(path.clone());
+        }
+        self.in_order.push_back(Change { zxid, path, owner });
+        self.queued += 1;
+    }
+
+    /// From here on changes can be taken back.
+    pub(super) fn begin(&mut self) {
+        self.undo = Some(Vec::new());
+    }
+
+    /// The changes since `begin` stand.
+    pub(super) fn keep(&mut self) {
+        self.undo = None;
+    }
+
+    /// The changes since `begin` never were.
+    pub(super) fn take_back(&mut self) {
+        for (path, before) in self.undo.take().unwrap_or_default().into_iter().rev() {
+            if let Some(change) = self.in_order.pop_back() {
+                self.disown(change.owner, VecDeque::pop_back);
+            }
+            match before {
+                Some(record) => drop(self.by_path.insert(path, record)),
+                None => drop(self.by_path.remove(&path)),
+            }
+        }
+    }
+
+    pub(super) fn applied(&mut self, zxid: Zxid) {
+        while let Some(change) = self.in_order.pop_front_if(|change| change.zxid <= zxid) {
+            self.removed += 1;
+            self.disown(change.owner, VecDeque::pop_front);
+            if let Entry::Occupied(entry) = self.by_path.entry(change.path)
+                && entry.get().zxid <= zxid
+            {
+                entry.remove();
+            }
+        }
+    }
+
+    /// The oldest or the newest change of an owner's nodes is forgotten.
+    fn disown(&mut self, owner: SessionId, pop: fn(&mut VecDeque<Arc<str>>) -> Option<Arc<str>>) {
+        if let Entry::Occupied(mut paths) = self.by_owner.entry(owner) {
+            pop(paths.get_mut());
+            if paths.get().is_empty() {
+                paths.remove();
+            }
+        }
+    }
+
+    /// Paths of the nodes that a session will own once everything in flight is applied.
+    pub(super) fn ephemerals(&self, tree: &Tree, session: SessionId) -> BTreeSet<String> {
+        let in_tree = tree.ephemerals(session).map(|id| tree.path(id));
+        let in_flight = self.by_owner.get(&session).into_iter().flatten().map(|path| path.to_string());
+        // Deleted, or deleted and made anew by somebody else: not this session's any more.
+        let stays = |path: &String| match self.by_path.get(path.as_str()) {
+            Some(record) => record.node.as_ref().is_some_and(|node| node.stat.ephemeral_owner == session),
+            None => true,
+        };
+        in_tree.chain(in_flight).filter(stays).collect()
+    }
+}

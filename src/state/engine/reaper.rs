@@ -1,0 +1,77 @@
+//! Which containers and TTL nodes have outlived their purpose (`org.apache.zookeeper.server.ContainerManager`). The
+//! deletions go through prepare like any other write, where they are judged again.
+
+use crate::state::tree::{NodeId, Owner, Tree};
+
+/// What the operator decides about the reaper.
+#[derive(Debug, Clone, Copy)]
+pub struct ReaperRules {
+    /// How often to look, ms.
+    pub interval_ms: u64,
+    /// At most so many deletions a minute.
+    pub max_per_minute: u32,
+    /// A container that never had a child goes after so many ms; 0 for never.
+    pub never_used_ms: i64,
+}
+
+/// Looks at the tree, in several visits: a writer waits for each.
+#[derive(Debug)]
+pub struct Reaper;
+
+impl Reaper {
+    /// Nodes that one visit judges.
+    pub const VISIT: usize = 4_096;
+
+    /// All that are to be judged.
+    pub fn candidates(tree: &Tree) -> Vec<NodeId> {
+        tree.containers().chain(tree.ttls()).collect()
+    }
+
+    /// Paths to delete of some candidates, by the wall clock `now_ms`. The tree may be another one by now.
+    pub fn due(tree: &Tree, rules: &ReaperRules, candidates: &[NodeId], now_ms: i64) -> Vec<String> {
+        let there = candidates.iter().copied().filter(|id| tree.may_be_reaped(*id));
+        there.filter(|id| is_due(tree, rules, *id, now_ms)).map(|id| tree.path(id)).collect()
+    }
+
+    /// Whether one of them still is: its turn may come much later.
+    pub fn is_due(tree: &Tree, rules: &ReaperRules, path: &str, now_ms: i64) -> bool {
+        tree.find(path).is_some_and(|id| is_due(tree, rules, id, now_ms))
+    }
+}
+
+fn is_due(tree: &Tree, rules: &ReaperRules, id: NodeId, now_ms: i64) -> bool {
+    let node = tree.node(id);
+    let since_ms = now_ms - node.stat.mtime;
+    node.children().is_empty()
+        && match tree.rules().owner(node.stat.ephemeral_owner) {
+            Owner::Container => node.stat.cversion > 0 || rules.never_used_ms != 0 && since_ms > rules.never_used_ms,
+            Owner::Ttl(ttl_ms) => since_ms > ttl_ms,
+            _ => false,
+        }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tree::OwnerRules;
+    use crate::wire::proto::OpCode;
+    use crate::wire::proto::acl::Acl;
+    use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
+
+    #[test]
+    fn another_tree_may_come_between_two_visits() {
+        let rules = OwnerRules { extended_types: true, emulate_353: false };
+        let mut tree = Tree::new(rules, true);
+        let header = TxnHeader { client_id: 7, cxid: 1, zxid: 1, time_ms: 1, op: OpCode::CREATE_TTL.0 };
+        let (path, acl) = (Some("/a".into()), Some(Acl::open_unsafe()));
+        let txn = CreateTxn { path, data: None, acl, kind: CreateKind::Ttl(10), parent_cversion: 1 };
+        tree.apply(&header, &Txn::Create(txn), None);
+        let candidates = Reaper::candidates(&tree);
+        let due = |tree: &Tree, now_ms| {
+            let rules = ReaperRules { interval_ms: 1, max_per_minute: 1, never_used_ms: 0 };
+            Reaper::due(tree, &rules, &candidates, now_ms)
+        };
+        assert_eq!((due(&tree, 11), due(&tree, 12)), (vec![], vec!["/a".to_owned()]));
+        assert!(due(&Tree::new(rules, true), 12).is_empty(), "a leader's copy");
+    }
+}

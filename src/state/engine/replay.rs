@@ -1,0 +1,146 @@
+//! The tree's side of recovery: what `crate::store` reads is filled in here.
+
+mod divergence;
+#[cfg(test)]
+mod tests;
+
+use crate::state::tree::Tree;
+use crate::store::{NodeRefused, Restore, SnapshotNode};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
+use divergence::Divergence;
+
+/// A tree being restored, and how well its digests agree with those of the files.
+#[derive(Debug)]
+pub struct Replay {
+    /// The tree.
+    pub tree: Tree,
+    /// The digest that the snapshot names, and after which transaction it holds; compared once when replay gets there.
+    expected: Option<(Zxid, u64)>,
+    /// The snapshot is known to contain changes up to this transaction: before it, a mismatch says nothing.
+    fuzzy_until: Zxid,
+    /// Whether the fuzzy range is known to be over. If the snapshot has no digest, the first match shows that.
+    exact: bool,
+    divergence: Divergence,
+    /// Transactions after which the digest was another than the log says.
+    pub digest_mismatches: u64,
+    /// The first of them.
+    pub first_mismatch: Option<Zxid>,
+    /// Transactions replayed.
+    pub replayed: u64,
+    /// The last transaction after which the digest was compared, or which changed nothing behind such a one.
+    pub compared: Option<Zxid>,
+}
+
+impl Replay {
+    /// Into this tree, which is emptied first.
+    pub fn new(tree: Tree) -> Self {
+        Replay {
+            tree,
+            expected: None,
+            fuzzy_until: Zxid::ZERO,
+            exact: false,
+            divergence: Divergence::default(),
+            digest_mismatches: 0,
+            first_mismatch: None,
+            replayed: 0,
+            compared: None,
+        }
+    }
+
+    /// The transaction from which on the tree is not the one that the log was written for: transactions are missing or were changed,
+    /// or the snapshot belongs to another history. `None` if the digests agree in the end, or differ for a harmless reason.
+    ///
+    /// Says nothing about a snapshot from a SNAP sync that was interrupted ([`crate::store::is_incomplete`]).
+    pub(crate) fn diverged_at(&self) -> Option<Zxid> {
+        self.divergence.since()
+    }
+
+    fn compare(&mut self, zxid: Zxid, digest: u64) {
+        self.compared = Some(zxid);
+        if self.tree.digest() != digest {
+            self.digest_mismatches += 1;
+            self.first_mismatch.get_or_insert(zxid);
+        }
+    }
+}
+
+impl Restore for Replay {
+    fn clear(&mut self) {
+        self.tree.restore_empty();
+        (self.expected, self.fuzzy_until, self.exact) = (None, Zxid::ZERO, false);
+        (self.digest_mismatches, self.first_mismatch, self.replayed, self.compared) = (0, None, 0, None);
+        self.divergence = Divergence::default();
+    }
+
+    fn session(&mut self, id: i64, timeout_ms: i32) {
+        self.tree.restore_session(id, timeout_ms);
+    }
+
+    fn acl(&mut self, key: i64, acl: Vec<Acl>) {
+        self.tree.restore_acl(key, &acl);
+    }
+
+    fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
+        self.divergence.node(node.path, &node.stat);
+        // The mzxid of the configuration is its version, not a transaction of this log.
+        if node.path != crate::wire::proto::path::CONFIG {
+            self.fuzzy_until = self.fuzzy_until.max(Zxid(node.stat.mzxid.max(node.stat.pzxid)));
+        }
+        self.tree
+            .restore_node(node.path, node.data, node.acl_key, node.stat)
+            .map_err(|error| NodeRefused(error.to_string()))
+    }
+
+    fn snapshot_done(&mut self, zxid: Zxid, digest: Option<(Zxid, TxnDigest)>, last_zxid: Option<Zxid>) {
+        self.fuzzy_until = self.fuzzy_until.max(last_zxid.unwrap_or_default());
+        self.tree.restore_snapshot_done(zxid);
+        self.expected = digest
+            .filter(|(at, digest)| *at >= zxid && at.0 > 0 && digest.version == DIGEST_VERSION)
+            .map(|(at, digest)| (at, digest.tree_digest as u64));
+        if let Some((at, digest)) = self.expected.take_if(|(at, _)| *at == zxid)
+            && self.tree.digest_enabled()
+        {
+            self.exact = true;
+            self.compare(at, digest);
+        }
+    }
+
+    fn replay(&mut self, record: &TxnRecord<'_>, _body: &[u8]) {
+        let before = self.tree.zxid();
+        self.tree.apply(&record.header, &record.txn, None);
+        self.replayed += 1;
+        // Failed requests are logged without a digest.
+        if matches!(record.txn, Txn::Error { .. }) && self.compared == Some(before) {
+            self.compared = Some(record.header.zxid());
+        }
+        if !self.tree.digest_enabled() {
+            return;
+        }
+        self.divergence.transaction(&record.txn);
+        let zxid = record.header.zxid();
+        if self.expected.is_some_and(|(at, _)| zxid < at) {
+            return;
+        }
+        let of_snapshot = self.expected.take();
+        let logged = record.digest.filter(|digest| digest.version == DIGEST_VERSION);
+        let logged = logged.map(|digest| digest.tree_digest as u64);
+        if of_snapshot.is_some() {
+            self.exact = true;
+        } else if !self.exact && logged == Some(self.tree.digest()) {
+            // The mismatches so far came from the fuzzy range.
+            (self.exact, self.digest_mismatches, self.first_mismatch) = (true, 0, None);
+        }
+        let is_past_fuzzy_range = zxid >= self.fuzzy_until;
+        if let Some(digest) = of_snapshot.filter(|(at, _)| *at == zxid).map(|(_, digest)| digest).or(logged)
+            && (self.exact || is_past_fuzzy_range)
+        {
+            self.compare(zxid, digest);
+        }
+        // A Java server reads the digest for a snapshot while transactions are applied: only the log's digest is evidence.
+        if let Some(logged) = logged.filter(|_| is_past_fuzzy_range) {
+            self.divergence.compare(zxid, logged, &self.tree);
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Interned access lists: each distinct list is stored once and counted. An id is not used again before all others had their
+//! turn, so a snapshot in progress can name them while the tree changes.
+
+use crate::policy::auth::IndexedAcl;
+use crate::wire::proto::acl::Acl;
+use hashbrown::HashMap;
+use std::sync::Arc;
+
+/// An interned list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct AclId(pub(super) u32);
+
+impl AclId {
+    /// No list at all: open to everybody. Snapshots write it as -1; nodes that the server makes itself have it.
+    pub const OPEN: AclId = AclId(0);
+    /// A snapshot named a list that it did not hold and the log did not repair: nobody but a super user may touch it.
+    pub const UNRESOLVED: AclId = AclId(u32::MAX);
+
+    /// The key in a snapshot.
+    pub fn key(self) -> i64 {
+        match self {
+            AclId::OPEN => -1,
+            id => i64::from(id.0),
+        }
+    }
+}
+
+/// A shared access list.
+pub type AclList = Arc<[Acl]>;
+
+#[derive(Debug)]
+struct Entry {
+    acl: IndexedAcl,
+    nodes: u32,
+    /// Union of the permissions of `world:anyone`: most checks end here.
+    world: i32,
+}
+
+/// All lists in use.
+#[derive(Debug)]
+pub(super) struct AclTable {
+    lists: HashMap<AclId, Entry>,
+    ids: HashMap<AclList, AclId>,
+    /// By the address of the list, for a caller that has the list and not its id.
+    by_address: HashMap<usize, AclId>,
+    last: u32,
+    /// Stands for a list that is lost. It is not empty, since an empty list is open to all.
+    lost: IndexedAcl,
+}
+
+impl AclTable {
+    pub(super) fn new() -> Self {
+        let lost = IndexedAcl::new([Acl::new(0, "world", "anyone")].into());
+        AclTable { lists: HashMap::new(), ids: HashMap::new(), by_address: HashMap::new(), last: 0, lost }
+    }
+
+    /// The id of a list, for one more node.
+    pub(super) fn intern(&mut self, list: &[Acl]) -> AclId {
+        let id = self.id_of(list);
+        self.add_node(id);
+        id
+    }
+
+    /// The id of a list that no node may have yet (a snapshot's table comes before its nodes).
+    pub(super) fn id_of(&mut self, list: &[Acl]) -> AclId {
+        if let Some(id) = self.ids.get(list) {
+            return *id;
+        }
+        let id = self.next_id();
+        let world = list.iter().filter(|acl| is_world_anyone(acl)).fold(0, |perms, acl| perms | acl.perms);
+        let list: AclList = list.into();
+        self.ids.insert(list.clone(), id);
+        self.by_address.insert(list.as_ptr() as usize, id);
+        self.lists.insert(id, Entry { acl: IndexedAcl::new(list), nodes: 0, world });
+        id
+    }
+
+    /// Each list that is new takes one, though the same list was there before: a busy server comes to the end of them.
+    fn next_id(&mut self) -> AclId {
+        loop {
+            self.last = self.last.wrapping_add(1);
+            let id = AclId(self.last);
+            if !matches!(id, AclId::OPEN | AclId::UNRESOLVED) && !self.lists.contains_key(&id) {
+                return id;
+            }
+        }
+    }
+
+    pub(super) fn add_node(&mut self, id: AclId) {
+        if let Some(entry) = self.lists.get_mut(&id) {
+            entry.nodes += 1;
+        }
+    }
+
+    pub(super) fn drop_node(&mut self, id: AclId) {
+        let Some(entry) = self.lists.get_mut(&id) else { return };
+        entry.nodes -= 1;
+        if entry.nodes == 0 {
+            let entry = self.lists.remove(&id).expect("just found");
+            self.ids.remove(entry.acl.list());
+            self.by_address.remove(&(entry.acl.list().as_ptr() as usize));
+        }
+    }
+
+    /// One node less, whose list stays until [`AclTable::purge_unused`].
+    pub(super) fn remove_node(&mut self, id: AclId) {
+        if let Some(entry) = self.lists.get_mut(&id) {
+            entry.nodes -= 1;
+        }
+    }
+
+    /// Forgets lists that no node has.
+    pub(super) fn purge_unused(&mut self) {
+        let AclTable { lists, ids, by_address, .. } = self;
+        lists.retain(|_, entry| {
+            if entry.nodes == 0 {
+                ids.remove(entry.acl.list());
+                by_address.remove(&(entry.acl.list().as_ptr() as usize));
+            }
+            entry.nodes > 0
+        });
+    }
+
+    pub(super) fn list(&self, id: AclId) -> Option<&AclList> {
+        self.indexed(id).map(IndexedAcl::list)
+    }
+
+    pub(super) fn find(&self, list: &AclList) -> Option<&IndexedAcl> {
+        self.indexed(*self.by_address.get(&(list.as_ptr() as usize))?)
+    }
+
+    pub(super) fn indexed(&self, id: AclId) -> Option<&IndexedAcl> {
+        match id {
+            AclId::OPEN => None,
+            // What is not known, for whatever reason, is not open.
+            id => Some(self.lists.get(&id).map_or(&self.lost, |entry| &entry.acl)),
+        }
+    }
+
+    pub(super) fn world(&self, id: AclId) -> i32 {
+        self.lists.get(&id).map_or(0, |entry| entry.world)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (AclId, &AclList)> {
+        self.lists.iter().map(|(id, entry)| (*id, entry.acl.list()))
+    }
+}
+
+fn is_world_anyone(acl: &Acl) -> bool {
+    acl.id.scheme == "world" && acl.id.id == "anyone"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_that_run_out_begin_anew_and_spare_those_in_use_and_those_with_a_meaning() {
+        let mut table = AclTable::new();
+        let list = |perms| [Acl::new(perms, "digest", "a:b")];
+        let first = table.intern(&list(1));
+        table.last = u32::MAX - 2;
+        let ids: Vec<_> = (2..5).map(|perms| table.intern(&list(perms))).collect();
+        assert_eq!((first, ids), (AclId(1), vec![AclId(u32::MAX - 1), AclId(2), AclId(3)]));
+        assert_eq!(table.list(first).unwrap()[0].perms, 1);
+    }
+}
