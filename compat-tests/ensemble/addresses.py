@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "faults"))
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "stress", "faults"))
 import faults  # noqa: E402
 import scenario  # noqa: E402
 from hosts import Network  # noqa: E402

@@ -115,7 +115,7 @@ def flow(kinds):
         ensemble.leader()
         end, log = f"{ensemble.folder}/end", f"{ensemble.folder}/kafka"
         with open(log, "w") as file:
-            kafka = subprocess.Popen([f"{COMPAT}/kafka/flow.sh", end], stdout=file, stderr=file,
+            kafka = subprocess.Popen([f"{COMPAT}/systems/kafka/flow.sh", end], stdout=file, stderr=file,
                                      env={**os.environ, "ZK_CONNECT": addresses(ensemble)})
         while not os.path.exists(f"{end}.flows"):
             assert kafka.poll() is None, open(log).read()[-3000:]

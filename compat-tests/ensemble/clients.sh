@@ -8,7 +8,7 @@ resolve curator || give_up "the jars could not be resolved"
 compile curator "$COMPAT/ensemble/curator-load" || give_up "CuratorLoad does not compile"
 VENV="$CACHE/kazoo-venv"
 [ -x "$VENV/bin/python" ] && "$VENV/bin/python" -c 'import kazoo' 2>/dev/null || {
-    python3 -m venv "$VENV" && "$VENV/bin/pip" -q install -r "$COMPAT/kazoo/requirements.txt" && cp "$COMPAT/kazoo/requirements.txt" "$VENV/.done"
+    python3 -m venv "$VENV" && "$VENV/bin/pip" -q install -r "$COMPAT/clients/kazoo/requirements.txt" && cp "$COMPAT/clients/kazoo/requirements.txt" "$VENV/.done"
 } >"$WORK/pip.log" 2>&1 || give_up "kazoo could not be installed: $(tail -n 1 "$WORK/pip.log")"
 export KAZOO="$VENV/bin/python $COMPAT/ensemble/kazoo_load.py"
 CLASSES="$CACHE/classes-curator-load"

@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "faults"))
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "stress", "faults"))
 import scenario  # noqa: E402
 from members import Disk  # noqa: E402
 from scenario import OX3, OX_LEADS, Ensemble, Skip, check_everything  # noqa: E402

@@ -1,0 +1,121 @@
+"""Test hosts on which the names, ports, paths and users that the manual prints are real.
+
+Each host has its own mount, network and PID namespaces (see host/boot). The hosts of a lab share a bridge in one more
+network namespace, and the directory /mnt/backup. The machine's own files, users and network are not changed.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+REPOSITORY = HERE.parents[2]
+ADDRESSES = {f"zk{number}": f"10.0.0.{number}" for number in range(1, 6)}
+ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin", "HOME": "/root", "LC_ALL": "C.UTF-8"}
+COMMAND_SECONDS_MAX = 60
+
+
+class BootError(Exception):
+    """A test host did not start."""
+
+
+@dataclass(frozen=True)
+class Result:
+    code: int
+    output: str
+
+
+def why_unavailable() -> str | None:
+    """The reason why this machine cannot run test hosts, if there is one."""
+    if os.geteuid() != 0:
+        return "test hosts need root"
+    probe = subprocess.run(["unshare", "--mount", "--net", "--pid", "--fork", "true"], capture_output=True, text=True, check=False)
+    return f"cannot create namespaces: {probe.stderr.strip()}" if probe.returncode else None
+
+
+def _hold_namespaces(*arguments: str | Path) -> subprocess.Popen[str]:
+    """Runs unshare with a program that prints "ready" and then lives until its standard input closes."""
+    process = subprocess.Popen(
+        ["unshare", *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=ENVIRONMENT
+    )
+    assert process.stdout is not None
+    line = process.stdout.readline()
+    if line != "ready\n":
+        raise BootError(f"cannot start a test host: {line}{process.communicate()[0]}")
+    return process
+
+
+class Lab:
+    """Hosts zk1 to zk5. Each starts at its first use, with Oxkeeper installed and no service running."""
+
+    def __init__(self, oxkeeper: Path, jars: Path) -> None:
+        self._software = (REPOSITORY, oxkeeper, jars)
+        self._directory = tempfile.TemporaryDirectory(prefix="oxkeeper-docs.")
+        self._scratch = Path(self._directory.name)
+        self._hosts: dict[str, subprocess.Popen[str]] = {}
+        self._background: list[subprocess.Popen[bytes]] = []
+        self._links = 0
+        (self._scratch / "root").mkdir()
+        (self._scratch / "backup").mkdir()
+        names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
+        (self._scratch / "hosts").write_text(f"127.0.0.1 localhost\n{names}")
+        self._switch = _hold_namespaces("--net", "sh", "-c", "ip link add switch up type bridge && echo ready && read _")
+
+    def run(self, host: str, command: str) -> Result:
+        """Runs a shell command as root. The output has standard output and standard error, as a terminal shows them."""
+        done = subprocess.run(
+            self._shell(host, command),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            env=ENVIRONMENT,
+            timeout=COMMAND_SECONDS_MAX,
+            check=False,
+        )
+        return Result(done.returncode, done.stdout)
+
+    def start(self, host: str, command: str) -> Path:
+        """Runs a command that lives as long as its host. Returns the file that receives its output."""
+        path = self._scratch / f"output-{len(self._background)}"
+        with path.open("w") as output:
+            shell = self._shell(host, command)
+            self._background.append(subprocess.Popen(shell, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=ENVIRONMENT))
+        return path
+
+    def destroy(self, host: str) -> None:
+        """Kills the host's processes and discards its disk. The next use of the name starts a new host."""
+        self._hosts.pop(host).communicate()
+
+    def journals(self) -> str:
+        """The end of each service's log, for the report of a failure."""
+        return "".join(f"--- {host}\n{self.run(host, 'tail -q -n 12 /var/log/journal/*').output}" for host in self._hosts)
+
+    def close(self) -> None:
+        for host in list(self._hosts):
+            self.destroy(host)
+        for process in [*self._background, self._switch]:
+            process.communicate()
+        self._directory.cleanup()
+
+    def _shell(self, host: str, command: str) -> list[str]:
+        if host not in self._hosts:
+            self._boot(host)
+        namespaces = f"/proc/{self._hosts[host].pid}/ns"
+        enter = [f"--mount={namespaces}/mnt", f"--net={namespaces}/net", f"--pid={namespaces}/pid_for_children"]
+        return ["nsenter", *enter, "env", "-C", "/root", "bash", "-c", command]
+
+    def _boot(self, host: str) -> None:
+        address = ADDRESSES[host]
+        process = _hold_namespaces("--mount", "--net", "--pid", "--kill-child", HERE / "host/boot", self._scratch, *self._software)
+        self._hosts[host] = process
+        self._links += 1
+        link = f"link add port{self._links} up master switch type veth peer name eth0 netns {process.pid}"
+        # A new host keeps the hardware address of the one it replaces, so that no ARP cache is stale.
+        card = f"link set eth0 address 02:00:00:00:00:0{address[-1]} up\naddress add {address}/24 dev eth0"
+        for holder, commands in [(self._switch, link), (process, card)]:
+            subprocess.run(["nsenter", f"--net=/proc/{holder.pid}/ns/net", "ip", "-batch", "-"], input=f"{commands}\n", text=True, env=ENVIRONMENT, check=True)

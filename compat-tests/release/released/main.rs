@@ -1,0 +1,142 @@
+//! Opens the files that release cda12de wrote, and compares their whole content with what that release served.
+
+// Clippy does not know that the helpers of tests are tests.
+#![allow(clippy::unwrap_used)]
+
+#[path = "../../lib/program.rs"]
+mod program;
+
+use oxkeeper::client::Client;
+use oxkeeper::engine::Replay;
+use oxkeeper::store::{Dirs, RealDisk, RecoverOptions, examine};
+use oxkeeper::tree::{OwnerRules, Tree};
+use program::{Server, free_port, run};
+use serde_json::{Value, json};
+use std::collections::VecDeque;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const SUPER_USER: &str = "super:secret";
+const CONFIG: &str = "extendedTypesEnabled=true\nmaxSessionTimeout=600000\n\
+                      DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
+
+fn released(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat-tests/release/released/cda12de").join(name)
+}
+
+fn recorded(name: &str) -> Value {
+    serde_json::from_slice(&fs::read(released(name)).unwrap()).unwrap()
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy(&entry.path(), &target);
+        } else {
+            fs::copy(entry.path(), target).unwrap();
+        }
+    }
+}
+
+/// Every node in the form and order of `record.py`.
+async fn nodes(client: &Client) -> Vec<Value> {
+    client.add_auth("digest", SUPER_USER.as_bytes()).await.unwrap();
+    let (mut nodes, mut paths) = (Vec::new(), VecDeque::from(["/".to_owned()]));
+    while let Some(path) = paths.pop_front() {
+        let (data, s) = client.get_data(&path, false).await.unwrap();
+        let data = data.map(|bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+        let acl = client.acl(&path).await.unwrap().0;
+        let acl: Vec<_> = acl.iter().map(|entry| json!([entry.perms, entry.id.scheme, entry.id.id])).collect();
+        let mut children = client.children(&path, false).await.unwrap().0;
+        children.sort();
+        paths.extend(children.iter().map(|child| format!("{}/{child}", path.trim_end_matches('/'))));
+        let stat = json!([
+            s.czxid,
+            s.mzxid,
+            s.ctime,
+            s.mtime,
+            s.version,
+            s.cversion,
+            s.aversion,
+            s.ephemeral_owner,
+            s.data_length,
+            s.num_children,
+            s.pzxid
+        ]);
+        if path != "/zookeeper/config" {
+            nodes.push(json!({"path": path, "data": data, "acl": acl, "stat": stat}));
+        }
+    }
+    nodes
+}
+
+/// Starts a server on `home/data`, and compares its sessions and nodes with a recording.
+fn serve_and_compare(home: &Path, more: &str, recording: &str) -> Server {
+    let expected = recorded(recording);
+    let mut replay = Replay::new(Tree::new(OwnerRules { extended_types: true, emulate_353: false }, true));
+    examine(&RealDisk, &Dirs::new(&home.join("data"), None), &RecoverOptions::default(), &mut replay).unwrap();
+    assert_eq!(replay.digest_mismatches, 0);
+    assert_eq!(json!(replay.tree.sessions().iter().collect::<Vec<_>>()), expected["sessions"]);
+
+    let server = Server::start(home, &format!("{CONFIG}{more}"));
+    let (found, expected) = (server.client(nodes), expected["nodes"].as_array().unwrap());
+    found.iter().zip(expected).for_each(|(found, expected)| assert_eq!(found, expected));
+    assert_eq!(found.len(), expected.len());
+    server
+}
+
+fn shell(server: &Server, command: &str) {
+    let input = format!("addauth digest {SUPER_USER}\n{command}\nquit\n");
+    run(&["cli", "-q", "-server", &server.address.to_string()], &input);
+}
+
+/// Unlike a stat, an export shows which nodes are containers and TTL nodes.
+fn exported_nodes(server: &Server, home: &Path) -> Value {
+    let file = home.join("export.json");
+    shell(server, &format!("export -o {} /", file.display()));
+    serde_json::from_slice::<Value>(&fs::read(file).unwrap()).unwrap()["nodes"].take()
+}
+
+#[test]
+fn a_standalone_data_directory_opens_whole() {
+    let home = tempfile::tempdir().unwrap();
+    copy(&released("standalone"), &home.path().join("data"));
+    let server = serve_and_compare(home.path(), "", "standalone.json");
+    assert_eq!(exported_nodes(&server, home.path()), recorded("export.json")["nodes"]);
+}
+
+#[test]
+fn a_members_data_directory_opens_whole() {
+    for name in ["member", "member-interrupted"] {
+        let home = tempfile::tempdir().unwrap();
+        copy(&released(name), &home.path().join("data"));
+        let ensemble = format!("standaloneEnabled=false\nserver.1=127.0.0.1:{}:{}\n", free_port(), free_port());
+        serve_and_compare(home.path(), &ensemble, &format!("{name}.json"));
+    }
+}
+
+#[test]
+fn a_backup_verifies_and_restores_whole() {
+    let home = tempfile::tempdir().unwrap();
+    let [backup, data] = ["backup", "data"].map(|name| home.path().join(name).display().to_string());
+    copy(&released("backup"), Path::new(&backup));
+    run(&["verify", &backup], "");
+    run(&["restore", &backup, &data], "");
+    let server = serve_and_compare(home.path(), "", "standalone.json");
+    assert_eq!(exported_nodes(&server, home.path()), recorded("export.json")["nodes"]);
+}
+
+#[test]
+fn an_export_imports_whole_except_for_its_ephemeral_nodes() {
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("released.json");
+    fs::copy(released("export.json"), &file).unwrap();
+    let server = Server::start(home.path(), CONFIG);
+    server.client(async |_| ());
+    shell(&server, &format!("import {}", file.display()));
+    let mut expected = recorded("export.json")["nodes"].take();
+    expected.as_array_mut().unwrap().retain(|node| node["kind"] != "ephemeral");
+    assert_eq!(exported_nodes(&server, home.path()), expected);
+}

@@ -1,0 +1,150 @@
+#!/usr/bin/env python3
+"""Measures what a heavy client costs an ordinary one, on Oxkeeper and on Apache ZooKeeper, in alternating rounds.
+
+Each workload runs on a new standalone server. Beside it, an ordinary client alternates one write and one read. For each of
+its requests the benchmark records the CPU time that the whole server process used between request and reply. The table has
+the longest such wait, and the peak growth of the server's resident memory, over all rounds. "rejected" means that the server
+closed or refused the heavy client, and "failed" that the ordinary client got an error. Use an otherwise idle machine.
+"""
+
+import argparse
+import multiprocessing
+import os
+import re
+import resource
+import shlex
+import subprocess
+import sys
+import tempfile
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from workloads import WORKLOADS, Ports, Workload, connect, zk
+
+LIB = Path(__file__).resolve().parents[2] / "lib"
+sys.path.insert(0, str(LIB))
+
+from free_ports import free_ports
+
+RUN_LIMIT_S = 40
+# Exit code of a heavy client that the server has closed or refused, which is a legitimate response.
+REJECTED = 3
+
+
+@dataclass
+class Result:
+    wait_cpu_ms: float = 0
+    wait_ms: float = 0
+    growth_mb: float = 0
+    ordinary_failed: bool = False
+    heavy_rejected: bool = False
+
+
+def cpu_ms(pid: int) -> float:
+    """The CPU clock of another process, as clock_getcpuclockid(3) names it."""
+    return time.clock_gettime(~pid << 3 | 2) * 1000
+
+
+def memory_mb(pid: int, name: str) -> float:
+    found = re.search(rf"{name}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(found[1]) * 1024 / 1e6 if found else 0
+
+
+def start(command: list[str], directory: Path, ports: Ports, settings: dict[str, str]) -> subprocess.Popen[bytes]:
+    lines = {"dataDir": directory, "tickTime": 2000, "clientPort": ports.client, "clientPortAddress": "127.0.0.1",
+             "admin.serverPort": ports.admin, "admin.serverAddress": "127.0.0.1", "maxClientCnxns": 0,
+             "4lw.commands.whitelist": "*", **settings}
+    (directory / "zoo.cfg").write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
+    # Java gets the heap of zkServer.sh and its optimizing compiler.
+    environment = {**os.environ, "SERVER_JVMFLAGS": "-Xmx1000m -XX:TieredStopAtLevel=4"}
+    with open(directory / "server.log", "w") as log:
+        return subprocess.Popen([*command, directory / "zoo.cfg"], stdout=log, stderr=log, env=environment)
+
+
+def run_heavy(workload: Workload, ports: Ports) -> None:
+    # The measuring process must not wait for a core behind this one.
+    os.nice(10)
+    try:
+        workload.run(ports)
+    except (OSError, zk.ZkError):
+        sys.exit(REJECTED)
+
+
+def observe(workload: Workload, ports: Ports, pid: int, result: Result) -> None:
+    workload.prepare(ports)
+    client = connect(ports)
+    client.create("/ordinary")
+    for _ in range(500):
+        client.set("/ordinary", client.get("/ordinary"))
+    Path(f"/proc/{pid}/clear_refs").write_text("5")
+    before = memory_mb(pid, "VmRSS")
+    heavy = multiprocessing.Process(target=run_heavy, args=(workload, ports))
+    heavy.start()
+    deadline = time.monotonic() + RUN_LIMIT_S
+    client.socket.settimeout(RUN_LIMIT_S / 2)
+    try:
+        while heavy.is_alive() and time.monotonic() < deadline:
+            for request in (lambda: client.set("/ordinary", bytes(100)), lambda: client.get("/ordinary")):
+                began, began_cpu = time.monotonic(), cpu_ms(pid)
+                request()
+                result.wait_cpu_ms = max(result.wait_cpu_ms, cpu_ms(pid) - began_cpu)
+                result.wait_ms = max(result.wait_ms, (time.monotonic() - began) * 1000)
+            time.sleep(0.001)
+    except (OSError, zk.ZkError):
+        result.ordinary_failed = True
+    finally:
+        heavy.kill()
+        heavy.join()
+    if heavy.exitcode == 1:
+        sys.exit(f"the workload {workload.name} has failed")
+    result.heavy_rejected |= heavy.exitcode == REJECTED
+    result.growth_mb = max(result.growth_mb, memory_mb(pid, "VmHWM") - before)
+
+
+def measure(command: list[str], workload: Workload, result: Result) -> None:
+    ports = Ports(*free_ports(2))
+    with tempfile.TemporaryDirectory(prefix="oxkeeper-heavy-") as directory:
+        server = start(command, Path(directory), ports, workload.settings)
+        try:
+            deadline = time.monotonic() + 300
+            while not zk.mode(ports.client):
+                if server.poll() is not None or time.monotonic() > deadline:
+                    sys.exit(f"{shlex.join(command)} does not start:\n{Path(directory, 'server.log').read_text()}")
+                time.sleep(0.05)
+            observe(workload, ports, server.pid, result)
+        finally:
+            server.kill()
+            server.wait()
+
+
+def cells(result: Result) -> str:
+    wait = "failed" if result.ordinary_failed else f"{result.wait_cpu_ms:,.0f} ms ({result.wait_ms:,.0f})"
+    return f"{wait} | {result.growth_mb:,.0f} MB{', rejected' if result.heavy_rejected else ''}"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("workloads", nargs="*", help=", ".join(workload.name for workload in WORKLOADS))
+    parser.add_argument("--oxkeeper", default="target/release/oxkeeper", help="the program (default: %(default)s)")
+    parser.add_argument("--no-java", action="store_true")
+    parser.add_argument("--rounds", type=int, default=3)
+    options = parser.parse_args()
+    if unknown := set(options.workloads) - {workload.name for workload in WORKLOADS}:
+        parser.error(f"no such workload: {', '.join(sorted(unknown))}")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    servers = {"Oxkeeper": [options.oxkeeper, "server"]} | ({} if options.no_java else {"Java": [str(LIB / "java-server")]})
+    print("| Heavy client |" + "".join(f" {name}: wait, CPU (elapsed) | {name}: memory |" for name in servers))
+    print("|---|" + "--:|--:|" * len(servers))
+    for workload in WORKLOADS:
+        if options.workloads and workload.name not in options.workloads:
+            continue
+        results = {name: Result() for name in servers}
+        for number in range(options.rounds):
+            for name in list(servers)[::-1 if number % 2 else 1]:
+                measure(servers[name], workload, results[name])
+        print(f"| {workload.description} | {' | '.join(map(cells, results.values()))} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()
