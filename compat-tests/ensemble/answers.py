@@ -23,7 +23,7 @@ COMMANDS = ("configuration", "connections", "dirs", "dump", "get_trace_mask", "h
             "last_snapshot")
 
 
-# Of the original alone: its queues (src/metrics/unused.rs), and how it writes its own configuration into its tree.
+# Of the original alone: its queues (src/telemetry/metrics/unused.rs), and how it writes its own configuration into its tree.
 THEIRS = re.compile("learner_handler_qp|zookeeper_write_per_namespace|built on")
 
 

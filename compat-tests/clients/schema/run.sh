@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# How the original writes each of its records: src/proto/testdata/schema.txt, which the test of proto/schema_tests.rs reads,
+# How the original writes each of its records: src/wire/proto/testdata/schema.txt, which the test of proto/schema_tests.rs reads,
 # compared with what the classes of zookeeper-jute say. `run.sh --record` writes the file anew. No server is needed.
 . "$(dirname "$0")/../../lib/common.sh"
 begin schema 120
 resolve zookeeper || give_up "the jars could not be resolved"
 compile zookeeper "$COMPAT/clients/schema" || give_up "the program does not compile"
-kept="$ROOT/src/proto/testdata/schema.txt"
+kept="$ROOT/src/wire/proto/testdata/schema.txt"
 {
-    echo "# Written by compat-tests/schema/run.sh --record: fields in wire order and three samples of each generated record, as"
+    echo "# Written by compat-tests/clients/schema/run.sh --record: fields in wire order and three samples of each generated record, as"
     echo "# the Java classes write them. In a filled sample every value is another, references of a null one are null, numbers"
     echo "# of an extreme one are the smallest and its texts, buffers and vectors are empty."
     limited 100 java "${JVM[@]}" -Dfile.encoding=UTF-8 -cp "$CACHE/classes-schema:$(classpath zookeeper)" Schema

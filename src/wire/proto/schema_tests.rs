@@ -1,5 +1,5 @@
 //! Our records against those of the original: `testdata/schema.txt` holds the fields of each record in wire order and
-//! samples as the Java classes write them (`compat-tests/schema/run.sh` asks them). Each sample is read and written
+//! samples as the Java classes write them (`compat-tests/clients/schema/run.sh` asks them). Each sample is read and written
 //! again byte for byte, and the names in the file are those of the `jute!` declarations.
 
 use super::acl::{Acl, AclEntry};

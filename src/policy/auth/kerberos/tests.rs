@@ -1,4 +1,4 @@
-//! A client with a ticket and a KDC, made here; real ones are in compat-tests/kerberos and
+//! A client with a ticket and a KDC, made here; real ones are in compat-tests/features/kerberos and
 //! compat-tests/ensemble/tickets.py.
 
 use super::*;
