@@ -254,8 +254,8 @@ def unsure_leader(kinds):
 
 
 def lone_writer(kinds):
-    """One client writes without a pause: followers that its commits do without get them in groups. They have the last one without
-    another word, and writes go on when one that was needed stands still."""
+    """One client writes without a pause: every member gets the last write without a further request, and writes continue
+    while a follower is stopped."""
     ensemble = scenario.Ensemble(kinds, extra=["tickTime=2000", "syncLimit=30", "maxSessionTimeout=60000"])
     try:
         ensemble.start_led_by_3()
@@ -273,7 +273,7 @@ def lone_writer(kinds):
             for reader in clients.values():
                 scenario.wait_for(lambda: reader.get("/node") == last)
             writes(writer)
-            # Without a wait for its threads: the streak goes on.
+            # Without a wait for its threads: the writes continue at once.
             ensemble.processes[stands].send_signal(signal.SIGSTOP)
             try:
                 last = writes(writer)

@@ -5,7 +5,6 @@ mod between;
 mod forward;
 mod receive;
 mod relay;
-mod streak;
 mod voters;
 
 use super::in_flight::{Forwarded, InFlight};
@@ -183,8 +182,6 @@ pub(super) struct Member {
     pub counts: LeaderCounts,
     /// Whom the last election found.
     elected: Option<ServerId>,
-    /// As leader: who writes.
-    pub streak: streak::Streak,
 }
 
 /// What this server has done as a leader since it started; a standalone server counts nothing here, as the original.
@@ -229,14 +226,7 @@ impl Member {
             successor: None,
             counts: LeaderCounts::default(),
             elected: None,
-            streak: streak::Streak::default(),
         }
-    }
-
-    /// Whether a thread that hears others may take the time to write the log itself. A leader's takes none from anybody where one
-    /// client alone writes and waits.
-    pub fn has_time(&self, now_us: i64) -> bool {
-        self.role != Role::Leading || self.streak.is_lone(now_us)
     }
 
     /// Whether this server turns requests into transactions.
@@ -377,11 +367,9 @@ impl Pipeline {
                 self.apply(state, zxid, wakes);
             }
             match output {
-                Output::Send { link: id, packet } => {
-                    let Some(link) = state.member.links.get(&id) else { continue };
-                    link.send(&packet);
-                    if !(state.member.streak.spares(id, &packet) && link.gathers()) {
-                        wakes.link(link);
+                Output::Send { link, packet } => {
+                    if let Some(link) = state.member.links.get(&link) {
+                        wakes.send(link, &packet);
                     }
                 }
                 Output::Close { link, why } => {

@@ -124,7 +124,7 @@ impl Pipeline {
         let (taken, last, more) = (batch.writes.len(), state.engine.zxid(), is_full(&batch));
         state.readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, taken as i64);
         let mut wakes = Wakes::default();
-        self.propose(&mut state, batch, None, &mut wakes);
+        self.propose(&mut state, batch, &mut wakes);
         drop(state);
         self.wake(&wakes);
         more.then_some(last)

@@ -329,6 +329,7 @@ impl Leader {
     }
 
     /// Followers that had not acknowledged the last transaction when it was committed.
+    #[deprecated(note = "the server sends every proposal to all followers at once, and no longer calls this")]
     pub fn done_without(&self) -> impl Iterator<Item = LinkId> + '_ {
         self.links.iter().filter(|(_, link)| link.done_without).map(|(id, _)| *id)
     }

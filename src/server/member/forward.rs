@@ -75,7 +75,7 @@ impl Pipeline {
         self.gate.read(|tree| {
             batch.prepare(&mut state.engine, tree, &request, refused, None, identities.into(), Vec::new(), None);
         });
-        self.propose(state, batch, Some(link), wakes);
+        self.propose(state, batch, wakes);
         Ok(())
     }
 

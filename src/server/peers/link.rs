@@ -9,7 +9,7 @@ use std::io::{self, IoSlice, Read};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 /// Bytes that may wait for one member that reads slowly; above, it is cut off and starts over.
 const QUEUE_MAX: usize = 256 << 20;
@@ -22,9 +22,6 @@ const CHUNK: usize = 64 << 10;
 const SLICES_MAX: usize = 1024;
 /// Who gives packets to the socket does it so often for others who queued more meanwhile; then the thread goes on.
 const FLUSHES_MAX: usize = 4;
-
-/// So long packets wait for more, where nobody waits for them.
-const GATHERING: Duration = Duration::from_millis(4);
 
 /// What waits for all links of a server.
 #[derive(Debug, Default)]
@@ -192,8 +189,6 @@ struct Queue {
     traffic: Traffic,
     /// Somebody uses the socket, outside the lock.
     busy: bool,
-    /// The thread sends nothing before this.
-    gathers_until: Option<Instant>,
     closed: bool,
     /// Why this server closed the link, unless it did so because its role ended.
     reason: Option<String>,
@@ -295,23 +290,11 @@ impl Link {
         }
     }
 
-    /// In place of a [`Link::flush`]: what is queued leaves with the next one, or after [`GATHERING`]. No, where much waits already.
-    pub fn gathers(&self) -> bool {
-        let mut queue = self.shared.lock();
-        let has_room = queue.bytes < CHUNK;
-        if has_room && queue.gathers_until.is_none() {
-            queue.gathers_until = Some(Instant::now() + GATHERING);
-            self.shared.handed_over.notify_one();
-        }
-        has_room
-    }
-
     /// Gives the socket what it takes now, and never waits for it. Only then it shows whether the member reads too slowly: any number of
     /// packets may have been queued at once. It takes time: under the lock of the pipeline only while hardly anybody else wants that.
     pub fn flush(&self) {
         let shared = &*self.shared;
         let mut queue = shared.lock();
-        queue.gathers_until = None;
         for _ in 0..FLUSHES_MAX {
             if queue.busy {
                 // Whoever is at it looks again afterwards.
@@ -402,12 +385,6 @@ impl Outgoing {
     pub fn run(self, join: impl Fn(ServerId, Zxid, &TcpStream) -> io::Result<()>) {
         let mut queue = self.0.lock();
         while !queue.closed {
-            let left = queue.gathers_until.and_then(|until| until.checked_duration_since(Instant::now()));
-            if let Some(left) = left {
-                queue = self.0.handed_over.wait_timeout(queue, left).unwrap_or_else(PoisonError::into_inner).0;
-                continue;
-            }
-            queue.gathers_until = None;
             queue = match queue.busy || queue.items.is_empty() {
                 true => self.0.handed_over.wait(queue).unwrap_or_else(PoisonError::into_inner),
                 false => self.carry(queue, &join),
@@ -496,29 +473,6 @@ mod tests {
             link.send(&packet(number, 10).encode());
             link.flush();
             assert_eq!(reader.next_packet().unwrap().unwrap().zxid, Zxid(number));
-        }
-        link.close();
-        thread.join().unwrap();
-    }
-
-    #[test]
-    fn what_gathers_leaves_by_itself_or_with_the_next_flush_and_is_little() {
-        let (near, far) = sockets();
-        let (link, outgoing) = Link::new(1, PEER, near, Arc::default());
-        let mut reader = PacketReader::new(far, 1 << 20);
-        link.send(&packet(0, 10).encode());
-        assert!(link.gathers() && link.waiting() > 0);
-        link.flush();
-        assert_eq!(reader.next_packet().unwrap().unwrap().zxid, Zxid(0));
-        link.send(&packet(1, CHUNK).encode());
-        assert!(!link.gathers());
-        let thread = std::thread::spawn(move || outgoing.run(|_, _, _| Ok(())));
-        for number in 1..20 {
-            assert_eq!(reader.next_packet().unwrap().unwrap().zxid, Zxid(number));
-            link.send(&packet(number + 1, 10).encode());
-            if !link.gathers() {
-                link.flush();
-            }
         }
         link.close();
         thread.join().unwrap();

@@ -420,7 +420,7 @@ impl Pipeline {
         });
         let mut wakes = Wakes::default();
         let (prepared_us, requests) = (self.clock.now_us(), batch.writes.len() as u32);
-        self.propose(&mut state, batch, None, &mut wakes);
+        self.propose(&mut state, batch, &mut wakes);
         let readings = &mut state.readings;
         readings.record_shared(metrics::PREP_PROCESS_TIME, ms(prepared_us - taken_us), requests);
         readings.record_shared(metrics::PROPOSAL_PROCESS_TIME, ms(self.clock.now_us() - prepared_us), requests);
@@ -444,7 +444,7 @@ impl Pipeline {
 
     /// Frees the lock, and does what waited for that. With a log, the caller has time to write to it itself.
     pub(super) fn leave(&self, mut state: MutexGuard<'_, State>, mut wakes: Wakes, log: Option<&Log>) {
-        let log = log.filter(|_| wakes.log && state.member.has_time(self.clock.now_us()));
+        let log = log.filter(|_| wakes.log);
         let own = log.and_then(|log| Some((log, Self::take_from_sleeper(&mut state, &mut wakes, log)?)));
         drop(state);
         self.wake(&wakes);
@@ -486,8 +486,8 @@ impl Pipeline {
         self.mailboxes[usize::from(reactor)].wake();
     }
 
-    /// What was judged, for clients of this server or for the learner `by`, goes to the log and to the followers.
-    pub(super) fn propose(&self, state: &mut State, mut batch: Batch, by: Option<LinkId>, wakes: &mut Wakes) {
+    /// What was judged, for clients of this server or for a learner, goes to the log and to the followers.
+    pub(super) fn propose(&self, state: &mut State, mut batch: Batch, wakes: &mut Wakes) {
         // BOUNDED: history counts the bytes of records, and that of a long request which was refused is short.
         if batch.records.capacity() > 2 * batch.records.len() + RECORD_FRAME {
             batch.records.shrink_to_fit();
@@ -506,7 +506,6 @@ impl Pipeline {
                 };
                 if state.member.role == Role::Leading {
                     state.member.counts.proposals += 1;
-                    state.member.streak.writes(write.session, by, leader, batch.since_us);
                     state.proposals.count(write.record.len() as i64, now_ms);
                 }
                 leader.propose(write.zxid, write.record.clone(), reconfiguration, now_ms, &mut out);

@@ -260,6 +260,7 @@ fn a_leader_stays_for_who_is_being_brought_up_to_date() {
 }
 
 #[test]
+#[expect(deprecated)]
 fn a_commit_tells_whom_it_did_without() {
     let mut led = of_three();
     for (counter, first, other) in [(1, 7, 8), (2, 8, 7)] {

@@ -22,7 +22,7 @@ const READ_MAX: usize = 64 << 10;
 /// Requests for the engine that gather, while other sockets are read, before they are submitted at the latest.
 const SUBMISSIONS_MAX: usize = 256;
 /// A client that has been the only one for so long is taken to be alone: its reactor may wait for the disk.
-pub const LONE_MS: i64 = 100;
+const LONE_MS: i64 = 100;
 /// How often a socket is read whose client is gone.
 const LAST_READS_MAX: usize = 64;
 

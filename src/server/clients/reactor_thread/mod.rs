@@ -6,7 +6,7 @@ mod census;
 mod desk;
 
 pub(in crate::server) use census::WatchCensus;
-pub(in crate::server) use desk::{Desk, LONE_MS};
+pub(in crate::server) use desk::Desk;
 
 use super::client_port::Listeners;
 use super::limits::{Admitted, Callers, Connections};
