@@ -24,7 +24,6 @@ mod local;
 mod member;
 mod moves;
 mod restored;
-mod stand_in;
 
 /// A server in the hand: two reactors, nothing moves by itself.
 struct World {

@@ -6,14 +6,11 @@ use crate::reactor::{Delivery, Item, Reactor};
 use crate::server::security::tls::Secured;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// A question that the reactor's own thread answers.
 pub type Question = Box<dyn FnOnce(&mut Reactor) + Send>;
-
-/// Items that another thread works off for a reactor, at most: a reply, and the changes of a small transaction.
-const LITTLE: usize = 8;
 
 /// A client that has come.
 pub struct Arrival {
@@ -45,8 +42,6 @@ pub struct Mail {
 pub struct Mailbox {
     mail: Mutex<Mail>,
     wake: Notify,
-    /// Takes a turn for the reactor on the caller's thread, unless it is busy; says whether nothing is left for its own.
-    stand_in: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// Set under shared access to the tree when the first watch is registered, read under exclusive access before changes
     /// are told: the gate orders the two.
     watching: AtomicBool,
@@ -88,20 +83,6 @@ impl Mailbox {
     /// Wakes the reactor.
     pub fn wake(&self) {
         self.wake.notify_one();
-    }
-
-    /// As [`Mailbox::wake`], by a thread that has nothing else to do and no access to the tree: where there is little, to do it is
-    /// quicker than to wake somebody.
-    pub fn hurry(&self) {
-        let is_little = matches!(&self.lock().deliveries[..], [only] if only.items.len() <= LITTLE);
-        if !(is_little && self.stand_in.get().is_some_and(|stand_in| stand_in())) {
-            self.wake();
-        }
-    }
-
-    /// How a turn is taken for the reactor. Said once, by its thread.
-    pub fn set_stand_in(&self, stand_in: impl Fn() -> bool + Send + Sync + 'static) {
-        assert!(self.stand_in.set(Box::new(stand_in)).is_ok(), "two reactors have one mailbox");
     }
 
     /// Until somebody wakes the reactor.

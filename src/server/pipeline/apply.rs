@@ -45,7 +45,6 @@ impl Pipeline {
                 for _ in 0..APPLY_BATCH {
                     let Some(write) = state.in_flight.pop(committed) else { break };
                     let write = state.member.adopt(write);
-                    wakes.lone = write.connection.filter(|_| is_lone).map(|connection| connection.reactor.into());
                     let (zxid, logged) = (write.zxid, !write.record.is_empty());
                     bytes += write.record.len();
                     reply.clear();

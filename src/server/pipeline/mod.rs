@@ -103,8 +103,6 @@ pub(super) struct Wakes {
     log: bool,
     /// A bit for each reactor.
     reactors: u64,
-    /// The reactor whose client has had the only write in flight.
-    lone: Option<usize>,
     links: BTreeMap<LinkId, Link>,
 }
 
@@ -471,9 +469,8 @@ impl Pipeline {
         if wakes.log {
             self.to_log.notify_one();
         }
-        let woken = |id: &usize| wakes.reactors & (1 << id) != 0 && Some(*id) != wakes.lone;
+        let woken = |id: &usize| wakes.reactors & (1 << id) != 0;
         (0..self.mailboxes.len()).filter(woken).for_each(|id| self.mailboxes[id].wake());
-        wakes.lone.into_iter().for_each(|id| self.mailboxes[id].hurry());
     }
 
     /// All clients are sent away.

@@ -1,9 +1,7 @@
-//! A reactor with the sockets of its connections: all that a turn needs, and nothing that waits. It stands behind a lock that
-//! is nearly always its own thread's; a thread that has committed a lone write borrows it to send the reply ([`Desk::stand_in`]).
+//! A reactor with the sockets of its connections: all that a turn needs, and nothing that waits.
 
 use crate::reactor::{Number, Reactor, Turn};
 use crate::server::disk::log_thread::Log;
-use crate::server::locked;
 use crate::server::pipeline::Pipeline;
 use crate::server::security::tls::Secured;
 use crate::telemetry::metrics;
@@ -11,8 +9,8 @@ use crate::wire::proto::Zxid;
 use hashbrown::HashMap;
 use socket2::SockRef;
 use std::io::{self, Read};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -83,12 +81,6 @@ impl Desk {
         Desk { id, pipeline, reactor, slots: HashMap::new(), turn: Turn::default(), talker: (0, 0), buffer }
     }
 
-    /// From here on, who finds it free may take a turn by way of its mailbox.
-    pub fn lend(desk: &Arc<Mutex<Desk>>) {
-        let (own, lent) = (locked(desk), desk.clone());
-        own.pipeline.mailboxes[own.id].set_stand_in(move || lent.try_lock().is_ok_and(|mut desk| desk.stand_in()));
-    }
-
     /// The socket of a connection that the reactor has opened.
     pub fn open(&mut self, number: Number, stream: TcpStream, secured: Option<Secured>) {
         let slot = Slot { stream, secured, waker: None, listens: false, blocked: false, closing: false };
@@ -108,21 +100,6 @@ impl Desk {
             self.pipeline.submit(&mut self.turn.submissions, None);
         }
         self.send_out();
-    }
-
-    /// A turn by another thread, which has work of its own: it writes to one socket at most, and waits for nothing but the tree. That thread
-    /// may hold the pipeline. Returns whether that was all; if not, the reactor's thread has to take a turn, which does the rest.
-    fn stand_in(&mut self) -> bool {
-        self.think(None);
-        let Turn { flush, submissions, audited, words, .. } = &self.turn;
-        let is_all = flush.iter().all(|number| *number == flush[0])
-            && submissions.is_empty()
-            && audited.is_empty()
-            && words.is_empty();
-        if is_all {
-            self.send_out();
-        }
-        is_all
     }
 
     /// The part of a turn that has shared access to the tree.
@@ -162,7 +139,7 @@ impl Desk {
         for number in flush.drain(..) {
             self.flush(number);
             let Some(slot) = self.slots.get(&number) else { continue };
-            // A task that would only go to sleep again is left alone: from another thread, waking it costs more than the turn.
+            // A task that would only go to sleep again is left alone.
             let resumes = || self.reactor.can_resume(number, self.pipeline.outstanding());
             if !slot.listens || slot.blocked || slot.closing || resumes() {
                 slot.wake();

@@ -6,7 +6,6 @@ mod census;
 mod desk;
 
 pub(in crate::server) use census::WatchCensus;
-pub(in crate::server) use desk::Desk;
 
 use super::client_port::Listeners;
 use super::limits::{Admitted, Callers, Connections};
@@ -21,15 +20,15 @@ use crate::server::pipeline::Pipeline;
 use crate::server::security::tls::{SecurePort, Secured};
 use crate::telemetry::admin::memory::Memory;
 use crate::telemetry::metrics;
-use desk::{Leftover, Ready};
-use std::cell::{Cell, RefCell};
+use desk::{Desk, Leftover, Ready};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -133,7 +132,7 @@ impl ReactorShared {
 struct Shell {
     id: usize,
     shared: Arc<ReactorShared>,
-    desk: Arc<Mutex<Desk>>,
+    desk: RefCell<Desk>,
     /// Wakes [`Shell::submit_gathered`].
     gathered: Notify,
     /// Heavy connections queue here for their turns, first come first served.
@@ -161,8 +160,7 @@ pub fn run(
     let mut reactor = Reactor::new(id as u16, settings);
     reactor.share_limits(shared.pipeline.mailboxes.len(), Memory::of_this_process().limit);
     (reactor.set_watches_max, reactor.probes) = (shared.set_watches_max, true);
-    let desk = Arc::new(Mutex::new(Desk::new(id, shared.pipeline.clone(), reactor)));
-    Desk::lend(&desk);
+    let desk = RefCell::new(Desk::new(id, shared.pipeline.clone(), reactor));
     let shell = Rc::new(Shell {
         id,
         shared,
@@ -189,8 +187,8 @@ pub fn run(
 }
 
 impl Shell {
-    fn desk(&self) -> MutexGuard<'_, Desk> {
-        locked(&self.desk)
+    fn desk(&self) -> RefMut<'_, Desk> {
+        self.desk.borrow_mut()
     }
 
     /// Takes turns, and sees to what they leave for other tasks.
