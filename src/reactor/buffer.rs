@@ -19,11 +19,6 @@ impl Buffer {
         &self.bytes[self.taken..]
     }
 
-    /// The same, to be changed.
-    pub(super) fn waiting_mut(&mut self) -> &mut [u8] {
-        &mut self.bytes[self.taken..]
-    }
-
     /// How much that is.
     pub fn len(&self) -> usize {
         self.bytes.len() - self.taken

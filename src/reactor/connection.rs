@@ -83,6 +83,8 @@ pub struct WaitingRead {
     pub(super) since_ms: i64,
     /// The estimated size of its reply.
     pub(super) reply_bytes: usize,
+    /// The zxid floor of its connection.
+    pub(super) zxid_floor: i64,
 }
 
 impl WaitingRead {
@@ -169,9 +171,9 @@ pub struct Connection {
     pub(super) asked_ms: Option<i64>,
     /// It came while there was no leader.
     pub(super) read_only: bool,
-    /// What the client had seen when it came, if that was beyond the tree here: as a rule the beginning of an epoch, on a leader.
-    /// It is told no zxid before that. Otherwise 0.
-    pub(super) seen_ahead: i64,
+    /// No reply has a lower zxid (MONOTONE). It is the last zxid that the client had seen when it connected, if the tree here was
+    /// behind that, and otherwise 0. A leader reports the start of its epoch before the first transaction; the tree is the same.
+    pub(super) zxid_floor: i64,
     pub(super) lane: VecDeque<Waiting>,
     pub(super) writes_in_flight: usize,
     /// Their estimated work.
@@ -247,7 +249,7 @@ impl Connection {
             knows_read_only: false,
             asked_ms: None,
             read_only: false,
-            seen_ahead: 0,
+            zxid_floor: 0,
             lane: VecDeque::new(),
             writes_in_flight: 0,
             lane_bytes: 0,
@@ -333,9 +335,7 @@ impl Connection {
     /// Output of a connection that ends has an end as well.
     pub(super) fn put(&mut self, frame: &[u8]) {
         if !matches!(self.state, State::Closing) {
-            let start = self.output.len();
             self.output.end().extend_from_slice(frame);
-            self.never_go_back(start);
         }
     }
 
@@ -352,7 +352,9 @@ impl Connection {
         self.lane_bytes += QUEUED_BYTES + body.len();
         let reply_bytes = reply_bytes(tree, op, body, &self.identities) + self.largest_write;
         let (body, identities) = (body.into(), self.identities.clone());
-        self.lane.push_back(Waiting::Read(WaitingRead { xid, op, body, identities, refused, since_ms, reply_bytes }));
+        let read =
+            WaitingRead { xid, op, body, identities, refused, since_ms, reply_bytes, zxid_floor: self.zxid_floor };
+        self.lane.push_back(Waiting::Read(read));
         reply_bytes
     }
 

@@ -56,7 +56,7 @@ impl Reactor {
             return self.hang_up(number, turn);
         }
         if request.last_zxid_seen > tree.zxid().0 {
-            connection.seen_ahead = request.last_zxid_seen;
+            connection.zxid_floor = request.last_zxid_seen;
         }
         let timeout_ms =
             request.timeout_ms.clamp(self.settings.min_session_timeout_ms, self.settings.max_session_timeout_ms);

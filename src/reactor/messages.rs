@@ -78,10 +78,10 @@ impl Delivery {
         since_ms: i64,
         request: &ReadRequest<'_>,
     ) -> bool {
-        self.read_ahead_behind(0, tree, policy, number, since_ms, request)
+        self.put_read(Room::whole(self.reply_max(0)), tree, policy, number, since_ms, request)
     }
 
-    /// The same, with `undelivered` bytes of replies that the reactor has not taken yet. Only reads with small replies travel with a
+    /// The same for a queued `read`, with `undelivered` bytes of replies that the reactor has not taken yet. Only reads with small replies travel with a
     /// write, but another client may have enlarged the node since. The read cannot wait, so where such replies have piled up, its
     /// connection is closed (BOUNDED).
     pub(crate) fn read_ahead_behind(
@@ -90,10 +90,26 @@ impl Delivery {
         tree: &Tree,
         policy: &Policy,
         number: Number,
+        read: &WaitingRead,
+        request: &ReadRequest<'_>,
+    ) -> bool {
+        let room = Room { zxid_floor: read.zxid_floor, ..Room::whole(self.reply_max(undelivered)) };
+        self.put_read(room, tree, policy, number, read.since_ms, request)
+    }
+
+    fn reply_max(&self, undelivered: usize) -> usize {
+        if undelivered + self.bytes.len() > 2 * POOL_BYTES { SMALL_REPLY } else { usize::MAX }
+    }
+
+    fn put_read(
+        &mut self,
+        room: Room<'_>,
+        tree: &Tree,
+        policy: &Policy,
+        number: Number,
         since_ms: i64,
         request: &ReadRequest<'_>,
     ) -> bool {
-        let room = Room::whole(if undelivered + self.bytes.len() > 2 * POOL_BYTES { SMALL_REPLY } else { usize::MAX });
         let (start, mut actions) = (self.bytes.len(), Vec::new());
         // A reactor remembers large listings; here they are rare.
         let listings = &mut Listings::default();

@@ -371,7 +371,7 @@ impl Reactor {
                         self.audit_departed(number, reply, turn);
                         continue;
                     };
-                    connection.put(reply);
+                    connection.put_write_reply(reply);
                     turn.flush.push(number);
                     if self.settings.ensemble {
                         self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64);
@@ -584,7 +584,11 @@ impl Reactor {
         let mut actions = std::mem::take(&mut self.actions);
         let (listings, start) = (&mut self.listings, connection.output.len());
         let found_before = listings.found;
-        let room = Room { reply_max, batch: Some((TURN_WORK, &mut connection.set_watches)) };
+        let room = Room {
+            reply_max,
+            zxid_floor: connection.zxid_floor,
+            batch: Some((TURN_WORK, &mut connection.set_watches)),
+        };
         let (policy, out) = (&self.settings.policy, connection.output.end());
         let (progress, work) = execute_within(tree, policy, &request, room, listings, out, &mut actions);
         self.work += work;
@@ -628,7 +632,6 @@ impl Reactor {
             let answer = &connection.output.waiting()[start..];
             counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
         }
-        connection.never_go_back(start);
         if size > SMALL_REPLY {
             connection.granted = None;
             connection.count_progress();

@@ -4,7 +4,9 @@
 use super::connection::{Connection, State};
 use super::read::{begin_reply, end_reply};
 use super::{Buffer, LANE_BYTES_MAX, Number, Reactor};
+use crate::wire::jute::{Decode, Reader};
 use crate::wire::proto::ErrorCode;
+use crate::wire::proto::records::ReplyHeader;
 
 impl Buffer {
     /// Appends a reply without a record, and says how long it is.
@@ -17,29 +19,22 @@ impl Buffer {
 }
 
 impl Connection {
-    /// Appends a reply without a record that tells a zxid of the tree, and says how long it is.
+    /// Appends a reply without a record, and returns its length.
     pub(super) fn reply(&mut self, xid: i32, zxid: i64, error: ErrorCode) -> usize {
-        let start = self.output.len();
-        let size = self.output.reply(xid, zxid, error);
-        self.never_go_back(start);
-        size
+        self.output.reply(xid, zxid.max(self.zxid_floor), error)
     }
 
-    /// Replies in the output from `start` on tell no zxid below the one that the client came with (MONOTONE): both name the same tree.
-    /// Events of what was missed keep their -1.
-    pub(super) fn never_go_back(&mut self, start: usize) {
-        if self.seen_ahead == 0 {
-            return;
+    /// Appends the reply to a write. The committing thread does not know the connection's zxid floor, so the header is encoded here.
+    pub(super) fn put_write_reply(&mut self, reply: &[u8]) {
+        if self.zxid_floor == 0 || matches!(self.state, State::Closing) {
+            return self.put(reply);
         }
-        let mut rest = &mut self.output.waiting_mut()[start..];
-        while let Some((length, behind)) = rest.split_first_chunk_mut::<4>() {
-            let frame;
-            (frame, rest) = behind.split_at_mut(u32::from_be_bytes(*length) as usize);
-            let zxid = frame[size_of::<i32>()..].first_chunk_mut().expect("a ReplyHeader: xid, zxid, err");
-            if (0..self.seen_ahead).contains(&i64::from_be_bytes(*zxid)) {
-                *zxid = self.seen_ahead.to_be_bytes();
-            }
-        }
+        let mut reader = Reader::unlimited(&reply[size_of::<i32>()..]);
+        let ReplyHeader { xid, zxid, err } = ReplyHeader::decode(&mut reader).expect("a reply starts with its header");
+        let bytes = self.output.end();
+        let frame = begin_reply(bytes, xid, zxid.max(self.zxid_floor), ErrorCode(err));
+        bytes.extend_from_slice(reader.rest());
+        end_reply(bytes, frame);
     }
 }
 

@@ -98,13 +98,15 @@ pub fn execute(
 pub(super) struct Room<'a> {
     /// The largest reply.
     pub reply_max: usize,
+    /// The lowest zxid that the reply header may have.
+    pub zxid_floor: i64,
     /// The work of one batch of a setWatches, and where the last batch ended. Without it, the request is one batch.
     pub batch: Option<(usize, &'a mut Option<Box<Cursor>>)>,
 }
 
 impl Room<'_> {
     pub(super) fn whole(reply_max: usize) -> Self {
-        Room { reply_max, batch: None }
+        Room { reply_max, zxid_floor: i64::MIN, batch: None }
     }
 }
 
@@ -128,8 +130,9 @@ pub(super) fn execute_within(
     out: &mut Vec<u8>,
     actions: &mut Vec<WatchAction>,
 ) -> (Progress, usize) {
+    let zxid = tree.zxid().0.max(room.zxid_floor);
     if let Some(error) = request.refused {
-        let frame = begin_reply(out, request.xid, tree.zxid().0, error);
+        let frame = begin_reply(out, request.xid, zxid, error);
         end_reply(out, frame);
         return (Progress::Done, 0);
     }
@@ -141,7 +144,7 @@ pub(super) fn execute_within(
     if matches!(restored, Ok(false)) {
         return (Progress::Partial, work(out));
     }
-    let frame = begin_reply(out, request.xid, tree.zxid().0, ErrorCode::OK);
+    let frame = begin_reply(out, request.xid, zxid, ErrorCode::OK);
     let body_at = out.len();
     let result = restored.and_then(|_| read.run(listings, out, actions)).and_then(|()| read.fits(out.len() - body_at));
     let work = work(out);

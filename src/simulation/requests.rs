@@ -320,7 +320,7 @@ impl World {
                 refused: read.refused,
             };
             let (number, policy) = (asker.connection.number, p.engine.rules().policy.clone());
-            p.watching |= p.delivery.read_ahead(&p.tree, &policy, number, read.since_ms(), &request);
+            p.watching |= p.delivery.read_ahead_behind(0, &p.tree, &policy, number, read, &request);
         }
     }
 

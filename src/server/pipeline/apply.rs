@@ -192,14 +192,8 @@ impl Pipeline {
             refused: read.refused,
         };
         let (start, mailbox) = (delivery.bytes.len(), &self.mailboxes[usize::from(connection.reactor)]);
-        let asks = delivery.read_ahead_behind(
-            mailbox.undelivered(),
-            tree,
-            &self.policy,
-            connection.number,
-            read.since_ms(),
-            &request,
-        );
+        let asks =
+            delivery.read_ahead_behind(mailbox.undelivered(), tree, &self.policy, connection.number, read, &request);
         count_namespace(readings, &request, &delivery.bytes[start..]);
         if asks {
             // Before the changes of this very batch are told: the reactor registers in stream order.
