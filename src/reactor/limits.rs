@@ -231,7 +231,7 @@ impl Reactor {
     }
 
     /// Whether another turn is due without any input: a pool has room for a waiting connection, or watches are left to remove.
-    pub(crate) fn needs_turn(&self) -> bool {
+    pub(crate) fn needs_step(&self) -> bool {
         self.limits.pools.iter().any(Pool::has_next) || self.watches.has_closed()
     }
 

@@ -1,5 +1,5 @@
 //! Figures about watches that no single reactor knows: the number of distinct watched paths, and the memory for all watches. Each
-//! reactor reports its changes after a turn, so reading a figure visits no watch.
+//! reactor reports its changes after a step, so reading a figure visits no watch.
 
 use crate::reactor::{Reactor, WATCH_SHARDS, watch_shard};
 use crate::server::locked;

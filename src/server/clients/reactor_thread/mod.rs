@@ -1,9 +1,9 @@
-//! The shell of a reactor: one thread with a runtime of its own moves bytes between sockets and the pure
-//! [`Reactor`]. A connection is one small task that waits for its socket; bytes are read into one buffer of the thread,
-//! so that an idle connection owns none.
+//! The event loop of a reactor: one thread with its own runtime moves bytes between client sockets and the pure [`Reactor`].
+//! It schedules work and must not make protocol decisions. Each connection is one small task. All connections share one read buffer,
+//! so an idle connection owns none.
 
 mod census;
-mod desk;
+mod sockets;
 
 pub(in crate::server) use census::WatchCensus;
 
@@ -20,7 +20,7 @@ use crate::server::pipeline::Pipeline;
 use crate::server::security::tls::{SecurePort, Secured};
 use crate::telemetry::admin::memory::Memory;
 use crate::telemetry::metrics;
-use desk::{Desk, Leftover, Ready};
+use sockets::{Leftover, Ready, Sockets};
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -36,22 +36,22 @@ use tokio::task::{LocalSet, spawn_local};
 
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
-/// Between two lines about clients that get no connection.
-const COMPLAINT_INTERVAL_MS: i64 = 10_000;
-/// How long a client may take none of the last bytes of its connection.
+/// The least time between two log lines about rejected connections.
+const LOG_INTERVAL_MS: i64 = 10_000;
+/// How long a closing connection waits for its client to read more of the remaining output.
 const LINGER: Duration = Duration::from_secs(5);
 /// Work of heavy connections after which the thread polls its sockets again.
 const SLICE_WORK: usize = 2 * TURN_WORK;
-/// How often the requests of a client that is gone are tried again while they wait for a pool.
+/// The pause between retries while the requests of a disconnected client wait for a pool.
 const LEFTOVER_PAUSE: Duration = Duration::from_millis(10);
 
 /// What all reactor threads share.
 pub struct ReactorShared {
     /// The write path.
     pub pipeline: Arc<Pipeline>,
-    /// Where writes end up.
+    /// The transaction log.
     pub log: Arc<Log>,
-    /// Places at the plain port.
+    /// Connection limits of the plaintext port.
     pub limits: Connections,
     /// Four-letter words.
     pub words: Arc<Words>,
@@ -59,13 +59,13 @@ pub struct ReactorShared {
     pub keep_alive: bool,
     /// `setWatches.maxBytes`.
     pub set_watches_max: usize,
-    /// `client.portUnification`: finds out who speaks TLS to the plain port.
+    /// `client.portUnification`: detects TLS on the plaintext port.
     pub decides: Option<Arc<SecurePort>>,
-    /// Of lines about clients that get no connection.
+    /// Rate limits for log lines.
     pub complaints: Complaints,
 }
 
-/// One line at a time: a single wild client could fill the disk.
+/// Rate limits for log lines about rejected connections. Otherwise one client could fill the disk.
 pub struct Complaints {
     refused: Mutex<LogLimiter>,
     failed: Mutex<LogLimiter>,
@@ -73,18 +73,18 @@ pub struct Complaints {
 
 impl Default for Complaints {
     fn default() -> Self {
-        let limiter = || Mutex::new(LogLimiter::new(COMPLAINT_INTERVAL_MS));
+        let limiter = || Mutex::new(LogLimiter::new(LOG_INTERVAL_MS));
         Complaints { refused: limiter(), failed: limiter() }
     }
 }
 
 impl ReactorShared {
-    /// A place for a client of a port, if there is one; otherwise its connection ends.
+    /// A permit for a new connection, if the limits allow one. Otherwise the socket is reset when it is dropped.
     pub fn admit(&self, limits: &Connections, socket: &TcpStream, peer: SocketAddr) -> Option<Admitted> {
         let leaves_files = Callers::Clients.may_keep(socket);
-        let place = if leaves_files { limits.admit(peer.ip()) } else { None };
-        if place.is_none() {
-            if let Some(withheld) = self.may_complain(&self.complaints.refused) {
+        let permit = if leaves_files { limits.admit(peer.ip()) } else { None };
+        if permit.is_none() {
+            if let Some(withheld) = self.may_log(&self.complaints.refused) {
                 let from = peer.ip();
                 if leaves_files {
                     tracing::warn!(
@@ -99,23 +99,23 @@ impl ReactorShared {
             self.pipeline.count_event(|readings| readings.add(metrics::CONNECTION_REJECTED, 1));
             let _ = socket2::SockRef::from(socket).set_linger(Some(Duration::ZERO));
         }
-        place
+        permit
     }
 
-    /// Pauses after an accept that failed: there are no file descriptors, most likely.
+    /// Logs a failed accept and pauses. The usual cause is a lack of file descriptors.
     pub async fn accept_failed(&self, error: io::Error) {
-        if let Some(withheld) = self.may_complain(&self.complaints.failed) {
+        if let Some(withheld) = self.may_log(&self.complaints.failed) {
             tracing::warn!(%error, withheld, "accept failed");
         }
         tokio::time::sleep(ACCEPT_PAUSE).await;
     }
 
-    fn may_complain(&self, about: &Mutex<LogLimiter>) -> Option<u64> {
+    fn may_log(&self, about: &Mutex<LogLimiter>) -> Option<u64> {
         locked(about).pass(self.pipeline.clock.now_ms())
     }
 
-    /// The reactor with the fewest clients; it has one more from here on.
-    fn place(&self) -> usize {
+    /// Picks the reactor with the fewest connections, and counts one more for it.
+    fn assign_reactor(&self) -> usize {
         let mailboxes = &self.pipeline.mailboxes;
         let fewest = |id: &usize| mailboxes[*id].connections.load(Ordering::Relaxed);
         let least = (0..mailboxes.len()).min_by_key(fewest).unwrap_or(0);
@@ -123,19 +123,19 @@ impl ReactorShared {
         least
     }
 
-    /// Gives a client to a reactor.
+    /// Hands a connection to a reactor.
     pub fn give(&self, arrival: Arrival) {
-        self.pipeline.mailboxes[self.place()].arrive(arrival);
+        self.pipeline.mailboxes[self.assign_reactor()].arrive(arrival);
     }
 }
 
-struct Shell {
+struct EventLoop {
     id: usize,
     shared: Arc<ReactorShared>,
-    desk: RefCell<Desk>,
-    /// Wakes [`Shell::submit_gathered`].
-    gathered: Notify,
-    /// Heavy connections queue here for their turns, first come first served.
+    sockets: RefCell<Sockets>,
+    /// Wakes [`EventLoop::submit_pending`].
+    submissions_pending: Notify,
+    /// Heavy connections queue here for their steps, in FIFO order.
     heavy: tokio::sync::Mutex<()>,
     /// The reactor's work when the current slice began.
     slice_began: Cell<usize>,
@@ -147,8 +147,7 @@ struct Shell {
 /// A four-letter word and its argument.
 type Word = ([u8; 4], Vec<u8>);
 
-/// Runs a reactor on this thread for ever.
-/// The first one also accepts connections and deals them out; a new listener takes the place of the one before.
+/// Runs a reactor on this thread until the process ends. The reactor that gets `listeners` also accepts and distributes connections.
 pub fn run(
     id: usize,
     shared: Arc<ReactorShared>,
@@ -160,65 +159,65 @@ pub fn run(
     let mut reactor = Reactor::new(id as u16, settings);
     reactor.share_limits(shared.pipeline.mailboxes.len(), Memory::of_this_process().limit);
     (reactor.set_watches_max, reactor.probes) = (shared.set_watches_max, true);
-    let desk = RefCell::new(Desk::new(id, shared.pipeline.clone(), reactor));
-    let shell = Rc::new(Shell {
+    let sockets = RefCell::new(Sockets::new(id, shared.pipeline.clone(), reactor));
+    let event_loop = Rc::new(EventLoop {
         id,
         shared,
-        desk,
-        gathered: Notify::new(),
+        sockets,
+        submissions_pending: Notify::new(),
         heavy: Default::default(),
         slice_began: Cell::new(0),
         policy,
         words: RefCell::default(),
     });
     LocalSet::new().block_on(&runtime, async move {
-        spawn_local(shell.clone().sweep());
-        spawn_local(shell.clone().submit_gathered());
+        spawn_local(event_loop.clone().sweep());
+        spawn_local(event_loop.clone().submit_pending());
         if let Some(listeners) = listeners {
-            spawn_local(shell.clone().listen(listeners));
+            spawn_local(event_loop.clone().listen(listeners));
         }
         if throttle.max_requests > 0 {
             let stall = Duration::from_millis(u64::try_from(throttle.stall_time_ms).unwrap_or(1).max(1));
-            spawn_local(shell.clone().unstall(stall));
+            spawn_local(event_loop.clone().unstall(stall));
         }
-        shell.serve_mailbox().await;
+        event_loop.serve_mailbox().await;
     });
     Ok(())
 }
 
-impl Shell {
-    fn desk(&self) -> RefMut<'_, Desk> {
-        self.desk.borrow_mut()
+impl EventLoop {
+    fn sockets(&self) -> RefMut<'_, Sockets> {
+        self.sockets.borrow_mut()
     }
 
-    /// Takes turns, and sees to what they leave for other tasks.
-    fn turns<R>(self: &Rc<Self>, turns: impl FnOnce(&mut Desk) -> R) -> R {
-        let mut desk = self.desk();
-        let result = turns(&mut desk);
-        if !desk.turn.submissions.is_empty() {
-            self.gathered.notify_one();
+    /// Runs steps, and passes their submissions and four-letter words to the tasks that handle them.
+    fn run<R>(self: &Rc<Self>, steps: impl FnOnce(&mut Sockets) -> R) -> R {
+        let mut sockets = self.sockets();
+        let result = steps(&mut sockets);
+        if !sockets.effects.submissions.is_empty() {
+            self.submissions_pending.notify_one();
         }
-        for (number, word, argument) in std::mem::take(&mut desk.turn.words) {
+        for (number, word, argument) in std::mem::take(&mut sockets.effects.words) {
             self.words.borrow_mut().insert(number, (word, argument));
-            desk.close(number);
+            sockets.close(number);
         }
         result
     }
 
-    /// Takes a turn for a connection. All heavy connections together get one slice between two polls of the sockets, so the wait of
+    /// Runs a step for a connection. All heavy connections together get one slice between two polls of the sockets, so the wait of
     /// the others does not grow with their number.
-    async fn fair_turn<R>(self: &Rc<Self>, number: Number, turn: impl FnOnce(&mut Desk) -> R) -> R {
-        let is_heavy = self.desk().reactor.is_heavy(number, || self.shared.pipeline.clock.now_ms());
+    async fn run_fairly<R>(self: &Rc<Self>, number: Number, steps: impl FnOnce(&mut Sockets) -> R) -> R {
+        let is_heavy = self.sockets().reactor.is_heavy(number, || self.shared.pipeline.clock.now_ms());
         if !is_heavy {
-            return self.turns(turn);
+            return self.run(steps);
         }
         let _head_of_queue = self.heavy.lock().await;
-        let work_done = self.desk().reactor.work_done();
+        let work_done = self.sockets().reactor.work_done();
         if work_done.wrapping_sub(self.slice_began.get()) >= SLICE_WORK {
             tokio::task::yield_now().await;
-            self.slice_began.set(self.desk().reactor.work_done());
+            self.slice_began.set(self.sockets().reactor.work_done());
         }
-        self.turns(turn)
+        self.run(steps)
     }
 
     async fn serve_mailbox(self: Rc<Self>) {
@@ -236,11 +235,11 @@ impl Shell {
                     }
                 }
             }
-            let is_busy = self.turns(|desk| {
-                let before = desk.reactor.work_done();
-                desk.take_turn(None);
-                questions.into_iter().for_each(|question| question(&mut desk.reactor));
-                desk.reactor.needs_turn() || desk.reactor.work_done().wrapping_sub(before) >= TURN_WORK
+            let is_busy = self.run(|sockets| {
+                let before = sockets.reactor.work_done();
+                sockets.step(None);
+                questions.into_iter().for_each(|question| question(&mut sockets.reactor));
+                sockets.reactor.needs_step() || sockets.reactor.work_done().wrapping_sub(before) >= TURN_WORK
             });
             if is_busy {
                 tokio::task::yield_now().await;
@@ -248,7 +247,7 @@ impl Shell {
         }
     }
 
-    /// Accepts at the last address that was said.
+    /// Accepts on the most recent listener. A reconfiguration may replace it.
     async fn listen(self: Rc<Self>, mut listeners: Listeners) {
         let mut accepting: Option<tokio::task::JoinHandle<()>> = None;
         while let Some(listener) = listeners.recv().await {
@@ -269,7 +268,7 @@ impl Shell {
         }
     }
 
-    /// Takes new connections, within the limits, and gives each to the reactor with the fewest.
+    /// Accepts connections within the limits, and assigns each to a reactor.
     async fn accept(self: Rc<Self>, listener: tokio::net::TcpListener) {
         let shared = &self.shared;
         loop {
@@ -283,7 +282,7 @@ impl Shell {
             // IPv4 clients of a dual-stack socket are IPv4 clients.
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
             let Some(place) = shared.admit(&shared.limits, &socket, peer) else { continue };
-            let least = if shared.decides.is_none() { shared.place() } else { usize::MAX };
+            let least = if shared.decides.is_none() { shared.assign_reactor() } else { usize::MAX };
             if least == self.id {
                 spawn_local(self.clone().serve(socket, peer, place, None));
                 continue;
@@ -300,86 +299,86 @@ impl Shell {
         }
     }
 
-    /// Lets requests enter that had to wait, once there is room (`request_throttle_stall_time`).
+    /// Retries the requests that the request throttle has stalled (`request_throttle_stall_time`).
     async fn unstall(self: Rc<Self>, stall: Duration) {
         loop {
             tokio::time::sleep(stall).await;
-            self.turns(|desk| {
-                desk.reactor.stalled().into_iter().for_each(|number| desk.take_turn(Some((number, &[]))))
+            self.run(|sockets| {
+                sockets.reactor.stalled().into_iter().for_each(|number| sockets.step(Some((number, &[]))))
             });
         }
     }
 
-    /// Closes connections that say nothing.
+    /// Once a second, closes idle connections and enforces the memory limits.
     async fn sweep(self: Rc<Self>) {
         let mut interval = tokio::time::interval(Duration::from_secs(1));
         let mut silent = Vec::new();
         loop {
             interval.tick().await;
             let now_ms = self.shared.pipeline.clock.now_ms();
-            let mut desk = self.desk();
-            let reactor = &mut desk.reactor;
+            let mut sockets = self.sockets();
+            let reactor = &mut sockets.reactor;
             reactor.silent(self.shared.pipeline.stall.heard_until(now_ms), &mut silent);
             reactor.count_talkers(now_ms);
             reactor.readings.turn(now_ms);
             reactor.readings.add(metrics::SESSIONLESS_CONNECTIONS_EXPIRED, silent.len() as i64);
             for number in silent.drain(..) {
                 tracing::debug!(number, "closing the connection: idle timeout");
-                desk.close(number);
+                sockets.close(number);
             }
-            desk.enforce_limits(now_ms);
-            desk.look_again();
+            sockets.enforce_limits(now_ms);
+            sockets.wake_blocked();
         }
     }
 
-    /// Submits what the turns want of the engine. Its turn comes after the sockets that are readable by now: what they
-    /// bring is synced as one group, and the log thread is woken once.
-    async fn submit_gathered(self: Rc<Self>) {
+    /// Submits the collected requests. This task runs after those of the sockets that are readable now, so their writes share one
+    /// fsync and one wake-up of the log thread.
+    async fn submit_pending(self: Rc<Self>) {
         loop {
-            self.gathered.notified().await;
-            self.desk().submit(&self.shared.log);
+            self.submissions_pending.notified().await;
+            self.sockets().submit(&self.shared.log);
         }
     }
 
     async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {
         let mailbox = &self.shared.pipeline.mailboxes[self.id];
         if !cfg!(target_os = "linux") {
-            // A socket that takes no option is closing already, and is seen to be when it is read.
+            // These fail only on a socket that is closing, which the first read detects.
             let _ = stream.set_nodelay(true);
             let _ = socket2::SockRef::from(&stream).set_keepalive(self.shared.keep_alive);
         }
         let number = {
-            let mut desk = self.desk();
+            let mut sockets = self.sockets();
             let name = secured.as_ref().and_then(|secured| secured.name.as_deref());
-            let number = desk.reactor.open_as(peer, name, place.is_secure(), self.shared.pipeline.clock.now_ms());
-            desk.open(number, stream, secured);
+            let number = sockets.reactor.open_as(peer, name, place.is_secure(), self.shared.pipeline.clock.now_ms());
+            sockets.open(number, stream, secured);
             number
         };
-        self.converse(number).await;
-        self.hear_out(number).await;
-        self.turns(|desk| {
-            let stream = desk.remove(number);
-            // Who hears that it is out may come again at once.
+        self.exchange(number).await;
+        self.process_remaining(number).await;
+        self.run(|sockets| {
+            let stream = sockets.remove(number);
+            // Release the permit first: the client may reconnect as soon as it sees the close.
             drop(place);
             if let Some(stream) = &stream {
                 let _ = socket2::SockRef::from(stream).shutdown(std::net::Shutdown::Write);
             }
-            if let Some(session) = desk.reactor.closed(number) {
-                self.shared.pipeline.unbind(session, desk.reactor.key(number));
+            if let Some(session) = sockets.reactor.closed(number) {
+                self.shared.pipeline.unbind(session, sockets.reactor.key(number));
             }
-            desk.closed();
+            sockets.closed();
             mailbox.connections.fetch_sub(1, Ordering::Relaxed);
         });
-        // A word that arrived with the client's last bytes.
+        // A four-letter word may have arrived with the client's last bytes.
         self.words.borrow_mut().remove(&number);
     }
 
-    /// Processes what a client has sent before it left.
-    async fn hear_out(self: &Rc<Self>, number: Number) {
-        self.desk().reactor.left(number);
+    /// Processes the requests that a client sent before it disconnected.
+    async fn process_remaining(self: &Rc<Self>, number: Number) {
+        self.sockets().reactor.left(number);
         let mut reads = 0;
         loop {
-            match self.fair_turn(number, |desk| desk.hear_out(number, &mut reads)).await {
+            match self.run_fairly(number, |sockets| sockets.process_remaining(number, &mut reads)).await {
                 Leftover::More => {}
                 Leftover::Waiting => tokio::time::sleep(LEFTOVER_PAUSE).await,
                 Leftover::Nothing => return,
@@ -387,17 +386,17 @@ impl Shell {
         }
     }
 
-    async fn converse(self: &Rc<Self>, number: Number) {
+    async fn exchange(self: &Rc<Self>, number: Number) {
         loop {
-            match poll_fn(|context| self.desk().poll(number, context)).await {
+            match poll_fn(|context| self.sockets().poll(number, context)).await {
                 Ready::Close => break,
-                Ready::Write => self.desk().flush_more(number),
+                Ready::Write => self.sockets().flush_more(number),
                 Ready::Resume => {
-                    // Others come first.
+                    // Other connections run first.
                     tokio::task::yield_now().await;
-                    self.fair_turn(number, |desk| desk.take_turn(Some((number, &[])))).await;
+                    self.run_fairly(number, |sockets| sockets.step(Some((number, &[])))).await;
                 }
-                Ready::Read if self.fair_turn(number, |desk| desk.hear(number)).await => {}
+                Ready::Read if self.run_fairly(number, |sockets| sockets.receive(number)).await => {}
                 Ready::Read => return,
             }
         }
@@ -411,23 +410,23 @@ impl Shell {
 
     /// Sends a closing connection's output for as long as the client reads. Returns whether all of it was sent.
     async fn drain(&self, number: Number) -> bool {
-        let takes_more = || poll_fn(|context| self.desk().poll_last_words(number, context));
+        let takes_more = || poll_fn(|context| self.sockets().poll_drain(number, context));
         while tokio::time::timeout(LINGER, takes_more()).await == Ok(true) {
-            self.desk().flush(number);
+            self.sockets().flush(number);
         }
-        self.desk().reactor.connection(number).is_some_and(|connection| !connection.has_output())
+        self.sockets().reactor.connection(number).is_some_and(|connection| !connection.has_output())
     }
 
     async fn answer_word(&self, number: Number, (word, argument): Word) {
         let caller =
-            self.desk().reactor.connection(number).map(|caller| (caller.is_secure(), caller.identities().to_vec()));
+            self.sockets().reactor.connection(number).map(|caller| (caller.is_secure(), caller.identities().to_vec()));
         let Some((secure, identities)) = caller else { return };
         let viewer = Viewer { policy: self.policy.clone(), identities, may_connect: true };
         for chunk in self.shared.words.answer(word, &argument, secure, viewer).await.map_while(Result::ok) {
-            if let Some(output) = self.desk().reactor.output(number) {
+            if let Some(output) = self.sockets().reactor.output(number) {
                 output.end().extend_from_slice(&chunk);
             }
-            self.desk().flush(number);
+            self.sockets().flush(number);
             if !self.drain(number).await {
                 return;
             }

@@ -1,4 +1,5 @@
-//! A reactor with the sockets of its connections: all that a turn needs, and nothing that waits.
+//! A reactor together with the sockets of its connections. A step runs the reactor once under the tree's read lock, and then writes its
+//! output. Nothing here is asynchronous or decides what a client is told; the parent module schedules the steps.
 
 use crate::reactor::{Number, Reactor, Turn};
 use crate::server::disk::log_thread::Log;
@@ -17,21 +18,21 @@ use tokio::net::TcpStream;
 
 /// Bytes read from a socket at once.
 const READ_MAX: usize = 64 << 10;
-/// Requests for the engine that gather, while other sockets are read, before they are submitted at the latest.
+/// Write requests are collected across sockets, and submitted at once when there are this many.
 const SUBMISSIONS_MAX: usize = 256;
-/// A client that has been the only one for so long is taken to be alone: its reactor may wait for the disk.
-const LONE_MS: i64 = 100;
-/// How often a socket is read whose client is gone.
+/// When only one connection has sent anything for this long, the reactor thread may fsync the log itself.
+const SOLE_CLIENT_MS: i64 = 100;
+/// The most reads from the socket of a client that has disconnected.
 const LAST_READS_MAX: usize = 64;
 
 /// The socket of a connection.
 struct Slot {
     stream: TcpStream,
     secured: Option<Secured>,
-    /// Of the connection's task.
+    /// Wakes the connection's task.
     waker: Option<Waker>,
-    /// That task sleeps until the socket has something to read.
-    listens: bool,
+    /// That task is waiting for the socket to become readable.
+    awaits_input: bool,
     /// Output is left that the socket did not take.
     blocked: bool,
     /// End once the output is sent.
@@ -47,68 +48,68 @@ impl Slot {
 /// What the task of a connection has to do next.
 pub enum Ready {
     Read,
-    /// The output has drained, or the last turn was long, and requests were waiting for that.
+    /// Buffered requests can be processed now.
     Resume,
     Write,
     Close,
 }
 
-/// What is left of the requests of a client that is gone.
+/// The unprocessed requests of a client that has disconnected.
 pub enum Leftover {
     More,
-    /// They wait for room in a pool, or expensive writes are still in flight: leaving must not be a way around the limits.
+    /// They wait for room in a pool, or expensive writes are still in flight. Disconnecting must not bypass the limits.
     Waiting,
     Nothing,
 }
 
 /// A reactor and its sockets.
-pub struct Desk {
+pub struct Sockets {
     id: usize,
     pipeline: Arc<Pipeline>,
     pub reactor: Reactor,
     slots: HashMap<Number, Slot>,
-    /// What turns have left to do.
-    pub turn: Turn,
-    /// The connection that sent something last, and since when it has been the only one, ms.
-    talker: (Number, i64),
+    /// What the reactor has asked for and is not done yet.
+    pub effects: Turn,
+    /// The connection that sent last, and since when it has been the only sender, ms.
+    last_sender: (Number, i64),
     buffer: Box<[u8]>,
 }
 
-impl Desk {
-    /// For the reactor that has this mailbox of the pipeline.
+impl Sockets {
+    /// `id` is the index of the reactor's mailbox.
     pub fn new(id: usize, pipeline: Arc<Pipeline>, reactor: Reactor) -> Self {
         let buffer = vec![0; READ_MAX].into_boxed_slice();
-        Desk { id, pipeline, reactor, slots: HashMap::new(), turn: Turn::default(), talker: (0, 0), buffer }
+        Sockets { id, pipeline, reactor, slots: HashMap::new(), effects: Turn::default(), last_sender: (0, 0), buffer }
     }
 
-    /// The socket of a connection that the reactor has opened.
+    /// Adds the socket of a connection that the reactor has opened.
     pub fn open(&mut self, number: Number, stream: TcpStream, secured: Option<Secured>) {
-        let slot = Slot { stream, secured, waker: None, listens: false, blocked: false, closing: false };
+        let slot = Slot { stream, secured, waker: None, awaits_input: false, blocked: false, closing: false };
         self.slots.insert(number, slot);
     }
 
-    /// One turn of the reactor: everything delivered, then these bytes; then out with what came of it. Words, and submissions that are
-    /// few, are left in [`Desk::turn`].
-    pub fn take_turn(&mut self, input: Option<(Number, &[u8])>) {
-        self.think(input);
+    /// Processes all deliveries and then `input`, and sends the output. Four-letter words and small batches of submissions stay in
+    /// [`Sockets::effects`].
+    pub fn step(&mut self, input: Option<(Number, &[u8])>) {
+        self.process(input);
         if let Some(audit) = &self.pipeline.audit
-            && !self.turn.audited.is_empty()
+            && !self.effects.audited.is_empty()
         {
-            audit.write(std::mem::take(&mut self.turn.audited));
+            audit.write(std::mem::take(&mut self.effects.audited));
         }
-        if self.turn.submissions.len() >= SUBMISSIONS_MAX {
-            self.pipeline.submit(&mut self.turn.submissions, None);
+        if self.effects.submissions.len() >= SUBMISSIONS_MAX {
+            self.pipeline.submit(&mut self.effects.submissions, None);
         }
-        self.send_out();
+        self.flush_and_close();
     }
 
-    /// The part of a turn that has shared access to the tree.
-    fn think(&mut self, input: Option<(Number, &[u8])>) {
-        let Desk { pipeline, reactor, turn, .. } = self;
+    /// The part of a step that holds the tree's read lock.
+    fn process(&mut self, input: Option<(Number, &[u8])>) {
+        let Sockets { pipeline, reactor, effects, .. } = self;
         let mailbox = &pipeline.mailboxes[self.id];
         let (now_ms, load) = (pipeline.clock.now_ms(), pipeline.outstanding());
-        if let Some((number, _)) = input.filter(|(number, _)| *number != self.talker.0) {
-            self.talker = (number, now_ms);
+        if let Some((number, _)) = input.filter(|(number, _)| *number != self.last_sender.0) {
+            self.last_sender = (number, now_ms);
         }
         reactor.set_read_only(pipeline.is_read_only());
         reactor.set_begun(Zxid(pipeline.begun.load(Ordering::Relaxed)));
@@ -116,9 +117,9 @@ impl Desk {
         let ((), waited_us) = pipeline.gate.read_waited(|tree| {
             let began_us = pipeline.clock.now_us();
             let now_ms = began_us / 1_000;
-            reactor.deliver(tree, mailbox.deliveries(), load, now_ms, turn);
+            reactor.deliver(tree, mailbox.deliveries(), load, now_ms, effects);
             if let Some((number, bytes)) = input {
-                reactor.receive(tree, number, bytes, load, now_ms, turn);
+                reactor.receive(tree, number, bytes, load, now_ms, effects);
             }
             mailbox.set_watching(!reactor.watches().is_empty());
             if reactor.wants_time() {
@@ -131,63 +132,63 @@ impl Desk {
         reactor.count_reads(|| pipeline.clock.now_ms() - now_ms);
     }
 
-    /// Sends what turns have said, and ends the connections that they have ended.
-    fn send_out(&mut self) {
-        let mut flush = std::mem::take(&mut self.turn.flush);
+    /// Writes the output that the reactor has produced, and closes the connections that it has ended.
+    fn flush_and_close(&mut self) {
+        let mut flush = std::mem::take(&mut self.effects.flush);
         flush.sort_unstable();
         flush.dedup();
         for number in flush.drain(..) {
             self.flush(number);
             let Some(slot) = self.slots.get(&number) else { continue };
-            // A task that would only go to sleep again is left alone.
+            // Wake the task only if it has something to do.
             let resumes = || self.reactor.can_resume(number, self.pipeline.outstanding());
-            if !slot.listens || slot.blocked || slot.closing || resumes() {
+            if !slot.awaits_input || slot.blocked || slot.closing || resumes() {
                 slot.wake();
             }
         }
-        self.turn.flush = flush;
-        while let Some(number) = self.turn.close.pop() {
+        self.effects.flush = flush;
+        while let Some(number) = self.effects.close.pop() {
             self.close(number);
         }
-        self.ask_for_turn();
+        self.request_step();
     }
 
-    /// Has the reactor's thread take another turn if the reactor needs one.
-    fn ask_for_turn(&self) {
-        if self.reactor.needs_turn() {
+    /// Schedules another step if the reactor needs one.
+    fn request_step(&self) {
+        if self.reactor.needs_step() {
             self.pipeline.mailboxes[self.id].wake();
         }
     }
 
-    /// The reactor has forgotten a connection, outside a turn.
+    /// Called after [`Reactor::closed`].
     pub fn closed(&mut self) {
         self.pipeline.watches.update(self.id, &mut self.reactor);
-        self.ask_for_turn();
+        self.request_step();
     }
 
     /// Closes the connections that hold memory which others need.
     pub fn enforce_limits(&mut self, now_ms: i64) {
-        self.reactor.enforce_limits(self.pipeline.watches.bytes_of_others(self.id), now_ms, &mut self.turn);
+        self.reactor.enforce_limits(self.pipeline.watches.bytes_of_others(self.id), now_ms, &mut self.effects);
         self.pipeline.watches.update(self.id, &mut self.reactor);
-        self.send_out();
+        self.flush_and_close();
     }
 
-    /// Submits what turns want of the engine. For a client that is alone, the record is written right here.
+    /// Submits the collected requests. For a sole client, this thread also writes the log.
     pub fn submit(&mut self, log: &Log) {
-        if !self.turn.submissions.is_empty() {
-            let lone = self.pipeline.clock.now_ms() - self.talker.1 >= LONE_MS;
-            self.pipeline.submit(&mut self.turn.submissions, lone.then_some(log));
+        if !self.effects.submissions.is_empty() {
+            let is_sole_client = self.pipeline.clock.now_ms() - self.last_sender.1 >= SOLE_CLIENT_MS;
+            self.pipeline.submit(&mut self.effects.submissions, is_sole_client.then_some(log));
         }
     }
 
-    /// Gives the socket what it takes.
+    /// Writes as much output as the socket accepts.
     pub fn flush(&mut self, number: Number) {
         let (Some(slot), Some(output)) = (self.slots.get_mut(&number), self.reactor.output(number)) else { return };
         let sent = match &mut slot.secured {
             Some(secured) => secured.send(&slot.stream, output.waiting()),
             None => send(&slot.stream, output.waiting()),
         };
-        let locked = sent.is_ok() && slot.secured.as_ref().is_some_and(Secured::is_blocked);
+        let tls_blocked = sent.is_ok() && slot.secured.as_ref().is_some_and(Secured::is_blocked);
         let sent = sent.unwrap_or_else(|_| {
             // The client is gone; its task will see it.
             slot.closing = true;
@@ -195,16 +196,16 @@ impl Desk {
             0
         });
         let waits = self.reactor.sent(number, sent, || self.pipeline.clock.now_ms());
-        slot.blocked = waits || locked;
+        slot.blocked = waits || tls_blocked;
     }
 
-    /// The same outside a turn: what the socket takes may make room for a connection that waits.
+    /// The same outside a step. Sent bytes may make room for a waiting connection.
     pub fn flush_more(&mut self, number: Number) {
         self.flush(number);
-        self.ask_for_turn();
+        self.request_step();
     }
 
-    /// The connection ends once its output is sent.
+    /// Closes the connection once its output is sent.
     pub fn close(&mut self, number: Number) {
         if let Some(slot) = self.slots.get_mut(&number) {
             slot.closing = true;
@@ -212,12 +213,12 @@ impl Desk {
         }
     }
 
-    /// There may be room again for the requests of clients that do not take their answers: nobody else tells their tasks.
-    pub fn look_again(&self) {
-        self.slots.values().filter(|slot| slot.blocked && !slot.listens).for_each(Slot::wake);
+    /// Wakes the blocked connections that stopped reading ahead. Nothing else tells them that there is room again.
+    pub fn wake_blocked(&self) {
+        self.slots.values().filter(|slot| slot.blocked && !slot.awaits_input).for_each(Slot::wake);
     }
 
-    /// For the task of a connection: what there is to do.
+    /// What the connection's task has to do next.
     pub fn poll(&mut self, number: Number, context: &mut Context<'_>) -> Poll<Ready> {
         let Some(slot) = self.slots.get_mut(&number).filter(|slot| !slot.closing) else {
             return Poll::Ready(Ready::Close);
@@ -232,30 +233,30 @@ impl Desk {
         if self.reactor.can_resume(number, load) {
             return Poll::Ready(Ready::Resume);
         }
-        slot.listens = self.reactor.wants_input(number, load);
-        if slot.listens && slot.stream.poll_read_ready(context).is_ready() {
+        slot.awaits_input = self.reactor.wants_input(number, load);
+        if slot.awaits_input && slot.stream.poll_read_ready(context).is_ready() {
             return Poll::Ready(Ready::Read);
         }
         Poll::Pending
     }
 
-    /// For the task of a connection that ends: whether output is left, once the socket takes more of it.
-    pub fn poll_last_words(&self, number: Number, context: &mut Context<'_>) -> Poll<bool> {
+    /// Waits until a closing connection's socket is writable. Returns false if there is nothing more to send.
+    pub fn poll_drain(&self, number: Number, context: &mut Context<'_>) -> Poll<bool> {
         match self.slots.get(&number).filter(|slot| slot.blocked) {
             Some(slot) => slot.stream.poll_write_ready(context).map(|ready| ready.is_ok()),
             None => Poll::Ready(false),
         }
     }
 
-    /// A turn with what the socket has. Returns whether the client is still there.
-    pub fn hear(&mut self, number: Number) -> bool {
+    /// Reads the socket and runs a step. Returns whether the client is still connected.
+    pub fn receive(&mut self, number: Number) -> bool {
         let Some(slot) = self.slots.get_mut(&number) else { return false };
         let received = match &mut slot.secured {
             Some(secured) => secured.receive(&slot.stream, &mut self.buffer),
             None => read(&slot.stream, &mut self.buffer[..self.reactor.read_max(number).min(READ_MAX)]),
         };
         match received {
-            Ok(count @ 1..) => self.take_turn_with_buffer(number, count),
+            Ok(count @ 1..) => self.step_with_buffer(number, count),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             _ => {
                 self.reactor.readings.add(metrics::CONNECTION_DROP_COUNT, 1);
@@ -265,15 +266,15 @@ impl Desk {
         true
     }
 
-    fn take_turn_with_buffer(&mut self, number: Number, count: usize) {
+    fn step_with_buffer(&mut self, number: Number, count: usize) {
         let buffer = std::mem::take(&mut self.buffer);
-        self.take_turn(Some((number, &buffer[..count])));
+        self.step(Some((number, &buffer[..count])));
         self.buffer = buffer;
     }
 
-    /// The client is gone, and what it had sent is still processed: it may have closed its session behind replies that it did not
-    /// wait for. Takes one turn for that, with `reads` counting the reads of the socket. Returns what the connection's task does next.
-    pub fn hear_out(&mut self, number: Number, reads: &mut usize) -> Leftover {
+    /// Runs one step for a client that has disconnected, because its last requests may include closeSession. `reads` counts the reads
+    /// of its socket.
+    pub fn process_remaining(&mut self, number: Number, reads: &mut usize) -> Leftover {
         let Some(slot) = self.slots.get_mut(&number) else { return Leftover::Nothing };
         let mut count = 0;
         if !self.reactor.can_resume(number, self.pipeline.outstanding()) {
@@ -283,17 +284,17 @@ impl Desk {
             let received = match &mut slot.secured {
                 _ if *reads == LAST_READS_MAX => Ok(0),
                 Some(secured) => secured.receive(&slot.stream, &mut self.buffer),
-                // Whatever the runtime has heard of it so far.
+                // Ignores the runtime's readiness state, which may be out of date.
                 None => (&*SockRef::from(&slot.stream)).read(&mut self.buffer),
             };
             let Ok(received @ 1..) = received else { return Leftover::Nothing };
             (count, *reads) = (received, *reads + 1);
         }
-        self.take_turn_with_buffer(number, count);
+        self.step_with_buffer(number, count);
         Leftover::More
     }
 
-    /// Returns the socket, which is no longer this desk's.
+    /// Removes a connection's socket and returns it.
     pub fn remove(&mut self, number: Number) -> Option<TcpStream> {
         let Slot { stream, mut secured, .. } = self.slots.remove(&number)?;
         secured.iter_mut().for_each(|secured| secured.close(&stream));
@@ -301,7 +302,7 @@ impl Desk {
     }
 }
 
-/// What the socket takes of this.
+/// Writes until the socket would block. Returns the number of bytes written.
 fn send(stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
     let mut sent = 0;
     while sent < bytes.len() {
@@ -314,8 +315,7 @@ fn send(stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
     Ok(sent)
 }
 
-/// What the socket has, up to the size of the buffer. Where that is less, the socket is empty, and is not asked again
-/// before it says so.
+/// Reads once. A short read means that the socket is empty, so it also clears the readiness, which saves a system call.
 fn read(stream: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
     let mut count = 0;
     let tried = stream.try_io(Interest::READABLE, || {
