@@ -1,168 +1,228 @@
-//! House rules as a test: who may know whom, and what the pure rooms may not touch (see ARCHITECTURE.md).
+//! Tests of the source tree's structure: the order of the layers, the allowed imports, the purity of the deterministic
+//! modules, and size limits. Test code is exempt from everything but the limit on file length.
 
-use std::collections::HashSet;
+mod source;
+
+use source::{Module, identifier, modules};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
-use std::path::{Path, PathBuf};
 
-/// Rooms and the rooms they may name. `tests.rs` and `#[cfg(test)]` parts may name more.
-const ROOMS: &[(&str, &[&str])] = &[
-    ("jute", &[]),
-    ("proto", &["jute"]),
-    ("tree", &["jute", "proto", "auth"]),
-    ("auth", &["jute", "proto"]),
-    ("throttle", &["proto"]),
-    ("talkers", &["jute", "proto"]),
-    ("audit", &["jute", "proto"]),
-    ("guard", &["jute", "proto"]),
-    ("engine", &["jute", "proto", "tree", "auth", "throttle", "store", "config", "quorum", "zab", "metrics"]),
-    ("zab", &["mutant", "jute", "proto", "store", "config"]),
+/// Every module in the order of its layer, with the modules or whole layers that it may import. A layer may import only
+/// from the layers above it. A rule covers submodules too.
+const RULES: &[(&str, &str)] = &[
+    ("mutant", ""),
+    ("wire::jute", ""),
+    ("wire::printable", ""),
+    ("wire::proto", "wire::jute"),
+    ("config", ""),
+    ("os::clock", ""),
+    ("os::signals", ""),
+    ("os::tls", "wire::printable config"),
+    ("policy::auth", "wire"),
+    ("policy::guard", "wire"),
+    ("policy::throttle", "wire"),
+    ("store", "mutant wire config"),
+    ("telemetry::audit", "wire"),
+    ("telemetry::metrics", "wire"),
+    ("telemetry::talkers", "wire"),
+    ("telemetry::admin", "wire policy::auth telemetry::metrics telemetry::talkers"),
+    ("telemetry::log_filter", ""),
+    ("telemetry::logging", "wire::printable telemetry::log_filter"),
+    ("consensus::zab", "mutant wire config store"),
+    ("consensus::quorum", "mutant wire config consensus::zab"),
+    ("consensus::membership", "mutant wire config store consensus::zab"),
+    ("state::tree", "wire policy::auth"),
     (
-        "reactor",
-        &["mutant", "jute", "proto", "tree", "auth", "engine", "throttle", "talkers", "audit", "guard", "metrics"],
+        "state::engine",
+        "mutant wire config policy::auth policy::throttle store telemetry::metrics consensus::zab consensus::quorum state::tree",
     ),
-    ("store", &["mutant", "jute", "proto", "config"]),
-    ("config", &[]),
-    ("terminal", &[]),
-    ("quorum", &["mutant", "jute", "proto", "zab", "config"]),
-    ("membership", &["config", "store", "zab"]),
-    ("metrics", &["proto"]),
-    ("admin", &["proto", "metrics", "auth", "talkers"]),
-    ("tls", &["config"]),
-    ("client", &["jute", "proto", "tls"]),
-    ("cli", &["client", "proto", "config", "admin", "clock", "tls", "terminal"]),
-    ("dev", &["cli", "config", "server", "signals"]),
-    ("top", &["admin", "talkers", "cli", "tls"]),
-    ("tools", &["jute", "proto", "store", "tree", "engine", "admin", "config", "terminal", "membership"]),
+    ("reactor", "mutant wire policy telemetry::audit telemetry::metrics telemetry::talkers state"),
+    ("member", "mutant wire config policy store telemetry consensus state reactor"),
+    ("storage", "mutant wire config policy store telemetry consensus state reactor member"),
+    ("server", "mutant wire config os policy store telemetry consensus state reactor member storage"),
+    ("simulation", "mutant wire config policy store telemetry consensus state reactor member storage"),
+    ("commands::terminal", "wire::printable"),
+    ("commands::client", "wire os::tls"),
+    ("commands::bench", "wire commands::client"),
+    ("commands::cli", "wire config os::clock os::tls telemetry::admin commands::terminal commands::client"),
+    ("commands::top", "wire os::tls telemetry::admin telemetry::talkers commands::cli"),
+    ("commands::dev", "wire config os::signals server commands::cli"),
+    ("commands::tools", "wire config store telemetry::admin consensus::membership state storage commands::terminal"),
 ];
 
-/// Rooms that run unchanged in a simulator.
-const PURE: &[&str] = &[
-    "jute", "proto", "tree", "auth", "throttle", "talkers", "audit", "guard", "engine", "zab", "reactor", "quorum",
-    "metrics",
-];
+/// The modules and layers that run unchanged in the simulator.
+const PURE: &str = "wire policy telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::quorum \
+                    state reactor member";
 
-/// What a pure room must not say. Shared counters are allowed; clocks, threads, locks, files, sockets and chance are not.
-const IMPURE: &[&str] = &[
-    "std::fs",
-    "std::io",
-    "std::thread",
-    "std::time",
-    "std::process",
-    "std::env",
-    "Mutex",
-    "RwLock",
-    "Condvar",
-    "tokio",
-    "rand::",
-    "SystemTime",
-    "Instant",
-    "TcpStream",
-];
+/// The parts of `std` that a pure module must not use. Atomic counters are allowed.
+const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";
 
-const LAYERS: &[&str] = &["wire", "os", "policy", "telemetry", "consensus", "state", "commands"];
+/// Other words that a pure module must not contain.
+const IMPURE_WORDS: &str =
+    "Mutex RwLock Condvar SystemTime Instant TcpStream TcpListener UdpSocket tokio mio:: crossbeam rand::";
 
-fn holds(module: &str) -> impl Fn(&PathBuf) -> bool {
-    move |dir| !module.is_empty() && (dir.join(module).is_dir() || dir.join(format!("{module}.rs")).is_file())
+const FILE_LINES_MAX: usize = 800;
+const FUNCTION_LINES_MAX: usize = 70;
+
+/// Whether `path` is, or is inside, one of the space-separated `modules`.
+fn is_in(path: &[String], modules: &str) -> bool {
+    modules.split_whitespace().any(|module| {
+        module.split("::").enumerate().all(|(at, name)| path.get(at).is_some_and(|segment| segment == name))
+    })
 }
 
-fn files(room: &str) -> Vec<PathBuf> {
-    fn walk(dir: &Path, out: &mut Vec<PathBuf>) {
-        for entry in fs::read_dir(dir).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                walk(&path, out);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                out.push(path);
-            }
-        }
-    }
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let src = LAYERS.iter().map(|layer| src.join(layer)).find(holds(room)).unwrap_or(src);
-    let mut out = Vec::new();
-    match src.join(room).is_dir() {
-        true => walk(&src.join(room), &mut out),
-        false => out.push(src.join(format!("{room}.rs"))),
-    }
-    out
-}
-
-/// The lines of a file in front of its tests, comments left out.
-fn code(path: &Path) -> Vec<String> {
-    let name = path.file_name().unwrap().to_string_lossy();
-    if name.contains("test") || path.components().any(|part| part.as_os_str() == "tests") {
-        return Vec::new();
-    }
-    let text = fs::read_to_string(path).unwrap();
-    let lines: Vec<&str> = text.lines().collect();
-    // Tests in a file of their own are only named here.
-    let begins = |two: &[&str]| two[0].starts_with("#[cfg(test)]") && !two[1].ends_with(';');
-    let end = lines.windows(2).position(begins).unwrap_or(lines.len());
-    let code = lines[..end].iter().filter(|line| !line.trim_start().starts_with("//"));
-    code.map(|line| (*line).to_owned()).collect()
+#[track_caller]
+fn assert_none(violations: impl IntoIterator<Item = String>) {
+    let violations: Vec<String> = violations.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
+    assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
 }
 
 #[test]
-fn rooms_know_only_whom_they_may() {
-    for (room, allowed) in ROOMS {
-        for file in files(room) {
-            for line in code(&file) {
-                for (at, _) in line.match_indices("crate::") {
-                    let rest = &line[at + "crate::".len()..];
-                    let inside = |layer: &&str| rest.strip_prefix(layer)?.strip_prefix("::");
-                    let rest = LAYERS.iter().find_map(inside).unwrap_or(rest);
-                    let named: String = rest.chars().take_while(|c| c.is_ascii_lowercase() || *c == '_').collect();
-                    let fine =
-                        named.is_empty() || named == *room || named == "printable" || allowed.contains(&named.as_str());
-                    let macro_of_jute = named == "jute" && rest.starts_with("jute!");
-                    assert!(fine || macro_of_jute, "{} names crate::{named}:\n{line}", file.display());
-                }
-            }
+fn the_rules_allow_imports_only_from_above() {
+    let mut layers: Vec<&str> = RULES.iter().map(|(module, _)| identifier(module)).collect();
+    layers.dedup();
+    assert_eq!(layers.len(), layers.iter().collect::<HashSet<_>>().len(), "the rules of a layer must be adjacent");
+    for (at, (module, allowed)) in RULES.iter().enumerate() {
+        for import in allowed.split_whitespace() {
+            let is_layer_above = |other: &str| identifier(other) == import && identifier(module) != import;
+            let is_above = RULES[..at].iter().any(|(other, _)| *other == import || is_layer_above(other));
+            assert!(is_above, "{module} is allowed to import {import}, which is not above it");
         }
     }
+}
+
+fn import_violations(module: &Module) -> Vec<String> {
+    let file = module.file.display();
+    let Some((own, allowed)) = RULES.iter().find(|(own, _)| is_in(&module.path, own)) else {
+        // The crate root and the mod.rs of a layer only declare and re-export modules.
+        let is_layer = RULES.iter().any(|(own, _)| module.path == [identifier(own)]);
+        return match module.path.is_empty() || is_layer && module.text().trim().is_empty() {
+            true => Vec::new(),
+            false => vec![format!("{file}: no rule covers this module; add one to RULES")],
+        };
+    };
+    // `crate::jute` alone is the macro. Other re-exports of lib.rs would hide the layer, so no rule allows them.
+    let forbidden = |path: &Vec<String>| !is_in(path, own) && !is_in(path, allowed) && *path != ["jute"];
+    let imports = module.imports().into_iter().filter(forbidden);
+    imports.map(|path| format!("{file}: {own} must not import crate::{}", path.join("::"))).collect()
 }
 
 #[test]
-fn pure_rooms_touch_no_clock_file_socket_thread_or_chance() {
-    for room in PURE {
-        for file in files(room) {
-            for line in code(&file) {
-                for word in IMPURE {
-                    assert!(!line.contains(word), "{} says {word}:\n{line}", file.display());
-                }
+fn every_module_has_a_rule_and_obeys_it() {
+    assert_none(modules().iter().flat_map(import_violations));
+}
+
+fn purity_violations(module: &Module) -> Vec<String> {
+    let text = module.text();
+    let std = module.paths_after("std::").into_iter().filter(|path| is_in(path, IMPURE_STD));
+    let words = IMPURE_WORDS.split_whitespace().filter(|word| text.contains(word)).map(str::to_owned);
+    let found = std.map(|path| format!("std::{}", path.join("::"))).chain(words);
+    found.map(|name| format!("{}: a pure module must not use {name}", module.file.display())).collect()
+}
+
+#[test]
+fn pure_modules_use_no_io_clock_thread_lock_or_randomness() {
+    assert_none(modules().iter().filter(|module| is_in(&module.path, PURE)).flat_map(purity_violations));
+}
+
+/// The import cycles between the direct submodules of `server`, as the imports that are part of one.
+fn server_cycles(modules: &[Module]) -> Vec<String> {
+    let server = || modules.iter().filter(|module| is_in(&module.path, "server"));
+    // What each name in server/mod.rs stands for: a submodule, or an item that it imports from one.
+    let mut owners: BTreeMap<String, String> =
+        server().filter_map(|module| module.path.get(1)).map(|name| (name.clone(), name.clone())).collect();
+    for path in server().filter(|module| module.path.len() == 1).flat_map(|root| root.paths_after("use ")) {
+        if owners.contains_key(&path[0]) {
+            owners.entry(path[path.len() - 1].clone()).or_insert(path[0].clone());
+        }
+    }
+    let mut edges = BTreeMap::new();
+    for module in server().filter(|module| module.path.len() > 1) {
+        for path in module.imports().into_iter().filter(|path| is_in(path, "server")) {
+            if let Some(to) = path.get(1).and_then(|name| owners.get(name)).filter(|to| **to != module.path[1]) {
+                edges.entry((&module.path[1], to)).or_insert(&module.file);
             }
         }
     }
+    let reaches = |start: &String, goal: &String| {
+        let (mut seen, mut next) = (HashSet::new(), vec![start.clone()]);
+        while let Some(at) = next.pop() {
+            let targets = edges.keys().filter(|(from, _)| **from == at).map(|(_, to)| *to);
+            next.extend(targets.filter(|to| seen.insert(*to)).cloned());
+        }
+        seen.contains(goal)
+    };
+    let cyclic = edges.iter().filter(|((from, to), _)| reaches(to, from));
+    cyclic.map(|((from, to), file)| format!("{from} -> {to} is part of a cycle ({})", file.display())).collect()
 }
 
-fn first_word(text: &str) -> &str {
-    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().unwrap_or_default()
+#[test]
+#[ignore = "the write path is still in server/"]
+fn the_server_has_no_import_cycles() {
+    assert_none(server_cycles(&modules()));
 }
 
-/// Keys that are obeyed in `config` itself, or asked for by a method there.
-const ASKED_OTHERWISE: &[(&str, &str)] = &[
-    ("election_alg", "another than the default is refused"),
+#[test]
+#[ignore = "the write path is still in server/"]
+fn functions_of_the_member_and_the_server_are_short() {
+    let modules = modules();
+    assert_none(modules.iter().filter(|module| is_in(&module.path, "member server")).flat_map(|module| {
+        let long = module.functions().into_iter().filter(|(_, lines)| *lines > FUNCTION_LINES_MAX);
+        long.map(|(name, lines)| format!("{}: {name} has {lines} lines", module.file.display()))
+    }));
+}
+
+#[test]
+fn the_checks_find_violations() {
+    let module = |path: &str, text: &str| {
+        let segments: Vec<String> = path.split("::").map(String::from).collect();
+        source::parse(&segments, path.as_ref(), text).remove(0)
+    };
+    for (path, text) in [
+        ("wire::unknown", ""),
+        ("wire", "fn misplaced() {}"),
+        ("store::log", "use crate::{wire::proto::Zxid, server::Server};"),
+        ("store::log", "use crate::proto::Zxid;"),
+        ("state::tree::node", "use super::super::engine::Engine;"),
+    ] {
+        assert_eq!(import_violations(&module(path, text)).len(), 1, "{path}: {text}");
+    }
+    assert_eq!(purity_violations(&module("member", "use std::{fmt, fs::File};")).len(), 1);
+    let server = [
+        module("server", "use disk::log::Log;"),
+        module("server::admin", "use super::peers;"),
+        module("server::peers::link", "use super::super::Log;"),
+        module("server::disk::log", "use crate::server::peers::link;"),
+    ];
+    assert_eq!(server_cycles(&server).len(), 2);
+    assert_eq!(server_cycles(&server[..3]).len(), 0);
+}
+
+/// Fields of `Config` that only `config` itself reads, with the way in which they take effect.
+const READ_INDIRECTLY: &[(&str, &str)] = &[
+    ("election_alg", "any value but the default is rejected"),
     ("four_letter_word_whitelist", "four_letter_word_allowed"),
-    ("peer_type", "compared with the list of servers"),
+    ("peer_type", "compared with the server list"),
     ("request_rate_identities", "identity_rates"),
     ("request_rate_prefixes", "prefix_rates"),
 ];
 
 #[test]
-fn a_key_that_is_said_to_work_is_read_by_somebody() {
-    let config = files("config");
-    let others = files("").into_iter().filter(|file| !config.contains(file));
-    let code: Vec<String> = others.flat_map(|file| code(&file)).collect();
-    let fields: HashSet<&str> = code.iter().flat_map(|line| line.split('.').skip(1)).map(first_word).collect();
-    for entry in crate::config::ENTRIES.iter().filter(|entry| entry.key.applies == crate::config::Applies::Now) {
-        let otherwise = ASKED_OTHERWISE.iter().any(|(field, _)| *field == entry.field);
-        assert!(otherwise || fields.contains(entry.field), "{} is tagged Now, and nobody reads it", entry.key.name);
-    }
+fn every_supported_configuration_key_is_read() {
+    use crate::config::{Applies, ENTRIES};
+    let code: String = modules().iter().filter(|module| !is_in(&module.path, "config")).map(Module::text).collect();
+    let indirect = READ_INDIRECTLY.iter().map(|(field, _)| *field);
+    let fields: HashSet<&str> = code.split('.').map(identifier).chain(indirect).collect();
+    let unread = ENTRIES.iter().filter(|entry| entry.key.applies == Applies::Now && !fields.contains(entry.field));
+    assert_none(unread.map(|entry| format!("{} is tagged Now, but no code reads it", entry.key.name)));
 }
 
-/// Those of the original, as scripts that wait for a server and rules that alert on its log look for them.
+/// Startup scripts and alerting rules written for Apache ZooKeeper match on these phrases.
 #[test]
-fn the_log_says_what_scripts_look_for() {
-    let code: String = ["server", "store"].into_iter().flat_map(files).flat_map(|file| code(&file)).collect();
+fn the_log_keeps_the_phrases_that_scripts_match() {
+    let modules = modules();
+    let shipped = modules.iter().filter(|module| is_in(&module.path, "store member storage server"));
+    let code: String = shipped.map(Module::text).collect();
     for phrase in [
         "binding to port ",
         "fsync-ing the write ahead log",
@@ -170,14 +230,19 @@ fn the_log_says_what_scripts_look_for() {
         "Expiring session 0x",
         "LEADING - LEADER ELECTION TOOK",
     ] {
-        assert!(code.contains(phrase), "nobody says {phrase:?}");
+        assert!(code.contains(phrase), "no log statement contains {phrase:?}");
     }
 }
 
 #[test]
-fn no_file_outgrows_a_head() {
-    for file in files("") {
-        let lines = fs::read_to_string(&file).unwrap().lines().count();
-        assert!(lines <= 800, "{} has {lines} lines: split it", file.display());
+fn no_file_is_too_long() {
+    let mut paths = vec![source::src()];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let lines = fs::read_to_string(&path).unwrap().lines().count();
+            assert!(lines <= FILE_LINES_MAX, "{} has {lines} lines: split it", path.display());
+        }
     }
 }
