@@ -1,6 +1,9 @@
-//! The format of the server's log. Escaping happens here, once, so that no log statement can pass a client's control
-//! characters to the operator's terminal or let a client forge a line.
+//! The filter and the format of the server's log. Escaping happens here, once, so that no log statement can pass a
+//! client's control characters to the operator's terminal or let a client forge a line.
+//!
+//! Must not depend on any module but `printable` and `log_filter`.
 
+use super::log_filter;
 use crate::wire::printable;
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -14,9 +17,15 @@ use tracing_subscriber::util::SubscriberInitExt;
 /// Sends the log of this process to standard output. `OXKEEPER_LOG` is the filter (default `info`), and
 /// `OXKEEPER_LOG_FORMAT=json` selects one JSON object per line. Panics if the process already has a subscriber.
 pub fn log_to_stdout() {
-    let filter = EnvFilter::try_from_env("OXKEEPER_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = filter(std::env::var("OXKEEPER_LOG").ok().as_deref());
     let json = std::env::var("OXKEEPER_LOG_FORMAT").is_ok_and(|format| format == "json");
     subscriber(filter, json, io::stdout().is_terminal(), io::stdout).init();
+}
+
+/// The filter for a value of `OXKEEPER_LOG`: `info` if it is missing or invalid.
+fn filter(setting: Option<&str>) -> EnvFilter {
+    let parsed = setting.and_then(|text| EnvFilter::builder().parse(log_filter::translate(text)).ok());
+    parsed.unwrap_or_else(|| EnvFilter::new("info"))
 }
 
 fn subscriber<W: io::Write + 'static>(
@@ -61,6 +70,21 @@ impl<W: io::Write> io::Write for EscapedJson<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_with_released_module_paths_selects_the_moved_modules() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let output = file.reopen().unwrap();
+        let filter = filter(Some("warn,oxkeeper::zab=debug,oxkeeper::zab::learner=off"));
+        let subscriber = subscriber(filter, false, false, move || output.try_clone().unwrap());
+        tracing::dispatcher::with_default(&subscriber, || {
+            tracing::debug!(target: "oxkeeper::consensus::zab::leader", "selected");
+            tracing::error!(target: "oxkeeper::consensus::zab::learner", "hidden");
+            tracing::info!(target: "oxkeeper::consensus::quorum", "hidden");
+        });
+        let log = std::fs::read_to_string(file.path()).unwrap();
+        assert!(log.contains("selected") && !log.contains("hidden"), "{log}");
+    }
 
     #[test]
     fn client_text_cannot_forge_a_line_or_control_the_terminal() {

@@ -1,7 +1,11 @@
-//! Telemetry: metrics, per-client statistics, audit events, admin command output and logging.
+//! Telemetry: metrics, load by client, audit events, the output of admin commands and the log format.
+//!
+//! These modules count and format values that their callers supply. They must not depend on consensus, the data tree or
+//! the server.
 
 pub mod admin;
 pub mod audit;
+mod log_filter;
 pub(crate) mod logging;
 pub mod metrics;
 pub mod talkers;

@@ -1,0 +1,171 @@
+//! Keeps `OXKEEPER_LOG` filters working after modules move. The target of a log line is the path of its module, so a
+//! filter that names a former path gets additional directives for the current one.
+//!
+//! Must not depend on any other module.
+
+const CRATE: &str = "oxkeeper::";
+
+/// A released module path, and the module that contains its log statements now. A row also covers submodules that kept
+/// their names. A module that was split has one row for each part.
+const MOVED: &[(&str, &str)] = &[
+    ("admin", "telemetry::admin"),
+    ("audit", "telemetry::audit"),
+    ("auth", "policy::auth"),
+    ("bench", "commands::bench"),
+    ("cli", "commands::cli"),
+    ("client", "commands::client"),
+    ("clock", "os::clock"),
+    ("dev", "commands::dev"),
+    ("engine", "state::engine"),
+    ("guard", "policy::guard"),
+    ("jute", "wire::jute"),
+    ("membership", "consensus::membership"),
+    ("metrics", "telemetry::metrics"),
+    ("proto", "wire::proto"),
+    ("quorum", "consensus::quorum"),
+    ("reactor::events", "reactor::limits"),
+    ("server::addresses", "server::peers::addresses"),
+    ("server::audit_log", "server::admin::audit_log"),
+    ("server::budgets", "server::clients::budgets"),
+    ("server::client_port", "server::clients::client_port"),
+    ("server::credentials", "server::security::credentials"),
+    ("server::election", "server::peers::election"),
+    ("server::give_up", "server::disk::give_up"),
+    ("server::http", "server::admin::http"),
+    ("server::http::restore", "server::admin::http::upload"),
+    ("server::kerberos", "server::security::kerberos"),
+    ("server::leader", "server::peers::leader"),
+    ("server::learner", "server::peers::learner"),
+    ("server::limits", "server::clients::limits"),
+    ("server::link", "server::peers::link"),
+    ("server::load", "server::disk::load"),
+    ("server::log_thread", "server::disk::log_thread"),
+    ("server::logins", "server::security::logins"),
+    ("server::mailbox", "server::clients::mailbox"),
+    ("server::monitor", "server::admin::monitor"),
+    ("server::reactor_thread", "server::clients::reactor_thread"),
+    ("server::scrape", "server::admin::scrape"),
+    ("server::snapshots", "server::disk::snapshots"),
+    ("server::strangers", "server::peers::strangers"),
+    ("server::tls", "server::security::tls"),
+    ("server::words", "server::admin::words"),
+    ("signals", "os::signals"),
+    ("talkers", "telemetry::talkers"),
+    ("throttle", "policy::throttle"),
+    ("tls", "os::tls"),
+    ("tools", "commands::tools"),
+    ("top", "commands::top"),
+    ("tree", "state::tree"),
+    ("zab", "consensus::zab"),
+];
+
+/// Returns `filter` with the directives added that its released module paths imply.
+pub(super) fn translate(filter: &str) -> String {
+    translate_with(MOVED, filter)
+}
+
+fn translate_with(moved: &[(&str, &str)], filter: &str) -> String {
+    let mut directives: Vec<(&str, &str)> = filter.split(',').filter_map(split_directive).collect();
+    // Of two directives with the same target the later one wins, so the more specific must come later.
+    directives.sort_by_key(|(path, _)| path.len());
+    let mut translated = String::new();
+    for &(path, rest) in &directives {
+        // The filter's own directive for a current path wins over one that is only inherited from a former parent.
+        let has_own_directive = |new: &str| {
+            let unconditional = directives.iter().filter(|(_, rest)| !rest.starts_with('['));
+            unconditional.map(|(other, _)| other).any(|other| new.starts_with(other) && !path.starts_with(other))
+        };
+        for &(old, new) in moved {
+            let submodule = match path.strip_prefix(old) {
+                Some(submodule) if submodule.is_empty() || submodule.starts_with(':') => submodule,
+                // Targets match as string prefixes, not by whole path segments.
+                None if old.starts_with(path) && !new.starts_with(path) && !has_own_directive(new) => "",
+                _ => continue,
+            };
+            translated.extend([CRATE, new, submodule, rest, ","]);
+        }
+    }
+    translated + filter
+}
+
+/// Splits `oxkeeper::path[span]=level` into the path and what follows it. Returns `None` for other targets.
+fn split_directive(directive: &str) -> Option<(&str, &str)> {
+    let directive = directive.strip_prefix(CRATE)?;
+    Some(directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+    use std::path::Path;
+    use tracing::Level;
+    use tracing_subscriber::filter::Targets;
+
+    /// The most verbose level that `filter` enables for a module.
+    fn level(filter: &Targets, module: &str) -> Option<Level> {
+        let levels = [Level::TRACE, Level::DEBUG, Level::INFO, Level::WARN, Level::ERROR];
+        levels.into_iter().find(|level| filter.would_enable(&format!("{CRATE}{module}"), level))
+    }
+
+    #[test]
+    fn every_current_path_is_a_module() {
+        for (_, new) in MOVED {
+            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(new.replace("::", "/"));
+            assert!(path.with_extension("rs").is_file() || path.join("mod.rs").is_file(), "{new} is not a module");
+        }
+    }
+
+    #[test]
+    fn any_two_released_paths_select_what_they_selected_before() {
+        let others = ["server", "server::election::dial", "zab::leader", "reactor", "store", "server::lea"];
+        let paths: BTreeSet<&str> = MOVED.iter().map(|(old, _)| *old).chain(others).collect();
+        for (first, second) in paths.iter().flat_map(|first| paths.iter().map(move |second| (first, second))) {
+            let filter = format!("info,{CRATE}{first}=debug,{CRATE}{second}=error");
+            let (before, now): (Targets, Targets) = (filter.parse().unwrap(), translate(&filter).parse().unwrap());
+            for (_, module) in MOVED.iter().filter(|(old, _)| old.starts_with(first) || old.starts_with(second)) {
+                // A module that merges several released ones takes the level of one of them.
+                let mut sources = MOVED.iter().filter(|(_, new)| module.starts_with(new));
+                assert!(sources.any(|(old, _)| level(&before, old) == level(&now, module)), "{module} under {filter}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_most_specific_directive_wins_in_any_order() {
+        let moved = [
+            ("server::election", "server::peers::election"),
+            ("server::election", "member::lifecycle"),
+            ("server::own", "member::expiry"),
+            ("zab", "consensus::zab"),
+        ];
+        for (directives, module, expected) in [
+            (["server=warn", "store=debug"], "member::expiry", Level::WARN),
+            (["server=warn", "server::election=debug"], "member::lifecycle", Level::DEBUG),
+            (["server=warn", "server::election=debug"], "server::peers::election::dial", Level::DEBUG),
+            (["server=warn", "server::own_names=debug"], "member::expiry", Level::WARN),
+            (["zab=warn", "zab::leader"], "consensus::zab::leader::broadcast", Level::TRACE),
+            (["zab=warn", "zab::leader"], "consensus::zab::learner", Level::WARN),
+            // Released and current paths in one filter.
+            (["server=warn", "member=debug"], "member::expiry", Level::DEBUG),
+            (["server=warn", "server::peers=debug"], "server::peers::election", Level::DEBUG),
+            (["consensus=warn", "zab=debug"], "consensus::zab", Level::DEBUG),
+            (["consensus::zab=warn", "zab=debug"], "consensus::zab", Level::WARN),
+        ] {
+            for [first, second] in [directives, [directives[1], directives[0]]] {
+                let filter = format!("oxkeeper=info,{CRATE}{first},{CRATE}{second}");
+                let translated = translate_with(&moved, &filter).parse().unwrap();
+                assert_eq!(level(&translated, module), Some(expected), "{module} under {filter}");
+            }
+        }
+    }
+
+    #[test]
+    fn field_conditions_are_kept_and_other_filters_are_unchanged() {
+        let filter = "oxkeeper::zab[{peer}]=debug";
+        assert_eq!(translate(filter), format!("oxkeeper::consensus::zab[{{peer}}]=debug,{filter}"));
+        for filter in ["", "debug", "oxkeeper=warn,hyper=off", "oxkeeper::store=debug", "oxkeeper::", "=[,é"] {
+            assert_eq!(translate(filter), filter);
+        }
+    }
+}
