@@ -1,4 +1,41 @@
-//! Oxkeeper: a drop-in replacement for the Apache ZooKeeper server. The map of the house, and the way of a request:
+//! Oxkeeper is a drop-in replacement for the Apache ZooKeeper server.
+//!
+//! # Embed a server in a test
+//!
+//! This example starts a standalone server on a free loopback port, with its data in a temporary directory. Any
+//! ZooKeeper client can connect to [`Server::address`](server::Server::address); the example uses the crate's own
+//! [`client`]. It also needs the crates `tempfile` and `tokio`.
+//!
+//! ```
+//! use oxkeeper::client::{Client, CreateMode, Options};
+//! use oxkeeper::config::{Config, SystemProperties};
+//! use oxkeeper::proto::acl::Acl;
+//! use oxkeeper::server::Server;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let dir = tempfile::tempdir()?;
+//!     let zoo_cfg = format!(
+//!         "dataDir={}
+//!          clientPortAddress=127.0.0.1
+//!          clientPort=0
+//!          admin.enableServer=false",
+//!         dir.path().display()
+//!     );
+//!     let config = Config::parse(zoo_cfg.as_bytes(), &dir.path().join("zoo.cfg"), &SystemProperties::default())?;
+//!     let server = Server::start(&config)?;
+//!
+//!     let (client, _events) = Client::connect(&[server.address()], &Options::default()).await?;
+//!     client.create("/greeting", Some(b"hello"), &Acl::open_unsafe(), CreateMode::Persistent).await?;
+//!     let (data, stat) = client.get_data("/greeting", false).await?;
+//!     assert_eq!(data, Some(b"hello".to_vec()));
+//!     assert_eq!(stat.version, 0);
+//!
+//!     client.close().await?;
+//!     server.stop()?; // Returns when all accepted writes are on disk.
+//!     Ok(())
+//! }
+//! ```
 //!
 #![doc = include_str!("ARCHITECTURE.md")]
 

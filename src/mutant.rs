@@ -1,5 +1,7 @@
-//! Historical safety bugs, to be put back by the simulator: it must find each. Without the feature `simulation` (or a test)
-//! [`is`] is constantly false, and nothing of this is in the server.
+//! Known safety bugs that the simulator can reintroduce, to prove that its checkers find them. Outside tests and the
+//! feature `simulation`, [`is`] always returns false and the bugs are compiled out.
+//!
+//! Must not depend on any other module.
 
 macro_rules! mutants {
     ($($name:ident = $text:literal,)*) => {

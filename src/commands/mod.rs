@@ -1,4 +1,7 @@
-//! The client library and the subcommands other than `server`.
+//! The client library and every subcommand except `server`.
+//!
+//! This is the last layer: no other layer may depend on it. It must not depend on reactors or the simulator, and only
+//! `dev` may use `server`.
 
 pub mod bench;
 pub mod cli;

@@ -1,6 +1,8 @@
 //! Escapes control characters in output that goes to a terminal. Clients choose znode data and ACL ids, and an escape
-//! sequence in them could rewrite the operator's screen or clipboard. Output to a pipe or a file stays byte for byte what
-//! Apache ZooKeeper's tools print. `printable` defines the characters.
+//! sequence in them could rewrite the operator's screen or clipboard. Output to a pipe or a file stays byte for byte
+//! what Apache ZooKeeper's tools print.
+//!
+//! Must not depend on any module but `printable`, which defines the characters.
 
 use std::io::{self, IsTerminal, Write};
 

@@ -1,6 +1,8 @@
-//! What the operator says: zoo.cfg, system properties and arguments become one typed `Config`, or a clear refusal.
-//! Knows nothing of the server; nobody else knows the name of a key. The table of all keys is in `table.rs`.
-//! The way of a file: `properties.rs` (syntax) → `load.rs` (line by line) → `servers.rs` (members) → `rules.rs`.
+//! Parses zoo.cfg, system properties and arguments into one typed `Config`, or reports why they are invalid. `table.rs`
+//! lists all keys, and no other module may spell a key's name. Must not depend on any other module.
+//!
+//! A file passes through `properties.rs` (syntax), `load.rs` (values), `servers.rs` (members) and `rules.rs`
+//! (consistency).
 
 pub mod dynamic;
 mod error;

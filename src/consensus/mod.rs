@@ -1,4 +1,6 @@
 //! Consensus: Zab, leader election and ensemble membership.
+//!
+//! Transactions are opaque bytes here. This layer must not depend on the data tree, client connections or the server.
 
 pub mod membership;
 pub mod quorum;

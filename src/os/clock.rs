@@ -1,4 +1,7 @@
-//! The only caller of the system's clocks. Everybody else is handed the time.
+//! The monotonic clock and the wall clock. The server reads them here and passes the time to the deterministic modules
+//! as a value.
+//!
+//! Must not depend on any other module.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,6 @@
 //! Operating system services: clocks, signals and TLS.
+//!
+//! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 
 pub mod clock;
 pub mod signals;

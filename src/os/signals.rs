@@ -1,4 +1,6 @@
-//! The signals that ask a program to end, and the one that asks a JVM for its threads.
+//! Signal handling: the signals that stop the process, and SIGQUIT, which asks a JVM for a thread dump.
+//!
+//! Must not depend on any other module.
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};

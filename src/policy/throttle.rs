@@ -1,7 +1,6 @@
-//! Rules for when the server slows clients down or turns them away: new sessions, requests at the entry, large requests,
-//! reading from busy connections, repeated log lines.
-//! Pure decisions: time, chance and counts are handed in; knows no sockets, queues or settings' names.
-//! The counts live with the server and its reactors.
+//! Throttling rules for new sessions, incoming requests, large requests, busy connections and repeated log messages.
+//!
+//! The caller supplies the time, random numbers and counters. Must not depend on sockets, queues or `config`.
 
 use crate::wire::proto::OpCode;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,7 +1,8 @@
-//! `oxkeeper bench`: a load generator for any ZooKeeper server, cheap enough to share a machine with what it measures.
-//! Knows the wire and the client, nothing of the server's rooms. `args` is the command line, `engine` the loop,
-//! `workloads` and `watch` what sessions ask for, `storm` sessions that come and go, `snapshot` reads beside
-//! snapshots, `report` the result.
+//! `oxkeeper bench`: a load generator for any ZooKeeper server, cheap enough to share a machine with it. Must not
+//! depend on the server's modules.
+//!
+//! `args` parses the command line and `engine` runs the loop. `workloads` and `watch` generate requests, `storm` opens
+//! and closes sessions, `snapshot` measures reads during snapshots, and `report` prints the result.
 
 mod args;
 mod connection;

@@ -1,10 +1,10 @@
-//! `oxkeeper cli`: ZooKeeper's shell without Java. Commands, options, texts and exit codes are those of zkCli.sh 3.9.5
-//! (`org.apache.zookeeper.ZooKeeperMain` and `org.apache.zookeeper.cli`), and what it lacks. Knows the client and the
-//! wire, nothing of the server's rooms.
+//! `oxkeeper cli`: the ZooKeeper shell. It has the commands, options, messages and exit codes of zkCli.sh 3.9.5
+//! (`org.apache.zookeeper.ZooKeeperMain` and `org.apache.zookeeper.cli`), and some additions. Must not depend on the
+//! server, the data tree or `store`.
 //!
-//! The way of a line: `shell` reads it, `words` cuts it, `options` sorts it, `commands` has the table and what each
-//! does; `zookeeper` are the operations, `session` keeps the connection, `watches` remembers; results are a `datum`,
-//! which `text` or `json` renders for the `console`.
+//! `shell` reads a line, `words` splits it, `options` parses it and `commands` runs it. `zookeeper` implements the
+//! operations, `session` reconnects and `watches` tracks the registered watches. Each result is a `datum`, which `text`
+//! or `json` renders for the `console`.
 
 mod arguments;
 mod commands;

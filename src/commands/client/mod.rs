@@ -1,7 +1,8 @@
-//! A small asynchronous ZooKeeper client: one session on one connection, pipelined requests, watch events as a stream.
-//! Knows nothing of the server's rooms, and does not reconnect: a lost connection ends the client with an error.
-//! The bytes of the handshake are in `handshake`, the task that owns the socket in `driver`; `oxkeeper bench` and the
-//! command line client are its users, and the latter's `session` reconnects.
+//! A small asynchronous ZooKeeper client: one session on one connection, pipelined requests, and watch events as a
+//! stream. It does not reconnect: after a lost connection, every call returns an error.
+//!
+//! `handshake` encodes the session handshake, and `driver` is the task that owns the socket. Must not depend on the
+//! server's modules.
 
 mod address;
 mod driver;

@@ -1,6 +1,8 @@
-//! `oxkeeper dev`: an ensemble on this machine by one command. Each member is a process of its own with a folder, a
-//! zoo.cfg and ports; this program starts them, shows what they say, tells who leads, and ends them. It knows the servers
-//! from outside alone, as an operator does: by four-letter words, signals and exit codes.
+//! `oxkeeper dev`: runs an ensemble on this machine. Each member is a separate process with its own directory, zoo.cfg
+//! and ports. The command starts the members, shows their logs, reports the leader and stops them.
+//!
+//! It controls the members as an operator does, through four-letter words, signals and exit codes. Must not depend on
+//! the internals of a running server.
 
 mod ensemble;
 mod member;

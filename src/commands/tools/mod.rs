@@ -1,6 +1,8 @@
-//! Programs for data folders, on Apache's files as well as ours: show snapshots and logs, judge a folder, clean it, back
-//! it up and restore it. Knows the store, the records and the tree, nothing of a running server but whether there is
-//! one (`live`). What only looks never writes; what writes asks first whether a server holds the folder.
+//! Tools for data directories written by Oxkeeper or Apache ZooKeeper: inspect snapshots and transaction logs, check,
+//! purge, back up and restore. Inspection never writes. A tool that writes first checks whether a server is using the
+//! directory (`live`).
+//!
+//! Must not depend on the server or reactors.
 
 mod backup;
 mod check;

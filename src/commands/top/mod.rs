@@ -1,6 +1,8 @@
-//! `oxkeeper top`: who loads a live server, on the terminal. It asks the four-letter word `otop` (or the admin server's
-//! command `top`, which says the same) again and again. `model` is what is known, `draw` puts it on a screen, `ask`
-//! gets it; only this file and `ask` touch the terminal, the network or the clock.
+//! `oxkeeper top`: shows on the terminal which clients and paths load a server. It polls the four-letter word `otop`,
+//! or the admin server's equivalent command `top`. Must not depend on the server's modules.
+//!
+//! `ask` fetches the data, `model` holds it and `draw` renders it. Only this file and `ask` use the terminal, the
+//! network or the clock.
 
 mod ask;
 mod draw;

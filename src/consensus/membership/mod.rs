@@ -1,10 +1,12 @@
-//! The configurations a member knows, and the files that keep them: the active one in `zoo.cfg.dynamic.<version>`, the one
-//! proposed last in `zoo.cfg.dynamic.next`, zoo.cfg without members' lines. After a crash between any two writes the next
-//! start finds the old configuration or the new one, and never less than it had promised (QuorumPeer.setQuorumVerifier,
-//! setLastSeenQuorumVerifier). What a configuration means for the votes is `quorum`'s business.
+//! A member's active and last seen quorum configurations, and their files: `zoo.cfg.dynamic.<version>`,
+//! `zoo.cfg.dynamic.next`, and zoo.cfg without its server lines. After a crash between any two writes, the next start
+//! finds either the old configuration or the new one, and never loses one that it acknowledged
+//! (`QuorumPeer.setQuorumVerifier`, `setLastSeenQuorumVerifier`).
 //!
-//! Both configurations are also saved in the data directory (`saved`), where a start finds them if the files are
+//! Both configurations are also saved in the data directory (`saved`). A start uses them if the configuration files are
 //! read-only or outdated (`startup`).
+//!
+//! Files are accessed through `store`. Must not depend on leader election, the data tree or the server.
 
 mod saved;
 pub(crate) mod startup;

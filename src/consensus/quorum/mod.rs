@@ -1,6 +1,8 @@
-//! Who leads: votes, what they weigh, and Fast Leader Election as a pure state machine (`FastLeaderElection`,
-//! `QuorumMaj`, `QuorumHierarchical`). Knows neither sockets nor clocks; time comes in. Next room: `crate::server`,
-//! which carries notifications between servers.
+//! Leader election: votes, their weights, and Fast Leader Election as a deterministic state machine
+//! (`FastLeaderElection`, `QuorumMaj`, `QuorumHierarchical`).
+//!
+//! The caller supplies the time and carries notifications between members. Must not depend on sockets, clocks, the data
+//! tree or the server.
 
 mod ballot;
 mod election;

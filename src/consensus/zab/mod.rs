@@ -1,8 +1,9 @@
-//! Zab (Junqueira, Reed, Serafini: "Zab: High-performance broadcast for primary-backup systems"): discovery,
-//! synchronization and broadcast as pure state machines. Packets, syncs of the log and the time come in, [`Output`]s go
-//! out; whoever runs a machine carries them out in order. A standalone server is a leader with a quorum of one.
+//! Zab's discovery, synchronization and broadcast phases as deterministic state machines (Junqueira, Reed, Serafini:
+//! "Zab: High-performance broadcast for primary-backup systems"). Packets, log syncs and the time come in. [`Output`]s
+//! go out, and the caller must perform them in order. A standalone server is a leader with a quorum of one.
 //!
-//! Who leads is decided next door, in `crate::consensus::quorum`. Threads and sockets: `crate::server`.
+//! Must not depend on sockets, clocks, threads, the data tree or leader election, which is in
+//! [`quorum`](crate::quorum).
 
 pub mod catch_up;
 mod history;

@@ -1,5 +1,7 @@
-//! TLS: which key, whom to trust, and what handshakes are made of, from the configuration and its files. Shared by the server's ports
-//! (`server/tls`) and the programs that ask servers (`dial`). Opens nothing but stores.
+//! Builds TLS configurations from the key stores, trust stores and settings. The server's ports and the client commands
+//! share them.
+//!
+//! Must not depend on the server or on any ZooKeeper protocol; it uses only `config` and `printable`.
 
 mod dial;
 mod jks;

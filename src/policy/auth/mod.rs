@@ -1,6 +1,7 @@
-//! Who a connection is and what it may do: identities, the permission check, the fix-up of access lists.
-//! Knows the schemes and nothing of sockets, trees, clocks or property names; the server hands in plain values.
-//! The schemes live in `digest`, `ip` and `names`; who asks is the request pipeline.
+//! Authentication and authorization: the identities of a connection, permission checks, and the validation and
+//! expansion of ACLs. Each scheme has its own submodule.
+//!
+//! Must not depend on sockets, clocks, the data tree or `config`; the caller supplies plain values.
 
 mod digest;
 pub mod digest_md5;

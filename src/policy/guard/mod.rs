@@ -1,7 +1,8 @@
-//! Limits that protect the operator, beyond those of the original and off unless said: budgets of memory and disk, above
-//! which writes that make the server grow are refused before the machine ends it, and rates of requests by identity and by
-//! place in the tree. Pure decisions: what was measured and the time are handed in. The counts live in shared atomics,
-//! which order no other memory, so that all reactors obey the same limit without a lock.
+//! Optional resource limits that Apache ZooKeeper does not have. Memory and disk budgets reject writes that add data
+//! before the machine runs out of either. Rate limits apply by identity and by path prefix.
+//!
+//! The caller supplies the measurements and the time. The counters are relaxed atomics, so that all reactors share one
+//! limit without a lock. Must not depend on any layer but `wire`.
 
 mod budget;
 mod rate;

@@ -1,6 +1,8 @@
-//! From request to transaction. The engine validates a request against the tree and the changes in flight, gives it a
-//! zxid and encodes the transaction, once, as it will stand in the log and in proposals. Pure: time and randomness come in
-//! as values. What a committed transaction does is the business of `crate::state::tree`; who calls is `crate::server`.
+//! Converts requests to transactions, like `PrepRequestProcessor`. The engine validates a request against the tree and
+//! the outstanding changes, assigns a zxid, and encodes the transaction once for both the log and the proposal.
+//! [`tree`](crate::tree) applies it after the commit.
+//!
+//! The caller supplies the time and random numbers. Must not do I/O or depend on reactors or the server.
 
 #[cfg(test)]
 mod golden_tests;

@@ -1,6 +1,8 @@
-//! The tree of znodes with its sessions: an ordinary single-threaded structure. `&Tree` reads, `&mut Tree` applies whole
-//! transactions in zxid order. No IO, no clock, no thread, no randomness but the seed of the index; all thinking about
-//! threads is in `server::gate`. How requests become transactions is the business of `crate::state::engine`.
+//! The data tree: znodes and the session table, like `DataTree`. It is a single-threaded structure: `&Tree` reads, and
+//! `&mut Tree` applies whole transactions in zxid order. The server does the locking.
+//!
+//! Uses no I/O, clock or thread, and no randomness except for the seed of its hash index. Must not depend on
+//! [`engine`](crate::engine), consensus or `store`.
 
 mod acl;
 mod apply;

@@ -1,6 +1,6 @@
-//! What operators ask a running server: four-letter words and the admin server's JSON, over one table of commands.
-//! Knows the shape of the answers and nothing of how a server works: it renders a [`View`] that the server fills.
-//! The words arrive in the reactor, the admin server's requests in `server/http`; `server` gathers the view.
+//! The table of admin commands and their output, as four-letter word text and as the admin server's JSON.
+//!
+//! It renders a [`View`] that the server fills in. Must not depend on the server, reactors or the data tree.
 
 pub mod commands;
 pub mod environment;

@@ -1,6 +1,7 @@
-//! Who changed what, with which result: the events of the audit log, and the two ways of writing them down. Knows
-//! requests and replies, not files; the reactor makes the events of its clients' requests, `server/audit_log` writes them.
-//! Keys, order and cases are those of the original (`org.apache.zookeeper.audit.AuditHelper`, `AuditEvent`).
+//! Audit events, which record who changed what and with which result, and their two output formats. Keys, field order
+//! and audited operations follow `org.apache.zookeeper.audit.AuditHelper` and `AuditEvent`.
+//!
+//! Reactors create the events and the server writes them. Must not do I/O or depend on any layer but `wire`.
 
 mod request;
 

@@ -1,6 +1,7 @@
-//! The table of metrics: every name there is, and the readings that a thread keeps of them.
-//! Plain fields, no clock and no sharing: each thread counts for itself, the server merges what it collects. Nothing else
-//! may name a metric. How readings are shown is in `admin::monitor` and `admin::prometheus`.
+//! The table of all metrics, and the per-thread values of them. No other module may spell a metric's name.
+//!
+//! Each thread counts in plain fields, the server merges them on demand, and `admin` renders the result. Must not use
+//! clocks or locks, or depend on any layer but `wire`.
 
 macro_rules! constants {
     ($kind:ident, $index:expr;) => {};

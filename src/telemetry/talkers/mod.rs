@@ -1,7 +1,8 @@
-//! Who loads the server: requests, bytes and time by session, address, identity, path prefix and operation, over a window
-//! that fades. Each reactor counts for itself, without a lock; what the reactors counted is put together when somebody
-//! asks. Memory is bounded whatever clients do: `sketch` says what the figures promise.
-//! Pure: time comes in as a value. The reactor feeds a [`Ledger`]; `admin/top` shows a [`Summary`].
+//! Top talkers: requests, bytes and time by session, address, identity, path prefix and operation, over a decaying
+//! window. Memory is bounded whatever clients send; `sketch` states the error bounds.
+//!
+//! Each reactor fills its own [`Ledger`] without a lock, and the ledgers are merged into a [`Summary`] on demand. The
+//! caller supplies the time. Must not depend on any layer but `wire`.
 
 mod ledger;
 mod places;

@@ -1,9 +1,10 @@
-//! Jute, ZooKeeper's binary encoding: a cursor to read with, a few primitives, and the [`jute!`](crate::jute!) macro that
-//! turns one declaration of a record into its codec. Knows nothing of what the records mean; those live in [`crate::wire::proto`].
+//! Jute, ZooKeeper's binary encoding: a reader, the primitive types, and the [`jute!`](crate::jute!) macro, which
+//! derives a codec from a record declaration. The records are in [`proto`](crate::proto). Must not depend on any other
+//! module.
 //!
-//! All integers are big-endian and signed. A string or buffer is an `int` length and its bytes, where length -1 is null.
-//! A vector is an `int` count and its items, where -1 is a null list and any other negative count reads as an empty one
-//! (`org.apache.jute.BinaryInputArchive`).
+//! All integers are big-endian and signed. A string or buffer is an `int` length and its bytes, where length -1 is
+//! null. A vector is an `int` count and its items, where -1 is a null list and any other negative count reads as an
+//! empty one (`org.apache.jute.BinaryInputArchive`).
 
 mod record;
 mod text;

@@ -1,5 +1,6 @@
-//! ZooKeeper's vocabulary: opcodes, error codes, records of the client protocol and of the transaction log, paths, ACLs
-//! and session ids. Knows nothing of trees, sockets or files.
+//! The ZooKeeper protocol: opcodes, error codes, client records, transactions, paths, ACLs and session ids.
+//!
+//! Must not depend on any module but `jute`.
 
 pub mod acl;
 mod error;
