@@ -8,12 +8,13 @@
 //!
 //! Files are accessed through `store`. Must not depend on leader election, the data tree or the server.
 
+mod rules;
 mod saved;
 pub(crate) mod startup;
 
 use crate::config::dynamic::{self, NEXT};
-use crate::config::{ClientAddress, Config, Ensemble, Flaw, PeerType};
-use crate::consensus::zab::{self, Pending, ServerId, Voters};
+use crate::config::{ClientAddress, Config, Ensemble, Flaw};
+use crate::consensus::zab::ServerId;
 use crate::store::{Dirs, Disk, StoreError, folder_of, is_full, read_small, replace_small, replace_small_like};
 use saved::Saved;
 use std::io;
@@ -120,61 +121,10 @@ impl<D: Disk> Membership<D> {
         self.tolerate(written, &backup).map(drop)
     }
 
-    /// In force.
-    pub fn active(&self) -> &Ensemble {
-        &self.active
-    }
-
-    /// Proposed last; the active one when nothing is pending.
-    pub fn last_seen(&self) -> &Ensemble {
-        // An outdated one can be left, by a crash or a leader that had not heard of the active one.
-        if self.is_pending() { &self.last_seen } else { &self.active }
-    }
-
-    /// Whether a proposed configuration waits for its commit: until then quorums of both are needed.
-    pub fn is_pending(&self) -> bool {
-        self.last_seen.version > self.active.version
-    }
-
-    /// Whether this server has no vote by the will of the active configuration, nor will have one by that of the proposed:
-    /// that can come into force only if those who get a vote acknowledge it.
-    pub fn observes(&self) -> bool {
-        let observes = |ensemble: &Ensemble| ensemble.role(self.me) == PeerType::Observer;
-        observes(&self.active) && (!self.is_pending() || observes(&self.last_seen))
-    }
-
-    /// What a term as leader begins with.
-    pub fn term(&self) -> (zab::Membership, Pending) {
-        let pending = if self.is_pending() {
-            Pending::Proposed(self.told(&self.last_seen))
-        } else if self.enabled && self.active.version == 0 {
-            Pending::Unversioned
-        } else {
-            Pending::Nothing
-        };
-        (self.told(&self.active), pending)
-    }
-
-    /// The configuration that was proposed last, as Zab wants it.
-    pub fn proposed(&self) -> zab::Membership {
-        self.told(&self.last_seen)
-    }
-
-    /// A configuration as Zab wants it, when this server leads in the active one.
-    fn told(&self, ensemble: &Ensemble) -> zab::Membership {
-        let address = |ensemble: &Ensemble| {
-            let member = ensemble.members.get(&self.me).filter(|member| member.role == PeerType::Participant)?;
-            Some(member.addresses.iter().map(|at| (at.host.clone(), at.quorum_port)).collect::<Vec<_>>())
-        };
-        let leads_on = address(ensemble).is_some() && address(ensemble) == address(&self.active);
-        let text = ensemble.to_string().into();
-        zab::Membership { voters: Voters::of(ensemble), text, version: ensemble.version, leads_on }
-    }
-
     /// A configuration is proposed. Durable when this returns, so that it may be acknowledged. Without
     /// `reconfigEnabled` nothing happens.
     pub fn propose(&mut self, next: Ensemble) -> Result<(), StoreError> {
-        if !self.enabled || self.last_seen.version == next.version {
+        if !self.proposes(&next) {
             return Ok(());
         }
         if next.version <= self.active.version {
@@ -190,70 +140,34 @@ impl<D: Disk> Membership<D> {
         self.save()
     }
 
-    /// This server looks for a leader, with a history that ends at `last` and has made this configuration. What was proposed
-    /// behind that it has never acknowledged, and it may be lost: who has it tells it again. What was proposed before and is not there
-    /// is lost: a copy of everything has taken the place of the log that had it. What the history has made counts on, in force here or not.
+    /// Before an election: withdraws a proposed configuration that is lost. The history ends at `last`, and `made` is
+    /// the configuration in its tree.
     pub fn forget_lost(&mut self, last: i64, made: Option<&[u8]>) -> Result<(), StoreError> {
-        let (proposed, made) = (self.last_seen.version, made.and_then(|text| parse(text).ok()));
-        let is_there = made.as_ref().is_some_and(|made| made.version >= proposed);
-        if self.is_pending() && (proposed > last || self.proposes_transaction() && !is_there) {
-            let made = made.filter(|made| made.version > self.active.version);
-            self.propose(made.unwrap_or_else(|| self.active.clone()))?;
-        }
-        Ok(())
+        self.after_loss(last, made).map_or(Ok(()), |next| self.propose(next))
     }
 
-    /// Whether the configuration of this version, found in the data, is not in force yet and counts all the same. While nothing is
-    /// proposed it does not: an operator has written other members into the files.
-    pub fn awaits(&self, found: i64) -> bool {
-        self.proposes_transaction() && found > self.active.version
-    }
-
-    /// A term gives its first configuration the number of its beginning, which is no transaction.
-    fn proposes_transaction(&self) -> bool {
-        self.is_pending() && self.last_seen.version as u32 > 0
-    }
-
-    /// What a copy of everything says of the members. A later configuration than this server has heard of counts as proposed until
-    /// the leader says more: who holds its transaction and does not know it would elect by the old one alone. On disk before
-    /// the copy is.
+    /// Proposes the configuration of a received snapshot if it is newer than any that this server knows.
     pub fn copied(&mut self, text: Option<&[u8]>) -> Result<(), StoreError> {
-        match text.map(parse) {
-            Some(Ok(next)) if next.version > self.last_seen.version => self.propose(next),
-            _ => Ok(()),
-        }
+        self.newer(text).map_or(Ok(()), |next| self.propose(next))
     }
 
-    /// A configuration is in force from here on; an older one than the active changes nothing. `leader` is whom this
-    /// server follows, or itself.
+    /// Makes a configuration the active one, durably; an older one changes nothing. `leader` is the server that this
+    /// one follows, or itself.
     pub fn activate(&mut self, next: Ensemble, leader: Option<ServerId>) -> Result<Activated, StoreError> {
-        if !self.enabled || next.version <= self.active.version {
+        if !self.activates(&next) {
             return Ok(Activated::NOTHING);
         }
         if let Some(file) = self.file.clone() {
             self.write(&file, &next)?;
         }
-        let observed = self.observes();
-        if next.version > self.last_seen.version {
-            self.last_seen = next.clone();
-        }
-        let before = std::mem::replace(&mut self.active, next);
-        self.settle()?;
-        if before.is_same(&self.active) {
-            return Ok(Activated::NOTHING);
-        }
-        let client = |ensemble: &Ensemble| ensemble.members.get(&self.me).and_then(|member| member.client.clone());
-        let voter = |ensemble: &Ensemble, id| {
-            let member = ensemble.members.get(&id).filter(|member| member.role == PeerType::Participant)?;
-            Some(member.addresses.iter().map(|at| (at.host.clone(), at.quorum_port)).collect::<Vec<_>>())
-        };
-        let (old, new) = leader.map_or((None, None), |id| (voter(&before, id), voter(&self.active, id)));
-        Ok(Activated {
-            differs: true,
-            role_changed: observed != self.observes(),
-            client: client(&self.active).filter(|address| Some(address) != client(&before).as_ref()),
-            leader_gone: old.is_none() || old != new,
-        })
+        let activated = self.switch_to(next, leader);
+        self.settle().map(|()| activated)
+    }
+
+    /// A copy for the member core, which decides and leaves the saving to this one.
+    pub(crate) fn without_files(&self) -> Membership<()> {
+        let (me, enabled, active, last_seen) = (self.me, self.enabled, self.active.clone(), self.last_seen.clone());
+        Membership { disk: (), dirs: None, me, own: None, file: None, enabled, active, last_seen }
     }
 
     /// At a start. The server before may have been killed between a rename and its sync: what was read is made durable, for it is

@@ -1,0 +1,142 @@
+//! The decisions about a member's configurations. Nothing here touches a file, so the member core shares them with the
+//! code that saves the configurations.
+
+use super::{Activated, Membership, parse};
+use crate::config::{Ensemble, PeerType};
+use crate::consensus::zab::{self, Pending, ServerId, Voters};
+
+impl<D> Membership<D> {
+    pub(crate) fn me(&self) -> ServerId {
+        self.me
+    }
+
+    /// The active configuration.
+    pub fn active(&self) -> &Ensemble {
+        &self.active
+    }
+
+    /// The configuration that was proposed last, or the active one if none is pending.
+    pub fn last_seen(&self) -> &Ensemble {
+        // An outdated one can be left, by a crash or a leader that had not heard of the active one.
+        if self.is_pending() { &self.last_seen } else { &self.active }
+    }
+
+    /// Whether a proposed configuration waits for its commit: until then quorums of both are needed.
+    pub fn is_pending(&self) -> bool {
+        self.last_seen.version > self.active.version
+    }
+
+    /// Whether this server has no vote by the will of the active configuration, nor will have one by that of the proposed:
+    /// that can become active only if those who get a vote acknowledge it.
+    pub fn observes(&self) -> bool {
+        let observes = |ensemble: &Ensemble| ensemble.role(self.me) == PeerType::Observer;
+        observes(&self.active) && (!self.is_pending() || observes(&self.last_seen))
+    }
+
+    /// The configurations with which a new leader begins.
+    pub fn term(&self) -> (zab::Membership, Pending) {
+        let pending = if self.is_pending() {
+            Pending::Proposed(self.told(&self.last_seen))
+        } else if self.enabled && self.active.version == 0 {
+            Pending::Unversioned
+        } else {
+            Pending::Nothing
+        };
+        (self.told(&self.active), pending)
+    }
+
+    /// The configuration that was proposed last, as Zab wants it.
+    pub fn proposed(&self) -> zab::Membership {
+        self.told(&self.last_seen)
+    }
+
+    /// A configuration as Zab wants it, when this server leads in the active one.
+    fn told(&self, ensemble: &Ensemble) -> zab::Membership {
+        let address = |ensemble: &Ensemble| {
+            let member = ensemble.members.get(&self.me).filter(|member| member.role == PeerType::Participant)?;
+            Some(member.addresses.iter().map(|at| (at.host.clone(), at.quorum_port)).collect::<Vec<_>>())
+        };
+        let leads_on = address(ensemble).is_some() && address(ensemble) == address(&self.active);
+        let text = ensemble.to_string().into();
+        zab::Membership { voters: Voters::of(ensemble), text, version: ensemble.version, leads_on }
+    }
+
+    /// Whether the configuration of this version, found in the data, is not active yet and still counts. While nothing is
+    /// proposed it does not: an operator has written other members into the files.
+    pub fn awaits(&self, found: i64) -> bool {
+        self.proposes_transaction() && found > self.active.version
+    }
+
+    /// The first leader gives an unversioned configuration the first zxid of its epoch, which is no transaction.
+    fn proposes_transaction(&self) -> bool {
+        self.is_pending() && self.last_seen.version as u32 > 0
+    }
+
+    /// Whether proposing this configuration changes anything.
+    pub(super) fn proposes(&self, next: &Ensemble) -> bool {
+        self.enabled && self.last_seen.version != next.version
+    }
+
+    /// Whether activating this configuration changes anything.
+    pub(super) fn activates(&self, next: &Ensemble) -> bool {
+        self.enabled && next.version > self.active.version
+    }
+
+    /// What replaces the proposed configuration, if that is lost. The history ends at `last`, and `made` is the
+    /// configuration in its tree.
+    ///
+    /// A proposal after `last` was never acknowledged here; a member that has it proposes it again. An earlier one that
+    /// the tree lacks was in a log that a snapshot has replaced. A configuration in the tree goes on counting, whether
+    /// it is active here or not.
+    pub(crate) fn after_loss(&self, last: i64, made: Option<&[u8]>) -> Option<Ensemble> {
+        let (proposed, made) = (self.last_seen.version, made.and_then(|text| parse(text).ok()));
+        let is_in_tree = made.as_ref().is_some_and(|made| made.version >= proposed);
+        let is_lost = self.is_pending() && (proposed > last || self.proposes_transaction() && !is_in_tree);
+        is_lost.then(|| made.filter(|made| made.version > self.active.version).unwrap_or_else(|| self.active.clone()))
+    }
+
+    /// The configuration in a received snapshot, if it is newer than any that this server knows. It counts as proposed
+    /// until the leader says more. A member that held its transaction without knowing it would elect by the old voters alone.
+    pub(crate) fn newer(&self, text: Option<&[u8]>) -> Option<Ensemble> {
+        parse(text?).ok().filter(|next| next.version > self.last_seen.version)
+    }
+
+    pub(super) fn switch_to(&mut self, next: Ensemble, leader: Option<ServerId>) -> Activated {
+        let observed = self.observes();
+        if next.version > self.last_seen.version {
+            self.last_seen = next.clone();
+        }
+        let before = std::mem::replace(&mut self.active, next);
+        if before.is_same(&self.active) {
+            return Activated::NOTHING;
+        }
+        let client = |ensemble: &Ensemble| ensemble.members.get(&self.me).and_then(|member| member.client.clone());
+        let voter = |ensemble: &Ensemble, id| {
+            let member = ensemble.members.get(&id).filter(|member| member.role == PeerType::Participant)?;
+            Some(member.addresses.iter().map(|at| (at.host.clone(), at.quorum_port)).collect::<Vec<_>>())
+        };
+        let (old, new) = leader.map_or((None, None), |id| (voter(&before, id), voter(&self.active, id)));
+        Activated {
+            differs: true,
+            role_changed: observed != self.observes(),
+            client: client(&self.active).filter(|address| Some(address) != client(&before).as_ref()),
+            leader_gone: old.is_none() || old != new,
+        }
+    }
+}
+
+impl Membership<()> {
+    /// [`Membership::propose`] without files. Returns whether there is something to save.
+    pub(crate) fn note_proposed(&mut self, next: &Ensemble) -> bool {
+        let proposes = self.proposes(next);
+        if proposes {
+            self.last_seen = next.clone();
+        }
+        proposes
+    }
+
+    /// [`Membership::activate`] without files. Returns `None` if there is nothing to save.
+    pub(crate) fn note_activated(&mut self, next: &Ensemble, leader: ServerId) -> Option<Activated> {
+        self.activates(next).then(|| self.switch_to(next.clone(), Some(leader)))
+    }
+}
