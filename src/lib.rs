@@ -42,6 +42,8 @@
 mod commands;
 pub mod config;
 mod consensus;
+#[allow(dead_code, unused_imports)]
+mod member;
 #[doc(hidden)]
 pub mod mutant;
 mod os;

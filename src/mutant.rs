@@ -62,6 +62,11 @@ mutants! {
     EphemeralsSurvive = "closeSession leaves the ephemerals in the tree of a follower (2355)",
     FailureToldAsDone = "a write that has failed is answered as if it were done",
     LivingSessionRefused = "a leader tells other members that a session is no more, while it lives",
+    ResumeReadsAhead = "a resumed session reads before its earlier write is applied",
+    AbandonedRequestAccepted = "a request is accepted from a connection that its session has left",
+    RequestSurvivesRoleChange = "a request that a reactor gathered in one role is taken in the next",
+    MovedRequestRelayed = "an observer master relays a request of a session that has moved",
+    ExpiredBeforeClose = "a session is reported as expired before its close is proposed",
 }
 
 #[cfg(any(test, feature = "simulation"))]

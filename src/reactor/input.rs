@@ -27,6 +27,35 @@ pub(super) struct Frame<'a> {
 }
 
 impl Reactor {
+    /// One iteration: first everything that was delivered, then the bytes of one connection. In this order a reply
+    /// never overtakes the watch event of a change that it shows (WATCH-1). The caller holds the tree's read lock from
+    /// before it takes the deliveries.
+    pub(crate) fn run(
+        &mut self,
+        tree: &Tree,
+        mut deliveries: Vec<super::Delivery>,
+        input: Option<(Number, &[u8])>,
+        load: usize,
+        now_ms: i64,
+        turn: &mut Turn,
+    ) {
+        let is_late = crate::mutant::is(crate::mutant::Mutant::ReadsBeforeDelivered);
+        if !is_late {
+            self.deliver(tree, std::mem::take(&mut deliveries), load, now_ms, turn);
+        }
+        if let Some((number, bytes)) = input {
+            self.receive(tree, number, bytes, load, now_ms, turn);
+        }
+        if is_late {
+            self.deliver(tree, deliveries, load, now_ms, turn);
+        }
+    }
+
+    /// How often all clients have been disconnected, as far as this reactor has been told.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation
+    }
+
     /// Whether the shell should read more of this connection; `load` is the number of requests in work on this server.
     pub fn wants_input(&self, number: Number, load: usize) -> bool {
         let talks = |connection: &&Connection| matches!(connection.state, State::Fresh | State::Open { .. });

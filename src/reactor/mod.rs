@@ -189,6 +189,8 @@ pub struct Reactor {
     work_done: usize,
     /// Counts the calls of [`Reactor::deliver`].
     turns: u64,
+    /// The number of [`Item::CloseAll`] that were delivered.
+    generation: u64,
     /// Watches were added since their memory was last checked.
     watches_grew: bool,
 }
@@ -228,6 +230,7 @@ impl Reactor {
             probes: false,
             work_done: 0,
             turns: 0,
+            generation: 0,
             watches_grew: false,
         };
         reactor.share_limits(1, None);
@@ -455,6 +458,7 @@ impl Reactor {
                     self.last_words(number, 0, tree.zxid().0, ErrorCode::NOT_READ_ONLY, turn);
                 }
                 Item::CloseAll => {
+                    self.generation += 1;
                     // What follows may never have been committed: nobody is told of it, in this very turn either.
                     for (number, connection) in &mut self.connections {
                         connection.state = State::Closing;

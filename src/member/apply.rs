@@ -1,0 +1,207 @@
+//! The end of a write: applies committed transactions to the tree, and delivers replies and watch events to the
+//! reactors before any reader can see the new state (`FinalRequestProcessor`).
+
+use super::metrics::{ApplyCounts, count_written};
+use super::pending::{Pending, Requester, Work};
+use super::role::Role;
+use super::{Output, SharedTree, Step};
+use crate::mutant::{self, Mutant};
+use crate::reactor::{Delivery, Item, Listings, ReadRequest, count_namespace, execute, put_write_reply};
+use crate::state::tree::{Change, Outcome, Tree};
+use crate::wire::jute::Text;
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::txn::{Txn, TxnRecord};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
+use std::sync::Arc;
+
+/// The bytes of records after which the write lock is released early.
+const APPLY_BYTES_MAX: usize = 256 << 10;
+/// The usual bytes of the reply to a write: header, path and stat.
+const REPLY_BYTES: usize = 192;
+
+/// What one hold of the write lock produces.
+struct Replies {
+    /// One for each reactor.
+    deliveries: Vec<Delivery>,
+    /// The reply that is being encoded.
+    frame: Vec<u8>,
+}
+
+impl Replies {
+    fn push(&mut self, reactor: u16, item: Item) {
+        self.deliveries[usize::from(reactor)].items.push(item);
+    }
+
+    /// Delivers `frame` to its client.
+    fn send(&mut self, requester: &Requester, zxid: Zxid) {
+        let (connection, closes) = (requester.connection, requester.op == OpCode::CLOSE_SESSION);
+        let delivery = &mut self.deliveries[usize::from(connection.reactor)];
+        delivery.written(connection.number, &self.frame, requester.xid, zxid, closes);
+        self.frame.clear();
+    }
+}
+
+impl<S: SharedTree> Step<'_, S> {
+    /// Finishes the work that follows the transactions which are applied already.
+    pub(super) fn apply_due(&mut self) {
+        if self.member.pending.iter().next().is_some_and(|first| first.record().is_none()) {
+            self.apply(self.member.role.history().applied());
+        }
+    }
+
+    /// Finishes all pending work up to `committed`, in bounded holds of the write lock.
+    pub(super) fn apply(&mut self, committed: Zxid) {
+        let (shared, reactors, mode) = (self.shared, self.member.settings.reactors, self.member.mode());
+        while self.member.pending.is_due(committed) {
+            let mut replies =
+                Replies { deliveries: (0..reactors).map(|_| Delivery::default()).collect(), frame: Vec::new() };
+            let mut counts = ApplyCounts::new(mode, self.member.pending.len());
+            let times = shared.write(|tree| {
+                let mut bytes = 0;
+                for _ in 0..self.member.settings.apply_batch_max {
+                    let Some(mut pending) = self.member.pending.pop(committed) else { break };
+                    if let Role::Learning(learning) = &mut self.member.role {
+                        learning.forwarding.match_requester(&mut pending, &mut self.member.pending);
+                    }
+                    bytes += pending.record().map_or(0, |record| record.len());
+                    counts.count(&mut self.member.metrics, &pending, self.now);
+                    self.finish(tree, pending, &mut replies);
+                    if bytes >= APPLY_BYTES_MAX {
+                        break;
+                    }
+                }
+                for (reactor, delivery) in (0..).zip(replies.deliveries).filter(|(_, some)| !some.items.is_empty()) {
+                    self.deliver(reactor, delivery);
+                }
+            });
+            counts.record(&mut self.member.metrics.readings, times);
+        }
+    }
+
+    fn finish(&mut self, tree: &mut Tree, pending: Pending, replies: &mut Replies) {
+        if let Some(requester) = pending.requester() {
+            self.answer_earlier_reads(tree, pending.session, requester, replies);
+        }
+        let Pending { zxid, session, work } = pending;
+        let (requester, outcome) = match work {
+            Work::Txn { record, requester, .. } => return self.apply_txn(tree, zxid, &record, requester, replies),
+            Work::Barrier(connection) => {
+                return replies.push(connection.reactor, Item::CaughtUp { number: connection.number });
+            }
+            Work::Sync(requester, body) => {
+                let (xid, op, identities) = (requester.xid, requester.op, &requester.identities);
+                let (field_max, policy) = (self.member.settings.field_max, &self.member.engine.rules().policy);
+                let request = ReadRequest { xid, op, body: &body, session, identities, field_max, refused: None };
+                execute(tree, policy, &request, &mut Listings::default(), &mut replies.frame, &mut Vec::new());
+                return replies.send(&requester, tree.zxid());
+            }
+            Work::LocalClose(requester) => {
+                let connection = self.member.engine.local_sessions.remove(session);
+                if let Some(other) = connection.filter(|other| *other != requester.connection) {
+                    replies.push(other.reactor, Item::Close { number: other.number });
+                }
+                (requester, Outcome::Done)
+            }
+            Work::Rejected(requester) => (requester, Outcome::Failed(ErrorCode::MARSHALLING_ERROR)),
+        };
+        put_write_reply(&mut replies.frame, requester.xid, tree.zxid(), requester.op, &outcome);
+        replies.send(&requester, tree.zxid());
+    }
+
+    /// ORDER-2: reads that were sent before a write see the state before it.
+    fn answer_earlier_reads(&mut self, tree: &Tree, session: SessionId, requester: &Requester, replies: &mut Replies) {
+        let (reactor, number) = (requester.connection.reactor, requester.connection.number);
+        let (delivery, policy) = (&mut replies.deliveries[usize::from(reactor)], &self.member.engine.rules().policy);
+        for read in &requester.reads {
+            let (xid, op, refused, field_max) = (read.xid, read.op, read.refused, self.member.settings.field_max);
+            let request =
+                ReadRequest { xid, op, body: &read.body, session, identities: &read.identities, field_max, refused };
+            let (start, undelivered) = (delivery.bytes.len(), self.shared.undelivered_bytes(reactor));
+            if delivery.read_ahead_behind(undelivered, tree, policy, number, read, &request) {
+                // Before the changes of this very batch: the reactor registers the watch in the order of its deliveries.
+                self.shared.set_watching(reactor);
+            }
+            count_namespace(&mut self.member.metrics.readings, &request, &delivery.bytes[start..]);
+        }
+    }
+
+    fn apply_txn(
+        &mut self,
+        tree: &mut Tree,
+        zxid: Zxid,
+        record: &[u8],
+        requester: Option<Requester>,
+        replies: &mut Replies,
+    ) {
+        let mut record = TxnRecord::decode(record).expect("the record was prepared or decoded before");
+        let (session, forwards) = (record.header.client_id, self.member.mode().forwards());
+        assert_eq!(record.header.zxid(), zxid, "a record is pending under another zxid");
+        match &mut record.txn {
+            Txn::CreateSession { timeout_ms } => {
+                // It may have become local again, if it moved before its upgrade was committed.
+                self.member.engine.upgrade(session);
+                self.member.engine.sessions.track(session, *timeout_ms, self.now.ms());
+            }
+            Txn::CloseSession { paths } if mutant::is(Mutant::EphemeralsSurvive) && forwards => {
+                *paths = Some(Vec::new())
+            }
+            Txn::CloseSession { paths } if self.member.settings.audit => {
+                self.emit(Output::Audit { session, ephemerals: ephemerals_of(tree, session, paths.as_deref()) });
+            }
+            _ => {}
+        }
+        let mut changes = (0..self.member.settings.reactors).any(|id| self.shared.is_watching(id)).then(Vec::new);
+        let mut outcome = tree.apply(&record.header, &record.txn, changes.as_mut());
+        let has_moved = outcome.says(ErrorCode::SESSION_MOVED);
+        let closes = matches!(record.txn, Txn::CloseSession { .. }) && !matches!(outcome, Outcome::Failed(_));
+        count_written(&mut self.member.metrics.readings, &record.txn, &outcome);
+        if let Some(requester) = requester.as_ref().filter(|requester| requester.opens.is_none()) {
+            if let (Outcome::Failed(error), Some(known)) = (&mut outcome, requester.error) {
+                *error = known;
+            }
+            replies.frame.reserve(REPLY_BYTES);
+            put_write_reply(&mut replies.frame, requester.xid, zxid, requester.op, &outcome);
+        }
+        self.member.engine.applied(zxid);
+        self.deliver_changes(changes.unwrap_or_default(), replies);
+        // The session may have moved to another connection, or have expired while it was connected.
+        let last_connection = if closes { self.member.engine.sessions.remove(session) } else { None };
+        if let Some(other) =
+            last_connection.filter(|other| requester.as_ref().is_none_or(|own| own.connection != *other))
+        {
+            replies.push(other.reactor, Item::Close { number: other.number });
+        }
+        if let Some(mut requester) = requester {
+            let (reactor, number) = (requester.connection.reactor, requester.connection.number);
+            if let Some((timeout_ms, touch)) = requester.opens.take() {
+                replies.push(reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
+            } else {
+                // The leader believes that the client is elsewhere. It reconnects, and then they agree (ZOOKEEPER-710).
+                if has_moved {
+                    replies.deliveries[usize::from(reactor)].moved(number);
+                }
+                replies.send(&requester, tree.zxid());
+            }
+        }
+        if tree.digest_enabled() {
+            let expected = record.digest.filter(|_| forwards);
+            self.member.digests.applied(zxid, tree.digest(), expected, &mut self.member.metrics.readings);
+        }
+    }
+
+    fn deliver_changes(&self, changes: Vec<Change>, replies: &mut Replies) {
+        for change in changes.into_iter().map(Arc::new) {
+            for reactor in (0..self.member.settings.reactors).filter(|reactor| self.shared.is_watching(*reactor)) {
+                replies.push(reactor, Item::Change(change.clone()));
+            }
+        }
+    }
+}
+
+/// The ephemeral nodes that go with a session, and whether each still exists.
+fn ephemerals_of(tree: &Tree, session: SessionId, paths: Option<&[Text<'_>]>) -> Vec<(String, bool)> {
+    match paths {
+        Some(paths) => paths.iter().flatten().map(|path| (path.to_string(), tree.get(path).is_some())).collect(),
+        None => tree.ephemerals(session).map(|id| (tree.path(id), true)).collect(),
+    }
+}

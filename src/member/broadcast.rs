@@ -1,0 +1,225 @@
+//! Drives Zab: passes packets and log progress to the leader or learner, and is the only place that interprets their
+//! outputs.
+
+use super::dial::is_dialled;
+use super::pending::Pending;
+use super::role::{Role, Stage};
+use super::{Disconnect, Fatal, Job, Output, Process, SharedTree, Step};
+use crate::consensus::zab::{self, LEADER, LinkId, Packet, kind};
+use crate::wire::proto::Zxid;
+use bytes::Bytes;
+
+impl<S: SharedTree> Step<'_, S> {
+    pub(super) fn peer_opened(&mut self, link: LinkId) {
+        let (now_ms, mut out) = (self.now.ms(), Vec::new());
+        match &mut self.member.role {
+            Role::Connecting(_, dial) if dial.is_waiting_for(link) => return self.connected(),
+            Role::Leading(leading) if !is_dialled(link) => leading.leader.opened(link, now_ms),
+            Role::Learning(learning) if !is_dialled(link) => learning.learner.observer_opened(link, now_ms, &mut out),
+            _ => return self.emit(Output::Close { link, why: Some("this server is LOOKING".into()) }),
+        }
+        self.member.role.learners().expect("leaders and learners have them").insert(link);
+        self.perform(out);
+    }
+
+    pub(super) fn peer_closed(&mut self, link: LinkId, reason: Disconnect) {
+        match &self.member.role {
+            Role::Connecting(_, dial) if dial.is_waiting_for(link) => self.dial_failed(reason),
+            Role::Learning(learning) if learning.link == link => self.leader_closed(reason),
+            _ => self.forget_learner(link),
+        }
+    }
+
+    pub(super) fn close_link(&mut self, link: LinkId, why: Option<String>) {
+        self.forget_learner(link);
+        self.emit(Output::Close { link, why });
+    }
+
+    fn forget_learner(&mut self, link: LinkId) {
+        if !self.remove_learner_link(link) {
+            return;
+        }
+        match &mut self.member.role {
+            Role::Leading(leading) => leading.leader.closed(link),
+            role => role.as_learner().learner.observer_closed(link),
+        }
+    }
+
+    pub(super) fn send(&mut self, link: LinkId, packet: Bytes) {
+        let link = if link == LEADER { self.member.role.as_learner().link } else { link };
+        self.emit(Output::Send { link, packet });
+    }
+
+    pub(super) fn packets(&mut self, link: LinkId, packets: Vec<Packet>) {
+        if self.member.role.learning().is_some_and(|learning| learning.link == link) {
+            self.packets_from_leader(packets);
+        } else {
+            self.packets_from_learner(link, packets);
+        }
+    }
+
+    fn packets_from_learner(&mut self, link: LinkId, packets: Vec<Packet>) {
+        let mut packets = packets.into_iter().peekable();
+        while let Some(packet) = packets.next() {
+            self.member.count_ack(link, &packet, self.now);
+            // A stopping leader takes no writes, and a sync that was answered after a dropped write would seem to confirm it.
+            let is_refused = self.member.process == Process::Draining && packet.kind == kind::REQUEST;
+            if is_refused || packets.peek().is_some_and(|next| is_implied_by(&packet, next)) {
+                continue;
+            }
+            let (now_ms, mut out) = (self.now.ms(), Vec::new());
+            match (&mut self.member.role, &self.member.quorum) {
+                (Role::Leading(leading), _) => leading.leader.receive(link, packet, now_ms, &mut out),
+                (Role::Learning(learning), Some(quorum)) => {
+                    learning.learner.receive_of(link, packet, quorum.membership.active().version, now_ms, &mut out);
+                }
+                _ => {}
+            }
+            // At once, so that the transaction of a request precedes a sync that follows the request.
+            self.perform(out);
+        }
+    }
+
+    fn packets_from_leader(&mut self, packets: Vec<Packet>) {
+        let mut out = Vec::new();
+        for packet in packets {
+            let what = packet.kind;
+            // Nothing is logged after the end of the role, or this log could be ahead of the designated leader's.
+            if self.member.ending.is_some() || what == kind::LEADERINFO && !self.accepts_epoch(packet.zxid.0 >> 32) {
+                break;
+            }
+            self.member.count_commit(what);
+            let learning = self.member.role.as_learner();
+            if learning.stage == Stage::Greeting {
+                learning.stage = Stage::Syncing;
+            }
+            if let Err(violation) = learning.learner.receive(packet, self.now.ms(), &mut out) {
+                self.end_role(violation.0);
+            }
+            // Proposals and commits are performed together. An answer takes its place after what is committed by now.
+            if !matches!(what, kind::PROPOSAL | kind::COMMIT) {
+                self.perform(std::mem::take(&mut out));
+            }
+        }
+        self.perform(out);
+    }
+
+    /// Checks the epoch of LEADERINFO. A leader with an older epoch than this server's data may not know yet that it
+    /// was replaced. If that lasts, a quorum has agreed on other data, and would lose it in an election with this server.
+    fn accepts_epoch(&mut self, epoch: i64) -> bool {
+        let (now_ms, epochs) = (self.now.ms(), self.member.role.as_learner().epochs);
+        let (pause_ms, sync_ms) = (self.member.settings.check_interval_ms, self.member.settings.times.sync_ms);
+        let quorum = self.member.quorum();
+        quorum.wants_snapshot = false;
+        if epoch < epochs.current {
+            if now_ms - *quorum.stale_leaders_since_ms.get_or_insert(now_ms) >= sync_ms {
+                self.emit(Output::Fatal(Fatal::ForeignData { own_epoch: epochs.current, leader_epoch: epoch }));
+            }
+            let why =
+                format!("the leader's epoch {epoch} is older than this server's current epoch {}", epochs.current);
+            self.end_role_and_pause(why, pause_ms);
+        } else if epoch < epochs.accepted {
+            // Without a pause, this server would be back at once.
+            self.end_role_and_pause(
+                zab::Rejection::StaleLeader { epoch, accepted: epochs.accepted }.to_string(),
+                pause_ms,
+            );
+        } else {
+            quorum.stale_leaders_since_ms = None;
+        }
+        self.member.ending.is_none()
+    }
+
+    /// The log is durable up to `zxid`. No write is answered before this (DURABLE).
+    pub(super) fn logged(&mut self, zxid: Zxid) {
+        let mut out = Vec::new();
+        match &mut self.member.role {
+            Role::Leading(leading) => leading.leader.logged(zxid, &mut out),
+            Role::Learning(learning) => {
+                while let Some((_, bytes)) = learning.unlogged.pop_front_if(|(record, _)| *record <= zxid) {
+                    learning.unlogged_bytes -= bytes;
+                }
+                learning.learner.logged(zxid, self.now.ms(), &mut out);
+            }
+            Role::Flushing(flushing) => flushing.history.synced(zxid),
+            Role::Stopped(history) => history.synced(zxid),
+            // The flush has covered it.
+            Role::Looking(..) | Role::Connecting(..) | Role::Restoring(..) => {}
+        }
+        self.perform(out);
+    }
+
+    /// Performs Zab's outputs in order, except that transactions are applied together after the sends and appends
+    /// around them. Neither the log nor a peer depends on how far the tree is.
+    pub(super) fn perform(&mut self, outputs: Vec<zab::Output>) {
+        let mut committed = None;
+        for output in outputs {
+            use zab::Output::{Append, Apply, Flush, Send};
+            if !matches!(output, Apply(_) | Append { .. } | Flush | Send { .. })
+                && let Some(zxid) = committed.take()
+            {
+                self.apply(zxid);
+            }
+            committed = self.perform_one(output).or(committed);
+        }
+        if let Some(zxid) = committed {
+            self.apply(zxid);
+        }
+        self.finish_local_closes();
+    }
+
+    /// Returns the transaction up to which the caller must apply.
+    fn perform_one(&mut self, output: zab::Output) -> Option<Zxid> {
+        let leads = matches!(self.member.role, Role::Leading(_));
+        match output {
+            zab::Output::Apply(zxid) => return Some(zxid),
+            zab::Output::Send { link, packet } => self.send(link, packet),
+            zab::Output::Close { link, why } => self.close_link(link, Some(why)),
+            zab::Output::WriteEpoch(file, epoch) => self.emit(Output::Job(Job::WriteEpoch(file, epoch))),
+            zab::Output::Append { zxid, record } => self.append_proposal(zxid, record),
+            // The driver syncs every group of appended records without being asked.
+            zab::Output::Flush => {}
+            zab::Output::Join { link, member, peer } => self.begin_sync(link, member, peer),
+            zab::Output::Truncate(zxid) => self.truncate(zxid),
+            zab::Output::Install(zxid) => self.receive_snapshot(zxid),
+            zab::Output::Serve { epoch } => self.serve(epoch),
+            zab::Output::Request { link, data, ids } if leads => self.forwarded_request(link, &data, &ids),
+            zab::Output::Request { link, data, ids } => self.relay_request(link, data, ids),
+            zab::Output::Revalidate { link, data, sure } if leads => self.revalidate(link, &data, sure),
+            zab::Output::Revalidate { link, data, .. } => self.relay_revalidation(link, data),
+            zab::Output::Refuse { client, expired } => self.refuse_session(client, expired),
+            zab::Output::Touched(data) => self.sessions_touched(&data),
+            zab::Output::SyncOf(link) => self.relay_sync(link),
+            zab::Output::Outrun { link, member, accepted } => {
+                let (current, mut out) = (self.member.quorum().election.epoch_of(member), Vec::new());
+                self.member.role.as_leader().leader.outrun(link, accepted, current, self.now.ms(), &mut out);
+                self.perform(out);
+            }
+            zab::Output::Pong(zxid) => self.report_sessions(zxid),
+            zab::Output::Synced => self.sync_answered(),
+            zab::Output::Revalidated(data) => self.revalidated(&data),
+            zab::Output::Seen(text) => self.configuration_proposed(&text),
+            zab::Output::Activate { text: Some(text), leader } => self.configuration_committed(&text, leader),
+            zab::Output::Activate { text: None, .. } => {}
+            zab::Output::AskOracle => self.read_oracle(),
+            zab::Output::End(why) => self.end_role(why),
+        }
+        None
+    }
+
+    /// On a learner: a proposal goes to the log and waits for its commit.
+    fn append_proposal(&mut self, zxid: Zxid, record: Bytes) {
+        self.member.count_proposal(&record, self.now);
+        let learning = self.member.role.as_learner();
+        learning.unlogged.push_back((zxid, record.len()));
+        learning.unlogged_bytes += record.len();
+        self.emit(Output::Append { zxid, record: record.clone(), since_us: self.now.us });
+        self.member.pending.push(Pending::proposal(zxid, record));
+    }
+}
+
+/// Whether `packet` acknowledges a transaction, and `next` a later one of the same epoch.
+fn is_implied_by(packet: &Packet, next: &Packet) -> bool {
+    let both_ack = packet.kind == kind::ACK && next.kind == kind::ACK && packet.zxid.counter() > 0;
+    both_ack && packet.zxid.epoch() == next.zxid.epoch() && packet.zxid < next.zxid
+}

@@ -1,0 +1,321 @@
+//! The interface between the core and a driver: inputs, outputs, disk jobs and access to the tree.
+//!
+//! A driver follows three rules:
+//!
+//! 1. It queues the outputs of a step in their order before it lets another step begin. Socket writes, wake-ups and
+//!    disk jobs follow afterwards.
+//! 2. It answers each [`Job`] with exactly one [`Input::JobDone`], or stops the process if the job fails. At most one
+//!    barrier job and one other job are outstanding.
+//! 3. A reactor takes its deliveries and reads the tree under one hold of the read lock. The core delivers replies
+//!    and watch events while it holds the write lock, so they become visible with the change that caused them.
+
+use crate::config::{ClientAddress, Ensemble};
+use crate::consensus::quorum::Notification;
+use crate::consensus::zab::{LinkId, Packet, ServerId};
+use crate::reactor::{Delivery, Submission};
+use crate::state::engine::ConnectionKey;
+use crate::state::tree::Tree;
+use crate::store::{EpochFile, Epochs};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::session::SessionId;
+use bytes::Bytes;
+
+/// The time of a step. [`super::Stall::now`] makes one.
+#[derive(Debug, Clone, Copy)]
+pub struct Now {
+    /// The monotonic clock, in microseconds.
+    pub us: i64,
+    /// The wall clock, for transactions and session ids.
+    pub wall_ms: i64,
+    /// Input has been read up to this monotonic time. Timeouts are measured against it, so a pause expires nothing.
+    pub read_until_ms: i64,
+    /// The length of the current or just finished stall, or 0.
+    pub stalled_ms: i64,
+}
+
+impl Now {
+    /// The monotonic clock, in milliseconds.
+    pub fn ms(self) -> i64 {
+        self.us / 1_000
+    }
+}
+
+/// Something that happened to a member.
+pub enum Input {
+    /// The driver is ready. Sent once; timers and the first election begin with it.
+    Start,
+    /// [`super::Member::next_deadline`] has passed. An early one does no harm.
+    Timeout,
+    /// A batch of one reactor. It is dropped if all clients were disconnected after the reactor gathered it.
+    Requests {
+        /// `Reactor::generation` when the batch was taken.
+        generation: u64,
+        /// When the reactor began to wait for the core, for metrics.
+        since_us: i64,
+        submissions: Vec<Submission>,
+    },
+    /// A client connection ended. Its session lives on.
+    ClientClosed { session: SessionId, connection: ConnectionKey },
+    /// An election notification.
+    Vote { from: ServerId, notification: Notification },
+    /// A quorum connection is established and authenticated: the one of an [`Output::Dial`], or an accepted one. The
+    /// driver numbers accepted links from 1 and never reuses a number.
+    PeerOpened(LinkId),
+    /// A quorum connection ended, or an [`Output::Dial`] failed. Unknown links are ignored.
+    PeerClosed { link: LinkId, reason: Disconnect },
+    /// Packets that arrived together. A batch ends after a TRUNC or SNAP packet, and the driver reads no further from
+    /// a link until [`super::Member::wants_packets`] allows it.
+    Packets { link: LinkId, packets: Vec<Packet> },
+    /// An [`Output::Transfer`] was written to the socket.
+    Transferred(LinkId),
+    /// Nothing of a [`Transfer::Log`] with a `head` was sent: the log files lack a part of it, or it is too large.
+    TransferRefused(LinkId),
+    /// The log is durable up to this transaction.
+    Logged(Zxid),
+    /// The result of a [`Job`].
+    JobDone(Done),
+    /// Replaces all data of a standalone server; answered by [`Output::Restored`]. The driver keeps other snapshots
+    /// from being written until then.
+    Restore(Box<Tree>),
+    /// Stops gracefully; answered by [`Output::Stopped`].
+    Shutdown,
+    /// Stops at once and applies everything that is logged, as a restart would, so that the tree can be saved.
+    Abort,
+    /// Ends the current election with an arbitrary leader. Zab must be safe whoever is elected.
+    #[cfg(any(test, feature = "simulation"))]
+    FalseElection(ServerId),
+}
+
+/// Why a quorum connection ended or was never established.
+#[derive(Debug, Clone)]
+pub enum Disconnect {
+    /// No TCP connection could be made.
+    Unreachable(String),
+    /// The other end closed or reset the connection, during the handshake or later.
+    ClosedByPeer,
+    /// Any other failure of the handshake or the connection.
+    Failed(String),
+}
+
+/// Something that the driver must do.
+#[derive(Debug)]
+pub enum Output {
+    /// Sends an election notification, dialling if necessary. It replaces one that is still queued for that server.
+    SendVote { to: ServerId, notification: Notification },
+    /// Dials the election ports of the servers that have had no connection for this long.
+    RedialVoters { after_ms: i64 },
+    /// The election has lasted this long: log [`super::Member::explain_election`].
+    NoQuorum { seconds: i64 },
+    /// The active or the proposed configuration has changed and is on disk. Election connections begin anew.
+    Configuration(Box<Configuration>),
+    /// Makes one attempt to connect and authenticate; answered by [`Input::PeerOpened`] or [`Input::PeerClosed`].
+    Dial { link: LinkId, to: ServerId, port: Port, timeout_ms: i64 },
+    /// Accepts quorum connections on this port, retrying the bind if it fails, or on none.
+    Listen(Option<Port>),
+    /// Sends an encoded packet.
+    Send { link: LinkId, packet: Bytes },
+    /// Sends bulk data to a learner, after the packets that are queued for it. Answered by [`Input::Transferred`],
+    /// [`Input::TransferRefused`] or [`Input::PeerClosed`]. Nothing else is sent on the link until then.
+    Transfer { link: LinkId, what: Transfer },
+    /// Gives the socket what it takes of the queued packets, and closes it. A reason is given if the peer is at fault.
+    Close { link: LinkId, why: Option<String> },
+    /// Appends a record to the log; answered by [`Input::Logged`]. `since_us` is when its request was taken.
+    Append { zxid: Zxid, record: Bytes, since_us: i64 },
+    /// Runs a disk job; answered by [`Input::JobDone`].
+    Job(Job),
+    /// This reactor has deliveries.
+    Wake(u16),
+    /// The status has changed.
+    Status(Status),
+    /// For the audit log: the ephemeral nodes that a closed session had, and whether each still existed.
+    Audit { session: SessionId, ephemerals: Vec<(String, bool)> },
+    /// The end of an [`Input::Restore`]: the zxid of the restored tree, or `None` if the old data is served again.
+    Restored(Option<Zxid>),
+    /// The core has stopped. The driver writes out the log, sends what is queued for peers and clients, and then
+    /// closes all links.
+    Stopped,
+    /// The process must end.
+    Fatal(Fatal),
+}
+
+/// The configurations of the ensemble, for whatever dials, listens and reports.
+#[derive(Debug, Clone)]
+pub struct Configuration {
+    pub active: Ensemble,
+    pub proposed: Option<Ensemble>,
+    /// This server's client address, if it has just changed.
+    pub client_address: Option<ClientAddress>,
+}
+
+/// A port on which learners connect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Port {
+    /// The leader's quorum port.
+    Quorum,
+    /// A follower's `observerMasterPort`.
+    ObserverMaster,
+}
+
+/// Bulk data for a learner that synchronizes.
+#[derive(Debug)]
+pub enum Transfer {
+    /// Nothing more: answered when the queued packets are written, which limits the memory that a DIFF takes.
+    Queued,
+    /// The transactions after `from` and up to `to` from the log files, preceded by the encoded packet `head`. With a
+    /// `head`, the driver first checks that the files hold all of them within `snapshotSizeFactor`.
+    Log { head: Option<Bytes>, from: Zxid, to: Zxid },
+    /// A fuzzy snapshot of the tree.
+    Snapshot,
+}
+
+/// Work on files. The first four are barriers: until one is done, the core holds back its later outputs and defers
+/// other inputs, so the driver may run it on any thread, outside its lock.
+#[derive(Debug)]
+pub enum Job {
+    /// Writes an epoch file durably. Answer: [`Done::Saved`].
+    WriteEpoch(EpochFile, i64),
+    /// Passes the change to the driver's `Membership`, which saves it. Answer: [`Done::Saved`].
+    SaveMembership(Box<MembershipChange>),
+    /// Removes the marker of an incomplete SNAP sync, if any. A failure is only logged. Answer: [`Done::Saved`].
+    CompleteSync,
+    /// Reads `oraclePath`. Answer: [`Done::Oracle`].
+    ReadOracle,
+    /// Writes every appended record and closes the log file. Then a member of an ensemble reads its epochs, given
+    /// that its log ends at `last`. Answer: [`Done::Flushed`].
+    FlushLog { last: Zxid },
+    /// TRUNC sync: waits for a running snapshot, truncates the log, drops the tree and loads the files again.
+    /// Answer: [`Done::Reloaded`] or [`Done::CannotTruncate`].
+    Truncate(Zxid),
+    /// SNAP sync: waits for a running snapshot, drops the tree and reads a snapshot from the link.
+    /// Answer: [`Done::Received`], or [`Done::Reloaded`] with a failure. After `Received`, no snapshot may begin
+    /// until the [`Job::InstallSnapshot`] that always follows is done.
+    ReceiveSnapshot { link: LinkId, zxid: Zxid },
+    /// Writes the received tree, which is now the shared one, and supersedes the older files. Answer: [`Done::Installed`].
+    InstallSnapshot(Zxid),
+    /// Writes the restored tree, which is now the shared one. Answer: [`Done::RestoreSaved`].
+    SaveRestored,
+}
+
+impl Job {
+    /// Whether the core waits for this job before it does anything else.
+    pub fn is_barrier(&self) -> bool {
+        matches!(self, Job::WriteEpoch(..) | Job::SaveMembership(_) | Job::CompleteSync | Job::ReadOracle)
+    }
+}
+
+/// A call of `Membership` that the core has already made on its copy without files.
+#[derive(Debug)]
+pub enum MembershipChange {
+    /// `Membership::propose`.
+    Propose(Ensemble),
+    /// `Membership::activate`.
+    Activate(Ensemble),
+}
+
+/// The result of a [`Job`].
+pub enum Done {
+    Saved,
+    /// Whether the oracle lets this server decide alone.
+    Oracle(bool),
+    /// The epochs on disk; `None` on a standalone server.
+    Flushed(Option<Epochs>),
+    /// The tree as the files hold it. `is_partial`: they hold an incomplete SNAP sync. `failure`: why the leader's
+    /// snapshot could not be read.
+    Reloaded {
+        tree: Box<Tree>,
+        is_partial: bool,
+        failure: Option<String>,
+    },
+    /// No snapshot is old enough for this truncation. Neither the files nor the tree have changed.
+    CannotTruncate(String),
+    /// The leader's snapshot, with its zxid set.
+    Received(Box<Tree>),
+    Installed,
+    /// Whether the restored tree is on disk. If not, the files are unchanged.
+    RestoreSaved(bool),
+}
+
+/// Why a member cannot continue.
+#[derive(Debug, Clone, Copy)]
+pub enum Fatal {
+    /// For `syncLimit`, every leader has had an older epoch than this server's data.
+    ForeignData { own_epoch: i64, leader_epoch: i64 },
+}
+
+/// What a server is to its clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    Standalone,
+    /// There is no leader, or no connection to it. Clients are not served.
+    Looking,
+    /// Synchronizing with a leader, or as a leader with a quorum. Clients are not served.
+    Syncing,
+    Leading,
+    Following,
+    Observing,
+    /// There has been no leader for a while. Read-only clients are served.
+    ReadOnly,
+}
+
+impl Mode {
+    /// Whether clients are served.
+    pub fn serves(self) -> bool {
+        !matches!(self, Mode::Looking | Mode::Syncing)
+    }
+
+    /// Whether writes are forwarded to a leader.
+    pub fn forwards(self) -> bool {
+        matches!(self, Mode::Following | Mode::Observing)
+    }
+}
+
+/// What reactors, disk threads and admin commands know about the member without asking it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Status {
+    pub mode: Mode,
+    /// A shutdown has begun: no more writes are taken.
+    pub is_stopping: bool,
+    /// The first zxid of the epoch in which clients are served, or 0.
+    pub epoch_start: Zxid,
+    /// This server's share of `globalOutstandingLimit` is the limit divided by this.
+    pub outstanding_divisor: i32,
+    /// When clients began to be served. When it changes, the statistics of `stat` begin anew, as in Apache ZooKeeper.
+    pub serving_since_ms: i64,
+}
+
+impl Status {
+    /// The status of a member of an ensemble before its first leader.
+    pub const INITIAL: Status = Status {
+        mode: Mode::Looking,
+        is_stopping: false,
+        epoch_start: Zxid::ZERO,
+        outstanding_divisor: 1,
+        serving_since_ms: 0,
+    };
+}
+
+/// How long a hold of the tree's lock was waited for, and how long it lasted. Used for metrics only.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LockTimes {
+    pub waited_us: u64,
+    pub held_us: u64,
+}
+
+/// The tree and the mailboxes, which the core shares with the reactors. The mailbox methods may be called during
+/// `read` and `write`.
+pub trait SharedTree {
+    /// Reads the tree beside other readers.
+    fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R;
+    /// The same, measured.
+    fn read_timed(&self, visit: impl FnOnce(&Tree)) -> LockTimes;
+    /// Changes the tree, excluding all readers.
+    fn write(&self, change: impl FnOnce(&mut Tree)) -> LockTimes;
+    /// Adds to a reactor's mailbox without waking it.
+    fn deliver(&self, reactor: u16, delivery: Delivery);
+    /// The bytes of replies in a reactor's mailbox.
+    fn undelivered_bytes(&self, reactor: u16) -> usize;
+    /// Whether a reactor has watches, and so needs every change.
+    fn is_watching(&self, reactor: u16) -> bool;
+    /// Records that a delivery will register a watch in this reactor.
+    fn set_watching(&self, reactor: u16);
+}

@@ -1,0 +1,343 @@
+//! The member core: every decision of a server between Zab and its clients, as one deterministic state machine.
+//!
+//! A [`Member`] owns the election, the role, the sessions, the pending requests and all protocol timers. It has no
+//! socket, file, lock, clock or thread, and its randomness comes from a seed. It must not depend on `server`,
+//! `simulation` or `storage`. The server and the simulator are its two drivers; [`io`] has their contract.
+//!
+//! Reads never enter the core. A write passes through [`requests`], then [`propose`] on a leader or [`forward`] on a
+//! learner, then [`broadcast`], and ends in [`apply`]. A change of role passes through [`lifecycle`], [`election`] and
+//! [`dial`], and then [`sync`] on the leader and [`install`] on the learner.
+
+mod apply;
+mod broadcast;
+mod dial;
+mod digests;
+mod election;
+mod expiry;
+mod forward;
+mod install;
+mod io;
+mod lifecycle;
+mod metrics;
+mod observer_master;
+mod pending;
+mod propose;
+mod reconfig;
+mod report;
+mod requests;
+mod role;
+mod sessions;
+mod settings;
+mod stall;
+mod sync;
+
+pub use io::*;
+pub use metrics::{ms, record_age};
+pub use settings::Settings;
+pub use stall::Stall;
+
+use crate::consensus::membership::Membership;
+use crate::consensus::quorum::Election;
+use crate::consensus::zab::{History, ServerId};
+use crate::policy::throttle::ConnectionThrottle;
+use crate::reactor::{Delivery, Item};
+use crate::state::engine::{ConnectionKey, Engine, Rules};
+use crate::state::tree::Tree;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use role::{Ending, Flushing, Leading, Next, Role};
+use std::collections::VecDeque;
+
+/// What a start has found on disk.
+pub struct Recovered<'a> {
+    /// Becomes the shared tree.
+    pub tree: &'a mut Tree,
+    pub rules: Rules,
+    /// `None` on a standalone server.
+    pub membership: Option<Membership<()>>,
+    /// The files hold an incomplete SNAP sync.
+    pub is_partial: bool,
+}
+
+/// One server: standalone, or a member of an ensemble.
+pub struct Member {
+    settings: Settings,
+    role: Role,
+    /// Why the role ends with the current step, or with the file job that is running.
+    ending: Option<Ending>,
+    process: Process,
+    quorum: Option<Quorum>,
+    engine: Engine,
+    pending: pending::PendingQueue,
+    throttle: ConnectionThrottle,
+    /// The tree is a leader's fuzzy snapshot without the transactions that complete it. No client may read it.
+    is_partial: bool,
+    /// How often all clients have been disconnected.
+    generation: u64,
+    status: Status,
+    local_sweep: Option<expiry::Sweep>,
+    /// When sessions are next examined, and when Zab's timeouts are. `None` until the start.
+    next_tick_ms: Option<i64>,
+    next_check_ms: Option<i64>,
+    /// While a barrier job is outstanding: the outputs that wait for it.
+    held: Option<Vec<Output>>,
+    /// The inputs that arrived meanwhile.
+    deferred: VecDeque<Input>,
+    digests: digests::Digests,
+    metrics: metrics::Metrics,
+    random: SmallRng,
+}
+
+/// How far a shutdown has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Process {
+    Running,
+    /// A leader finishes the writes that it has taken.
+    Draining,
+    Stopped,
+}
+
+/// What a member of an ensemble keeps across its roles.
+struct Quorum {
+    me: ServerId,
+    election: Election,
+    membership: Membership<()>,
+    /// The leader of the next role, if it is known without an election.
+    successor: Option<ServerId>,
+    /// The last TRUNC was impossible, so the leader is asked for a snapshot.
+    wants_snapshot: bool,
+    /// The last attempt to observe failed before it served, so the next one goes directly to the leader.
+    skips_observer_masters: bool,
+    /// Since when every leader has had an older epoch than this server's data.
+    stale_leaders_since_ms: Option<i64>,
+    /// The server that this one last learned from, or -1.
+    learner_master: ServerId,
+    dials: u64,
+}
+
+impl Member {
+    /// A member that waits for [`Input::Start`].
+    pub fn new(settings: Settings, recovered: Recovered<'_>, seed: u64, now: Now) -> Member {
+        let Recovered { tree, rules, membership, is_partial } = recovered;
+        let quorum = membership.map(|membership| {
+            reconfig::put_configuration(&membership, tree, now.wall_ms);
+            let mut election =
+                Election::new(membership.me(), reconfig::voters(&membership), settings.notification_pauses);
+            election.rest();
+            Quorum {
+                me: membership.me(),
+                election,
+                membership,
+                successor: None,
+                wants_snapshot: false,
+                skips_observer_masters: false,
+                stale_leaders_since_ms: None,
+                learner_master: -1,
+                dials: 0,
+            }
+        });
+        let role = if quorum.is_some() {
+            let mut history = History::new(tree.zxid(), settings.history_max);
+            history.limit_bytes(settings.history_bytes_max);
+            Role::Flushing(Flushing::new(history, Next::Election { not_before_ms: 0 }, now))
+        } else {
+            Role::Leading(Leading::standalone(tree, &settings, now))
+        };
+        let mut member = Member {
+            engine: sessions::new_engine(rules, tree, settings.times.tick_ms, now),
+            throttle: ConnectionThrottle::new(settings.throttle.clone(), now.ms()),
+            metrics: metrics::Metrics::new(settings.provider),
+            settings,
+            role,
+            ending: None,
+            process: Process::Running,
+            quorum,
+            pending: Default::default(),
+            is_partial,
+            generation: 0,
+            status: Status::INITIAL,
+            local_sweep: None,
+            next_tick_ms: None,
+            next_check_ms: None,
+            held: None,
+            deferred: VecDeque::new(),
+            digests: Default::default(),
+            random: SmallRng::seed_from_u64(seed),
+        };
+        member.status.mode = member.mode();
+        member
+    }
+
+    /// Takes one step, and appends to `out` what the driver must do.
+    pub fn handle(&mut self, now: Now, input: Input, shared: &impl SharedTree, out: &mut Vec<Output>) {
+        let mut step = Step { member: self, now, shared, out };
+        match input {
+            Input::JobDone(Done::Saved | Done::Oracle(_)) => {
+                let held = step.member.held.take().expect("a barrier job is outstanding");
+                held.into_iter().for_each(|output| step.emit(output));
+                step.dispatch(input);
+            }
+            // The deadline is reported again after the barrier.
+            Input::Timeout if step.member.is_blocked() => {}
+            _ if step.member.is_blocked() => step.member.deferred.push_back(input),
+            _ => step.dispatch(input),
+        }
+        while !step.member.is_blocked()
+            && let Some(input) = step.member.deferred.pop_front()
+        {
+            step.dispatch(input);
+        }
+    }
+
+    /// When [`Input::Timeout`] is next due, in milliseconds of the monotonic clock.
+    pub fn next_deadline(&self) -> Option<i64> {
+        if self.is_blocked() || self.process == Process::Stopped {
+            return None;
+        }
+        let election = self.quorum.as_ref().and_then(|quorum| quorum.election.deadline_ms());
+        let sweep = self.local_sweep.as_ref().map(|sweep| sweep.resume_ms);
+        earliest([self.next_tick_ms, self.next_check_ms, election, sweep, self.role.deadline()])
+    }
+
+    /// Whether a barrier job is outstanding. Inputs are queued meanwhile, so a driver should stop reading from peers.
+    pub fn is_blocked(&self) -> bool {
+        self.held.is_some()
+    }
+
+    /// Whether the driver may read more packets from its quorum connections.
+    pub fn wants_packets(&self) -> bool {
+        let is_behind = |learning: &role::Learning| learning.unlogged_bytes > self.settings.unlogged_bytes_max;
+        !self.is_blocked() && !self.role.has_file_job() && !self.role.learning().is_some_and(is_behind)
+    }
+
+    fn mode(&self) -> Mode {
+        match self.role.mode() {
+            Mode::Leading if self.quorum.is_none() => Mode::Standalone,
+            mode => mode,
+        }
+    }
+
+    fn quorum(&mut self) -> &mut Quorum {
+        self.quorum.as_mut().expect("a standalone server has no peers and no election")
+    }
+
+    /// A random delay, so that not all observers connect at once (`Observer.waitForReconnectDelay`).
+    fn observer_delay_ms(&mut self, max_ms: i64) -> i64 {
+        let ms = self.random.random_range(0..=max_ms.max(0));
+        if ms > 0 {
+            tracing::info!(ms, "observer waits for a random delay before it reconnects");
+        }
+        ms
+    }
+}
+
+fn earliest(deadlines: impl IntoIterator<Item = Option<i64>>) -> Option<i64> {
+    deadlines.into_iter().flatten().min()
+}
+
+/// A member with what it may use during one call of [`Member::handle`].
+struct Step<'a, S> {
+    member: &'a mut Member,
+    now: Now,
+    shared: &'a S,
+    out: &'a mut Vec<Output>,
+}
+
+impl<S: SharedTree> Step<'_, S> {
+    fn dispatch(&mut self, input: Input) {
+        let is_stopped = self.member.process == Process::Stopped;
+        match input {
+            Input::Logged(zxid) => self.logged(zxid),
+            Input::JobDone(done) => self.job_done(done),
+            Input::Restore(tree) => self.restore(tree),
+            Input::Abort => self.abort(),
+            Input::PeerOpened(link) if is_stopped => self.emit(Output::Close { link, why: None }),
+            _ if is_stopped => {}
+            Input::Start => self.start(),
+            Input::Timeout => self.timeout(),
+            Input::Requests { generation, since_us, submissions } => self.requests(generation, since_us, submissions),
+            Input::ClientClosed { session, connection } => {
+                self.member.engine.table_of(session).unbind(session, connection);
+            }
+            Input::Vote { from, notification } => self.vote_received(from, &notification),
+            Input::PeerOpened(link) => self.peer_opened(link),
+            Input::PeerClosed { link, reason } => self.peer_closed(link, reason),
+            Input::Packets { link, packets } => self.packets(link, packets),
+            Input::Transferred(link) => self.transferred(link, true),
+            Input::TransferRefused(link) => self.transferred(link, false),
+            Input::Shutdown => self.shut_down(),
+            #[cfg(any(test, feature = "simulation"))]
+            Input::FalseElection(leader) => self.false_election(leader),
+        }
+        self.end_role_if_due();
+    }
+
+    fn job_done(&mut self, done: Done) {
+        match done {
+            Done::Saved => {}
+            Done::Oracle(grants) => self.oracle_read(grants),
+            Done::Flushed(epochs) => self.flushed(epochs),
+            Done::Reloaded { tree, is_partial, failure } => self.reloaded(*tree, is_partial, failure),
+            Done::CannotTruncate(why) => self.cannot_truncate(&why),
+            Done::Received(tree) => self.snapshot_received(*tree),
+            Done::Installed => self.files_replaced(),
+            Done::RestoreSaved(is_saved) => self.restore_saved(is_saved),
+        }
+    }
+
+    fn timeout(&mut self) {
+        let now_ms = self.now.ms();
+        if self.member.next_tick_ms.is_some_and(|at_ms| now_ms >= at_ms) {
+            self.session_tick();
+        }
+        if self.member.next_check_ms.is_some_and(|at_ms| now_ms >= at_ms) {
+            self.check_timeouts();
+        }
+        self.expire_local_sessions();
+        self.clean_up();
+        self.continue_syncs();
+        self.read_only_if_due();
+        self.election_timeout();
+        self.dial_if_due();
+    }
+
+    /// Puts out an output, or holds it back behind an outstanding barrier.
+    fn emit(&mut self, output: Output) {
+        if let Some(held) = &mut self.member.held {
+            return held.push(output);
+        }
+        if matches!(&output, Output::Job(job) if job.is_barrier()) {
+            self.member.held = Some(Vec::new());
+        }
+        self.out.push(output);
+    }
+
+    fn deliver(&mut self, reactor: u16, delivery: Delivery) {
+        self.shared.deliver(reactor, delivery);
+        self.emit(Output::Wake(reactor));
+    }
+
+    /// Delivers something that no change of the tree has caused.
+    fn notify(&mut self, reactor: u16, item: Item) {
+        self.deliver(reactor, Delivery { items: vec![item], bytes: Vec::new() });
+    }
+
+    fn disconnect(&mut self, connection: ConnectionKey) {
+        self.notify(connection.reactor, Item::Close { number: connection.number });
+    }
+
+    fn disconnect_all_clients(&mut self) {
+        self.member.generation += 1;
+        (0..self.member.settings.reactors).for_each(|reactor| self.notify(reactor, Item::CloseAll));
+    }
+
+    /// Ends the role when the current step is complete. The first reason counts.
+    fn end_role(&mut self, why: impl Into<String>) {
+        self.end_role_and_pause(why, 0);
+    }
+
+    /// The same, with a pause before the next election.
+    fn end_role_and_pause(&mut self, why: impl Into<String>, pause_ms: i64) {
+        self.member.ending.get_or_insert_with(|| Ending { why: why.into(), pause_ms });
+    }
+}

@@ -1,0 +1,45 @@
+//! What a follower relays for its observers (`ObserverMaster`). The leader sees all of it as coming from the follower,
+//! so the follower must check whether a session has moved between its observers and itself (ORDER-2).
+
+use super::forward::ForwardedRequest;
+use super::sessions::{Revalidator, revalidation_answer};
+use super::{SharedTree, Step};
+use crate::consensus::zab::{LEADER, LinkId, Packet, kind};
+use crate::mutant::{self, Mutant};
+use crate::wire::jute::Reader;
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{OpCode, Zxid};
+use bytes::Bytes;
+
+impl<S: SharedTree> Step<'_, S> {
+    pub(super) fn relay_request(&mut self, link: LinkId, data: Bytes, identities: Vec<Id>) {
+        let ForwardedRequest { session, xid, op, .. } = ForwardedRequest::decode(&data);
+        let has_moved = self.member.engine.sessions.has_left(session, link) || self.resuming(session).next().is_some();
+        // closeSession is accepted from any connection of the session.
+        let packet = if has_moved && op != OpCode::CLOSE_SESSION && !mutant::is(Mutant::MovedRequestRelayed) {
+            // The observer waits for a transaction.
+            let xid = self.member.role.as_learner().learner.refuse(link, session, xid);
+            ForwardedRequest::placeholder(session, xid).packet(&[])
+        } else {
+            Packet { ids: Some(identities), ..Packet::with(kind::REQUEST, Zxid(-1), data) }
+        };
+        self.send(LEADER, packet.encode());
+    }
+
+    /// A client of an observer resumes its session.
+    pub(super) fn relay_revalidation(&mut self, link: LinkId, data: Bytes) {
+        let session = Reader::unlimited(&data).long().expect("Zab rejects a short REVALIDATE of an observer");
+        self.member.engine.sessions.set_owner(session, link);
+        self.ask_leader(session, data, Revalidator::Observer(link));
+    }
+
+    pub(super) fn relay_answer(&mut self, link: LinkId, session: SessionId, is_valid: bool) {
+        if is_valid {
+            // The session may have been unknown here when its client connected.
+            self.member.engine.sessions.set_owner(session, link);
+        }
+        let last = self.member.role.as_learner().learner.last_made();
+        self.send(link, revalidation_answer(session, is_valid, last));
+    }
+}

@@ -1,0 +1,129 @@
+//! What a driver may ask a member, for admin commands, metrics and its disk threads. Nothing here affects a decision.
+
+use super::metrics::{LeaderCounts, ms};
+use super::role::Role;
+use super::{Member, Mode, Now, Status};
+use crate::consensus::zab::{Learners, LinkId, ServerId};
+use crate::state::engine::Engine;
+use crate::telemetry::metrics::{self, Provider, Readings};
+use crate::wire::proto::Zxid;
+
+impl Member {
+    /// The last status, even if a barrier job still holds back its output.
+    pub fn status(&self) -> Status {
+        self.status
+    }
+
+    /// The requests of this server's clients that wait for a reply.
+    pub fn outstanding(&self) -> usize {
+        self.pending.requesters() + self.role.learning().map_or(0, |learning| learning.forwarding.len())
+    }
+
+    /// Whether the tree is the snapshot of an incomplete SNAP sync.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    /// The last applied transaction. Unlike the tree's zxid, it is never the start of this leader's epoch.
+    pub fn newest_zxid(&self) -> Zxid {
+        self.role.history().newest()
+    }
+
+    /// The leader that the last election found, while this server leads, follows or dials it.
+    pub fn elected(&self) -> Option<ServerId> {
+        self.role.leader(self.quorum.as_ref()?.me)
+    }
+
+    /// The server that this one last learned from, or -1.
+    pub fn learner_master(&self) -> ServerId {
+        self.quorum.as_ref().map_or(-1, |quorum| quorum.learner_master)
+    }
+
+    /// How many servers learn from this one.
+    pub fn learners(&self) -> Learners {
+        let as_follower = || Learners { observers: self.observers().len(), ..Learners::default() };
+        self.role.leading().map_or_else(as_follower, |leading| leading.leader.count())
+    }
+
+    /// The synchronized observers of this leader or follower.
+    pub fn observers(&self) -> Vec<(LinkId, ServerId)> {
+        match &self.role {
+            Role::Leading(leading) => leading.leader.observers().collect(),
+            Role::Learning(learning) => learning.learner.observers().collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// On a leader: whether the peer on a link has named an id of the active configuration.
+    pub fn is_listed(&self, link: LinkId) -> bool {
+        let member = self.role.leading().and_then(|leading| leading.leader.member(link));
+        member
+            .zip(self.quorum.as_ref())
+            .is_some_and(|(id, quorum)| quorum.membership.active().members.contains_key(&id))
+    }
+
+    /// Why the running election has no leader yet, given which servers are `connected`.
+    pub fn explain_election(&self, connected: impl Fn(ServerId) -> bool) -> Option<String> {
+        self.quorum.as_ref()?.election.explain(connected)
+    }
+
+    pub fn leader_counts(&self) -> LeaderCounts {
+        self.metrics.leader
+    }
+
+    /// The last, smallest and largest proposal of this leader, in bytes.
+    pub fn proposal_sizes(&self) -> Option<[i64; 3]> {
+        (self.mode() == Mode::Leading).then(|| self.metrics.proposals.shown())
+    }
+
+    /// The sampled digests, oldest first.
+    pub fn digests(&self) -> Vec<(Zxid, i64)> {
+        self.digests.samples.iter().copied().collect()
+    }
+
+    /// For its session tables.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// For rare events that the driver counts.
+    pub fn readings(&mut self) -> &mut Readings {
+        &mut self.metrics.readings
+    }
+
+    /// An [`super::Input::Requests`] and its outputs took this long.
+    pub fn record_proposal_time(&mut self, took_us: i64) {
+        let (requests, preparing_us) = std::mem::take(&mut self.metrics.prepared);
+        self.metrics.readings.record_shared(metrics::PROPOSAL_PROCESS_TIME, ms(took_us - preparing_us), requests);
+    }
+
+    /// `srst`.
+    pub fn reset_readings(&mut self) {
+        self.metrics.readings.reset();
+        self.metrics.proposals = Default::default();
+        if self.settings.provider != Provider::Prometheus {
+            self.metrics.leader = LeaderCounts::default();
+            self.engine.reset_counts();
+        }
+    }
+
+    /// Adds the counters and the current gauges to `readings`.
+    pub fn readings_into(&mut self, now: Now, tree_zxid: Zxid, readings: &mut Readings) {
+        self.metrics.readings.turn(now.ms());
+        readings.merge(&self.metrics.readings);
+        self.engine.count_into(readings);
+        if self.mode().serves() {
+            readings.set(metrics::CONNECTION_DROP_PROBABILITY, self.throttle.drop_chance());
+        }
+        readings.set_own(metrics::QUEUE_LENGTH, "commit", self.pending.len() as f64);
+        let last = self.role.leading().map_or(tree_zxid.max(self.status.epoch_start), |_| self.engine.zxid());
+        readings.set_own(metrics::ZXIDS_LEFT, "", f64::from(u32::MAX - last.0 as u32));
+        if let (Some(leading), Some([last, min, max])) = (self.role.leading(), self.proposal_sizes()) {
+            readings.set(metrics::LAST_PROPOSAL_SIZE, last);
+            readings.set(metrics::MIN_PROPOSAL_SIZE, min);
+            readings.set(metrics::MAX_PROPOSAL_SIZE, max);
+            readings.set(metrics::LEADER_UPTIME, now.ms() - self.status.serving_since_ms);
+            readings.set(metrics::PENDING_SYNCS, leading.leader.pending_syncs() as i64);
+        }
+    }
+}

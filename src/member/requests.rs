@@ -1,0 +1,168 @@
+//! Admission of what this server's clients submit. The rules are the same in every role; what is admitted is then
+//! prepared, forwarded or, without a leader, refused.
+
+use super::pending::Requester;
+use super::propose::Batch;
+use super::{Mode, Process, SharedTree, Step};
+use crate::mutant::{self, Mutant};
+use crate::policy::throttle::SessionKind;
+use crate::reactor::{Delivery, Item, Submission, Wanted, put_write_reply};
+use crate::state::engine::ConnectionKey;
+use crate::state::tree::{Outcome, Tree};
+use crate::telemetry::metrics;
+use crate::wire::jute::Encode;
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{ErrorCode, OpCode};
+use rand::Rng;
+
+/// An admitted request that takes its place in the order of transactions.
+pub(super) struct Write {
+    pub session: SessionId,
+    pub body: Box<[u8]>,
+    pub requester: Requester,
+}
+
+impl<S: SharedTree> Step<'_, S> {
+    pub(super) fn requests(&mut self, generation: u64, since_us: i64, submissions: Vec<Submission>) {
+        assert!(generation <= self.member.generation, "a reactor is in generation {generation}, ahead of the core");
+        // An earlier request of the same client may have been lost when all clients were disconnected.
+        let is_stale = generation < self.member.generation && !mutant::is(Mutant::RequestSurvivesRoleChange);
+        if is_stale || self.member.process != Process::Running {
+            return;
+        }
+        match self.member.mode() {
+            Mode::Leading if !self.member.settings.leader_serves => self.refuse_clients(submissions),
+            Mode::Looking | Mode::Syncing => self.refuse_clients(submissions),
+            Mode::Standalone | Mode::Leading => self.prepare_requests(since_us, submissions),
+            Mode::ReadOnly => submissions.into_iter().for_each(|submission| self.answer_read_only(submission)),
+            Mode::Following | Mode::Observing => {
+                let count = submissions.len() as i64;
+                self.member.metrics.readings.record(metrics::LEARNER_REQUEST_PROCESSOR_QUEUE_SIZE, count);
+                for submission in submissions {
+                    if let Some(write) = self.admit(submission, since_us) {
+                        self.forward(write);
+                    }
+                }
+                self.finish_local_closes();
+            }
+        }
+    }
+
+    fn refuse_clients(&mut self, submissions: Vec<Submission>) {
+        let handshakes = submissions.iter().filter(|submission| submission.connects().is_some()).count();
+        self.member.metrics.readings.add(metrics::CNXN_CLOSED_WITHOUT_ZK_SERVER_RUNNING, handshakes as i64);
+        submissions.into_iter().for_each(|submission| self.disconnect(submission.connection));
+    }
+
+    /// Consecutive requests are prepared under one hold of the read lock. A session is resumed between two batches,
+    /// so that it finds its earlier writes pending.
+    fn prepare_requests(&mut self, since_us: i64, submissions: Vec<Submission>) {
+        self.member.metrics.count_taken(&submissions, self.now.us - since_us);
+        let (shared, mut submissions) = (self.shared, submissions.into_iter());
+        while !submissions.as_slice().is_empty() {
+            let is_resume = |submission: &Submission| matches!(submission.what, Wanted::Resume { .. });
+            let count = submissions.as_slice().iter().position(is_resume).unwrap_or(submissions.len()).max(1);
+            let mut batch = Batch::for_submissions(&submissions.as_slice()[..count], since_us);
+            let times = shared.read_timed(|tree| {
+                for submission in submissions.by_ref().take(count) {
+                    if let Some(write) = self.admit(submission, since_us) {
+                        self.prepare_write(tree, &mut batch, write);
+                    }
+                }
+            });
+            self.member.metrics.count_prepared(batch.len(), times);
+            self.propose(batch, times);
+        }
+    }
+
+    /// Returns the write that a submission needs, unless it was answered or refused here.
+    fn admit(&mut self, Submission { connection, what }: Submission, since_us: i64) -> Option<Write> {
+        if !self.passes_throttle(&what) {
+            self.disconnect(connection);
+            return None;
+        }
+        match what {
+            Wanted::Write { session, op, .. } if self.is_abandoned(session, connection, op) => {
+                self.disconnect(connection)
+            }
+            Wanted::Write { session, xid, op, body, identities, reads } => {
+                let requester =
+                    Requester { connection, xid, op, identities, reads, since_us, opens: None, error: None };
+                return Some(Write { session, body, requester });
+            }
+            Wanted::NewSession { timeout_ms } if self.member.engine.opens_local_sessions() => {
+                self.open_local_session(connection, timeout_ms);
+            }
+            Wanted::NewSession { timeout_ms } => return Some(self.create_session(connection, timeout_ms, since_us)),
+            Wanted::Resume { session, password, timeout_ms } => {
+                self.resume(connection, session, password.as_deref(), timeout_ms);
+            }
+        }
+        None
+    }
+
+    /// The connection throttle (`ZooKeeperServer.processConnectRequest`). It applies to handshakes only.
+    fn passes_throttle(&mut self, what: &Wanted) -> bool {
+        let member = &mut *self.member;
+        let kind = match what {
+            Wanted::Write { .. } => return true,
+            Wanted::NewSession { .. } if member.engine.opens_local_sessions() => SessionKind::Local,
+            Wanted::NewSession { .. } => SessionKind::Global,
+            Wanted::Resume { .. } => SessionKind::Renewed,
+        };
+        let passes = member.throttle.admit(kind, self.now.ms(), member.random.random());
+        let readings = &mut member.metrics.readings;
+        if passes {
+            readings.add(metrics::CONNECTION_REQUEST_COUNT, 1);
+            readings.record(metrics::CONNECTION_TOKEN_DEFICIT, member.throttle.deficit());
+            readings.add(metrics::CONNECTION_REVALIDATE_COUNT, i64::from(kind == SessionKind::Renewed));
+        } else {
+            readings.add(metrics::CONNECTION_REJECTED, 1);
+        }
+        passes
+    }
+
+    fn create_session(&mut self, connection: ConnectionKey, timeout_ms: i32, since_us: i64) -> Write {
+        let sessions = &mut self.member.engine.sessions;
+        let session = sessions.next_id();
+        let opens = Some((timeout_ms, sessions.track(session, timeout_ms, self.now.ms())));
+        sessions.bind(session, connection);
+        let (op, identities, reads) = (OpCode::CREATE_SESSION, [].into(), Vec::new());
+        let requester = Requester { connection, xid: 0, op, identities, reads, since_us, opens, error: None };
+        Write { session, body: timeout_ms.to_bytes().into(), requester }
+    }
+
+    /// Without a leader there are only local sessions, and no writes (`ReadOnlyZooKeeperServer`).
+    fn answer_read_only(&mut self, Submission { connection, what }: Submission) {
+        let (ConnectionKey { reactor, number }, engine) = (connection, &mut self.member.engine);
+        match what {
+            Wanted::NewSession { timeout_ms } if engine.opens_local_sessions() => {
+                self.open_local_session(connection, timeout_ms);
+            }
+            Wanted::NewSession { .. } => self.notify(reactor, Item::NotReadOnly { number }),
+            // Only a leader knows whether a global session lives, so the client goes on looking for one. The session
+            // may also have been opened after what this server knows.
+            Wanted::Resume { session, .. }
+                if !engine.opens_local_sessions()
+                    || self.shared.read(|tree| tree.sessions().contains_key(&session)) =>
+            {
+                self.disconnect(connection);
+            }
+            Wanted::Resume { session, password, timeout_ms } if engine.is_local(session) => {
+                self.resume(connection, session, password.as_deref(), timeout_ms);
+            }
+            Wanted::Resume { .. } => self.notify(reactor, Item::SessionRefused { number }),
+            Wanted::Write { session, xid, op, .. } => {
+                let closes = op == OpCode::CLOSE_SESSION && engine.is_local(session);
+                if closes {
+                    engine.local_sessions.remove(session);
+                }
+                let outcome = if closes { Outcome::Done } else { Outcome::Failed(ErrorCode::NOT_READ_ONLY) };
+                let (zxid, mut reply, mut delivery) = (self.shared.read(Tree::zxid), Vec::new(), Delivery::default());
+                put_write_reply(&mut reply, xid, zxid, op, &outcome);
+                delivery.written(number, &reply, xid, zxid, closes);
+                self.deliver(reactor, delivery);
+            }
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! The roles of a member. Each owns its data, so leaving a role drops its queues and timers.
+//!
+//! ```text
+//! Flushing -> Looking -> Leading ----------------> Flushing (or Stopped)
+//!                    \-> Connecting -> Learning -/
+//! ```
+
+use super::dial::Dial;
+use super::expiry::Cleanup;
+use super::forward::Forwarding;
+use super::sync::LearnerLinks;
+use super::{Mode, Now, Settings, earliest};
+use crate::consensus::zab::{History, Leader, Learner, LinkId, ServerId};
+use crate::state::tree::Tree;
+use crate::store::Epochs;
+use crate::wire::proto::Zxid;
+use std::collections::VecDeque;
+
+pub(super) enum Role {
+    Flushing(Flushing),
+    Looking(Leaderless, Looking),
+    Connecting(Leaderless, Dial),
+    /// A standalone server is a leader with a quorum of one.
+    Leading(Box<Leading>),
+    Learning(Box<Learning>),
+    /// A standalone server writes a restored tree. It keeps the previous one in case that fails.
+    Restoring(History, Box<Tree>),
+    Stopped(History),
+}
+
+/// Why a role ends, and how long the next election waits.
+pub(super) struct Ending {
+    pub why: String,
+    pub pause_ms: i64,
+}
+
+/// Between two roles: the log is written out, so that the vote names a transaction that is on disk.
+pub(super) struct Flushing {
+    pub history: History,
+    pub next: Next,
+    /// When the flush began, or was last reported as slow.
+    pub reported_ms: i64,
+}
+
+impl Flushing {
+    pub fn new(history: History, next: Next, now: Now) -> Self {
+        Flushing { history, next, reported_ms: now.ms() }
+    }
+}
+
+/// What follows a flush.
+pub(super) enum Next {
+    Election { not_before_ms: i64 },
+    Restore(Box<Tree>),
+}
+
+/// What a member has from the end of a flush until it leads or learns. The tree holds the whole log.
+pub(super) struct Leaderless {
+    pub history: History,
+    pub epochs: Epochs,
+    pub read_only: ReadOnly,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadOnly {
+    Off,
+    DueAt(i64),
+    On,
+}
+
+pub(super) enum Looking {
+    Pausing { until_ms: i64 },
+    Voting { since_ms: i64, redial_ms: i64, report_ms: i64 },
+}
+
+pub(super) struct Leading {
+    pub leader: Leader,
+    pub phase: Phase,
+    pub learners: LearnerLinks,
+    /// The earliest time of the next warning about voters that do not follow.
+    pub warn_ms: i64,
+}
+
+impl Leading {
+    pub fn standalone(tree: &Tree, settings: &Settings, now: Now) -> Box<Leading> {
+        let phase = Phase::Serving(Cleanup::new(tree, settings, now));
+        Box::new(Leading { leader: Leader::alone(0, tree.zxid()), phase, learners: Default::default(), warn_ms: 0 })
+    }
+}
+
+pub(super) enum Phase {
+    /// Discovery and synchronization.
+    Establishing,
+    Serving(Cleanup),
+    /// A reconfiguration has designated another leader. Any further proposal would put this log ahead of that
+    /// server's, which could then not accept this one as a follower.
+    HandingOver,
+    /// A shutdown began at `since_ms`. The log was last seen to be behind at `logging_ms`.
+    Draining {
+        since_ms: i64,
+        logging_ms: i64,
+    },
+}
+
+pub(super) struct Learning {
+    pub learner: Learner,
+    /// The connection to the leader, or to an observer master.
+    pub link: LinkId,
+    pub dial: Dial,
+    pub epochs: Epochs,
+    pub stage: Stage,
+    pub forwarding: Forwarding,
+    /// The observers of a follower.
+    pub learners: LearnerLinks,
+    /// The size of each record that is not durable yet, and their sum.
+    pub unlogged: VecDeque<(Zxid, usize)>,
+    pub unlogged_bytes: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// No packet has arrived yet.
+    Greeting,
+    Syncing,
+    /// A TRUNC or SNAP job is running. The role cannot end before it does.
+    ReplacingFiles,
+    Serving,
+}
+
+impl Role {
+    pub fn history(&self) -> &History {
+        match self {
+            Role::Flushing(Flushing { history, .. }) | Role::Restoring(history, _) | Role::Stopped(history) => history,
+            Role::Looking(leaderless, _) | Role::Connecting(leaderless, _) => &leaderless.history,
+            Role::Leading(leading) => leading.leader.history(),
+            Role::Learning(learning) => learning.learner.history(),
+        }
+    }
+
+    pub fn into_history(self) -> History {
+        match self {
+            Role::Flushing(Flushing { history, .. }) | Role::Restoring(history, _) | Role::Stopped(history) => history,
+            Role::Looking(leaderless, _) | Role::Connecting(leaderless, _) => leaderless.history,
+            Role::Leading(leading) => leading.leader.into_history(),
+            Role::Learning(learning) => learning.learner.into_history(),
+        }
+    }
+
+    /// Moves the role out. The caller puts the next one in its place.
+    pub fn take(&mut self) -> Role {
+        std::mem::replace(self, Role::Stopped(History::new(Zxid::ZERO, 0)))
+    }
+
+    pub fn mode(&self) -> Mode {
+        match self {
+            Role::Leading(leading) => match leading.phase {
+                Phase::Serving(_) | Phase::Draining { .. } => Mode::Leading,
+                Phase::Establishing | Phase::HandingOver => Mode::Syncing,
+            },
+            Role::Learning(learning) if learning.stage != Stage::Serving => Mode::Syncing,
+            Role::Learning(learning) if learning.learner.observes() => Mode::Observing,
+            Role::Learning(_) => Mode::Following,
+            _ if self.read_only() == ReadOnly::On => Mode::ReadOnly,
+            _ => Mode::Looking,
+        }
+    }
+
+    pub fn read_only(&self) -> ReadOnly {
+        match self {
+            Role::Looking(leaderless, _) | Role::Connecting(leaderless, _) => leaderless.read_only,
+            _ => ReadOnly::Off,
+        }
+    }
+
+    /// The leader that the last election found, if this server `me` still has it.
+    pub fn leader(&self, me: ServerId) -> Option<ServerId> {
+        match self {
+            Role::Connecting(_, dial) => Some(dial.leader),
+            Role::Learning(learning) => Some(learning.dial.leader),
+            Role::Leading(_) => Some(me),
+            _ => None,
+        }
+    }
+
+    pub fn leading(&self) -> Option<&Leading> {
+        if let Role::Leading(leading) = self { Some(leading) } else { None }
+    }
+
+    pub fn learning(&self) -> Option<&Learning> {
+        if let Role::Learning(learning) = self { Some(learning) } else { None }
+    }
+
+    /// For code that only a leader reaches.
+    pub fn as_leader(&mut self) -> &mut Leading {
+        let Role::Leading(leading) = self else { unreachable!("this server does not lead") };
+        leading
+    }
+
+    /// For code that only a follower or an observer reaches.
+    pub fn as_learner(&mut self) -> &mut Learning {
+        let Role::Learning(learning) = self else { unreachable!("this server has no leader") };
+        learning
+    }
+
+    pub fn learners(&mut self) -> Option<&mut LearnerLinks> {
+        match self {
+            Role::Leading(leading) => Some(&mut leading.learners),
+            Role::Learning(learning) => Some(&mut learning.learners),
+            _ => None,
+        }
+    }
+
+    /// Whether the files and the tree are being replaced.
+    pub fn has_file_job(&self) -> bool {
+        match self {
+            Role::Learning(learning) => learning.stage == Stage::ReplacingFiles,
+            Role::Flushing(flushing) => matches!(flushing.next, Next::Restore(_)),
+            Role::Restoring(..) => true,
+            _ => false,
+        }
+    }
+
+    /// The role's next timer.
+    pub fn deadline(&self) -> Option<i64> {
+        let read_only = if let ReadOnly::DueAt(at_ms) = self.read_only() { Some(at_ms) } else { None };
+        match self {
+            Role::Looking(_, Looking::Pausing { until_ms: at_ms } | Looking::Voting { redial_ms: at_ms, .. }) => {
+                earliest([read_only, Some(*at_ms)])
+            }
+            Role::Connecting(_, dial) => earliest([read_only, dial.deadline()]),
+            Role::Leading(leading) => {
+                let cleanup = match &leading.phase {
+                    Phase::Serving(cleanup) => cleanup.deadline(leading.leader.history()),
+                    _ => None,
+                };
+                earliest([cleanup, leading.learners.deadline()])
+            }
+            Role::Learning(learning) => learning.learners.deadline(),
+            Role::Flushing(_) | Role::Restoring(..) | Role::Stopped(_) => None,
+        }
+    }
+}

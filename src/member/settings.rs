@@ -1,0 +1,146 @@
+//! The settings of a member, derived from the configuration file.
+
+use crate::config::Config;
+use crate::consensus::quorum::Pauses;
+use crate::consensus::zab::Times;
+use crate::policy::throttle::{ConnectionThrottleSettings, SessionWeights};
+use crate::state::engine::ReaperRules;
+use crate::telemetry::metrics::Provider;
+
+/// The least time without a leader before read-only clients are served (`QuorumPeer.run`).
+const READ_ONLY_AFTER_MS: i64 = 2_000;
+/// Transactions that are retained for learners take at most this fraction of `memoryBudgetInMb`, because deleting
+/// nodes does not free them.
+const HISTORY_BUDGET_DIVISOR: usize = 8;
+
+/// Everything that the core reads from the configuration. The simulator shrinks the limits, so that small runs reach them.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// The number of reactors.
+    pub reactors: u16,
+    /// The longest string or buffer in a request.
+    pub field_max: usize,
+    pub times: Times,
+    /// The time between two checks of Zab's timeouts.
+    pub check_interval_ms: i64,
+    /// How long a learner tries to connect (`connectToLearnerMasterLimit`).
+    pub connect_timeout_ms: i64,
+    /// `leaderConnectDelayDuringRetryMs`.
+    pub redial_delay_ms: i64,
+    /// `observer.reconnectDelayMs`.
+    pub observer_reconnect_delay_ms: i64,
+    /// `observer.election.DelayMs`.
+    pub observer_election_delay_ms: i64,
+    /// `leader.maxTimeToWaitForEpoch`.
+    pub epoch_timeout_ms: Option<i64>,
+    /// Set if `readonlymode.enabled`: the time without a leader after which read-only clients are served.
+    pub read_only_after_ms: Option<i64>,
+    pub notification_pauses: Pauses,
+    /// Whether `observerMasterPort` is set.
+    pub observer_masters: bool,
+    /// Whether `oraclePath` is set.
+    pub oracle: bool,
+    /// Whether the audit log is on.
+    pub audit: bool,
+    /// `leaderServes`.
+    pub leader_serves: bool,
+    /// `standaloneEnabled`.
+    pub standalone_enabled: bool,
+    /// `multiAddress.enabled`.
+    pub multi_address: bool,
+    /// `forceSnapshotSync`.
+    pub force_snapshot_sync: bool,
+    /// `leader.maxConcurrentDiffSyncs`.
+    pub diff_syncs_max: usize,
+    /// `leader.maxConcurrentSnapSyncs`.
+    pub snap_syncs_max: usize,
+    /// `commitLogCount`.
+    pub history_max: usize,
+    /// The bytes of the transactions that are retained for learners.
+    pub history_bytes_max: usize,
+    /// The bytes of a DIFF that may be queued for one learner.
+    pub diff_bytes_max: usize,
+    /// The bytes that a learner may have unlogged before it stops reading from the leader.
+    pub unlogged_bytes_max: usize,
+    /// The sessions that expiry handles in one step, while clients wait for the core.
+    pub expiry_batch_max: usize,
+    /// The transactions that are applied in one hold of the write lock.
+    pub apply_batch_max: usize,
+    /// `leader.ackLoggingFrequency`.
+    pub ack_logging_frequency: i64,
+    pub reaper: ReaperRules,
+    pub throttle: ConnectionThrottleSettings,
+    pub provider: Provider,
+}
+
+impl Settings {
+    /// The settings for a server with this configuration.
+    pub fn new(config: &Config, reactors: u16, provider: Provider) -> Settings {
+        let size = |value: i32| usize::try_from(value).unwrap_or(0);
+        let tick_ms = i64::from(config.tick_time_ms);
+        let ticks = |count: i32| tick_ms * i64::from(count.max(1));
+        let init_ms = ticks(config.init_limit_ticks);
+        let budget_bytes = usize::try_from(config.memory_budget_mb).unwrap_or(0).saturating_mul(1 << 20);
+        Settings {
+            reactors,
+            field_max: size(config.jute_max_buffer).saturating_add(size(config.jute_extra_size)),
+            times: Times { tick_ms, init_ms, sync_ms: ticks(config.sync_limit_ticks) },
+            check_interval_ms: (tick_ms / 4).clamp(5, 500),
+            // An unreachable leader waits for `initLimit` too. Learners that gave up at the same moment would elect it again.
+            connect_timeout_ms: Some(config.connect_to_learner_master_limit_ticks)
+                .filter(|limit| *limit > 0)
+                .map_or(init_ms / 2, ticks),
+            redial_delay_ms: i64::from(config.leader_connect_delay_during_retry_ms).max(0),
+            observer_reconnect_delay_ms: config.observer_reconnect_delay_ms,
+            observer_election_delay_ms: config.observer_election_delay_ms,
+            epoch_timeout_ms: Some(i64::from(config.leader_max_time_to_wait_for_epoch_ms)).filter(|ms| *ms >= 0),
+            read_only_after_ms: config.read_only_mode.then(|| tick_ms.max(READ_ONLY_AFTER_MS)),
+            notification_pauses: Pauses {
+                min_ms: i64::from(config.fastleader_min_notification_interval_ms),
+                max_ms: i64::from(config.fastleader_max_notification_interval_ms),
+            },
+            observer_masters: config.observer_master_port > 0,
+            oracle: config.oracle_path.is_some(),
+            audit: config.audit_enable,
+            leader_serves: config.leader_serves,
+            standalone_enabled: config.standalone_enabled,
+            multi_address: config.multi_address_enabled,
+            force_snapshot_sync: config.force_snapshot_sync,
+            diff_syncs_max: size(config.leader_max_concurrent_diff_syncs).max(1),
+            snap_syncs_max: size(config.leader_max_concurrent_snap_syncs).max(1),
+            history_max: usize::try_from(config.commit_log_count).unwrap_or(500),
+            history_bytes_max: if budget_bytes > 0 { budget_bytes / HISTORY_BUDGET_DIVISOR } else { usize::MAX },
+            diff_bytes_max: 4 << 20,
+            unlogged_bytes_max: 64 << 20,
+            expiry_batch_max: 1_000,
+            apply_batch_max: 64,
+            ack_logging_frequency: i64::from(config.leader_ack_logging_frequency),
+            reaper: ReaperRules {
+                interval_ms: u64::try_from(config.container_check_interval_ms).unwrap_or(0).max(1),
+                max_per_minute: u32::try_from(config.container_max_per_minute).unwrap_or(0).max(1),
+                never_used_ms: config.container_max_never_used_interval_ms,
+            },
+            throttle: connection_throttle(config),
+            provider,
+        }
+    }
+}
+
+fn connection_throttle(config: &Config) -> ConnectionThrottleSettings {
+    ConnectionThrottleSettings {
+        tokens: config.connection_throttle_tokens,
+        fill_time_ms: config.connection_throttle_fill_time_ms,
+        fill_count: config.connection_throttle_fill_count,
+        freeze_time_ms: config.connection_throttle_freeze_time_ms,
+        drop_increase: config.connection_throttle_drop_increase,
+        drop_decrease: config.connection_throttle_drop_decrease,
+        decrease_ratio: config.connection_throttle_decrease_ratio,
+        weights: config.connection_throttle_weight_enabled.then(|| {
+            SessionWeights::new(
+                config.connection_throttle_global_session_weight,
+                config.connection_throttle_local_session_weight,
+                config.connection_throttle_renew_session_weight,
+            )
+        }),
+    }
+}

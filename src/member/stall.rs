@@ -1,0 +1,82 @@
+//! Suspends timeouts while input is not being read.
+//!
+//! A thread that writes the log inline cannot read its sockets, and a paused process reads nothing at all. Session and
+//! peer timeouts are then measured against the start of the stall, until there has been time to read the backlog.
+
+use super::Now;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+
+/// A write or a wake-up that takes longer than this has stalled.
+const STALL_MS: i64 = 100;
+/// The time to read what arrived during a stall.
+const BACKLOG_MS: i64 = 1_000;
+const NEVER: i64 = i64::MAX;
+
+/// Shared by a driver's threads. All times are monotonic. The fields are ordered with nothing: a value that is read a
+/// moment late only moves a timeout by that moment.
+#[derive(Debug)]
+pub struct Stall {
+    /// When the running inline write began.
+    writing_since_ms: AtomicI64,
+    /// The last stall: its start, its length, and when its backlog has been read.
+    began_ms: AtomicI64,
+    length_ms: AtomicI64,
+    until_ms: AtomicI64,
+}
+
+impl Default for Stall {
+    fn default() -> Self {
+        let [began_ms, length_ms, until_ms] = [0; 3].map(AtomicI64::new);
+        Stall { writing_since_ms: AtomicI64::new(NEVER), began_ms, length_ms, until_ms }
+    }
+}
+
+impl Stall {
+    /// A thread that reads sockets begins to wait for the disk. One at a time may.
+    pub fn begins(&self, now_ms: i64) {
+        self.writing_since_ms.store(now_ms, Relaxed);
+    }
+
+    /// It has finished.
+    pub fn ends(&self, now_ms: i64) {
+        if let Some(since_ms) = self.current(now_ms) {
+            self.record(since_ms, now_ms - since_ms, now_ms);
+        }
+        self.writing_since_ms.store(NEVER, Relaxed);
+    }
+
+    /// The timer has slept since `slept_ms` and was to wake at `planned_ms`. If it is late, the container or virtual
+    /// machine was paused, perhaps for the whole sleep.
+    pub fn wakes(&self, slept_ms: i64, planned_ms: i64, now_ms: i64) {
+        if now_ms - planned_ms >= STALL_MS && now_ms >= self.until_ms.load(Relaxed) {
+            self.record(slept_ms, now_ms - planned_ms, now_ms);
+        }
+    }
+
+    /// The time up to which input has been read.
+    pub fn read_until(&self, now_ms: i64) -> i64 {
+        self.now(now_ms * 1_000, 0).read_until_ms
+    }
+
+    /// The time of a step.
+    pub fn now(&self, us: i64, wall_ms: i64) -> Now {
+        let now_ms = us / 1_000;
+        let (read_until_ms, stalled_ms) = match self.current(now_ms) {
+            Some(since_ms) => (since_ms, now_ms - since_ms),
+            None if now_ms < self.until_ms.load(Relaxed) => (self.began_ms.load(Relaxed), self.length_ms.load(Relaxed)),
+            None => (now_ms, 0),
+        };
+        Now { us, wall_ms, read_until_ms, stalled_ms }
+    }
+
+    /// When the running write began, if it has stalled.
+    fn current(&self, now_ms: i64) -> Option<i64> {
+        Some(self.writing_since_ms.load(Relaxed)).filter(|since_ms| now_ms.saturating_sub(*since_ms) >= STALL_MS)
+    }
+
+    fn record(&self, began_ms: i64, length_ms: i64, now_ms: i64) {
+        self.began_ms.store(began_ms, Relaxed);
+        self.length_ms.store(length_ms, Relaxed);
+        self.until_ms.store(now_ms + BACKLOG_MS, Relaxed);
+    }
+}
