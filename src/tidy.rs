@@ -57,9 +57,9 @@ const PURE: &str = "wire policy telemetry::audit telemetry::metrics telemetry::t
 /// The parts of `std` that a pure module must not use. Atomic counters are allowed.
 const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";
 
-/// Other words that a pure module must not contain.
-const IMPURE_WORDS: &str =
-    "Mutex RwLock Condvar SystemTime Instant TcpStream TcpListener UdpSocket tokio mio:: crossbeam rand::";
+/// Other words that a pure module must not contain. A generator with a seed is allowed.
+const IMPURE_WORDS: &str = "Mutex RwLock Condvar SystemTime Instant TcpStream TcpListener UdpSocket tokio mio:: crossbeam \
+     rand::random rand::rng( rand::fill ThreadRng OsRng from_os_rng";
 
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
