@@ -1,7 +1,9 @@
 //! Bytes between a socket and the reactor, in either direction.
 
+use std::sync::Arc;
+
 /// Capacity that is kept while nothing waits.
-const KEEP: usize = 512;
+pub(super) const KEEP: usize = 512;
 /// Capacity that is worth giving back while something waits.
 const SPARE_MAX: usize = 8 << 10;
 
@@ -11,22 +13,32 @@ const SPARE_MAX: usize = 8 << 10;
 pub struct Buffer {
     bytes: Vec<u8>,
     taken: usize,
+    /// Frames behind `bytes` that are not copied yet.
+    shared: Option<Box<SharedFrames>>,
+}
+
+/// Watch events that many connections wait for are in memory once. Each connection copies them when its socket is written.
+#[derive(Debug, Default)]
+struct SharedFrames {
+    frames: Vec<Arc<[u8]>>,
+    bytes: usize,
 }
 
 impl Buffer {
     /// What is yet to be taken.
     pub fn waiting(&self) -> &[u8] {
+        debug_assert!(self.shared.is_none(), "shared frames are copied before a buffer is read");
         &self.bytes[self.taken..]
     }
 
     /// How much that is.
     pub fn len(&self) -> usize {
-        self.bytes.len() - self.taken
+        self.footprint() - self.taken
     }
 
     /// The bytes in memory, including those that are taken and not yet removed: less than twice its length.
     pub(super) fn footprint(&self) -> usize {
-        self.bytes.len()
+        self.bytes.len() + self.shared.as_ref().map_or(0, |shared| shared.bytes)
     }
 
     /// Whether everything is taken.
@@ -36,7 +48,28 @@ impl Buffer {
 
     /// To write behind what is there. Its length says where a frame begins, and not how much waits.
     pub fn end(&mut self) -> &mut Vec<u8> {
+        if self.shared.is_some() {
+            self.copy_shared();
+        }
         &mut self.bytes
+    }
+
+    /// Appends a frame without copying it.
+    pub(super) fn push_shared(&mut self, frame: Arc<[u8]>) {
+        let shared = self.shared.get_or_insert_default();
+        shared.bytes += frame.len();
+        shared.frames.push(frame);
+    }
+
+    pub(super) fn has_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    #[cold]
+    fn copy_shared(&mut self) {
+        let Some(shared) = self.shared.take() else { return };
+        self.bytes.reserve(shared.bytes);
+        shared.frames.iter().for_each(|frame| self.bytes.extend_from_slice(frame));
     }
 
     /// Nobody takes it any more.
@@ -51,54 +84,10 @@ impl Buffer {
             self.bytes.drain(..self.taken);
             self.taken = 0;
             match self.bytes.len() {
-                0 if self.bytes.capacity() > KEEP => self.clear(),
+                0 if self.bytes.capacity() > KEEP => self.bytes = Vec::new(),
                 rest if self.bytes.capacity() > 2 * rest + SPARE_MAX => self.bytes.shrink_to(2 * rest),
                 _ => {}
             }
-        }
-    }
-}
-
-/// Bytes of all spare buffers of a reactor, and of one.
-const SPARES_MAX: (usize, usize) = (16 << 20, 64 << 10);
-
-/// Empty buffers, kept from one watch event to the next. An event may need a buffer for each of thousands of connections at once. The
-/// allocator does not reuse that much freed memory for small blocks, so allocating them for each event would take ten times the memory.
-#[derive(Debug, Default)]
-pub(super) struct Spares {
-    buffers: Vec<Vec<u8>>,
-    bytes: usize,
-    was_used: bool,
-}
-
-impl Spares {
-    /// Takes the memory of a buffer whose content is sent, if it is worth keeping. Returns whether it did.
-    pub(super) fn keep(&mut self, buffer: &mut Buffer) -> bool {
-        let ((all_max, one_max), capacity) = (SPARES_MAX, buffer.bytes.capacity());
-        let is_kept = capacity > KEEP && capacity <= one_max && self.bytes + capacity <= all_max;
-        if is_kept {
-            self.bytes += capacity;
-            self.buffers.push(std::mem::take(buffer).bytes);
-        }
-        is_kept
-    }
-
-    /// Gives memory to an empty buffer that is about to get this many bytes.
-    pub(super) fn lend(&mut self, buffer: &mut Buffer, wanted: usize) {
-        if wanted > KEEP
-            && buffer.is_empty()
-            && let Some(mut bytes) = self.buffers.pop()
-        {
-            (self.bytes, self.was_used) = (self.bytes - bytes.capacity(), true);
-            bytes.clear();
-            *buffer = Buffer { bytes, taken: 0 };
-        }
-    }
-
-    /// Frees them, unless one was needed since the last call.
-    pub(super) fn free_unused(&mut self) {
-        if !std::mem::take(&mut self.was_used) {
-            *self = Spares::default();
         }
     }
 }
@@ -108,16 +97,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spare_buffer_is_reused_empty_and_freed_once_it_is_not_needed() {
-        let (mut spares, mut sent, mut next) = (Spares::default(), Buffer::default(), Buffer::default());
-        sent.end().resize(10_000, 7);
-        assert!(spares.keep(&mut sent) && sent.is_empty());
-        spares.lend(&mut next, 10_000);
-        assert!(next.is_empty() && next.bytes.capacity() >= 10_000 && spares.keep(&mut next));
-        spares.free_unused();
-        assert_eq!(spares.buffers.len(), 1);
-        spares.free_unused();
-        assert_eq!((spares.buffers.len(), spares.bytes), (0, 0));
+    fn shared_frames_keep_their_place_among_the_others() {
+        let (mut buffer, frame) = (Buffer::default(), Arc::from(&b"shared"[..]));
+        buffer.end().resize(2 * KEEP, 7);
+        buffer.push_shared(Arc::clone(&frame));
+        buffer.took(2 * KEEP);
+        buffer.push_shared(Arc::clone(&frame));
+        assert_eq!((buffer.len(), buffer.bytes.capacity()), (12, 0));
+        buffer.end().extend_from_slice(b"own");
+        assert_eq!((buffer.waiting(), Arc::strong_count(&frame)), (&b"sharedsharedown"[..], 1));
     }
 
     #[test]

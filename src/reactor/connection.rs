@@ -202,8 +202,10 @@ pub struct Connection {
     pub(super) progress_ms: i64,
     /// Until when it counts as heavy, ms.
     pub(super) heavy_until_ms: Option<i64>,
-    /// The last turn that an event has added it to.
-    pub(super) flushed_turn: u64,
+    /// Bytes of its events in the reactor's send queue; 0 if it is not queued.
+    pub(super) queued_events: usize,
+    /// Its next request waits until the events of its last write have left the send queue.
+    pub(super) behind_events: bool,
     /// The client is gone, and what it had said is still heard.
     pub(super) left: bool,
     pub(super) input: Buffer,
@@ -266,7 +268,8 @@ impl Connection {
             moved: 0,
             progress_ms: now_ms,
             heavy_until_ms: None,
-            flushed_turn: 0,
+            queued_events: 0,
+            behind_events: false,
             events_stalled: 0,
             left: false,
             input: Buffer::default(),

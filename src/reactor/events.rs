@@ -1,6 +1,7 @@
 //! Watch events: who is told of a change, in the order of the changes (WATCH-1). Knows connections and their output; which
 //! connections watch a path is known to `watches`.
 
+use super::buffer::KEEP;
 use super::connection::{Connection, State};
 use super::read::{event, put_event};
 use super::{Number, Reactor, Turn};
@@ -8,6 +9,10 @@ use crate::state::tree::{Audience, Change, ChangeKind, Tree};
 use crate::telemetry::metrics::{self, Summary};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::READ;
+use std::sync::Arc;
+
+/// An event for at least this many connections is kept once, unless it is small and can be sent at once.
+const SHARERS_MIN: usize = 4;
 
 struct Event<'a> {
     zxid: Zxid,
@@ -95,6 +100,7 @@ impl Reactor {
         };
         // The tree has no index for the ACL of a node that is gone.
         let indexed = list.and_then(|list| tree.find_acl(list));
+        let mut shared: Option<Arc<[u8]>> = None;
         for number in told {
             let open = |connection: &&mut Connection| !matches!(connection.state, State::Closing);
             let Some(connection) = self.connections.get_mut(number).filter(open) else { continue };
@@ -106,10 +112,9 @@ impl Reactor {
             if !may_read {
                 continue;
             }
-            // One entry for a run of events is enough.
-            if connection.flushed_turn != self.turns {
-                connection.flushed_turn = self.turns;
-                turn.flush.push(*number);
+            // A full socket is written when it reports that it has room.
+            if !(connection.backlog && self.is_scheduled) {
+                self.send_queue.push(*number, connection, frame.len());
             }
             // Answers do not count: the client asked for them, and they may be large. Of what waited before, no more can be
             // events than is left.
@@ -119,8 +124,12 @@ impl Reactor {
                 let stalled = connection.events_stalled + frame.len();
                 self.limits.stalled_events.set(&mut connection.events_stalled, stalled);
             }
-            self.spares.lend(&mut connection.output, frame.len());
-            connection.output.end().extend_from_slice(frame);
+            let output = &mut connection.output;
+            if told.len() >= SHARERS_MIN && (frame.len() > KEEP || connection.backlog || output.has_shared()) {
+                output.push_shared(Arc::clone(shared.get_or_insert_with(|| frame[..].into())));
+            } else {
+                output.end().extend_from_slice(frame);
+            }
             connection.tally.bytes += frame.len() as u64;
             connection.stats.sent += 1;
             self.stats.sent += 1;

@@ -118,6 +118,7 @@ impl Reactor {
         let must_wait = || {
             self.limits.is_backed_up(connection)
                 || connection.reads_wait()
+                || connection.behind_events
                 || connection.lane.len() >= LANE_MAX
                 || connection.lane_bytes >= self.limits.lane_bytes_max()
                 || connection.crowded && connection.is_crowded(self.limits.carried_max())
@@ -131,7 +132,7 @@ impl Reactor {
         self.stats.bytes_received += bytes.len() as u64;
         (self.work, self.work_max) = (SOCKET_WORK + bytes.len().min(TURN_WORK / 2), TURN_WORK);
         if let Some(connection) = self.connections.get_mut(&number) {
-            if self.probes && connection.heavy_until_ms.is_none_or(|until_ms| now_ms >= until_ms) {
+            if self.is_scheduled && connection.heavy_until_ms.is_none_or(|until_ms| now_ms >= until_ms) {
                 self.work_max = self.work + PROBE_WORK;
             }
             connection.heard_ms = now_ms;

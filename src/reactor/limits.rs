@@ -230,9 +230,10 @@ impl Reactor {
         self.limits = Limits::new(reactors, memory.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX));
     }
 
-    /// Whether another turn is due without any input: a pool has room for a waiting connection, or watches are left to remove.
+    /// Whether another step is due without any input: a pool has room for a waiting connection, watches are left to remove, or events
+    /// are left to send.
     pub(crate) fn needs_step(&self) -> bool {
-        self.limits.pools.iter().any(Pool::has_next) || self.watches.has_closed()
+        self.limits.pools.iter().any(Pool::has_next) || self.watches.has_closed() || !self.send_queue.is_empty()
     }
 
     /// Whether a connection's turns have been expensive lately.
@@ -289,7 +290,6 @@ impl Reactor {
     /// the memory for the watches of the other reactors.
     pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
         self.limits.other_watches = other_watches;
-        self.spares.free_unused();
         let (limits, mut stalled) = (&self.limits, Vec::new());
         for (number, connection) in &mut self.connections {
             let blocks = |resource: Resource| {
@@ -304,6 +304,10 @@ impl Reactor {
                 }
                 () => None,
             };
+            // A blocked connection gets no steps, but has not become cheap: all of them may continue at once.
+            if connection.backlog {
+                connection.heavy_until_ms = Some(now_ms + 2 * HEAVY_MS);
+            }
             let waits = connection.waits_for.or(connection.granted).is_some();
             let is_servers_move = !connection.backlog && (waits || connection.held_back || !connection.lane.is_empty());
             if connection.moved >= PROGRESS_MIN || is_servers_move {

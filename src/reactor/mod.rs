@@ -22,6 +22,7 @@ mod output;
 mod pool;
 mod read;
 mod reply;
+mod send_queue;
 mod set_watches;
 mod slow;
 mod talking;
@@ -62,13 +63,13 @@ use crate::wire::proto::records::RequestHeader;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{Class, ErrorCode, OpCode, Zxid};
 use auditing::{Audited, Departed};
-use buffer::Spares;
 use complaints::Complaints;
 use connection::{Running, State, Waiting};
 use hashbrown::HashMap;
 use input::Frame;
 use limits::{Limits, Resource, SMALL_REPLY};
 use read::{Progress, Room, execute_within};
+use send_queue::SendQueue;
 use slow::Slow;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -164,7 +165,7 @@ pub struct Reactor {
     listings: Listings,
     told: Vec<Number>,
     limits: Limits,
-    spares: Spares,
+    send_queue: SendQueue,
     /// `setWatches.maxBytes`: the longest setWatches request, if that is more than the longest frame.
     pub(crate) set_watches_max: usize,
     /// Who may hear of changes, while these are told.
@@ -184,11 +185,10 @@ pub struct Reactor {
     work: usize,
     /// At this much, the next request waits for another turn.
     work_max: usize,
-    /// The shell queues heavy connections, so the others get short turns.
-    pub(crate) probes: bool,
+    /// The driver queues heavy connections and follows [`Reactor::needs_step`]. So other connections get short steps, and a step sends
+    /// only a part of a large batch of watch events.
+    pub(crate) is_scheduled: bool,
     work_done: usize,
-    /// Counts the calls of [`Reactor::deliver`].
-    turns: u64,
     /// The number of [`Item::CloseAll`] that were delivered.
     generation: u64,
     /// Watches were added since their memory was last checked.
@@ -223,13 +223,12 @@ impl Reactor {
             complaints: Complaints::default(),
             anyone: talking::ANYONE.into(),
             reads: 0,
-            spares: Spares::default(),
+            send_queue: SendQueue::default(),
             set_watches_max: 0,
             work: 0,
             work_max: TURN_WORK,
-            probes: false,
+            is_scheduled: false,
             work_done: 0,
-            turns: 0,
             generation: 0,
             watches_grew: false,
         };
@@ -273,6 +272,7 @@ impl Reactor {
         let mut connection = self.connections.remove(&number)?;
         (connection.write_work, connection.carried_bytes) = (0, 0);
         self.limits.release(&mut connection);
+        self.send_queue.forget(&mut connection);
         let session = connection.session();
         self.remember_departed(number, &connection);
         if let Some(ledger) = &mut self.ledger {
@@ -339,10 +339,10 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) {
-        self.turns += 1;
         self.watches.remove_closed();
         deliveries.into_iter().for_each(|delivery| self.hears(tree, delivery, now_ms, turn));
         self.verdicts = Verdicts::default();
+        self.flush_events(turn);
         (self.work, self.work_max) = (0, TURN_WORK);
         let mut free = std::mem::take(&mut self.free);
         for (number, behind_write) in free.drain(..) {
@@ -379,10 +379,11 @@ impl Reactor {
                     if self.settings.ensemble {
                         self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64);
                     }
-                    if let Some(Waiting::Write { op, since_ms, charge, place, path, audited, .. }) =
+                    if let Some(Waiting::Write { op, since_ms, charge, place, path, audited, work }) =
                         connection.take_write()
                     {
                         self.settings.large.release(charge);
+                        self.send_queue.write_done(number, connection, work);
                         let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
                         self.stats.count(latency);
                         counts::count_reply(&mut self.readings, &mut self.stats, op, reply.len(), latency, now_ms);

@@ -41,7 +41,10 @@ impl Connection {
 impl Reactor {
     /// Output to send; [`Reactor::sent`] says what the socket took.
     pub fn output(&mut self, number: Number) -> Option<&mut Buffer> {
-        self.connections.get_mut(&number).map(|connection| &mut connection.output)
+        let output = &mut self.connections.get_mut(&number)?.output;
+        // The caller needs the shared frames too.
+        output.end();
+        Some(output)
     }
 
     /// The client is gone: nothing is read for it any more, and nobody takes what is said. What it still wants done waits for nothing, or
@@ -63,10 +66,7 @@ impl Reactor {
     /// one that is dead, the socket takes no more once it has left something.
     pub fn sent(&mut self, number: Number, count: usize, now_ms: impl FnOnce() -> i64) -> bool {
         let Some(connection) = self.connections.get_mut(&number) else { return false };
-        let has_sent_events = connection.events_waiting > 0 && count == connection.output.len();
-        if !(has_sent_events && self.spares.keep(&mut connection.output)) {
-            connection.output.took(count);
-        }
+        connection.output.took(count);
         let events = connection.events_waiting.min(connection.output.len());
         self.limits.events.set(&mut connection.events_waiting, events);
         if count > 0 {

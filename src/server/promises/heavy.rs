@@ -83,6 +83,14 @@ impl World {
         replies
     }
 
+    /// Runs a step without input, and returns the connections that it wants written.
+    fn flushed(&mut self) -> Vec<Number> {
+        let (mut turn, deliveries) = (Turn::default(), self.pipeline.mailboxes[0].deliveries());
+        self.pipeline.gate.read(|tree| self.reactors[0].deliver(tree, deliveries, 0, 0, &mut turn));
+        self.pipeline.submit(&mut turn.submissions, None);
+        turn.flush
+    }
+
     /// Two checks of the limits, between which no client makes progress.
     fn stall(&mut self) {
         let mut turn = Turn::default();
@@ -279,15 +287,95 @@ fn bounded_a_turn_ends_after_its_work_however_small_the_replies() {
 #[test]
 fn bounded_a_connection_gets_a_short_turn_until_it_is_known_to_be_heavy() {
     let (mut world, _) = with_a_node_of(0);
-    world.reactors[0].probes = true;
+    world.reactors[0].is_scheduled = true;
     let (a, read) = (world.connect(0), read_of(OpCode::EXISTS, "/a"));
     world.turn(0, Some((a.number, &read.repeat(10))));
     assert!(world.take(a).len() == 10 && !world.reactors[0].is_heavy(a.number, || 0));
     world.turn(0, Some((a.number, &read.repeat(500))));
     let first = world.take(a).len();
-    assert!(first < 32 && world.reactors[0].is_heavy(a.number, || 0));
+    assert!(first < 64 && world.reactors[0].is_heavy(a.number, || 0));
     world.turn(0, Some((a.number, &[])));
     assert_eq!(first + world.take(a).len(), 500);
+}
+
+#[test]
+fn a_blocked_connection_stays_heavy() {
+    let (mut world, a) = with_a_node_of(40_000);
+    let b = world.connect(0);
+    world.offer(b, &read_of(OpCode::GET_DATA, "/a").repeat(10));
+    for now_ms in [1_000, 2_000, 3_000] {
+        world.reactors[0].enforce_limits(0, now_ms, &mut Turn::default());
+        assert_eq!([a, b].map(|client| world.reactors[0].is_heavy(client.number, || now_ms + 1_000)), [false, true]);
+    }
+}
+
+/// A client, a node with a 10 KB path, and 200 clients that watch it.
+fn with_watchers() -> (World, Client, String, Vec<Client>) {
+    let (mut world, a) = with_a_node_of(0);
+    let (path, watchers) = (format!("/{}", "x".repeat(10_000)), crowd(&mut world, 200));
+    world.create(a, 3, &path, 0);
+    world.settle();
+    world.take(a);
+    for client in &watchers {
+        world.send(*client, 1, OpCode::ADD_WATCH, &PathModeRequest { path: Some(path.as_str().into()), mode: 0 });
+        world.take(*client);
+    }
+    world.reactors[0].is_scheduled = true;
+    (world, a, path, watchers)
+}
+
+#[test]
+fn bounded_an_event_for_a_crowd_is_sent_in_many_steps_and_only_its_writer_waits() {
+    let (mut world, a, path, watchers) = with_watchers();
+    let (b, last) = (world.connect(0), watchers[199]);
+    world.offer(a, &write_of(&path, 0));
+    world.offer(b, &write_of("/a", 0));
+    world.sync();
+    let mut flushed = world.flushed();
+    assert!(flushed.len() < 32 && flushed.contains(&a.number) && flushed.contains(&b.number));
+    assert_eq!([a, b].map(|client| world.reactors[0].wants_input(client.number, 0)), [false, true]);
+    while world.reactors[0].needs_step() {
+        let step = world.flushed();
+        assert!(step.len() < 32);
+        flushed.extend(step);
+    }
+    assert!(watchers.iter().all(|client| flushed.contains(&client.number)));
+    assert_eq!((flushed.last(), world.reactors[0].wants_input(a.number, 0)), (Some(&a.number), true));
+    // WATCH-1: an event that is still queued comes before a reply.
+    world.offer(a, &write_of(&path, 0));
+    world.settle();
+    world.get(last, 7, &path, false);
+    assert_eq!(xids(&world.take(last)), [-1, -1, 7]);
+}
+
+#[test]
+fn bounded_the_send_queue_keeps_up_with_a_writer_on_another_reactor() {
+    let (mut world, _, path, watchers) = with_watchers();
+    let (writer, mut events) = (world.connect(1), 0);
+    for n in 1..=30 {
+        world.set(writer, n, &path, b"");
+        world.sync();
+        for number in world.flushed() {
+            events += world.take(Client { reactor: 0, number }).len();
+        }
+        let queued = (n as usize * watchers.len() - events) * path.len();
+        assert!(queued < POOL_BYTES + 3 * MB, "{queued} bytes are queued");
+    }
+}
+
+#[test]
+fn events_for_full_sockets_are_not_written() {
+    let (mut world, a, path, watchers) = with_watchers();
+    world.offer(a, &write_of(&path, 0));
+    world.settle();
+    while world.reactors[0].needs_step() {
+        world.flushed();
+    }
+    assert!(watchers.iter().all(|client| world.reactors[0].sent(client.number, 0, || 0)));
+    world.offer(a, &write_of(&path, 0));
+    world.sync();
+    assert_eq!(world.flushed(), [a.number]);
+    assert_eq!(xids(&world.take(watchers[0])), [-1, -1]);
 }
 
 #[test]

@@ -42,6 +42,10 @@ const LOG_INTERVAL_MS: i64 = 10_000;
 const LINGER: Duration = Duration::from_secs(5);
 /// Work of heavy connections after which the thread polls its sockets again.
 const SLICE_WORK: usize = 2 * TURN_WORK;
+/// Unsent bytes that the kernel keeps for a connection (`TCP_NOTSENT_LOWAT`). By default it takes megabytes for each client that does
+/// not read, outside the reactor's limits. Bytes in flight do not count, so this does not limit throughput.
+#[cfg(target_os = "linux")]
+const KERNEL_UNSENT_MAX: u32 = 128 << 10;
 /// The pause between retries while the requests of a disconnected client wait for a pool.
 const LEFTOVER_PAUSE: Duration = Duration::from_millis(10);
 
@@ -158,7 +162,7 @@ pub fn run(
     let (throttle, policy) = (settings.throttle, settings.policy.clone());
     let mut reactor = Reactor::new(id as u16, settings);
     reactor.share_limits(shared.pipeline.mailboxes.len(), Memory::of_this_process().limit);
-    (reactor.set_watches_max, reactor.probes) = (shared.set_watches_max, true);
+    (reactor.set_watches_max, reactor.is_scheduled) = (shared.set_watches_max, true);
     let sockets = RefCell::new(Sockets::new(id, shared.pipeline.clone(), reactor));
     let event_loop = Rc::new(EventLoop {
         id,
@@ -183,6 +187,18 @@ pub fn run(
         event_loop.serve_mailbox().await;
     });
     Ok(())
+}
+
+/// Sets the options of a client socket. That fails only on a socket that is closing, which the first read detects.
+fn set_options(stream: &TcpStream, keep_alive: bool) {
+    let socket = socket2::SockRef::from(stream);
+    // On Linux, these are inherited from the listener.
+    if !cfg!(target_os = "linux") {
+        let _ = stream.set_nodelay(true);
+        let _ = socket.set_keepalive(keep_alive);
+    }
+    #[cfg(target_os = "linux")]
+    let _ = socket.set_tcp_notsent_lowat(KERNEL_UNSENT_MAX);
 }
 
 impl EventLoop {
@@ -239,7 +255,7 @@ impl EventLoop {
                 let before = sockets.reactor.work_done();
                 sockets.step(None);
                 questions.into_iter().for_each(|question| question(&mut sockets.reactor));
-                sockets.reactor.needs_step() || sockets.reactor.work_done().wrapping_sub(before) >= TURN_WORK
+                sockets.needs_step() || sockets.reactor.work_done().wrapping_sub(before) >= TURN_WORK
             });
             if is_busy {
                 tokio::task::yield_now().await;
@@ -342,11 +358,7 @@ impl EventLoop {
 
     async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {
         let mailbox = &self.shared.pipeline.mailboxes[self.id];
-        if !cfg!(target_os = "linux") {
-            // These fail only on a socket that is closing, which the first read detects.
-            let _ = stream.set_nodelay(true);
-            let _ = socket2::SockRef::from(&stream).set_keepalive(self.shared.keep_alive);
-        }
+        set_options(&stream, self.shared.keep_alive);
         let number = {
             let mut sockets = self.sockets();
             let name = secured.as_ref().and_then(|secured| secured.name.as_deref());
@@ -400,6 +412,8 @@ impl EventLoop {
                 Ready::Read => return,
             }
         }
+        // Events may still be in the reactor's send queue.
+        self.sockets().flush_remaining(number);
         let word = self.words.borrow_mut().remove(&number);
         match word {
             // Boxed: its state is several KB, which every idle connection's task would hold.
@@ -432,5 +446,23 @@ impl EventLoop {
             }
             tokio::task::yield_now().await;
         }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn bounded_the_kernel_keeps_little_for_a_client_that_does_not_read() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = tokio::net::TcpSocket::new_v4().unwrap();
+        client.set_recv_buffer_size(4096).unwrap();
+        let _client = client.connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        set_options(&stream, false);
+        stream.writable().await.unwrap();
+        let accepted: usize = std::iter::from_fn(|| stream.try_write(&[7; 10_000]).ok()).sum();
+        assert!((1..2 * KERNEL_UNSENT_MAX as usize).contains(&accepted), "{accepted} bytes were accepted");
     }
 }

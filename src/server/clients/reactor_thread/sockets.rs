@@ -1,7 +1,7 @@
 //! A reactor together with the sockets of its connections. A step runs the reactor once under the tree's read lock, and then writes its
 //! output. Nothing here is asynchronous or decides what a client is told; the parent module schedules the steps.
 
-use crate::reactor::{Number, Reactor, Turn};
+use crate::reactor::{Connection, Number, Reactor, Turn};
 use crate::server::disk::log_thread::Log;
 use crate::server::pipeline::Pipeline;
 use crate::server::security::tls::Secured;
@@ -22,6 +22,8 @@ const READ_MAX: usize = 64 << 10;
 const SUBMISSIONS_MAX: usize = 256;
 /// When only one connection has sent anything for this long, the reactor thread may fsync the log itself.
 const SOLE_CLIENT_MS: i64 = 100;
+/// Connections that one step closes. Each takes several system calls, and the reactor may end thousands at once.
+const CLOSES_MAX: usize = 16;
 /// The most reads from the socket of a client that has disconnected.
 const LAST_READS_MAX: usize = 64;
 
@@ -147,15 +149,21 @@ impl Sockets {
             }
         }
         self.effects.flush = flush;
-        while let Some(number) = self.effects.close.pop() {
+        for _ in 0..CLOSES_MAX {
+            let Some(number) = self.effects.close.pop() else { break };
             self.close(number);
         }
         self.request_step();
     }
 
-    /// Schedules another step if the reactor needs one.
+    /// Whether work is left that needs no input.
+    pub fn needs_step(&self) -> bool {
+        self.reactor.needs_step() || !self.effects.close.is_empty()
+    }
+
+    /// Schedules another step if one is needed.
     fn request_step(&self) {
-        if self.reactor.needs_step() {
+        if self.needs_step() {
             self.pipeline.mailboxes[self.id].wake();
         }
     }
@@ -203,6 +211,14 @@ impl Sockets {
     pub fn flush_more(&mut self, number: Number) {
         self.flush(number);
         self.request_step();
+    }
+
+    /// Starts to write the output of a closing connection, unless its socket is full.
+    pub fn flush_remaining(&mut self, number: Number) {
+        let is_writable = self.slots.get(&number).is_some_and(|slot| !slot.blocked);
+        if is_writable && self.reactor.connection(number).is_some_and(Connection::has_output) {
+            self.flush_more(number);
+        }
     }
 
     /// Closes the connection once its output is sent.
