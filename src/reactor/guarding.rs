@@ -22,7 +22,7 @@ impl Reactor {
         let refusal = if settings.budget.refuses(op, body, settings.field_max) {
             ErrorCode::QUOTA_EXCEEDED
         } else {
-            let rate = self.connections.get(&number).and_then(|connection| connection.rate.as_ref());
+            let rate = settings.rates.as_ref().and_then(|_| self.connections.get(&number)?.rate.as_ref());
             let identity = rate.is_none_or(|rate| rate.admits(now_ms));
             let place = || {
                 settings.prefix_rates.is_empty()
@@ -41,10 +41,7 @@ impl Reactor {
     /// Whether a write is refused by the access lists as they are here (`ZooKeeperServer.authWriteRequest`). What comes
     /// behind a write of the same client, which may change them, is left to the leader; the original judges it all the same.
     pub(super) fn forbidden(&self, tree: &Tree, number: Number, op: OpCode, body: &[u8]) -> Option<ErrorCode> {
-        let connection = self.connections.get(&number)?;
-        if !self.settings.eager_acl_check || connection.writes_in_flight > 0 {
-            return None;
-        }
+        let connection = self.connections.get(&number).filter(|connection| connection.writes_in_flight == 0)?;
         let mut reader = Reader::new(body, self.settings.field_max);
         let (permission, new_list) = match op {
             OpCode::CREATE | OpCode::CREATE2 => (acl::CREATE, Some(CreateRequest::decode(&mut reader).ok()?.acl)),

@@ -2,7 +2,7 @@
 //! (BOUNDED), but not where the client would wait for the server while the server waits for the client.
 
 use super::connection::{Connection, State};
-use super::limits::{Resource, SMALL_REQUEST, TIGHT_INPUT};
+use super::limits::{Limits, Resource, SMALL_REQUEST, TIGHT_INPUT};
 use super::set_watches::is_set_watches;
 use super::work::{self, PROBE_WORK, REQUEST_WORK, SOCKET_WORK, TURN_WORK};
 use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, counts, op_of, travels};
@@ -24,6 +24,25 @@ pub(super) struct Frame<'a> {
     pub is_last: bool,
     /// Its estimated work, if it is a write.
     pub write_work: usize,
+}
+
+/// Backpressure: a connection's next request is not processed while its reply would have to wait too long (BOUNDED).
+#[inline]
+fn may_go_on(connection: &Connection, limits: &Limits, outstanding_max: i32, load: usize) -> bool {
+    match connection.state {
+        State::Fresh | State::Open { .. } => {}
+        State::Connecting | State::Closing => return false,
+    }
+    let waits_for_queue = || {
+        connection.reads_wait()
+            || connection.lane.len() >= LANE_MAX
+            || connection.lane_bytes >= limits.lane_bytes_max()
+            || connection.crowded && connection.is_crowded(limits.carried_max())
+            || pauses_reading(outstanding_max, 0, load, connection.outstanding())
+    };
+    let must_wait =
+        limits.is_backed_up(connection) || connection.behind_events || !connection.lane.is_empty() && waits_for_queue();
+    connection.left || !must_wait
 }
 
 impl Reactor {
@@ -90,7 +109,9 @@ impl Reactor {
     }
 
     fn goes_on(&self, connection: &Connection, load: usize) -> bool {
-        connection.stalled_ms.is_none() && connection.waits_for.is_none() && self.may_go_on(connection, load)
+        connection.stalled_ms.is_none()
+            && connection.waits_for.is_none()
+            && may_go_on(connection, &self.limits, self.outstanding_max(), load)
     }
 
     /// Whether a connection was held back with requests in its input, and may go on now without a byte from its socket.
@@ -109,22 +130,9 @@ impl Reactor {
         stalled.map(|(number, _)| *number).collect()
     }
 
-    /// Pressure travels back to the socket: no frame is looked at while its answer would have to wait too long (BOUNDED).
-    fn may_go_on(&self, connection: &Connection, load: usize) -> bool {
-        match connection.state {
-            State::Fresh | State::Open { .. } => {}
-            State::Connecting | State::Closing => return false,
-        }
-        let must_wait = || {
-            self.limits.is_backed_up(connection)
-                || connection.reads_wait()
-                || connection.behind_events
-                || connection.lane.len() >= LANE_MAX
-                || connection.lane_bytes >= self.limits.lane_bytes_max()
-                || connection.crowded && connection.is_crowded(self.limits.carried_max())
-                || pauses_reading(self.settings.outstanding_max / self.sharers, 0, load, connection.outstanding())
-        };
-        connection.left || !must_wait()
+    /// This member's part of `globalOutstandingLimit`.
+    fn outstanding_max(&self) -> i32 {
+        self.settings.outstanding_max / self.sharers
     }
 
     /// Bytes from a client. The first of a connection decide between a four-letter word and a handshake.
@@ -132,7 +140,8 @@ impl Reactor {
         self.stats.bytes_received += bytes.len() as u64;
         (self.work, self.work_max) = (SOCKET_WORK + bytes.len().min(TURN_WORK / 2), TURN_WORK);
         if let Some(connection) = self.connections.get_mut(&number) {
-            if self.is_scheduled && connection.heavy_until_ms.is_none_or(|until_ms| now_ms >= until_ms) {
+            connection.heavy_until_ms.take_if(|until_ms| now_ms >= *until_ms);
+            if self.is_scheduled && connection.heavy_until_ms.is_none() {
                 self.work_max = self.work + PROBE_WORK;
             }
             connection.heard_ms = now_ms;
@@ -194,13 +203,12 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) -> usize {
-        let mut used = 0;
+        let (mut used, outstanding_max) = (0, self.outstanding_max());
         while used < bytes.len() {
-            let Some(connection) = self.connections.get(&number) else { break };
-            let held_back = self.work >= self.work_max || !self.may_go_on(connection, load);
             let Some(connection) = self.connections.get_mut(&number) else { break };
-            connection.held_back = held_back;
-            if held_back {
+            connection.held_back =
+                self.work >= self.work_max || !may_go_on(connection, &self.limits, outstanding_max, load);
+            if connection.held_back {
                 break;
             }
             let rest = &bytes[used..];

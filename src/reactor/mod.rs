@@ -135,6 +135,9 @@ pub struct Settings {
 /// Bytes in front of a request's record: the frame's length, xid and operation.
 const HEADER: usize = 12;
 
+/// Output capacity for the replies to pipelined reads. One allocation replaces several doublings.
+const PIPELINED_OUTPUT: usize = 4 << 10;
+
 /// Whether a request goes to the engine, and not to the tree.
 fn travels(class: Option<Class>, op: OpCode, ensemble: bool) -> bool {
     matches!(class, Some(Class::Write | Class::Session)) || ensemble && op == OpCode::SYNC
@@ -517,7 +520,10 @@ impl Reactor {
         let refusal = match (changes, throttled) {
             (true, _) => Some(ErrorCode::NOT_READ_ONLY),
             (_, true) => Some(ErrorCode::THROTTLED_OP),
-            _ => self.refusal(number, op, body, now_ms).or_else(|| self.forbidden(tree, number, op, body)),
+            _ => match self.refusal(number, op, body, now_ms) {
+                None if self.settings.eager_acl_check => self.forbidden(tree, number, op, body),
+                refusal => refusal,
+            },
         };
         let Some(connection) = self.connections.get_mut(&number) else { return };
         match (op.class(), refusal) {
@@ -565,7 +571,9 @@ impl Reactor {
                 {
                     connection.put_off(tree, xid, op, body, None, now_ms);
                 }
-                turn.flush.push(number);
+                if turn.flush.last() != Some(&number) {
+                    turn.flush.push(number);
+                }
             }
         }
     }
@@ -595,6 +603,9 @@ impl Reactor {
             batch: Some((TURN_WORK, &mut connection.set_watches)),
         };
         let (policy, out) = (&self.settings.policy, connection.output.end());
+        if !is_last && out.capacity() <= buffer::KEEP {
+            out.reserve(PIPELINED_OUTPUT);
+        }
         let (progress, work) = execute_within(tree, policy, &request, room, listings, out, &mut actions);
         self.work += work;
         let answer = &connection.output.waiting()[start..];

@@ -12,7 +12,7 @@ use crate::wire::proto::records::MultiHeader;
 pub(crate) const TURN_WORK: usize = 512 << 10;
 /// The same for a connection that is not known to be heavy. A crowd of them may become readable at once, and all of them get a turn
 /// before the next client does.
-pub(super) const PROBE_WORK: usize = 4 << 10;
+pub(super) const PROBE_WORK: usize = 8 << 10;
 /// The system calls of a turn.
 pub(super) const SOCKET_WORK: usize = 16 << 10;
 /// A connection that uses this much in one turn, or leaves requests for the next, is heavy: its turns queue behind those of the others.

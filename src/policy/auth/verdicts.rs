@@ -4,7 +4,7 @@
 use super::{IndexedAcl, Policy};
 use crate::wire::proto::acl::{Acl, Id};
 use hashbrown::HashMap;
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
 
 /// With fewer identities than this, a check is as fast as looking up its earlier result.
@@ -17,19 +17,29 @@ type Results = HashMap<(usize, usize, i32), (Arc<[Acl]>, bool)>;
 /// A cache of permission checks. It is valid while no connection's identities change.
 #[derive(Debug, Default)]
 pub struct Verdicts {
+    /// Created on first use: every read has a `Verdicts`, and few need it.
+    caches: OnceCell<Box<Caches>>,
+}
+
+#[derive(Debug, Default)]
+struct Caches {
     results: RefCell<Results>,
     /// Long lists that came without an index, by their address.
     indexes: RefCell<HashMap<usize, IndexedAcl>>,
 }
 
 impl Verdicts {
+    fn caches(&self) -> &Caches {
+        self.caches.get_or_init(Box::default)
+    }
+
     /// As [`Policy::permits`].
     pub fn permits(&self, policy: &Policy, list: Option<&Arc<[Acl]>>, wanted: i32, ids: &[Id]) -> bool {
         let Some(list) = list else { return true };
         if !IndexedAcl::is_long(list) {
             return self.check(policy, &IndexedAcl::new(list.clone()), wanted, ids);
         }
-        let mut indexes = self.indexes.borrow_mut();
+        let mut indexes = self.caches().indexes.borrow_mut();
         let acl = indexes.entry(list.as_ptr() as usize).or_insert_with(|| IndexedAcl::new(list.clone()));
         self.check(policy, acl, wanted, ids)
     }
@@ -40,7 +50,12 @@ impl Verdicts {
             return acl.permits(policy, wanted, ids);
         }
         let key = (acl.list().as_ptr() as usize, ids.as_ptr() as usize, wanted);
-        self.results.borrow_mut().entry(key).or_insert_with(|| (acl.list().clone(), acl.permits(policy, wanted, ids))).1
+        self.caches()
+            .results
+            .borrow_mut()
+            .entry(key)
+            .or_insert_with(|| (acl.list().clone(), acl.permits(policy, wanted, ids)))
+            .1
     }
 }
 
@@ -60,7 +75,7 @@ mod tests {
         assert!(verdicts.permits(&blind, Some(&list), READ, &bob));
         assert!(!verdicts.permits(&blind, Some(&list), WRITE, &bob));
         assert!(!verdicts.permits(&blind, Some(&list), READ, &eve));
-        assert_eq!(verdicts.indexes.borrow().len(), 1);
+        assert_eq!(verdicts.caches().indexes.borrow().len(), 1);
         assert!(!verdicts.permits(&blind, Some(&list.to_vec().into()), READ, &bob));
     }
 }

@@ -23,18 +23,22 @@ pub fn is_valid(path: &str) -> bool {
             && (c as u32) < 0x1_0000
     };
     let plain = rest.bytes().all(|b| (0x20..0x7f).contains(&b));
-    (plain || rest.chars().all(fine)) && rest.split('/').all(|name| !matches!(name, "" | "." | ".."))
+    (plain || rest.chars().all(fine))
+        && rest.as_bytes().split(|byte| *byte == b'/').all(|name| !matches!(name, b"" | b"." | b".."))
 }
 
 /// The parent of an absolute path and the last component. The parent of a top-level path is the empty string, which
 /// is how the tree names its root. `None` without any `/`.
 pub fn split(path: &str) -> Option<(&str, &str)> {
-    path.rsplit_once('/')
+    // Names are short, and a plain loop is several times faster for them than `rsplit_once`.
+    let at = path.bytes().rposition(|byte| byte == b'/')?;
+    Some((&path[..at], &path[at + 1..]))
 }
 
 /// The top-level component of a path, for statistics by namespace.
 pub fn namespace(path: &str) -> &str {
-    path.trim_start_matches('/').split('/').next().unwrap_or("")
+    let names = path.trim_start_matches('/');
+    &names[..names.bytes().position(|byte| byte == b'/').unwrap_or(names.len())]
 }
 
 #[cfg(test)]
