@@ -30,7 +30,7 @@ const SMALL_WRITES: usize = 32 << 10;
 /// Estimated replies of the reads that travel with one connection's writes.
 const CARRIED_BYTES_MAX: usize = 256 << 10;
 /// Replaces that and [`OUTPUT_SOFT_MAX`] while unsent replies take half of their pool.
-const TIGHT_OUTPUT: usize = 16 << 10;
+const TIGHT_OUTPUT: usize = 8 << 10;
 /// Replaces [`LANE_BYTES_MAX`] and the size of a socket read while unprocessed requests take half of their pool.
 pub(super) const TIGHT_INPUT: usize = 8 << 10;
 /// A connection that moves fewer bytes than this in [`STALL_MS`] is stalled.
