@@ -54,6 +54,7 @@ pub mod server;
 #[doc(hidden)]
 pub mod simulation;
 mod state;
+mod storage;
 pub mod store;
 mod telemetry;
 mod wire;

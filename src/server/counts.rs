@@ -2,6 +2,7 @@
 //! of the pipeline, in batches, into readings that lie behind that lock.
 
 use super::in_flight::InFlight;
+pub(super) use super::measures::{ms, record_age, time_of};
 use super::member::{Machine, Role};
 use super::pipeline::{Pipeline, State};
 use crate::consensus::zab::{LinkId, Packet, kind};
@@ -13,25 +14,6 @@ use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// Where the header of a record has its time: behind session, xid and zxid.
-const TIME_AT: usize = 20;
-
-/// When a record's transaction was made, by its leader's wall clock, ms.
-pub(super) fn time_of(record: &[u8]) -> Option<i64> {
-    record.get(TIME_AT..TIME_AT + 8)?.try_into().ok().map(i64::from_be_bytes)
-}
-
-/// Takes the age of a record, unless the clock of whoever made it is ahead (`Request.logLatency`).
-pub(super) fn record_age(readings: &mut Readings, summary: Summary, record: &[u8], wall_ms: i64) {
-    if let Some(age) = time_of(record).map(|time_ms| wall_ms - time_ms).filter(|age| *age >= 0) {
-        readings.record(summary, age);
-    }
-}
-
-pub(super) fn ms(us: i64) -> i64 {
-    us.max(0) / 1_000
-}
 
 /// What a transaction wrote of its namespaces (`DataTree.updateWriteStat`).
 pub(super) fn count_written(readings: &mut Readings, txn: &Txn<'_>, outcome: &Outcome<'_>) {

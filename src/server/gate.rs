@@ -2,6 +2,7 @@
 //! knows nothing of threads.
 
 use crate::state::tree::Tree;
+use crate::storage::ReadTree;
 use std::sync::{PoisonError, RwLock, TryLockError};
 use std::time::Instant;
 
@@ -54,8 +55,19 @@ impl Gate {
         0
     }
 
+    /// Puts another tree in place and returns the old one, which the caller drops outside the lock.
+    pub fn swap(&self, tree: Tree) -> Tree {
+        self.write(|current| std::mem::replace(current, tree))
+    }
+
     /// Changes the tree alone. Keep it short: everybody waits.
     pub fn write<R>(&self, change: impl FnOnce(&mut Tree) -> R) -> R {
         change(&mut self.tree.write().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl ReadTree for Gate {
+    fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R {
+        Gate::read(self, visit)
     }
 }

@@ -2,9 +2,28 @@
 //! each snapshot, never for a request.
 
 use crate::store::LogStats;
-use crate::telemetry::metrics::{Provider, Readings};
+use crate::telemetry::metrics::{Provider, Readings, Summary};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
+
+/// Where the header of a record has its time: behind session, xid and zxid.
+const TIME_AT: usize = 20;
+
+/// When a record's transaction was made, by its leader's wall clock, ms.
+pub(super) fn time_of(record: &[u8]) -> Option<i64> {
+    record.get(TIME_AT..TIME_AT + 8)?.try_into().ok().map(i64::from_be_bytes)
+}
+
+/// Takes the age of a record, unless the clock of whoever made it is ahead (`Request.logLatency`).
+pub(super) fn record_age(readings: &mut Readings, summary: Summary, record: &[u8], wall_ms: i64) {
+    if let Some(age) = time_of(record).map(|time_ms| wall_ms - time_ms).filter(|age| *age >= 0) {
+        readings.record(summary, age);
+    }
+}
+
+pub(super) fn ms(us: i64) -> i64 {
+    us.max(0) / 1_000
+}
 
 /// The readings of the log and of snapshots.
 #[derive(Debug)]

@@ -349,13 +349,6 @@ impl Pipeline {
         self.lock().member.counts
     }
 
-    /// For the log thread: whoever waits for the log to be closed, once there is nothing more to write. Records may have come since
-    /// the thread last looked, while somebody else held the log.
-    pub fn take_roll(&self) -> Option<SyncSender<()>> {
-        let mut state = self.lock();
-        if state.to_log.is_empty() { state.member.roll.take() } else { None }
-    }
-
     /// Carries out what a machine has put out, in its order. Only that transactions are applied together: neither the log
     /// nor another member asks how far the tree is.
     pub(super) fn perform(&self, state: &mut State, out: Vec<Output>, wakes: &mut Wakes) {

@@ -28,7 +28,7 @@ mod promises;
 
 pub use disk::give_up::{start_over, wait_for_space};
 
-use crate::config::{Config, SnapshotCompression};
+use crate::config::Config;
 use crate::os::clock::Clock;
 use crate::policy::auth::Policy;
 use crate::policy::guard::PrefixRates;
@@ -37,8 +37,7 @@ use crate::policy::throttle::{
 };
 use crate::reactor::Settings;
 use crate::state::engine::{Engine, MemberRules, Reaper, ReaperRules, Rules, SessionTable};
-use crate::state::tree::{OwnerRules, Tree};
-use crate::store::{self, Compression, Dirs, FolderLock, Fresh, LogOptions, LogWriter, RealDisk, StoreError};
+use crate::store::{FolderLock, StoreError};
 use crate::telemetry::audit::{Operation, Result as AuditResult};
 use crate::telemetry::talkers;
 use crate::wire::jute::Encode;
@@ -52,10 +51,9 @@ use admin::words::Words;
 use clients::client_port::ClientPort;
 use clients::limits::Connections;
 use clients::reactor_thread::ReactorShared;
-use disk::load::{load, open_folders, saves_replayed, warn_of_ensemble, warn_of_incomplete};
 use disk::log_thread::Log;
 use disk::rescue::Rescue;
-use disk::snapshots::{SnapshotOptions, Snapshotter};
+use disk::snapshots::Snapshotter;
 use measures::Measures;
 use pipeline::Pipeline;
 use security::tls::SecurePort;
@@ -164,36 +162,26 @@ impl Server {
         let config = &peers::own_names::resolve(config);
         let started = Instant::now();
         let policy = Arc::new(policy_of(config)?);
-        let owners =
-            OwnerRules { extended_types: config.extended_types_enabled, emulate_353: config.emulate_353_ttl_nodes };
-        let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
+        let storage = disk::storage(config, clock);
+        let (owners, dirs, field_max) = (storage.owner_rules(), storage.dirs().clone(), storage.field_max());
         let frame_max = usize::try_from(config.jute_max_buffer).unwrap_or(0);
-        let field_max = frame_max.saturating_add(usize::try_from(config.jute_extra_size).unwrap_or(0));
-        let lock = open_folders(config, &dirs)?;
-        store::remove_unfinished(&RealDisk, &dirs)?;
+        let lock = storage.open(FolderLock::take)?;
         let metrics_page = admin::scrape::listen(config)?;
         let trace_mask = Arc::new(AtomicI64::new(admin::words::TRACE_MASK));
         let admin = AdminServer::start(config, policy.clone(), trace_mask.clone())?;
-        let (mut tree, fresh, loaded) = load(config, &dirs, owners, field_max)?;
-        let config = &known::effective_config(config, &dirs, &tree)?;
-        warn_of_ensemble(config, &dirs);
+        let mut loaded = storage.load()?;
+        let config = &known::effective_config(config, &dirs, &loaded.tree)?;
+        let storage = disk::storage(config, clock);
 
-        // A member leaves them to the leader's history.
-        let orphaned = if config.is_quorum() { Vec::new() } else { tree.orphaned_sessions() };
-        for session in &orphaned {
-            tracing::info!(
-                session = format_args!("0x{session:x}"),
-                "deleting the ephemeral nodes of a session that no longer exists"
-            );
-            tree.drop_ephemerals(*session);
-        }
         // Session ids of a standalone server carry server id 1, as the original's do.
         let my_id = config.is_quorum().then_some(config.more.my_id).flatten();
         let first_id = session::first_id(my_id.unwrap_or(1) as u8, clock.wall_ms() as u64);
         let known = my_id.map(|me| known::Known::new(config, me).map(Arc::new)).transpose()?;
         if let Some(known) = &known {
-            known.put_into(&mut tree, clock.wall_ms());
+            known.put_into(&mut loaded.tree, clock.wall_ms());
         }
+        let start = storage.finish_start(&mut loaded)?;
+        let tree = loaded.tree;
         let mut sessions = SessionTable::new(i64::from(config.tick_time_ms), first_id);
         for (id, timeout_ms) in tree.sessions() {
             sessions.track(*id, *timeout_ms, clock.now_ms());
@@ -230,57 +218,30 @@ impl Server {
         pipeline.audit.clone_from(&audit);
         pipeline.leader_serves = config.leader_serves;
         let pipeline = Arc::new(pipeline);
-        if store::is_incomplete(&RealDisk, &dirs)? {
-            warn_of_incomplete(config, &dirs);
+        if loaded.is_partial {
             pipeline.set_partial();
         }
 
         pipeline.set_provider(admin::monitor::provider_of(config));
         pipeline.set_ack_logging_frequency(i64::from(config.leader_ack_logging_frequency));
-        let snapshot_options = SnapshotOptions {
-            compression: match config.snapshot_compression {
-                SnapshotCompression::None => Compression::None,
-                SnapshotCompression::Gz => Compression::Gz,
-                SnapshotCompression::Snappy => Compression::Snappy,
-            },
-            digest: config.digest_enabled,
-            last_zxid: config.serialize_last_processed_zxid_enabled,
-            purge_retain: disk::autopurge::retain_count(config),
-        };
         let measures = Arc::new(Measures::new(admin::monitor::provider_of(config)));
-        let snapshotter = Snapshotter::new(pipeline.clone(), dirs.clone(), snapshot_options, measures.clone());
-        let rescue = Rescue::new(config, &dirs, pipeline.clone(), snapshotter.clone())?;
-        let replayed = loaded.replay.map_or(0, |(_, replayed)| replayed);
-        match fresh {
-            // Without it a Java server would not trust the logs that follow.
-            Fresh::Initialize => {
-                snapshotter.take()?;
-                store::initialize_done(&RealDisk, &dirs)?;
-            }
-            Fresh::No => {
-                // A marker that stays would let a folder that is lost later pass for a new one.
-                store::initialize_done(&RealDisk, &dirs)?;
-                if !orphaned.is_empty() {
-                    // The files still hold them, and the next start would find them in the place of what clients create.
-                    snapshotter.take()?;
-                } else if replayed > 0 && saves_replayed(config, &dirs)? {
-                    // The next start then has no log to replay. Nothing replayed: nothing new to write.
-                    snapshotter.start();
-                }
-            }
-            Fresh::Uninitialized => {}
+        let snapshotter = Snapshotter::new(pipeline.clone(), storage.clone(), measures.clone());
+        let rescue = Rescue::new(config, pipeline.clone(), snapshotter.clone())?;
+        start.snapshot.iter().for_each(|snapshot| snapshotter.record(snapshot));
+        if start.wants_snapshot {
+            snapshotter.start();
         }
 
         let (taking, digest) = (snapshotter.clone(), config.digest_enabled);
         let secure = SecurePort::open(config)?;
         let secure_address = secure.as_ref().and_then(|(port, _)| port.address);
         let (client_port, address, listeners) = ClientPort::open(config, secure_address)?;
-        // Or a member that is started often would never write one.
-        let behind = if config.is_quorum() { replayed.unsigned_abs() } else { 0 };
-        let log = Arc::new(open_log(config, &pipeline, &dirs, &measures, &snapshotter, behind));
+        let member_clock = config.is_quorum().then_some(clock);
+        let log =
+            Arc::new(Log::new(pipeline.clone(), measures.clone(), snapshotter.clone(), member_clock, start.unsaved));
         let (writing, lone) = (log.clone(), log.clone());
         let log_thread = thread("log".into(), move || writing.run())?;
-        let monitor = Monitor::new(config, pipeline.clone(), measures.clone(), loaded, known.clone());
+        let monitor = Monitor::new(config, pipeline.clone(), measures.clone(), loaded.times, known.clone());
         let words = Words::new(
             config,
             config.client_port.map_or(-1, |_| i32::from(address.port())),
@@ -366,7 +327,6 @@ impl Server {
         }
         if let (Some(me), Some(known)) = (my_id, known) {
             let mut election = Box::new(peers::election::Election::start(config, me)?);
-            let (again, reloading, configured) = (config.clone(), dirs.clone(), known.clone());
             let (handle, newer, voted) = (election.handle(), known.clone(), pipeline.clone());
             known.listen(Box::new(move |active, proposed, _| handle.install(active, proposed)));
             // Nobody leads while this server looks for a leader.
@@ -376,24 +336,9 @@ impl Server {
                     disk::give_up::give_up(&error.into());
                 }
             }));
-            let setup = quorum::Setup::new(
-                config,
-                election.credentials(),
-                known.clone(),
-                dirs.clone(),
-                pipeline.clone(),
-                lone,
-                taking,
-                quorum::Trees {
-                    reload: Box::new(move || {
-                        let mut tree = load(&again, &reloading, owners, field_max)?.0;
-                        configured.put_into(&mut tree, clock.wall_ms());
-                        Ok(tree)
-                    }),
-                    empty: Box::new(move || Tree::new(owners, digest)),
-                },
-            );
-            pipeline.set_duties(quorum::duties(dirs.clone(), known, election.settle(), election.voted()));
+            let setup =
+                quorum::Setup::new(config, election.credentials(), known.clone(), pipeline.clone(), lone, taking);
+            pipeline.set_duties(quorum::duties(storage, known, election.settle(), election.voted()));
             let leading = pipeline.clone();
             election.on_desertion(Box::new(move |desertion| leading.deserted(desertion)));
             quorum::start(Arc::new(setup), election)?;
@@ -415,7 +360,7 @@ impl Server {
         // Their clients could not speak until now, and the snapshot before may have taken longer than they last.
         pipeline.engine(|engine| engine.sessions.touch_all(clock.now_ms()));
         start_ticking(config, pipeline.clone(), measures)?;
-        disk::autopurge::start(config, dirs, purging, budget)?;
+        disk::autopurge::start(config, purging, budget)?;
         rescue.start()?;
         tracing::info!(
             version = env!("CARGO_PKG_VERSION"),
@@ -515,27 +460,6 @@ fn policy_of(config: &Config) -> Result<Policy, ServerError> {
     };
     policy.validate().map_err(|error| ServerError::Unsupported(error.to_string()))?;
     Ok(policy)
-}
-
-fn open_log(
-    config: &Config,
-    pipeline: &Arc<Pipeline>,
-    dirs: &Dirs,
-    measures: &Arc<Measures>,
-    snapshotter: &Arc<Snapshotter>,
-    behind: u64,
-) -> Log {
-    let kilobytes = |kb: i64| u64::try_from(kb).ok().filter(|kb| *kb > 0).map(|kb| kb.saturating_mul(1024));
-    let options = LogOptions {
-        preallocate: kilobytes(config.prealloc_size_kb).unwrap_or(0),
-        size_limit: kilobytes(config.txn_log_size_limit_kb),
-        force_sync: config.force_sync,
-        sync_warning: Duration::from_millis(u64::try_from(config.fsync_warning_threshold_ms).unwrap_or(0)),
-        ..LogOptions::default()
-    };
-    let writer = LogWriter::new(&RealDisk, dirs, options);
-    let (count, size_kb) = (u64::try_from(config.snap_count).unwrap_or(2), config.snap_size_limit_kb);
-    Log::new(pipeline.clone(), measures.clone(), snapshotter.clone(), writer, (count, size_kb), behind)
 }
 
 /// Expires sessions at each tick, lets quantiles forget, and looks for containers and TTL nodes that are done.

@@ -12,7 +12,6 @@ use crate::wire::proto::acl::AclEntry;
 use crate::wire::proto::records::*;
 use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use std::sync::Arc;
-use std::time::Duration;
 
 mod backlog;
 mod complaints;
@@ -46,6 +45,12 @@ struct Reply {
     zxid: i64,
     err: ErrorCode,
     body: Vec<u8>,
+}
+
+/// The pending request to flush the log, once every entry is written.
+fn take_roll(pipeline: &Pipeline) -> Option<std::sync::mpsc::SyncSender<()>> {
+    let mut state = pipeline.lock();
+    if state.to_log.is_empty() { state.member.roll.take() } else { None }
 }
 
 impl World {
@@ -137,10 +142,9 @@ impl World {
 
     /// The disk syncs everything that was handed to it so far; reactors do not wake up yet.
     fn sync(&self) {
-        if let Some(batch) = self.pipeline.next_batch(Duration::ZERO)
-            && let Some((last, ..)) = batch.last()
-        {
-            self.pipeline.logged(*last);
+        let entries = std::mem::take(&mut self.pipeline.lock().to_log);
+        if let Some(last) = entries.last() {
+            self.pipeline.logged(last.zxid);
         }
     }
 
@@ -629,9 +633,9 @@ fn digests_prepared_ahead_are_those_of_the_tree_also_through_failed_multis() {
     world.create(a, 6, "/a/b", 1);
     world.create(a, 7, "/missing/x", 0);
     world.send(a, 8, OpCode::CLOSE_SESSION, &Raw(Vec::new()));
-    let batch = world.pipeline.next_batch(Duration::ZERO).unwrap();
+    let batch = std::mem::take(&mut world.pipeline.lock().to_log);
     let mut replayed = Tree::new(OwnerRules { extended_types: true, emulate_353: false }, true);
-    for (zxid, record, _) in &batch {
+    for crate::storage::LogEntry { zxid, record, .. } in &batch {
         let record = crate::wire::proto::txn::TxnRecord::decode(record).unwrap();
         replayed.apply(&record.header, &record.txn, None);
         if let Some(digest) = record.digest {

@@ -17,7 +17,8 @@ use super::{ServerError, thread};
 use crate::config::Config;
 use crate::consensus::zab::{ServerId, Times};
 use crate::state::tree::Tree;
-use crate::store::{self, Dirs, Epochs, RealDisk};
+use crate::storage::Storage;
+use crate::store::RealDisk;
 use crate::telemetry::metrics;
 use crate::wire::proto::{Zxid, path};
 use std::net::SocketAddr;
@@ -75,8 +76,6 @@ pub struct Setup {
     pub tick: Duration,
     /// How often the time is looked at.
     pub look: Duration,
-    /// `snapshotSizeFactor`.
-    pub snapshot_size_factor: f64,
     /// `forceSnapshotSync`.
     pub force_snapshot: bool,
     /// `leader.maxConcurrentDiffSyncs` and `leader.maxConcurrentSnapSyncs`.
@@ -98,15 +97,13 @@ pub struct Setup {
     /// `observerMasterPort`: where followers serve observers.
     pub observer_port: Option<u16>,
     /// Files.
-    pub dirs: Dirs,
+    pub(super) storage: Storage<RealDisk>,
     /// The write path.
     pub pipeline: Arc<Pipeline>,
     /// The log, for whoever has time to write it.
     pub log: Arc<Log>,
     /// Snapshots.
     pub snapshotter: Arc<Snapshotter>,
-    /// Where trees come from.
-    pub trees: Trees,
     /// `readonlymode.enabled`: how long there must be no leader before clients may read without one.
     pub read_only_after: Option<Duration>,
     /// Numbers of links.
@@ -121,33 +118,21 @@ pub struct Setup {
     pub outrunning: Mutex<Option<Instant>>,
 }
 
-/// Makes trees as this server keeps them.
-pub struct Trees {
-    /// Reads the files into a new tree.
-    pub reload: Box<dyn Fn() -> Result<Tree, ServerError> + Send + Sync>,
-    /// An empty tree to be filled.
-    pub empty: Box<dyn Fn() -> Tree + Send + Sync>,
-}
-
 impl Setup {
     /// What a configuration says.
-    #[allow(clippy::too_many_arguments)]
     pub fn new(
         config: &Config,
         credentials: Arc<Credentials>,
         known: Arc<Known>,
-        dirs: Dirs,
         pipeline: Arc<Pipeline>,
         log: Arc<Log>,
         snapshotter: Arc<Snapshotter>,
-        trees: Trees,
     ) -> Self {
         let tick = Duration::from_millis(u64::try_from(config.tick_time_ms).unwrap_or(2000));
         let ticks = |count: i32| tick * u32::try_from(count).unwrap_or(1).max(1);
         let millis = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let connect_limit = Some(config.connect_to_learner_master_limit_ticks).filter(|limit| *limit > 0);
         let frame = usize::try_from(config.jute_max_buffer).unwrap_or(0);
-        let extra = usize::try_from(config.jute_extra_size).unwrap_or(0);
         if let Ok(budget_mb @ 1..) = usize::try_from(config.memory_budget_mb) {
             pipeline.limit_history(budget_mb.saturating_mul(1 << 20) / HISTORY_BUDGET_DIVISOR);
         }
@@ -155,7 +140,6 @@ impl Setup {
             me: pipeline.me,
             known,
             look: (tick / 4).clamp(Duration::from_millis(5), Duration::from_millis(500)),
-            snapshot_size_factor: config.snapshot_size_factor,
             force_snapshot: config.force_snapshot_sync,
             syncs_max: [config.leader_max_concurrent_diff_syncs, config.leader_max_concurrent_snap_syncs]
                 .map(|max| i64::from(max.max(1))),
@@ -168,19 +152,17 @@ impl Setup {
             observer_election: millis(config.observer_election_delay_ms),
             sync: ticks(config.sync_limit_ticks),
             tick,
-            // A transaction carries what its request did, and a little more.
-            packet_max: frame.saturating_mul(2).saturating_add(extra).saturating_add(1 << 20),
+            packet_max: snapshotter.storage().packet_max(),
             request_max: frame,
             lost_learners: LogLimit::default(),
             listen_on_all: config.quorum_listen_on_all_ips,
             credentials,
             oracle: config.oracle_path.clone(),
             observer_port: u16::try_from(config.observer_master_port).ok().filter(|port| *port > 0),
-            dirs,
+            storage: snapshotter.storage().clone(),
             pipeline,
             log,
             snapshotter,
-            trees,
             read_only_after: config.read_only_mode.then(|| tick.max(READ_ONLY_PATIENCE)),
             links: AtomicU64::new(1),
             wants_copy: AtomicBool::new(false),
@@ -214,30 +196,22 @@ impl Setup {
         let of = |voter| self.resolve(voter).into_iter().map(move |at| (voter, SocketAddr::new(at.ip(), port)));
         voters.into_iter().flat_map(of).collect()
     }
-
-    /// Both epochs on disk.
-    pub fn epochs(&self, last: Zxid) -> Result<Epochs, ServerError> {
-        Ok(store::settle_epochs(&RealDisk, &self.dirs, last)?)
-    }
 }
 
 /// What the write path does for a member. What cannot be written ends the process: it was promised to others.
 pub fn duties(
-    dirs: Dirs,
+    storage: Storage<RealDisk>,
     known: Arc<Known>,
     settled: Box<dyn Fn(i64) + Send + Sync>,
     voted: Box<dyn Fn(ServerId) -> Option<i64> + Send + Sync>,
 ) -> Duties {
-    let copied = dirs.clone();
+    let synced = storage.clone();
     let settled = move |epoch| {
         settled(epoch);
-        if let Err(error) = store::end_copy(&RealDisk, &copied) {
-            tracing::warn!(%error, "cannot record that the SNAP sync is complete; after a restart this server serves no clients until \
-                 it has synchronized with a leader");
-        }
+        synced.complete_sync();
     };
     let write_epoch = move |which, epoch| {
-        if let Err(error) = store::write_epoch(&RealDisk, &dirs, which, epoch) {
+        if let Err(error) = storage.write_epoch(which, epoch) {
             tracing::error!(%error, "cannot write the epoch file; stopping");
             give_up(&error.into());
         }
@@ -299,7 +273,7 @@ fn term(setup: &Arc<Setup>, electing: &mut dyn Electing) -> Result<(), ServerErr
         std::thread::sleep(TOGETHER);
     }
     let last = setup.pipeline.stand_down().ok_or_else(stopped)?;
-    let epochs = setup.epochs(last)?;
+    let epochs = setup.storage.epochs(last)?;
     tracing::info!(%last, epoch = epochs.current, "LOOKING: starting leader election");
     setup.pipeline.count_event(|readings| readings.add(metrics::LOOKING_COUNT, 1));
     let looking = Instant::now();

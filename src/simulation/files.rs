@@ -1,11 +1,51 @@
 //! Holds what a start makes of a server's files against what the simulator knows: at each start, between terms, and in the end.
 
 use super::check::{dump, empty_tree};
-use super::process::{Loaded, Process, load};
+use super::process::Process;
 use super::world::World;
+use crate::config::{Config, Ensemble};
 use crate::state::engine::Replay;
-use crate::store::{self, Dirs, Disk, Epochs, RecoverOptions, SimDisk};
+use crate::state::tree::Tree;
+use crate::storage::{self, Storage};
+use crate::store::{self, Dirs, Disk, Epochs, LogReader, ReadOptions, RecoverOptions, SimDisk, StoreError};
 use crate::wire::proto::Zxid;
+use bytes::Bytes;
+
+/// What a start found, as the checks need it.
+pub struct Loaded {
+    pub tree: Tree,
+    pub last: Zxid,
+    /// The snapshot that was read, and whether a SNAP sync installed it.
+    pub base: Zxid,
+    pub copied: bool,
+    /// The transactions that were replayed.
+    pub records: Vec<(Zxid, Bytes)>,
+}
+
+/// The default settings of a member of an ensemble.
+pub fn member_config() -> Config {
+    let mut config = Config::default();
+    config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).expect("it is valid");
+    config
+}
+
+/// Reads the transactions that a load has replayed once more.
+pub fn inspect(disk: &SimDisk, dirs: &Dirs, loaded: storage::Loaded) -> Result<Loaded, StoreError> {
+    let snapshot = loaded.recovered.snapshot;
+    let copied = snapshot.as_ref().is_some_and(|(_, summary)| summary.last_zxid.is_none());
+    let base = snapshot.map_or(Zxid::ZERO, |(name, _)| name.zxid);
+    let mut reader = LogReader::open(disk, dirs, base.next(), Some(base), ReadOptions::default())?;
+    let mut records = Vec::new();
+    while let Some(record) = reader.next_record()? {
+        records.push((record.zxid, Bytes::copy_from_slice(record.body)));
+    }
+    Ok(Loaded { tree: loaded.tree, last: loaded.recovered.last_zxid, base, copied, records })
+}
+
+/// What a start would find on a fork of a server's disk.
+pub fn load(disk: &SimDisk, dirs: &Dirs) -> Result<Loaded, StoreError> {
+    inspect(disk, dirs, Storage::new(disk.clone(), &member_config(), || 0).in_dirs(dirs.clone()).load()?)
+}
 
 impl World {
     /// D5, D6, D7 and that nothing that was durable is gone.

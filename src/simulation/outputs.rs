@@ -1,11 +1,9 @@
 //! Carries out what the machines put out, one by one and in order, as the server's shell does; between any two of them the
 //! process may die.
 
-use super::check::empty_tree;
+use super::files::{inspect, load};
 use super::network::{CopyEnd, Message};
-use super::process::{
-    Death, Input, Joining, Process, Role, Write, begin_snapshot, finish_snapshot, load, step_snapshot, write_copy,
-};
+use super::process::{Death, Input, Joining, Process, Role, Write};
 use super::world::{COPY_PAUSE, Event, Fault, World};
 use crate::consensus::membership::parse;
 use crate::consensus::quorum::{self, PeerState};
@@ -13,9 +11,9 @@ use crate::consensus::zab::catch_up::{CatchUp, Next};
 use crate::consensus::zab::{History, LEADER, Leader, Learner, LinkId, Output, Packet, Plan, kind};
 use crate::mutant::{self, Mutant};
 use crate::reactor::Item;
-use crate::state::engine::{Replay, Standing};
-use crate::state::tree::SnapshotWalk;
-use crate::store::{self, ReadOptions, STREAM_END, StoreError, encode_node, encode_tables};
+use crate::state::engine::Standing;
+use crate::storage::{LogEntry, Receive, SnapshotStream};
+use crate::store::StoreError;
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::path::CONFIG;
 use crate::wire::proto::txn::TxnRecord;
@@ -240,30 +238,13 @@ impl World {
                 }
                 p.outputs.extend(out);
             }
-            Input::Snapshot => {
-                if p.job.is_none() && !p.log_busy {
-                    let (disk, dirs) = (self.nodes[n].disk.clone(), self.nodes[n].dirs.clone());
-                    if p.log.roll().is_err() {
-                        return Err(Death::Exit);
-                    }
-                    p.job = begin_snapshot(&disk, &dirs, &p.tree).ok();
-                    self.snapshot_later(n, p);
-                } else {
-                    p.wants_roll = true;
-                }
-            }
+            // The admin server's snapshot command.
+            Input::Snapshot if p.serving => self.begin_snapshot(n, p),
+            Input::Snapshot => {}
             Input::SnapshotStep => {
-                let Some(mut job) = p.job.take() else { return Ok(()) };
-                let count = self.range(1, 6) as usize;
-                match step_snapshot(&mut job, &p.tree, count) {
-                    Ok(false) => {
-                        p.job = Some(job);
-                        self.snapshot_later(n, p);
-                    }
-                    Ok(true) => self.finish_job(n, p, job),
-                    // The logs still hold everything.
-                    Err(_) => {}
-                }
+                let nodes = self.range(1, 6) as usize;
+                self.step_snapshot(p, nodes);
+                self.snapshot_later(n, p);
             }
             Input::Turn => {
                 p.turn_due = false;
@@ -276,13 +257,25 @@ impl World {
         Ok(())
     }
 
-    fn finish_job(&mut self, n: usize, p: &mut Process, job: super::process::Job) {
-        let (disk, dirs) = (self.nodes[n].disk.clone(), self.nodes[n].dirs.clone());
-        if finish_snapshot(&disk, &dirs, job, &p.tree).is_ok() {
-            self.snapshots += 1;
-            if self.chance(0.3) {
-                let _ = store::purge(&disk, &dirs, 3);
+    pub fn begin_snapshot(&mut self, n: usize, p: &mut Process) {
+        if p.job.is_none() {
+            p.job = Some(p.storage.begin_snapshot(false));
+            self.snapshot_later(n, p);
+        }
+    }
+
+    fn step_snapshot(&mut self, p: &mut Process, nodes: usize) {
+        let Some(mut job) = p.job.take() else { return };
+        match job.step(&p.tree, nodes) {
+            Ok(None) => p.job = Some(job),
+            Ok(Some(_)) => {
+                self.snapshots += 1;
+                if self.chance(0.3) {
+                    p.storage.purge();
+                }
             }
+            // The logs still hold everything.
+            Err(_) => {}
         }
     }
 
@@ -350,7 +343,7 @@ impl World {
             Output::WriteEpoch(which, epoch) => self.write_epoch(n, p, which, epoch)?,
             Output::Append { zxid, record } => {
                 let header = TxnRecord::decode(&record).expect("the machine has read it").header;
-                p.to_log.push((zxid, record.clone()));
+                p.to_log.push(LogEntry { zxid, record: record.clone(), since_us: 0 });
                 let (op, xid, session) = (OpCode(header.op), header.cxid, header.client_id);
                 p.unapplied.push_back(Write { zxid, record, op, xid, session, asker: None, sync: None });
             }
@@ -488,8 +481,7 @@ impl World {
     fn serve(&mut self, n: usize, p: &mut Process, epoch: i64) {
         p.epoch = epoch;
         p.serving = true;
-        // A mark that stays does no harm.
-        let _ = store::end_copy(&self.nodes[n].disk, &self.nodes[n].dirs);
+        p.storage.complete_sync();
         p.reactor.set_begun(Zxid(epoch << 32));
         p.election.set_epoch(epoch);
         let leads = matches!(p.role, Role::Leading(_));
@@ -532,59 +524,50 @@ impl World {
     fn truncate(&mut self, n: usize, p: &mut Process, zxid: Zxid) -> Result<(), Death> {
         self.truncations += 1;
         self.note(n, "truncates", zxid.0, 0);
-        self.cut_files(n, p, zxid)?;
-        if !matches!(p.role, Role::Learning(_)) {
-            return Ok(());
-        }
+        self.wait_for_snapshot(p);
         let (disk, dirs) = (self.nodes[n].disk.clone(), self.nodes[n].dirs.clone());
-        let loaded = load(&disk, &dirs).map_err(|_| if disk.is_dead() { Death::Power } else { Death::Exit })?;
-        if loaded.last != zxid {
-            self.check.fail(format!("D10: the files of server {} end at {} after a cut at {zxid}", n + 1, loaded.last));
-            return Err(Death::Exit);
-        }
-        let node = &mut self.nodes[n];
-        node.ghost.retain(|(zxid, _)| *zxid <= loaded.base);
-        node.ghost.extend(loaded.records);
-        node.fuzzy_until = node.fuzzy_until.min(zxid);
-        if !mutant::is(Mutant::UncommittedTreeKept) {
-            p.tree = loaded.tree;
-            self.put_configuration(n, p);
-        }
-        self.replaced(n, p, zxid);
-        Ok(())
-    }
-
-    /// A snapshot that is being written is of the tree before.
-    fn wait_for_snapshot(&mut self, n: usize, p: &mut Process) {
-        if let Some(mut job) = p.job.take()
-            && step_snapshot(&mut job, &p.tree, usize::MAX).is_ok()
-        {
-            self.finish_job(n, p, job);
-        }
-    }
-
-    /// Cuts the files behind `zxid`.
-    fn cut_files(&mut self, n: usize, p: &mut Process, zxid: Zxid) -> Result<(), Death> {
-        let (disk, dirs) = (self.nodes[n].disk.clone(), self.nodes[n].dirs.clone());
-        self.wait_for_snapshot(n, p);
-        if p.log.roll().is_err() {
-            return Err(Death::Exit);
-        }
-        // What was durable may be gone from here on, also if the cut is not finished.
+        // What was durable may be gone from here on, also if the truncation is not finished.
         let durable = self.nodes[n].durable;
         self.nodes[n].durable = durable.min(zxid);
-        match store::truncate(&disk, &dirs, zxid, ReadOptions::default()) {
-            Ok(_) => Ok(()),
-            Err(_) if disk.is_dead() => Err(Death::Power),
-            Err(StoreError::CannotTruncate { why, .. }) => {
+        if !self.is_calm() && self.chance(0.1) {
+            disk.burn_fuse(self.range(0, 20) as u64);
+        }
+        let loaded = match p.storage.truncate(zxid, |empty| std::mem::replace(&mut p.tree, empty)) {
+            Err(StoreError::CannotTruncate { why, .. }) if !disk.is_dead() => {
                 self.nodes[n].durable = durable;
                 self.stuck += 1;
                 (p.wants_copy, p.learn_again) = (true, Some(p.leader));
                 self.note(n, "cannot truncate", zxid.0, 0);
                 self.stand_down(n, p, &why);
-                Ok(())
+                return Ok(());
             }
-            Err(_) => Err(Death::Exit),
+            loaded => self.reloaded(n, loaded.and_then(|loaded| inspect(&disk, &dirs, loaded)))?,
+        };
+        let node = &mut self.nodes[n];
+        node.ghost.retain(|(zxid, _)| *zxid <= loaded.base);
+        node.ghost.extend(loaded.records);
+        node.fuzzy_until = node.fuzzy_until.min(zxid);
+        p.tree = loaded.tree;
+        self.put_configuration(n, p);
+        self.replaced(n, p, zxid);
+        Ok(())
+    }
+
+    /// D10: only a failing disk keeps a sync from reading its own files.
+    fn reloaded<T>(&mut self, n: usize, result: Result<T, StoreError>) -> Result<T, Death> {
+        if let Err(error) = &result
+            && !matches!(error, StoreError::Io { .. } | StoreError::DiskFull { .. })
+            && !self.nodes[n].disk.is_dead()
+        {
+            self.check.fail(format!("D10: server {} refuses its files during a sync: {error}", n + 1));
+        }
+        self.kept(n, result)
+    }
+
+    /// A snapshot that is being written is of the tree before.
+    fn wait_for_snapshot(&mut self, p: &mut Process) {
+        while p.job.is_some() {
+            self.step_snapshot(p, usize::MAX);
         }
     }
 
@@ -600,70 +583,75 @@ impl World {
 
     /// Takes everything from the leader.
     fn receive_copy(&mut self, n: usize, p: &mut Process, bytes: &[u8], end: Option<CopyEnd>) -> Result<(), Death> {
-        let Some((zxid, buffer)) = &mut p.copy else { return Ok(()) };
+        let Some((_, buffer)) = &mut p.copy else { return Ok(()) };
         buffer.extend_from_slice(bytes);
         p.copied_ms = self.nodes[n].jump_ms + self.now;
-        let Some(end) = end else { return Ok(()) };
-        let zxid = *zxid;
-        let mut replay = Replay::new(empty_tree());
-        if let Err(bad) = store::read_stream(&buffer[..], zxid, &mut replay) {
-            self.check.fail(format!("server {} cannot read a copy: {bad}", n + 1));
-            return Ok(());
+        match p.copy.take_if(|_| end.is_some()) {
+            Some((zxid, bytes)) => self.install_snapshot(n, p, zxid, &bytes, end),
+            None => Ok(()),
         }
-        p.copy = None;
-        self.copies += 1;
-        self.note(n, "installs", zxid.0, end.fuzzy_until.0);
-        self.wait_for_snapshot(n, p);
-        if p.log.roll().is_err() {
-            return Err(Death::Exit);
-        }
-        if !matches!(p.role, Role::Learning(_)) {
-            return Ok(());
-        }
-        let mut tree = replay.tree;
-        tree.restore_done();
-        tree.set_zxid(zxid);
-        let before = p.membership.last_seen().version;
-        let kept = p.membership.copied(tree.get(CONFIG).and_then(|node| node.data()));
-        self.kept(n, kept)?;
-        if p.membership.last_seen().version != before {
-            self.install(n, p);
-        }
-        p.tree = tree;
-        self.put_configuration(n, p);
+    }
+
+    /// Installs the leader's snapshot. Without an `end`, the connection broke after these bytes.
+    pub fn install_snapshot(
+        &mut self,
+        n: usize,
+        p: &mut Process,
+        zxid: Zxid,
+        bytes: &[u8],
+        end: Option<CopyEnd>,
+    ) -> Result<(), Death> {
+        self.wait_for_snapshot(p);
         let (disk, dirs) = (self.nodes[n].disk.clone(), self.nodes[n].dirs.clone());
-        let mut end = end;
-        end.history.retain(|(at, _)| *at <= zxid);
-        self.nodes[n].installing = Some((zxid, end));
-        // Where its files go beyond the copy, the original is wrong at its next start (ZOOKEEPER-4837).
-        let leftovers =
-            !self.is_calm() && self.chance(0.1) && load(&disk.fork(), &dirs).is_ok_and(|before| before.last < zxid);
-        if leftovers {
-            self.count(Fault::Leftovers);
-            self.nodes[n].leftovers = true;
+        let mut leftovers = false;
+        if let Some(mut end) = end {
+            self.copies += 1;
+            self.note(n, "installs", zxid.0, end.fuzzy_until.0);
+            end.history.retain(|(at, _)| *at <= zxid);
+            // From here on a start may find the snapshot, or what was there before.
+            self.nodes[n].installing = Some((zxid, end));
+            self.nodes[n].durable = self.nodes[n].durable.min(zxid);
+            // Where its files go beyond the snapshot, the Java server is wrong at its next start (ZOOKEEPER-4837).
+            leftovers =
+                !self.is_calm() && self.chance(0.1) && load(&disk.fork(), &dirs).is_ok_and(|before| before.last < zxid);
+            if leftovers {
+                self.count(Fault::Leftovers);
+                self.nodes[n].leftovers = true;
+            }
         }
-        if !self.is_calm() && self.chance(0.1) {
-            disk.burn_fuse(self.range(0, 12) as u64);
+        let received = p.storage.receive_snapshot(zxid, bytes, |empty| std::mem::replace(&mut p.tree, empty));
+        match self.reloaded(n, received)? {
+            Receive::Done { tree, .. } => {
+                p.tree = *tree;
+                let before = p.membership.last_seen().version;
+                self.kept(n, p.membership.copied(p.tree.get(CONFIG).and_then(|node| node.data())))?;
+                if p.membership.last_seen().version != before {
+                    self.install(n, p);
+                }
+                self.put_configuration(n, p);
+                if !self.is_calm() && self.chance(0.4) {
+                    disk.burn_fuse(self.range(0, 45) as u64);
+                }
+                let installed = match leftovers {
+                    // A Java server has taken this one's place for a while: it leaves the older files.
+                    true => p.storage.write_snapshot(&p.tree, true).and_then(|_| p.storage.epochs(zxid)).map(drop),
+                    false => p.storage.install_snapshot(zxid, &p.tree).map(drop),
+                };
+                self.reloaded(n, installed)?;
+                let node = &mut self.nodes[n];
+                let (_, end) = node.installing.take().expect("only a whole stream is installed");
+                (node.leftovers, node.fuzzy_until, node.ghost) = (leftovers, end.fuzzy_until, end.history);
+                self.replaced(n, p, zxid);
+            }
+            Receive::Interrupted { reloaded, why } => {
+                p.tree = reloaded.tree;
+                self.put_configuration(n, p);
+                match &mut p.role {
+                    Role::StandingDown(history) => history.reset(p.tree.zxid()),
+                    _ => self.check.fail(format!("server {} cannot read a snapshot: {why}", n + 1)),
+                }
+            }
         }
-        // From here on the copy may be what a start finds, or what was there before.
-        if !leftovers && store::begin_copy(&disk, &dirs, zxid).is_err() || write_copy(&disk, &dirs, &p.tree).is_err() {
-            return Err(if disk.is_dead() { Death::Power } else { Death::Exit });
-        }
-        self.nodes[n].durable = self.nodes[n].durable.min(zxid);
-        // The files are of two histories for a moment.
-        if !self.is_calm() && self.chance(0.3) {
-            disk.burn_fuse(self.range(0, 12) as u64);
-        }
-        if store::settle_epochs(&disk, &dirs, zxid).is_err()
-            || !leftovers && store::supersede(&disk, &dirs, zxid).is_err()
-        {
-            return Err(if disk.is_dead() { Death::Power } else { Death::Exit });
-        }
-        self.nodes[n].leftovers = leftovers;
-        let (_, end) = self.nodes[n].installing.take().expect("just set");
-        self.nodes[n].fuzzy_until = end.fuzzy_until;
-        self.nodes[n].ghost = end.history;
-        self.replaced(n, p, zxid);
         Ok(())
     }
 
@@ -693,17 +681,20 @@ impl World {
                     packets.into_iter().for_each(|packet| self.send(n, p, link, packet.encode()));
                 }
                 Ok(Next::Files { head, from, to }) => {
-                    let found = from_files(&self.nodes[n].disk, &self.nodes[n].dirs, from, to);
-                    match found.filter(|_| head.is_none() || self.plan.from_files) {
-                        Some(found) => {
+                    let (is_first, mut packets) = (head.is_some(), Vec::new());
+                    let sent = p.storage.send_diff(0, head.map(|head| head.encode()), (from, to), |packet| {
+                        packets.push(packet);
+                        Ok(())
+                    });
+                    match sent {
+                        Ok(true) => {
                             self.from_files += 1;
-                            self.overtaken += u64::from(head.is_none());
-                            let found = found.into_iter().flat_map(|(zxid, record)| Packet::history(zxid, record));
-                            head.into_iter().chain(found).for_each(|packet| self.send(n, p, link, packet.encode()));
+                            self.overtaken += u64::from(!is_first);
+                            packets.into_iter().for_each(|packet| self.send(n, p, link, packet));
                         }
-                        None if head.is_some() => learner.refused(),
+                        Ok(false) => learner.refused(),
                         // It has to come again.
-                        None => {
+                        Err(_) => {
                             leader.closed(link);
                             p.wires.remove(&link).into_iter().for_each(|wire| self.hang_up(wire, n));
                             return;
@@ -712,7 +703,7 @@ impl World {
                 }
                 Ok(Next::Copy(head)) => {
                     self.send(n, p, link, head.encode());
-                    joining.copy = Some(self.begin_stream(n, p, link));
+                    joining.copy = Some(SnapshotStream::default());
                 }
                 Ok(Next::Joined(plan, head)) => {
                     self.note(n, "plan", i64::from(matches!(plan, Plan::Trunc(_))), learner.reached().0);
@@ -731,43 +722,19 @@ impl World {
         self.bring_later(n, link, pause);
     }
 
-    /// The first part of a copy.
-    fn begin_stream(&mut self, n: usize, p: &Process, link: LinkId) -> SnapshotWalk {
-        let (walk, mut encoded) = (SnapshotWalk::begin(&p.tree), Vec::new());
-        let mut sessions: Vec<(i64, i32)> = p.tree.sessions().iter().map(|(id, timeout)| (*id, *timeout)).collect();
-        sessions.sort_unstable();
-        encode_tables(&mut encoded, &sessions, walk.acls().iter().map(|(key, list)| (*key, &**list)));
-        self.transmit(p.wires[&link], n, Message::Copy { bytes: encoded.into(), last: None });
-        walk
-    }
-
-    /// Another part of a copy, which is returned if there is more.
-    fn stream(&mut self, n: usize, p: &Process, link: LinkId, mut walk: SnapshotWalk) -> Option<SnapshotWalk> {
+    /// Sends the next part of a snapshot, which is returned if there is more.
+    fn stream(&mut self, n: usize, p: &Process, link: LinkId, mut stream: SnapshotStream) -> Option<SnapshotStream> {
         let mut encoded = Vec::new();
-        let count = self.range(1, 12) as usize;
-        let more = walk.chunk(&p.tree, count, |path, node, acl_key| {
-            encode_node(&mut encoded, path, node.data(), acl_key, &node.stat);
-        });
+        let more = stream.step(&p.tree, self.range(1, 12) as usize, &mut encoded);
         let mut last = None;
         if !more {
-            encoded.extend_from_slice(&STREAM_END);
             let history = self.nodes[n].ghost.clone();
             let fuzzy_until = history.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
             last = Some(CopyEnd { fuzzy_until, history });
         }
         self.transmit(p.wires[&link], n, Message::Copy { bytes: encoded.into(), last });
-        more.then_some(walk)
+        more.then_some(stream)
     }
-}
-
-/// What the log files hold from `peer` to `until`, if that is whole.
-fn from_files(disk: &store::SimDisk, dirs: &store::Dirs, peer: Zxid, until: Zxid) -> Option<Vec<(Zxid, Bytes)>> {
-    let mut found = Vec::new();
-    let read = store::between(disk, dirs, ReadOptions::default(), peer, until, |zxid, record| {
-        found.push((zxid, Bytes::copy_from_slice(record)));
-        Ok(())
-    });
-    read.is_ok().then_some(found)
 }
 
 /// A packet as it arrives.

@@ -1,12 +1,12 @@
 //! A server's process: what is in memory, and what a start makes of the files. The machines, the engine, the tree and the
 //! store are the real ones; threads and sockets are events of the [`World`].
 
-use super::check::empty_tree;
+use super::files::{inspect, member_config};
 use super::network::CopyEnd;
 use super::reconfigurations::votes;
 use super::requests::{reply, settings};
 use super::world::{Event, Fault, World};
-use crate::config::Ensemble;
+use crate::config::{Config, Ensemble};
 use crate::consensus::membership::Membership;
 use crate::consensus::quorum::{Election, Notification, Pauses};
 use crate::consensus::zab::catch_up::CatchUp;
@@ -14,18 +14,17 @@ use crate::consensus::zab::{History, Leader, Learner, LinkId, Output, Packet, Se
 use crate::mutant::{self, Mutant};
 use crate::policy::auth::Policy;
 use crate::reactor::{Delivery, Number, Reactor, WaitingRead};
-use crate::state::engine::{ConnectionKey, Engine, Replay, Rules, SessionTable, Touch};
-use crate::state::tree::{OwnerRules, SnapshotWalk, Tree};
-use crate::store::{
-    self, Compression, Dirs, Disk, EpochFile, Epochs, Fresh, LogOptions, LogWriter, NodeRefused, RecoverOptions,
-    Restore, SimDisk, SnapshotNode, SnapshotWriter, StoreError, encode_node,
-};
-use crate::wire::proto::acl::{Acl, Id};
+use crate::state::engine::{ConnectionKey, Engine, Rules, SessionTable, Touch};
+use crate::state::tree::{OwnerRules, Tree};
+use crate::storage::{LogEntry, SnapshotJob, SnapshotStream, Storage, TxnLog};
+use crate::store::{Dirs, EpochFile, Epochs, LogOptions, SimDisk, StoreError};
+use crate::wire::proto::acl::Id;
 use crate::wire::proto::path::CONFIG;
 use crate::wire::proto::session::first_id;
-use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
+use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
+use rand::Rng;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
@@ -140,13 +139,7 @@ pub enum Role {
 pub struct Joining {
     pub learner: CatchUp,
     /// The copy that is on its way to it.
-    pub copy: Option<SnapshotWalk>,
-}
-
-/// A snapshot being written.
-pub struct Job {
-    pub writer: SnapshotWriter<SimDisk>,
-    pub walk: SnapshotWalk,
+    pub copy: Option<SnapshotStream>,
 }
 
 /// Something that happens to a process.
@@ -193,7 +186,8 @@ pub struct Connection {
 pub struct Process {
     pub tree: Tree,
     pub engine: Engine,
-    pub log: LogWriter<SimDisk>,
+    pub storage: Storage<SimDisk>,
+    pub log: TxnLog<SimDisk>,
     pub election: Election,
     pub role: Role,
     pub epochs: Epochs,
@@ -202,8 +196,8 @@ pub struct Process {
     pub inbox: VecDeque<Input>,
     pub blocked_until: i64,
     pub unapplied: VecDeque<Write>,
-    pub to_log: Vec<(Zxid, Bytes)>,
-    pub batch: Vec<(Zxid, Bytes)>,
+    pub to_log: Vec<LogEntry>,
+    pub batch: Vec<LogEntry>,
     pub log_busy: bool,
     pub wires: BTreeMap<LinkId, u64>,
     pub joining: BTreeMap<LinkId, Joining>,
@@ -233,8 +227,7 @@ pub struct Process {
     pub waiting: BTreeMap<i64, VecDeque<(Zxid, i32, OpCode, Asker)>>,
     pub syncs: VecDeque<Write>,
     pub resuming: VecDeque<(i64, ConnectionKey, i32)>,
-    pub job: Option<Job>,
-    pub wants_roll: bool,
+    pub job: Option<SnapshotJob<SimDisk>>,
     pub wants_copy: bool,
     /// Whom it learns from, and whether it does so in the next term, too.
     pub leader: usize,
@@ -267,109 +260,18 @@ fn rules(reconfig: bool) -> Rules {
     }
 }
 
-/// Fills a tree, and remembers what was replayed.
-struct Witness {
-    replay: Replay,
-    records: Vec<(Zxid, Bytes)>,
-}
-
-impl Restore for Witness {
-    fn clear(&mut self) {
-        self.records.clear();
-        self.replay.clear();
-    }
-    fn session(&mut self, id: i64, timeout_ms: i32) {
-        self.replay.session(id, timeout_ms);
-    }
-    fn acl(&mut self, key: i64, acl: Vec<Acl>) {
-        self.replay.acl(key, acl);
-    }
-    fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
-        self.replay.node(node)
-    }
-    fn snapshot_done(&mut self, zxid: Zxid, digest: Option<(Zxid, TxnDigest)>, last_zxid: Option<Zxid>) {
-        self.replay.snapshot_done(zxid, digest, last_zxid);
-    }
-    fn replay(&mut self, record: &TxnRecord<'_>, body: &[u8]) {
-        self.records.push((record.header.zxid(), Bytes::copy_from_slice(body)));
-        self.replay.replay(record, body);
-    }
-}
-
-/// What a start found.
-pub struct Loaded {
-    pub tree: Tree,
-    pub last: Zxid,
-    pub base: Zxid,
-    /// That snapshot is a leader's copy.
-    pub copied: bool,
-    pub records: Vec<(Zxid, Bytes)>,
-}
-
-/// Reads the files.
-pub fn load(disk: &SimDisk, dirs: &Dirs) -> Result<Loaded, StoreError> {
-    let mut witness = Witness { replay: Replay::new(empty_tree()), records: Vec::new() };
-    let recovered = store::recover(disk, dirs, &RecoverOptions::default(), &mut witness)?;
-    let mut tree = witness.replay.tree;
-    tree.restore_done();
-    tree.set_zxid(recovered.last_zxid.max(tree.zxid()));
-    let copied = recovered.snapshot.as_ref().is_some_and(|(_, summary)| summary.last_zxid.is_none());
-    let base = recovered.snapshot.map_or(Zxid::ZERO, |(name, _)| name.zxid);
-    if recovered.fresh == Fresh::Initialize {
-        write_snapshot(disk, dirs, &tree)?;
-        store::initialize_done(disk, dirs)?;
-    }
-    Ok(Loaded { tree, last: recovered.last_zxid, base, copied, records: witness.records })
-}
-
-/// Begins a snapshot.
-pub fn begin_snapshot(disk: &SimDisk, dirs: &Dirs, tree: &Tree) -> Result<Job, StoreError> {
-    let mut sessions: Vec<(i64, i32)> = tree.sessions().iter().map(|(id, timeout)| (*id, *timeout)).collect();
-    sessions.sort_unstable();
-    let walk = SnapshotWalk::begin(tree);
-    let lists = walk.acls().iter().map(|(key, list)| (*key, &**list));
-    let writer = SnapshotWriter::begin(disk, dirs, tree.zxid(), Compression::None, &sessions, lists)?;
-    Ok(Job { writer, walk })
-}
-
-/// Goes on with a snapshot; true at the end of the walk.
-pub fn step_snapshot(job: &mut Job, tree: &Tree, count: usize) -> Result<bool, StoreError> {
-    let Job { writer, walk } = job;
-    let more = writer.nodes(|out| {
-        walk.chunk(tree, count, |path, node, acl_key| encode_node(out, path, node.data(), acl_key, &node.stat))
-    })?;
-    Ok(!more)
-}
-
-pub fn finish_snapshot(disk: &SimDisk, dirs: &Dirs, job: Job, tree: &Tree) -> Result<(), StoreError> {
-    let last = tree.zxid();
-    let digest =
-        TxnDigest { version: DIGEST_VERSION, tree_digest: if last == Zxid::ZERO { 0 } else { tree.digest() as i64 } };
-    let written = job.writer.finish(Some((last, digest)), Some(last))?;
-    if mutant::is(Mutant::SnapshotNamedLate) && last.counter() != 0 {
-        let late = dirs.snapshot_path(last, Compression::None);
-        disk.rename(&written.path, &late)
-            .and_then(|()| disk.sync_dir(&dirs.snapshots))
-            .map_err(|source| StoreError::Io { path: late.clone(), doing: "rename the snapshot", source })?;
-    }
-    Ok(())
-}
-
-/// A whole snapshot at once.
-pub fn write_snapshot(disk: &SimDisk, dirs: &Dirs, tree: &Tree) -> Result<(), StoreError> {
-    let mut job = begin_snapshot(disk, dirs, tree)?;
-    step_snapshot(&mut job, tree, usize::MAX)?;
-    finish_snapshot(disk, dirs, job, tree)
-}
-
-/// A leader's copy. It does not say what it has seen (`Snapshotter::take_copy`).
-pub fn write_copy(disk: &SimDisk, dirs: &Dirs, tree: &Tree) -> Result<(), StoreError> {
-    let mut job = begin_snapshot(disk, dirs, tree)?;
-    step_snapshot(&mut job, tree, usize::MAX)?;
-    job.writer.finish(None, None).map(drop)
-}
-
 impl World {
+    /// The files of a server, with the settings of this run.
+    fn storage(&self, n: usize) -> Storage<SimDisk> {
+        let config = Config {
+            snap_count: self.plan.snap_count,
+            snapshot_size_factor: self.plan.snapshot_size_factor,
+            autopurge_purge_interval_hours: 1,
+            ..member_config()
+        };
+        Storage::new(self.nodes[n].disk.clone(), &config, || 0).in_dirs(self.nodes[n].dirs.clone())
+    }
+
     pub fn options_of_log(&mut self) -> LogOptions {
         LogOptions {
             preallocate: self.plan.preallocate,
@@ -387,10 +289,16 @@ impl World {
         let (disk, dirs) = (self.nodes[n].disk.clone(), self.nodes[n].dirs.clone());
         self.nodes[n].incarnation += 1;
         self.nodes[n].boots += 1;
-        let started = load(&disk, &dirs)
-            .and_then(|loaded| store::settle_epochs(&disk, &dirs, loaded.last).map(|epochs| (loaded, epochs)))
-            .and_then(|(loaded, epochs)| self.read_membership(n).map(|membership| (loaded, epochs, membership)));
-        let (loaded, epochs, membership) = match started {
+        let storage = self.storage(n);
+        let start = || {
+            storage.open(|_| Ok(()))?;
+            let mut loaded = storage.load()?;
+            let membership = self.read_membership(n)?;
+            let unsaved = storage.finish_start(&mut loaded)?.unsaved;
+            let loaded = inspect(&disk, &dirs, loaded)?;
+            Ok((storage.epochs(loaded.last)?, loaded, membership, unsaved))
+        };
+        let (epochs, loaded, membership, unsaved) = match start() {
             Ok(started) => started,
             Err(error) => {
                 if disk.is_dead() {
@@ -409,7 +317,7 @@ impl World {
         };
         self.check_start(n, &loaded, epochs);
         self.note(n, "boot", loaded.last.0, epochs.current);
-        let log = LogWriter::new(&disk, &dirs, self.options_of_log());
+        let log = storage.open_log(self.options_of_log(), self.random.random(), unsaved);
         let engine = self.fresh_engine(n, &loaded.tree);
         let mut history = History::new(loaded.last, self.plan.recent_max);
         history.awaited_max = self.plan.awaited_max;
@@ -418,6 +326,7 @@ impl World {
         let mut process = Box::new(Process {
             tree: loaded.tree,
             engine,
+            storage,
             log,
             election,
             role: Role::StandingDown(history),
@@ -451,7 +360,6 @@ impl World {
             syncs: VecDeque::new(),
             resuming: VecDeque::new(),
             job: None,
-            wants_roll: false,
             wants_copy: false,
             leader: n,
             learn_again: None,
@@ -504,33 +412,20 @@ impl World {
         p.resuming.clear();
         p.unapplied.retain(|write| write.sync.is_none());
         p.unapplied.iter_mut().for_each(|write| write.asker = None);
-        if let Some((zxid, bytes)) = p.copy.take()
-            && mutant::is(Mutant::PartialCopyKept)
-        {
-            self.keep_part(n, p, zxid, &bytes);
-        }
         p.role = Role::StandingDown(history);
-    }
-
-    /// The bug of ZOOKEEPER-3642.
-    fn keep_part(&mut self, n: usize, p: &mut Process, zxid: Zxid, bytes: &[u8]) {
-        let mut replay = Replay::new(empty_tree());
-        let _ = store::read_stream(bytes, zxid, &mut replay);
-        let at = p.tree.zxid();
-        p.tree = replay.tree;
-        p.tree.set_zxid(at);
-        p.engine = self.fresh_engine(n, &p.tree);
     }
 
     /// Once the log has written everything, what is in it counts, and an election begins.
     pub fn try_to_look(&mut self, n: usize, p: &mut Process) -> Result<(), Death> {
-        let Role::StandingDown(history) = &mut p.role else { return Ok(()) };
-        if mutant::is(Mutant::StaleLogWriter) {
-            // The log thread goes on in the next role with what it has; memory believes that it is written.
-            history.synced(history.last());
-        } else if p.log_busy || !p.to_log.is_empty() {
+        if !matches!(p.role, Role::StandingDown(_)) || p.log_busy {
             return Ok(());
         }
+        if let Some((zxid, bytes)) = p.copy.take() {
+            self.install_snapshot(n, p, zxid, &bytes, None)?;
+        }
+        let flushed = p.log.flush(&std::mem::take(&mut p.to_log), |group| self.nodes[n].durable = group.last);
+        self.kept(n, flushed)?;
+        let Role::StandingDown(history) = &mut p.role else { unreachable!("checked above") };
         let committed = history.applied();
         if history.logged() < history.last() {
             history.synced(self.nodes[n].durable.min(history.last()));
@@ -540,7 +435,7 @@ impl World {
         self.apply(n, p, Zxid(i64::MAX));
         p.engine = self.fresh_engine(n, &p.tree);
         let disk = self.nodes[n].disk.clone();
-        let settled = store::settle_epochs(&disk, &self.nodes[n].dirs.clone(), last);
+        let settled = p.storage.epochs(last);
         match settled {
             Ok(epochs) => p.epochs = epochs,
             Err(StoreError::Epoch { why, .. }) => {
@@ -551,10 +446,10 @@ impl World {
         }
         // D9: the vote speaks of what is on disk; the start of an epoch is nobody's transaction.
         let durable = self.nodes[n].durable;
-        if last.counter() != 0 && last > durable && !mutant::is(Mutant::StaleLogWriter) {
+        if last.counter() != 0 && last > durable {
             self.check.fail(format!("D9: server {} votes with {last}, and its disk ends at {durable}", n + 1));
         }
-        if self.chance(0.1) && p.job.is_none() && !mutant::is(Mutant::StaleLogWriter) {
+        if self.chance(0.1) && p.job.is_none() {
             self.compare_with_disk(n, p, last);
         }
         let Role::StandingDown(history) = std::mem::replace(&mut p.role, Role::Looking(History::new(Zxid::ZERO, 0)))
@@ -600,10 +495,7 @@ impl World {
 
     /// Writes an epoch; what comes behind waits for it.
     pub fn write_epoch(&mut self, n: usize, p: &mut Process, which: EpochFile, epoch: i64) -> Result<(), Death> {
-        let (disk, dirs) = (self.nodes[n].disk.clone(), self.nodes[n].dirs.clone());
-        if store::write_epoch(&disk, &dirs, which, epoch).is_err() {
-            return Err(if disk.is_dead() { Death::Power } else { Death::Exit });
-        }
+        self.kept(n, p.storage.write_epoch(which, epoch))?;
         let node = &mut self.nodes[n];
         let before = match which {
             EpochFile::Accepted => std::mem::replace(&mut node.accepted, epoch),
@@ -644,9 +536,12 @@ impl World {
     /// The log thread writes and syncs its group; that it did so is told later.
     pub fn write_log(&mut self, n: usize, p: &mut Process) -> Result<(), Death> {
         let batch = std::mem::take(&mut p.batch);
-        let last = batch.last().map(|(zxid, _)| *zxid);
-        batch.iter().for_each(|(zxid, record)| p.log.append(*zxid, record));
-        let written = if std::mem::take(&mut p.wants_roll) { p.log.roll() } else { p.log.commit() };
+        let mut last = None;
+        let written = p.log.write(&batch, |group| last = Some(group.last));
+        let written = written.and_then(|()| p.log.roll_for_snapshot(|| p.serving));
+        if written.as_ref().is_ok_and(|is_due| *is_due) {
+            self.begin_snapshot(n, p);
+        }
         if let Err(error) = written {
             self.note(n, "log fails", 0, 0);
             if self.verbose {

@@ -13,6 +13,7 @@ use crate::reactor::{
 };
 use crate::state::engine::{Prepared, Request, Standing};
 use crate::state::tree::{Change, Outcome};
+use crate::storage::LogEntry;
 use crate::telemetry::metrics::Provider;
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::acl::Id;
@@ -100,7 +101,7 @@ impl World {
         let mut out = Vec::new();
         leader.propose(zxid, record.clone(), reconfiguration, now, &mut out);
         p.outputs.extend(out);
-        p.to_log.push((zxid, record.clone()));
+        p.to_log.push(LogEntry { zxid, record: record.clone(), since_us: 0 });
         p.unapplied.push_back(Write { zxid, record, op, xid, session, asker, sync: None });
         Ok(())
     }

@@ -9,6 +9,7 @@ use crate::server::known::Known;
 use crate::server::measures::Measures;
 use crate::server::member::Role;
 use crate::server::pipeline::Pipeline;
+use crate::storage::LoadTimes;
 use crate::telemetry::admin::process::{Process, open_fds};
 use crate::telemetry::admin::prometheus;
 use crate::telemetry::metrics::{self, Provider, Readings};
@@ -22,17 +23,6 @@ use tokio::sync::oneshot;
 /// How long reactors are waited for. One that writes a lone record itself hears nobody while the disk stalls, and that is when
 /// operators look.
 const PATIENCE: Duration = Duration::from_secs(1);
-
-/// Loading of the data at the start.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct LoadTimes {
-    /// Reading the snapshot, ms.
-    pub snapshot_ms: i64,
-    /// Replaying the logs, ms, and the transactions replayed; nothing if there were no files.
-    pub replay: Option<(i64, i64)>,
-    /// Transactions after which the tree's digest was not the one in the log.
-    pub digest_mismatches: i64,
-}
 
 /// Whoever gathers readings.
 pub struct Monitor {

@@ -4,9 +4,10 @@ use crate::config::Config;
 use crate::os::clock::Clock;
 use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
 use crate::server::ServerError;
+use crate::server::disk::autopurge::forget_superseded;
 use crate::server::pipeline::Pipeline;
 use crate::state::tree::Tree;
-use crate::store::{self, Dirs, Disk, RealDisk};
+use crate::store::{Dirs, Disk, RealDisk};
 use hashbrown::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -107,17 +108,6 @@ fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
             free_mb = latest.free.map(mb),
             "below the limit again: accepting writes"
         );
-    }
-}
-
-/// For space: what a leader's copy has replaced.
-pub(in crate::server) fn forget_superseded(dirs: &Dirs) {
-    match store::forget_superseded(&RealDisk, dirs) {
-        Ok(files) if files.is_empty() => {}
-        Ok(files) => {
-            tracing::warn!(?files, "disk space is short: removed the files that a SNAP or TRUNC sync had superseded")
-        }
-        Err(error) => tracing::error!(%error, "cannot remove the files that a SNAP or TRUNC sync superseded"),
     }
 }
 

@@ -4,8 +4,9 @@
 use super::autopurge;
 use super::rescue::USE_LOST_FILE;
 use crate::config::Config;
+use crate::os::clock::Clock;
 use crate::server::ServerError;
-use crate::server::clients::budgets;
+use crate::storage::Storage;
 use crate::store::{self, Dirs, Disk, FolderLock, RealDisk, SPACE_TO_RESTART, StoreError, WRITE_SNAPSHOT};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -47,27 +48,27 @@ pub fn start_over(error: &ServerError) {
 /// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
 /// when a start is worth trying.
 pub fn wait_for_space(config: &Config) {
-    let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-    let retain = autopurge::retain_count(config);
+    let storage = super::storage(config, Clock::default());
+    let dirs = storage.dirs();
     let Some(doing) = std::env::var_os(DISK_WAS_FULL) else {
-        if let Some(retain) = retain.filter(|_| autopurge::is_space_short(&dirs)) {
-            autopurge::purge(&dirs, retain);
+        if storage.purges() && storage.is_space_short() {
+            storage.purge();
         }
         return;
     };
-    let margin = margin(&dirs);
+    let margin = margin(dirs);
     // A snapshot that did not fit has given its space back. That alone is too little: a member would ask its leader for a
     // SNAP sync once a second.
     let given_back = if doing == WRITE_SNAPSHOT { RealDisk.free_space(&dirs.snapshots).unwrap_or(0) } else { 0 };
     loop {
-        let advice = if retain.is_some() { "" } else { "; autopurge is off (autopurge.purgeInterval)" };
+        let advice = if storage.purges() { "" } else { "; autopurge is off (autopurge.purgeInterval)" };
         tracing::warn!(wanted_bytes = given_back + margin, "waiting for free space in {dirs}{advice}");
-        let has_purged = make_room(&dirs, retain);
+        let has_purged = make_room(&storage);
         // Whatever a purge has freed is worth using at once.
         let retry_at = Instant::now() + if has_purged { Duration::ZERO } else { RETRY_PAUSE };
         while Instant::now() < retry_at {
             std::thread::sleep(Duration::from_secs(1));
-            if has_space(&dirs, given_back, margin) {
+            if has_space(dirs, given_back, margin) {
                 return tracing::info!("there is enough free space; starting again");
             }
         }
@@ -92,11 +93,12 @@ fn has_space(dirs: &Dirs, given_back: u64, margin: u64) -> bool {
 
 /// Removes the files that no server will read, unless another server has taken the directories. Returns whether autopurge
 /// removed any.
-fn make_room(dirs: &Dirs, retain: Option<usize>) -> bool {
+fn make_room(storage: &Storage<RealDisk>) -> bool {
+    let dirs = storage.dirs();
     let removed = FolderLock::take(dirs).and_then(|_lock| {
         store::remove_unfinished(&RealDisk, dirs)?;
-        budgets::forget_superseded(dirs);
-        Ok(retain.is_some_and(|retain| autopurge::purge(dirs, retain)))
+        autopurge::forget_superseded(dirs);
+        Ok(storage.purge())
     });
     removed.inspect_err(|error| tracing::warn!(%error, "cannot remove obsolete files")).unwrap_or(false)
 }

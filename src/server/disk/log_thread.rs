@@ -1,179 +1,124 @@
-//! The log and its thread: takes what was prepared since the last sync, appends and syncs it as one group, then commits it.
-//! While it syncs, the next group gathers. Also decides when the log is rolled and a snapshot is due. A client that is
-//! alone saves the way to the thread and back: its reactor writes the record itself.
+//! The log thread: writes what was queued since the last fsync, while the next group gathers. A thread that serves
+//! connections may write a single entry itself, which saves two thread switches. Must not decide how entries are
+//! grouped or when a snapshot is due: [`TxnLog`] does.
 
 use super::snapshots::Snapshotter;
-use crate::server::counts::{ms, record_age};
-use crate::server::measures::Measures;
-use crate::server::member::Role;
-use crate::server::pipeline::{Pipeline, ToLog};
-use crate::store::{LogWriter, RealDisk, SnapshotPolicy, StoreError};
+use super::{Host, LogWork};
+use crate::os::clock::Clock;
+use crate::server::locked;
+use crate::server::measures::{Measures, ms, record_age};
+use crate::storage::{Group, LogEntry, TxnLog};
+use crate::store::{RealDisk, StoreError};
 use crate::telemetry::metrics::{self, PROPOSAL_ACK_CREATION_LATENCY as ACK_CREATION, Readings};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// How long the thread waits before it uses the pause for housekeeping.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// A reactor waits for the disk itself only where the last sync was as quick as this: a slow disk must not hold up who
-/// comes meanwhile, and makes the time that is saved small.
-const QUICK: Duration = Duration::from_micros(500);
-/// What is synced and acknowledged at once: a disk that is slow but writes must not look as if it hung.
-const GROUP_BYTES: usize = 4 << 20;
-const GROUP_RECORDS: usize = 10_000;
+/// The longest sleep of the idle thread.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Entries are written inline only if the last fsync was faster than this: a slow disk would delay other connections.
+const INLINE_SYNC_MAX: Duration = Duration::from_micros(500);
 
-/// The log of a server.
+/// The transaction log of a server.
 pub struct Log {
-    pipeline: Arc<Pipeline>,
+    host: Arc<dyn Host>,
     measures: Arc<Measures>,
     snapshotter: Arc<Snapshotter>,
-    quick: Duration,
-    /// Taken by the log thread for each group, and by a reactor only while that thread sleeps.
+    /// Set on a member of an ensemble, which measures the age of the proposals that it acknowledges.
+    member_clock: Option<Clock>,
+    inline_sync_max: Duration,
+    /// Taken by the log thread for each batch, and by another thread only while that one sleeps.
     held: Mutex<Held>,
 }
 
-/// What whoever writes the log holds.
+/// What the thread that writes holds.
 pub struct Held {
-    writer: LogWriter<RealDisk>,
-    policy: SnapshotPolicy,
-    transactions: u64,
-    bytes_before: u64,
-    syncs: u64,
-    /// A reactor could not write: the thread ends with this.
+    log: TxnLog<RealDisk>,
+    /// An inline write failed: the log thread ends with this error.
     failure: Option<StoreError>,
 }
 
 impl Log {
-    /// A log that has a snapshot written after so many transactions or kilobytes; `behind` the last one are some already.
-    pub fn new(
-        pipeline: Arc<Pipeline>,
+    pub(in crate::server) fn new(
+        host: Arc<dyn Host>,
         measures: Arc<Measures>,
         snapshotter: Arc<Snapshotter>,
-        writer: LogWriter<RealDisk>,
-        (snap_count, snap_size_limit_kb): (u64, i64),
-        behind: u64,
+        member_clock: Option<Clock>,
+        unsaved: u64,
     ) -> Self {
-        let policy = SnapshotPolicy::new(snap_count, snap_size_limit_kb, (rand::random(), rand::random()));
-        let held = Held { writer, policy, transactions: behind, bytes_before: 0, syncs: 0, failure: None };
-        Log { pipeline, measures, snapshotter, quick: QUICK, held: Mutex::new(held) }
+        let storage = snapshotter.storage();
+        let log = storage.open_log(storage.log_options(), rand::random(), unsaved);
+        let held = Mutex::new(Held { log, failure: None });
+        Log { host, measures, snapshotter, member_clock, inline_sync_max: INLINE_SYNC_MAX, held }
     }
 
-    /// The log thread. Runs until the pipeline is closed, or the log fails: then nothing of the group was acknowledged,
-    /// and nothing more may be.
+    /// The log thread. Runs until the server is closed or the log fails; then nothing more is acknowledged.
     pub fn run(&self) -> Result<(), StoreError> {
-        while let Some(batch) = self.pipeline.next_batch(PATIENCE) {
-            let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(error) = held.failure.take() {
-                return Err(error);
-            }
-            if !batch.is_empty() {
-                self.write(&mut held, &batch)?;
-                self.snapshot_when_due(&mut held)?;
-            } else if let Some(waiting) = self.pipeline.take_roll() {
-                self.roll(&mut held)?;
-                // Whoever waited has given up, and ends the process.
-                let _ = waiting.send(());
-            }
+        while let Some(work) = self.host.next_log_work(IDLE_TIMEOUT) {
+            self.perform(work)?;
         }
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        match held.failure.take() {
-            Some(error) => Err(error),
-            None => self.roll(&mut held),
-        }
+        self.flush(&mut *self.hold()?, &[])
     }
 
-    /// For a reactor, while the log thread sleeps: the log, if a write of one record is quick.
+    /// The log, for an inline write while the log thread sleeps, if writing one entry is quick.
     pub fn hold_if_quick(&self) -> Option<MutexGuard<'_, Held>> {
-        let held = self.held.try_lock().ok()?;
-        let quick = held.writer.current_bytes() > 0
-            && held.writer.stats().sync_time_last < self.quick
-            && !held.policy.is_due(held.transactions + 1, held.writer.stats().bytes - held.bytes_before);
-        quick.then_some(held)
+        self.held.try_lock().ok().filter(|held| held.log.is_quick(self.inline_sync_max))
     }
 
-    /// For a reactor that holds the log: writes, syncs and commits what was prepared.
-    pub fn write_held(&self, mut held: MutexGuard<'_, Held>, batch: &[ToLog]) {
-        self.pipeline.stall.begins(self.pipeline.clock.now_ms());
-        let written = self.write(&mut held, batch);
-        self.pipeline.stall.ends(self.pipeline.clock.now_ms());
-        if let Err(error) = written {
+    /// The inline write. After a failure it closes the server, which wakes the log thread.
+    pub(in crate::server) fn write_held(&self, mut held: MutexGuard<'_, Held>, entries: &[LogEntry]) {
+        if let Err(error) = held.log.write(entries, |group| self.acknowledge(group)) {
             held.failure = Some(error);
-            // Wakes the log thread, which ends with the failure.
-            self.pipeline.close();
+            self.host.close();
         }
     }
 
-    /// Closes the current log file.
-    fn roll(&self, held: &mut Held) -> Result<(), StoreError> {
-        held.writer.roll()?;
+    fn hold(&self) -> Result<MutexGuard<'_, Held>, StoreError> {
+        let mut held = locked(&self.held);
+        held.failure.take().map_or(Ok(held), Err)
+    }
+
+    fn perform(&self, LogWork { entries, flushed }: LogWork) -> Result<(), StoreError> {
+        let mut held = self.hold()?;
+        if let Some(flushed) = flushed {
+            self.flush(&mut held, &entries)?;
+            // A caller that has stopped waiting asks again or ends the process.
+            let _ = flushed.send(());
+        } else if !entries.is_empty() {
+            held.log.write(&entries, |group| self.acknowledge(group))?;
+            if held.log.roll_for_snapshot(|| self.host.is_synced())? {
+                self.snapshotter.files.log_closed();
+                self.snapshotter.start();
+            }
+        }
+        Ok(())
+    }
+
+    fn flush(&self, held: &mut Held, entries: &[LogEntry]) -> Result<(), StoreError> {
+        held.log.flush(entries, |group| self.acknowledge(group))?;
         self.snapshotter.files.log_closed();
         Ok(())
     }
 
-    fn write(&self, held: &mut Held, mut batch: &[ToLog]) -> Result<(), StoreError> {
-        while !batch.is_empty() {
-            let group;
-            (group, batch) = batch.split_at(group_length(batch));
-            self.write_group(held, group)?;
-        }
-        Ok(())
-    }
-
-    /// One group: on disk first, then acknowledged (DURABLE).
-    fn write_group(&self, held: &mut Held, batch: &[ToLog]) -> Result<(), StoreError> {
-        let (Some((first, ..)), Some((last, ..))) = (batch.first(), batch.last()) else { return Ok(()) };
-        let taken_us = self.pipeline.clock.now_us();
-        batch.iter().for_each(|(zxid, record, _)| held.writer.append(*zxid, record));
-        let appended_us = self.pipeline.clock.now_us();
-        held.writer.commit()?;
-        let flushed_us = self.pipeline.clock.now_us();
-        held.transactions += batch.len() as u64;
-        self.pipeline.logged(*last);
-        let stats = held.writer.stats();
-        self.snapshotter.files.logged((*first, *last), stats.files, held.writer.current_bytes());
-        let synced = (stats.syncs > held.syncs).then_some(stats.sync_time_last);
-        let (member, wall_ms) = (self.pipeline.role() != Role::Alone, self.pipeline.clock.wall_ms());
+    /// Reports a group that is durable.
+    fn acknowledge(&self, group: &Group<'_>) {
+        self.host.logged(group.last);
+        self.snapshotter.files.logged((group.entries[0].zxid, group.last), group.stats.files, group.open_bytes);
+        let wall_ms = self.member_clock.map(|clock| clock.wall_ms());
         self.measures.with(|readings| {
-            count_group(readings, batch, [taken_us, appended_us, flushed_us], synced);
-            if member {
-                batch.iter().for_each(|(_, record, _)| record_age(readings, ACK_CREATION, record, wall_ms));
+            count_group(readings, group.entries, group.times_us, group.sync_time);
+            if let Some(wall_ms) = wall_ms {
+                group.entries.iter().for_each(|entry| record_age(readings, ACK_CREATION, &entry.record, wall_ms));
             }
-            readings.set_own(metrics::LOG_BYTES_TOTAL, "", stats.bytes as f64);
+            readings.set_own(metrics::LOG_BYTES_TOTAL, "", group.stats.bytes as f64);
         });
-        self.measures.set_syncs(&stats);
-        held.syncs = stats.syncs;
-        Ok(())
-    }
-
-    fn snapshot_when_due(&self, held: &mut Held) -> Result<(), StoreError> {
-        let bytes = held.writer.stats().bytes;
-        // While a member has no leader, or gets in step, its tree holds what may never be committed.
-        let is_due = held.policy.is_due(held.transactions, bytes - held.bytes_before);
-        if is_due && !matches!(self.pipeline.role(), Role::Looking | Role::Syncing) {
-            // The roll stands even if the last snapshot is still being written and this one is left out.
-            self.roll(held)?;
-            (held.transactions, held.bytes_before) = (0, bytes);
-            held.policy.taken((rand::random(), rand::random()));
-            self.snapshotter.start();
-        }
-        Ok(())
+        self.measures.set_syncs(&group.stats);
     }
 }
 
-/// How many records of a batch are written together: one at least.
-fn group_length(batch: &[ToLog]) -> usize {
-    let mut bytes = 0;
-    let fits = |(_, record, _): &&ToLog| {
-        let fits = bytes < GROUP_BYTES;
-        bytes += record.len();
-        fits
-    };
-    batch.iter().take(GROUP_RECORDS).take_while(fits).count()
-}
-
-/// What the original's `SyncRequestProcessor` counts: a group was taken, appended and flushed at these times, µs.
+/// The metrics of `SyncRequestProcessor`: a group was taken, appended and flushed at these times, µs.
 fn count_group(
     readings: &mut Readings,
-    group: &[ToLog],
+    group: &[LogEntry],
     [taken_us, appended_us, flushed_us]: [i64; 3],
     synced: Option<Duration>,
 ) {
@@ -182,7 +127,7 @@ fn count_group(
     readings.add(metrics::SYNC_PROCESSOR_REQUEST_QUEUED, count);
     readings.record(metrics::SYNC_PROCESSOR_QUEUE_SIZE, count);
     readings.record(metrics::SYNC_PROCESSOR_BATCH_SIZE, count);
-    for (_, _, since_us) in group {
+    for LogEntry { since_us, .. } in group {
         readings.record(metrics::SYNC_PROCESSOR_QUEUE_TIME_MS, ms(taken_us - since_us));
         readings.record(metrics::SYNC_PROCESSOR_QUEUE_AND_FLUSH_TIME_MS, ms(flushed_us - since_us));
     }
@@ -198,13 +143,15 @@ fn count_group(
 #[cfg(test)]
 pub(in crate::server) mod tests {
     use super::*;
+    use crate::config::Config;
     use crate::os::clock::Clock;
     use crate::policy::throttle::{ConnectionThrottle, ConnectionThrottleSettings};
     use crate::reactor::{Submission, Wanted};
-    use crate::server::disk::snapshots::SnapshotOptions;
+    use crate::server::member::Role;
+    use crate::server::pipeline::Pipeline;
     use crate::state::engine::{ConnectionKey, Engine, Replay, Rules, SessionTable};
     use crate::state::tree::{OwnerRules, Tree};
-    use crate::store::{Compression, Dirs, LogOptions, RecoverOptions, recover};
+    use crate::store::{Dirs, RecoverOptions, recover};
     use crate::telemetry::metrics::{Provider, Summary};
     use crate::wire::proto::Zxid;
     use bytes::Bytes;
@@ -213,11 +160,11 @@ pub(in crate::server) mod tests {
 
     /// A log that nobody runs: the test is its thread.
     pub fn log_in(dirs: &Dirs) -> Log {
-        log_behind(dirs, 0)
+        log_behind(dirs, 0).0
     }
 
     /// The same, with so many transactions that no snapshot has.
-    fn log_behind(dirs: &Dirs, behind: u64) -> Log {
+    fn log_behind(dirs: &Dirs, behind: u64) -> (Log, Arc<Pipeline>) {
         let tree = Tree::new(OWNERS, true);
         let rules = Rules {
             policy: Arc::default(),
@@ -232,18 +179,21 @@ pub(in crate::server) mod tests {
         let throttle = ConnectionThrottle::new(ConnectionThrottleSettings::default(), 0);
         let pipeline = Arc::new(Pipeline::new(tree, engine, 1, 1 << 20, throttle, Clock::default(), None, 0));
         let measures = Arc::new(Measures::new(Provider::Default));
-        let options =
-            SnapshotOptions { compression: Compression::None, digest: true, last_zxid: true, purge_retain: None };
-        let snapshotter = Snapshotter::new(pipeline.clone(), dirs.clone(), options, measures.clone());
-        let writer = LogWriter::new(&RealDisk, dirs, LogOptions::default());
-        Log { quick: Duration::MAX, ..Log::new(pipeline, measures, snapshotter, writer, (100_000, -1), behind) }
+        let storage = crate::server::disk::storage(&Config::default(), pipeline.clock).in_dirs(dirs.clone());
+        let snapshotter = Snapshotter::new(pipeline.clone(), storage, measures.clone());
+        let log = Log::new(pipeline.clone(), measures, snapshotter, None, behind);
+        (Log { inline_sync_max: Duration::MAX, ..log }, pipeline)
     }
 
-    fn open_sessions(log: &Log, count: u64) {
+    fn open_sessions(log: &Log, pipeline: &Pipeline, count: u64) {
         let connection = |number| ConnectionKey { reactor: 0, number };
         let what = || Wanted::NewSession { timeout_ms: 5000 };
         let open = |number| Submission { connection: connection(number), what: what() };
-        log.pipeline.submit(&mut (0..count).map(open).collect(), Some(log));
+        pipeline.submit(&mut (0..count).map(open).collect(), Some(log));
+    }
+
+    fn work_once(log: &Log) {
+        log.perform(log.host.next_log_work(Duration::ZERO).unwrap()).unwrap();
     }
 
     fn sessions_on_disk(dirs: &Dirs) -> usize {
@@ -258,30 +208,26 @@ pub(in crate::server) mod tests {
         let folder = tempfile::tempdir().unwrap();
         let dirs = Dirs::new(folder.path(), None);
         dirs.open(&RealDisk, true).unwrap();
-        let log = log_in(&dirs);
-        let turn_of_the_thread = || {
-            let batch = log.pipeline.next_batch(Duration::ZERO).unwrap();
-            log.write(&mut log.held.lock().unwrap(), &batch).unwrap();
-        };
-        open_sessions(&log, 1);
-        assert_eq!(log.pipeline.outstanding(), 1, "a file is begun by the log thread");
-        turn_of_the_thread();
-        assert_eq!(log.pipeline.outstanding(), 0);
+        let (log, pipeline) = log_behind(&dirs, 0);
+        open_sessions(&log, &pipeline, 1);
+        assert_eq!(pipeline.outstanding(), 1, "a file is begun by the log thread");
+        work_once(&log);
+        assert_eq!(pipeline.outstanding(), 0);
 
-        open_sessions(&log, 1);
-        assert_eq!(log.pipeline.outstanding(), 1, "the log thread is awake, and will look for more itself");
-        turn_of_the_thread();
+        open_sessions(&log, &pipeline, 1);
+        assert_eq!(pipeline.outstanding(), 1, "the log thread is awake, and will look for more itself");
+        work_once(&log);
 
-        log.pipeline.lock().log_sleeps = true;
-        open_sessions(&log, 1);
-        assert_eq!((log.pipeline.outstanding(), sessions_on_disk(&dirs)), (0, 3));
-        assert!(log.pipeline.lock().log_sleeps, "whoever comes next still has to wake it");
+        pipeline.lock().log_sleeps = true;
+        open_sessions(&log, &pipeline, 1);
+        assert_eq!((pipeline.outstanding(), sessions_on_disk(&dirs)), (0, 3));
+        assert!(pipeline.lock().log_sleeps, "whoever comes next still has to wake it");
 
-        open_sessions(&log, 2);
-        assert_eq!((log.pipeline.outstanding(), sessions_on_disk(&dirs)), (2, 3), "a group is for the log thread");
-        assert!(!log.pipeline.lock().log_sleeps);
-        turn_of_the_thread();
-        assert_eq!((log.pipeline.outstanding(), sessions_on_disk(&dirs)), (0, 5));
+        open_sessions(&log, &pipeline, 2);
+        assert_eq!((pipeline.outstanding(), sessions_on_disk(&dirs)), (2, 3), "a group is for the log thread");
+        assert!(!pipeline.lock().log_sleeps);
+        work_once(&log);
+        assert_eq!((pipeline.outstanding(), sessions_on_disk(&dirs)), (0, 5));
     }
 
     /// Records may come while somebody else holds the log: it is written out only when they are, too.
@@ -290,104 +236,66 @@ pub(in crate::server) mod tests {
         let folder = tempfile::tempdir().unwrap();
         let dirs = Dirs::new(folder.path(), None);
         dirs.open(&RealDisk, true).unwrap();
-        let log = log_in(&dirs);
-        open_sessions(&log, 2);
-        assert!(!log.pipeline.flush_log(Duration::ZERO), "nobody runs the log");
-        assert!(log.pipeline.take_roll().is_none());
-        let batch = log.pipeline.next_batch(Duration::ZERO).unwrap();
-        log.write(&mut log.held.lock().unwrap(), &batch).unwrap();
-        assert!(log.pipeline.take_roll().is_some());
+        let (log, pipeline) = log_behind(&dirs, 0);
+        open_sessions(&log, &pipeline, 2);
+        assert!(!pipeline.flush_log(Duration::ZERO), "nobody runs the log");
+        let work = log.host.next_log_work(Duration::ZERO).unwrap();
+        assert!(work.flushed.is_some());
+        log.perform(work).unwrap();
+        assert_eq!(sessions_on_disk(&dirs), 2);
     }
 
     #[test]
     fn durable_a_reactor_that_cannot_write_acknowledges_nothing_and_ends_the_log() {
         let folder = tempfile::tempdir().unwrap();
-        let log = log_in(&Dirs::new(&folder.path().join("missing"), None));
-        open_sessions(&log, 1);
-        let batch = log.pipeline.next_batch(Duration::ZERO).unwrap();
+        let (log, pipeline) = log_behind(&Dirs::new(&folder.path().join("missing"), None), 0);
+        open_sessions(&log, &pipeline, 1);
+        let batch = log.host.next_log_work(Duration::ZERO).unwrap().entries;
         log.write_held(log.held.lock().unwrap(), &batch);
-        assert_eq!(log.pipeline.outstanding(), 1);
+        assert_eq!(pipeline.outstanding(), 1);
         assert!(matches!(log.run(), Err(StoreError::Io { .. })), "the thread ends with what the reactor met");
-        open_sessions(&log, 1);
-        assert_eq!(log.pipeline.outstanding(), 1, "nothing is taken any more");
+        open_sessions(&log, &pipeline, 1);
+        assert_eq!(pipeline.outstanding(), 1, "nothing is taken any more");
     }
 
     /// A leader that goes on proposing would keep its log busy for as long as others write.
     #[test]
     fn a_server_that_is_stopped_hears_its_leader_no_more() {
         let folder = tempfile::tempdir().unwrap();
-        let log = log_in(&Dirs::new(folder.path(), None));
+        let (log, pipeline) = log_behind(&Dirs::new(folder.path(), None), 0);
         let hears = || {
             let packet = crate::consensus::zab::Packet::bare(crate::consensus::zab::kind::PING, Zxid(0));
-            log.pipeline.receive::<crate::consensus::zab::Violation>(packet, || Ok(None), &log).is_ok()
+            pipeline.receive::<crate::consensus::zab::Violation>(packet, || Ok(None), &log).is_ok()
         };
         assert!(hears());
-        log.pipeline.close();
+        pipeline.close();
         assert!(!hears());
     }
 
     #[test]
     fn a_snapshot_is_due_for_what_was_replayed_too_once_a_member_is_in_step() {
-        let (epoch, later) = (Zxid(4 << 32), Zxid((4 << 32) + 1));
-        for (behind, role, zxid, expected) in [
-            (0, Role::Alone, later, 0),
-            (100_000, Role::Alone, later, 1),
-            (100_000, Role::Syncing, later, 0),
-            (100_000, Role::Leading, later, 1),
-            (100_000, Role::Leading, epoch, 1),
-        ] {
+        for (behind, role, expected) in
+            [(0, Role::Alone, 0), (100_000, Role::Alone, 1), (100_000, Role::Syncing, 0), (100_000, Role::Leading, 1)]
+        {
             let folder = tempfile::tempdir().unwrap();
             let dirs = Dirs::new(folder.path(), None);
             dirs.open(&RealDisk, true).unwrap();
-            let log = log_behind(&dirs, behind);
-            open_sessions(&log, 1);
-            let batch = log.pipeline.next_batch(Duration::ZERO).unwrap();
-            let mut held = log.held.lock().unwrap();
-            log.write(&mut held, &batch).unwrap();
-            log.pipeline.lock().member.role = role;
-            log.pipeline.gate.write(|tree| tree.set_zxid(zxid));
-            log.snapshot_when_due(&mut held).unwrap();
+            let (log, pipeline) = log_behind(&dirs, behind);
+            open_sessions(&log, &pipeline, 1);
+            let work = log.host.next_log_work(Duration::ZERO).unwrap();
+            pipeline.lock().member.role = role;
+            log.perform(work).unwrap();
             drop(log.snapshotter.lock());
             let snapshots = dirs.list_snapshots(&RealDisk).unwrap();
-            assert_eq!(snapshots.len(), expected, "{behind} {role:?} {zxid}");
-            assert!(
-                snapshots.iter().all(|snapshot| snapshot.zxid != epoch),
-                "its name would say that a copy was installed"
-            );
+            assert_eq!(snapshots.len(), expected, "{behind} {role:?}");
         }
-    }
-
-    /// A leader's copy holds parts of what is yet to come: it must not say that the tree was whole.
-    #[test]
-    fn a_copy_names_no_digest_that_would_accuse_what_follows() {
-        let folder = tempfile::tempdir().unwrap();
-        let dirs = Dirs::new(folder.path(), None);
-        dirs.open(&RealDisk, true).unwrap();
-        let log = log_in(&dirs);
-        let digest = || {
-            let mut replay = Replay::new(Tree::new(OWNERS, true));
-            let options = RecoverOptions { trust_empty: true, ..RecoverOptions::default() };
-            recover(&RealDisk, &dirs, &options, &mut replay).unwrap().snapshot.unwrap().1.digest
-        };
-        log.snapshotter.take_copy().unwrap();
-        assert!(digest().is_none());
-        log.snapshotter.take().unwrap();
-        assert!(digest().is_some());
-    }
-
-    #[test]
-    fn a_large_batch_is_acknowledged_in_groups() {
-        let batch = |count: usize, bytes: usize| vec![(Zxid(1), Bytes::from(vec![0; bytes]), 0); count];
-        assert_eq!(group_length(&batch(3, 100)), 3);
-        assert_eq!(group_length(&batch(20_000, 1)), GROUP_RECORDS);
-        assert_eq!(group_length(&batch(10, GROUP_BYTES)), 1);
-        assert_eq!(group_length(&batch(10, GROUP_BYTES / 2)), 2);
     }
 
     #[test]
     fn a_group_is_counted_record_by_record() {
         let mut readings = Readings::new(Provider::Prometheus);
-        let group = [1_000, 2_000, 9_000].map(|since_us| (Zxid(since_us), Bytes::new(), since_us));
+        let group =
+            [1_000, 2_000, 9_000].map(|since_us| LogEntry { zxid: Zxid(since_us), record: Bytes::new(), since_us });
         count_group(&mut readings, &group, [10_000, 11_000, 20_000], Some(Duration::from_millis(7)));
         let summed = |wanted: Summary| {
             let (_, _, values) = readings.summaries().find(|(summary, ..)| *summary == wanted).unwrap();

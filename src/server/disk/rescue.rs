@@ -3,14 +3,13 @@
 //! A lost snapshot or closed log is repaired by a new snapshot. A lost data directory or open log stops the server,
 //! which saves its state from memory to the configured directories and starts again from there.
 
+use super::Host;
 use super::snapshots::Snapshotter;
 use crate::config::Config;
 use crate::consensus::membership::startup::STATE_FILES;
-use crate::server::member::{Machine, Role};
-use crate::server::pipeline::{Pipeline, Wakes};
 use crate::server::{ServerError, locked, thread};
+use crate::storage::Snapshot;
 use crate::store::{self, Dirs, Disk, EpochFile, FolderLock, Loss, RealDisk, StoreError, folder_of};
-use crate::wire::proto::Zxid;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -36,7 +35,7 @@ const EPOCH_FILES: [EpochFile; 2] = [EpochFile::Accepted, EpochFile::Current];
 
 /// Watches the data files of one server.
 pub(in crate::server) struct Rescue {
-    pipeline: Arc<Pipeline>,
+    host: Arc<dyn Host>,
     snapshotter: Arc<Snapshotter>,
     dirs: Dirs,
     /// Set on a member of an ensemble.
@@ -52,17 +51,17 @@ impl Rescue {
     /// The data must be loaded, and no log may be open yet.
     pub(in crate::server) fn new(
         config: &Config,
-        dirs: &Dirs,
-        pipeline: Arc<Pipeline>,
+        host: Arc<dyn Host>,
         snapshotter: Arc<Snapshotter>,
     ) -> Result<Arc<Rescue>, ServerError> {
+        let dirs = snapshotter.storage().dirs().clone();
         dirs.sync_parents();
         snapshotter.files.expect_directories()?;
         snapshotter.expect_files()?;
         Ok(Arc::new(Rescue {
-            pipeline,
+            host,
             snapshotter,
-            dirs: dirs.clone(),
+            dirs,
             my_id: config.more.my_id.filter(|_| config.is_quorum()),
             epochs: Mutex::default(),
             membership: Mutex::default(),
@@ -79,18 +78,18 @@ impl Rescue {
     /// Stops the server at the operator's request.
     pub(in crate::server) fn request_stop(&self) {
         self.stop_requested.store(true, Ordering::Relaxed);
-        self.pipeline.close();
+        self.host.close();
     }
 
     fn watch(&self) {
         let mut repaired: Option<Instant> = None;
-        while !self.pipeline.is_closed() {
+        while !self.host.is_closed() {
             let may_repair = repaired.is_none_or(|at| at.elapsed() >= REPAIR_INTERVAL)
                 && !self.snapshotter.is_busy()
-                && !matches!(self.pipeline.role(), Role::Looking | Role::Syncing);
+                && self.host.is_synced();
             match self.check() {
                 // `Server::wait` does the rest once the log thread has ended.
-                Some(Loss::Active(_)) => return self.pipeline.close(),
+                Some(Loss::Active(_)) => return self.host.close(),
                 Some(Loss::Closed(path)) if may_repair => {
                     tracing::warn!(
                         path = %path.display(),
@@ -134,8 +133,8 @@ impl Rescue {
             "a data directory or file was removed, renamed or replaced under the running server; disconnecting clients \
              and saving the state from memory"
         );
-        self.pipeline.close();
-        self.apply_logged();
+        self.host.close();
+        self.host.apply_logged();
         let _no_other_snapshot = self.snapshotter.lock();
         drop(lock);
         let outcome = match self.save_with_retries() {
@@ -148,18 +147,6 @@ impl Rescue {
             Err(why) => format!("The state is NOT saved ({why}); restore a backup before you start the server again"),
         };
         Err(StoreError::Folder { path, why: format!("removed, renamed or replaced while the server ran. {outcome}") })
-    }
-
-    /// Disconnects clients and peers, and applies every logged transaction, as a restart would: a follower has
-    /// acknowledged them to its leader.
-    fn apply_logged(&self) {
-        self.pipeline.part_from_all();
-        let mut state = self.pipeline.lock();
-        if let Machine::Resting(history) = &mut state.member.machine {
-            history.advance(Zxid(i64::MAX), |_, _| {});
-            let applied = history.applied();
-            self.pipeline.apply(&mut state, applied, &mut Wakes::default());
-        }
     }
 
     fn save_with_retries(&self) -> Result<PathBuf, String> {
@@ -228,8 +215,9 @@ impl Rescue {
     fn stage(&self, staging: &Dirs) -> Result<PathBuf, StoreError> {
         let _ = fs::remove_dir_all(&staging.snapshots);
         staging.open(&RealDisk, true)?;
-        let is_partial = self.pipeline.lock().member.is_partial;
-        let (zxid, snapshot) = self.snapshotter.save_to(staging, is_partial)?;
+        let is_partial = self.host.is_partial();
+        let storage = self.snapshotter.storage().in_dirs(staging.clone());
+        let Snapshot { zxid, path: snapshot, .. } = storage.write_snapshot(self.host.tree(), is_partial)?;
         if is_partial {
             store::begin_copy(&RealDisk, staging, zxid)?;
         }

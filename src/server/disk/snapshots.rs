@@ -1,50 +1,28 @@
-//! Writes fuzzy snapshots: visits a few hundred nodes at a time while transactions go on, encodes them under shared access,
-//! and writes outside.
+//! The snapshot thread, and the lock that lets only one snapshot, purge, TRUNC sync or SNAP sync change files at a time.
+//! Must not decide what is written: [`crate::storage`] does.
 
-use super::autopurge;
+use super::Host;
 use crate::server::measures::Measures;
-use crate::server::pipeline::Pipeline;
-use crate::state::tree::{SnapshotWalk, Tree};
-use crate::store::{
-    self, Compression, Dirs, LiveFiles, Loss, RealDisk, STREAM_END, SnapshotWriter, StoreError, encode_node,
-    encode_tables,
-};
+use crate::state::tree::Tree;
+use crate::storage::{NODES_PER_STEP, Snapshot, SnapshotStream, Storage};
+use crate::store::{LiveFiles, Loss, RealDisk, StoreError};
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
-use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
 
-/// Nodes encoded in one visit of the tree: some ten microseconds, also where the scheduler then takes the core away.
-const CHUNK: usize = 32;
-/// Clients come first: where cores are short, the thread that writes a snapshot gives way by so much.
+/// The nice value of a thread that writes a snapshot: clients come first when cores are short.
 const NICENESS: i32 = 10;
-
-/// What the operator decides about snapshots.
-#[derive(Debug, Clone)]
-pub struct SnapshotOptions {
-    /// `snapshot.compression.method`.
-    pub compression: Compression,
-    /// `digest.enabled`.
-    pub digest: bool,
-    /// `serializeLastProcessedZxid.enabled`.
-    pub last_zxid: bool,
-    /// `autopurge.snapRetainCount`, if autopurge is on.
-    pub purge_retain: Option<usize>,
-}
 
 /// Writes one snapshot at a time.
 pub struct Snapshotter {
-    pipeline: Arc<Pipeline>,
-    dirs: Dirs,
-    options: SnapshotOptions,
+    host: Arc<dyn Host>,
+    storage: Storage<RealDisk>,
     running: AtomicBool,
     measures: Arc<Measures>,
     /// The files that a restart would read.
-    pub(in crate::server) files: LiveFiles,
+    pub(super) files: LiveFiles,
     written: AtomicU64,
     /// Files were lost during a TRUNC or SNAP sync, which may have left the tree empty.
     sync_interrupted: AtomicBool,
@@ -60,12 +38,12 @@ impl Drop for SnapshotLock<'_> {
 }
 
 /// Held during a TRUNC or SNAP sync, which replaces the tree and removes files.
-pub struct Turn<'a> {
+pub struct SyncLock<'a> {
     snapshotter: &'a Snapshotter,
     _lock: SnapshotLock<'a>,
 }
 
-impl Drop for Turn<'_> {
+impl Drop for SyncLock<'_> {
     fn drop(&mut self) {
         let snapshotter = self.snapshotter;
         let expected = snapshotter.expect_files();
@@ -78,13 +56,15 @@ impl Drop for Turn<'_> {
 }
 
 impl Snapshotter {
-    /// For the tree of this pipeline.
-    pub fn new(pipeline: Arc<Pipeline>, dirs: Dirs, options: SnapshotOptions, measures: Arc<Measures>) -> Arc<Self> {
+    pub(in crate::server) fn new(
+        host: Arc<dyn Host>,
+        storage: Storage<RealDisk>,
+        measures: Arc<Measures>,
+    ) -> Arc<Self> {
         Arc::new(Snapshotter {
-            files: LiveFiles::new(dirs.clone()),
-            pipeline,
-            dirs,
-            options,
+            files: LiveFiles::new(storage.dirs().clone()),
+            host,
+            storage,
             running: AtomicBool::new(false),
             measures,
             written: AtomicU64::new(0),
@@ -92,23 +72,27 @@ impl Snapshotter {
         })
     }
 
-    /// Expects the files that are on disk now to stay. The tree must be at the end of the log.
-    pub(in crate::server) fn expect_files(&self) -> Result<(), StoreError> {
-        self.files.expect_files(self.pipeline.gate.read(Tree::zxid))
+    pub(in crate::server) fn storage(&self) -> &Storage<RealDisk> {
+        &self.storage
     }
 
-    /// Closes the pipeline if a data directory or the open log is lost, and says so. `Server::wait` then saves the state.
+    /// Expects the files that are on disk now to stay. The tree must be at the end of the log.
+    pub(in crate::server) fn expect_files(&self) -> Result<(), StoreError> {
+        self.files.expect_files(self.host.tree().read(Tree::zxid))
+    }
+
+    /// Closes the server if a data directory or the open log is lost, and says so. `Server::wait` then saves the state.
     pub(in crate::server) fn close_if_files_lost(&self) -> bool {
         let is_lost = matches!(self.files.check(), Some(Loss::Active(_)));
         if is_lost {
-            self.pipeline.close();
+            self.host.close();
         }
         is_lost
     }
 
     /// Whether the tree is a state worth saving.
     pub(in crate::server) fn has_whole_tree(&self) -> bool {
-        !self.sync_interrupted.load(Ordering::Relaxed) && self.pipeline.gate.read(Tree::zxid) >= Zxid::ZERO
+        !self.sync_interrupted.load(Ordering::Relaxed) && self.host.tree().read(Tree::zxid) >= Zxid::ZERO
     }
 
     /// Whether the snapshot lock is taken.
@@ -143,28 +127,23 @@ impl Snapshotter {
         }
     }
 
-    /// Writes a snapshot once no other is being written; where it stands.
-    pub fn take_in_turn(&self) -> Result<(Zxid, PathBuf), StoreError> {
+    /// Writes a snapshot on this thread, once no other is being written.
+    pub(in crate::server) fn take_in_turn(&self) -> Result<Snapshot, StoreError> {
         let _ = rustix::process::nice(NICENESS);
         let _lock = self.lock();
-        let zxid = self.take()?;
-        Ok((zxid, self.dirs.snapshot_path(zxid, self.options.compression)))
+        self.take()
     }
 
-    /// Puts another tree in the place of all data, durably; nothing has changed when that fails. Only for a server that
-    /// is alone.
-    pub fn restore(&self, tree: Tree) -> Result<Zxid, StoreError> {
-        let _lock = self.lock();
-        self.pipeline.restore(tree, || {
-            self.write(false, |zxid, _| zxid).map(drop).inspect_err(|error| {
-                let zxid = self.pipeline.gate.read(Tree::zxid);
-                let newest = self.dirs.list_snapshots(&RealDisk).ok().and_then(|all| all.into_iter().next());
-                // It has its name already: the next start would begin with it, and forget what is written from here on.
-                if newest.is_none_or(|newest| newest.zxid >= zxid) {
-                    tracing::error!(%error, "the restore failed after its snapshot was renamed; exiting so that a restart loads what is on disk");
-                    std::process::exit(1);
-                }
-            })
+    /// Writes the tree that a restore has put in place; the caller holds the lock. After an error the files are unchanged.
+    pub fn write_restored(&self) -> Result<(), StoreError> {
+        self.take().map(drop).inspect_err(|error| {
+            let zxid = self.host.tree().read(Tree::zxid);
+            let newest = self.storage.dirs().list_snapshots(&RealDisk).ok().and_then(|all| all.into_iter().next());
+            // The next start would load it, and ignore what is written from here on.
+            if newest.is_none_or(|newest| newest.zxid >= zxid) {
+                tracing::error!(%error, "the restore failed after its snapshot was renamed; exiting so that a restart loads what is on disk");
+                std::process::exit(1);
+            }
         })
     }
 
@@ -176,118 +155,32 @@ impl Snapshotter {
         SnapshotLock(&self.running)
     }
 
-    /// Takes the snapshot lock for a TRUNC or SNAP sync. The log must be closed.
-    pub fn turn(&self) -> Turn<'_> {
+    /// Takes the snapshot lock for a TRUNC or SNAP sync. The log must be closed. Hold it until the new tree is in place.
+    pub fn lock_for_sync(&self) -> SyncLock<'_> {
         let lock = self.lock();
         self.files.forget_files();
-        Turn { snapshotter: self, _lock: lock }
+        SyncLock { snapshotter: self, _lock: lock }
     }
 
-    /// Sends everything to another member: a snapshot without its frame, fuzzy like one; what happens meanwhile follows.
+    /// Sends a fuzzy snapshot to a learner.
     pub fn stream(&self, out: &mut impl io::Write) -> io::Result<()> {
-        let gate = &self.pipeline.gate;
-        let (sessions, mut walk) = gate.read(|tree| {
-            let sessions: Vec<(i64, i32)> = tree.sessions().iter().map(|(id, timeout)| (*id, *timeout)).collect();
-            (sessions, SnapshotWalk::begin(tree))
-        });
-        let mut encoded = Vec::new();
-        encode_tables(&mut encoded, &sessions, walk.acls().iter().map(|(key, list)| (*key, &**list)));
-        let mut more = true;
+        let (mut stream, mut part, mut more) = (SnapshotStream::default(), Vec::new(), true);
         while more {
-            more = gate.read(|tree| {
-                walk.chunk(tree, CHUNK, |path, node, acl_key| {
-                    encode_node(&mut encoded, path, node.data(), acl_key, &node.stat);
-                })
-            });
-            out.write_all(&encoded)?;
-            encoded.clear();
+            part.clear();
+            more = stream.step(self.host.tree(), NODES_PER_STEP, &mut part);
+            out.write_all(&part)?;
         }
-        out.write_all(&STREAM_END)
+        Ok(())
     }
 
-    /// Writes a snapshot now. The start of an epoch is nobody's transaction: a snapshot of that name says that a copy was installed, and
-    /// that the logs before it lead nowhere (`store::between`).
-    pub fn take(&self) -> Result<Zxid, StoreError> {
-        let zxid = self.write(false, last_transaction)?;
-        match store::forget_outdated(&RealDisk, &self.dirs) {
-            Ok(files) if files.is_empty() => {}
-            Ok(files) => tracing::info!(?files, "removed outdated files that a SNAP or TRUNC sync had superseded"),
-            Err(error) => tracing::warn!(%error, "cannot remove the files that a SNAP or TRUNC sync superseded"),
-        }
-        Ok(zxid)
-    }
-
-    /// Writes a copy that another member has sent. It holds parts of transactions that are yet to come, and nobody knows up to which:
-    /// a digest in it would accuse the next ones, when they are read from the log.
-    pub fn take_copy(&self) -> Result<Zxid, StoreError> {
-        self.write(true, |zxid, _| zxid)
-    }
-
-    /// Writes a snapshot to other directories. The caller holds the snapshot lock.
-    pub(in crate::server) fn save_to(&self, dirs: &Dirs, copy: bool) -> Result<(Zxid, PathBuf), StoreError> {
-        self.write_to(dirs, copy, last_transaction).map(|(zxid, path, _)| (zxid, path))
-    }
-
-    /// Writes a snapshot. If it does not fit and autopurge frees space, writes it again.
-    fn write(&self, copy: bool, name_of: fn(Zxid, Zxid) -> Zxid) -> Result<Zxid, StoreError> {
-        let purges = || self.options.purge_retain.is_some_and(|retain| autopurge::purge(&self.dirs, retain));
-        let (zxid, path, bytes) = match self.write_to(&self.dirs, copy, name_of) {
-            Err(StoreError::DiskFull { .. }) if purges() => self.write_to(&self.dirs, copy, name_of)?,
-            written => written?,
-        };
-        self.files.snapshot_written(path, bytes, zxid);
+    /// Records a new snapshot for the metrics, for autopurge and for the check of lost files.
+    pub(in crate::server) fn record(&self, snapshot: &Snapshot) {
+        self.measures.with(|readings| readings.record(metrics::SNAPSHOTTIME, snapshot.took_ms));
+        self.files.snapshot_written(snapshot.path.clone(), snapshot.bytes, snapshot.zxid);
         self.written.fetch_add(1, Ordering::Relaxed);
-        Ok(zxid)
     }
 
-    /// Returns the zxid, path and size of the snapshot.
-    fn write_to(
-        &self,
-        dirs: &Dirs,
-        copy: bool,
-        name_of: fn(Zxid, Zxid) -> Zxid,
-    ) -> Result<(Zxid, PathBuf, u64), StoreError> {
-        let started = Instant::now();
-        let gate = &self.pipeline.gate;
-        // Its lock comes before that of the tree.
-        let newest = || self.pipeline.lock().member.machine.history().newest();
-        let before = newest();
-        // From here on the file holds everything up to this zxid, and perhaps some of what follows.
-        let (zxid, mut sessions, mut walk) = gate.read(|tree| {
-            let sessions: Vec<(i64, i32)> = tree.sessions().iter().map(|(id, timeout)| (*id, *timeout)).collect();
-            (name_of(tree.zxid(), before), sessions, SnapshotWalk::begin(tree))
-        });
-        sessions.sort_unstable();
-        let lists = walk.acls().iter().map(|(key, list)| (*key, &**list));
-        let mut writer = SnapshotWriter::begin(&RealDisk, dirs, zxid, self.options.compression, &sessions, lists)?;
-        let (mut more, mut nodes) = (true, 0u64);
-        while more {
-            more = writer.nodes(|out| {
-                gate.read(|tree| {
-                    walk.chunk(tree, CHUNK, |path, node, acl_key| {
-                        nodes += 1;
-                        encode_node(out, path, node.data(), acl_key, &node.stat);
-                    })
-                })
-            })?;
-        }
-        let after = newest();
-        let (last, tree_digest) = gate.read(|tree| (name_of(tree.zxid(), after), tree.digest() as i64));
-        let digest =
-            TxnDigest { version: DIGEST_VERSION, tree_digest: if last == Zxid::ZERO { 0 } else { tree_digest } };
-        // Who reads a digest takes what stands behind it for the last zxid: both are left out.
-        let written = writer.finish(
-            (self.options.digest && !copy).then_some((last, digest)),
-            (self.options.last_zxid && !copy).then_some(last),
-        )?;
-        let took_ms = started.elapsed().as_millis() as i64;
-        self.measures.with(|readings| readings.record(metrics::SNAPSHOTTIME, took_ms));
-        tracing::info!(%zxid, nodes, bytes = written.bytes, ms = started.elapsed().as_millis() as u64, "snapshot written");
-        Ok((zxid, written.path, written.bytes))
+    fn take(&self) -> Result<Snapshot, StoreError> {
+        self.storage.write_snapshot(self.host.tree(), false).inspect(|snapshot| self.record(snapshot))
     }
-}
-
-/// The tree's zxid, or the newest transaction if that zxid is only the start of an epoch.
-fn last_transaction(zxid: Zxid, newest: Zxid) -> Zxid {
-    if zxid.counter() == 0 { newest } else { zxid }
 }

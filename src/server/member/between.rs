@@ -108,20 +108,6 @@ impl Pipeline {
         }
     }
 
-    /// Before another tree is read: this one is gone, and what is served from here on is the caller's to say.
-    pub fn clear_tree(&self, empty: Tree) {
-        drop(self.gate.write(|old| std::mem::replace(old, empty)));
-    }
-
-    /// As learner: changing files has taken time in which the leader was not listened to.
-    pub fn listens(&self) {
-        self.step(|machine, now_ms, _| {
-            if let Machine::Learning(learner) = machine {
-                learner.listens(now_ms);
-            }
-        });
-    }
-
     /// On a server that is alone: puts another tree in the place of this one. Clients are sent away and find out what has
     /// become of their sessions when they come back. `keep` writes the new tree to disk; when it fails, the old one is
     /// put back. Numbers never go back, for clients' sake and because newer logs are on disk: a tree that is no newer than
@@ -134,7 +120,7 @@ impl Pipeline {
         };
         let last = last.max(self.gate.read(Tree::zxid));
         tree.replace_at(tree.zxid().max(last.next()));
-        let old = self.gate.write(|current| std::mem::replace(current, tree));
+        let old = self.gate.swap(tree);
         let kept = keep();
         if kept.is_err() {
             self.gate.write(|current| *current = old);

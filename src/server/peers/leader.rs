@@ -14,7 +14,7 @@ use crate::server::log_limit::LogLimit;
 use crate::server::quorum::Setup;
 use crate::server::syncs::Syncing;
 use crate::server::{ServerError, thread};
-use crate::store::{self, Epochs, ReadOptions, RealDisk};
+use crate::store::Epochs;
 use crate::wire::jute::Reader;
 use crate::wire::proto::Zxid;
 use std::io::{self, BufWriter, Write};
@@ -349,13 +349,11 @@ fn bring_up_to_date(setup: &Setup, link: u64, member: ServerId, peer: Zxid, sock
             }
             Next::Pause => std::thread::sleep(LOOK),
             Next::Send(packets) => packets.into_iter().try_for_each(|packet| put(packet, &mut out))?,
-            Next::Files { head: Some(_), from, to } if !in_files(setup, from, to) => learner.refused(),
             Next::Files { head, from, to } => {
-                tracing::info!(member, %from, %to, "DIFF sync: sending transactions from the transaction log");
-                head.into_iter().try_for_each(|head| put(head, &mut out))?;
-                store::between(&RealDisk, &setup.dirs, options(setup), from, to, |zxid, record| {
-                    Packet::history(zxid, record.to_vec()).into_iter().try_for_each(|packet| put(packet, &mut out))
-                })?;
+                let head = head.map(|head| head.encode());
+                if !setup.storage.send_diff(member, head, (from, to), |packet| out.write_all(&packet))? {
+                    learner.refused();
+                }
             }
             Next::Copy(head) => {
                 tracing::info!(member, %peer, upto = %head.zxid, "SNAP sync: sending a snapshot");
@@ -380,29 +378,4 @@ fn bring_up_to_date(setup: &Setup, link: u64, member: ServerId, peer: Zxid, sock
             }
         }
     }
-}
-
-/// Whether the log files hold everything from `peer` to `until`, and little enough of it (`snapshotSizeFactor`).
-fn in_files(setup: &Setup, peer: Zxid, until: Zxid) -> bool {
-    let factor = setup.snapshot_size_factor;
-    if factor < 0.0 {
-        return false;
-    }
-    if factor > 0.0 {
-        let size = |path: std::path::PathBuf| path.metadata().map_or(0, |file| file.len());
-        let snapshot = setup.dirs.list_snapshots(&RealDisk).ok().and_then(|all| all.into_iter().next());
-        let snapshot = snapshot.map_or(0, |snapshot| size(setup.dirs.snapshots.join(snapshot.name)));
-        let Ok(logs) = setup.dirs.list_logs(&RealDisk) else { return false };
-        // The first file does not count, as in the original.
-        let first = logs.iter().rposition(|log| log.zxid <= peer).unwrap_or(0);
-        let bytes: u64 = logs[first..].iter().skip(1).map(|log| size(setup.dirs.logs.join(&log.name))).sum();
-        if bytes as f64 > factor * snapshot as f64 {
-            return false;
-        }
-    }
-    store::between(&RealDisk, &setup.dirs, options(setup), peer, until, |_, _| Ok(())).is_ok()
-}
-
-fn options(setup: &Setup) -> ReadOptions {
-    ReadOptions { body_max: setup.packet_max, accept_damage: false }
 }

@@ -7,8 +7,8 @@ use crate::consensus::zab::{LEADER, ServerId, Violation, kind};
 use crate::server::member::Work;
 use crate::server::quorum::{Setup, linger};
 use crate::server::{ServerError, thread};
-use crate::state::engine::Replay;
-use crate::store::{self, Epochs, ReadOptions, RealDisk, StoreError};
+use crate::storage::{Loaded, Receive};
+use crate::store::{self, Epochs, StoreError};
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
 use std::io;
@@ -238,7 +238,7 @@ fn outrun(setup: &Setup, epoch: i64, current: i64) -> Ended {
         "the data in {dirs} has epoch {current}, but the ensemble is in epoch {epoch}: either it is another \
          ensemble's data, or the other members have lost theirs. If their data is right, move {dirs} away \
          (keep myid) and restart this server; the leader then sends it a snapshot",
-        dirs = setup.dirs
+        dirs = setup.storage.dirs()
     )))
 }
 
@@ -299,15 +299,11 @@ fn converse(
     }
 }
 
-/// Takes back what never became history, and reads the files anew. When that cannot be, nothing has changed, and the leader
-/// is asked for everything.
+/// TRUNC sync. If the files cannot be truncated, nothing has changed, and the leader is asked for a snapshot.
 fn truncate(setup: &Setup, zxid: Zxid) -> Result<(), Ended> {
-    tracing::warn!(%zxid, "TRUNC sync: truncating the transaction log to this zxid; later transactions were never committed");
-    // None that holds what is taken back may be written any more.
-    let _turn = setup.snapshotter.turn();
-    let options = ReadOptions { body_max: setup.packet_max, accept_damage: false };
-    match store::truncate(&RealDisk, &setup.dirs, zxid, options) {
-        Ok(_) => {}
+    let _lock = setup.snapshotter.lock_for_sync();
+    match setup.storage.truncate(zxid, |empty| setup.pipeline.gate.swap(empty)) {
+        Ok(loaded) => use_loaded(setup, loaded),
         Err(error @ StoreError::CannotTruncate { .. }) => {
             setup.wants_copy.store(true, Ordering::Relaxed);
             // An election would take it to others who hope to lead, each with an epoch that it has to tell the truth in.
@@ -316,56 +312,34 @@ fn truncate(setup: &Setup, zxid: Zxid) -> Result<(), Ended> {
         }
         Err(error) => return Err(error.into()),
     }
-    // There may be no room for two.
-    setup.pipeline.clear_tree((setup.trees.empty)());
-    let tree = (setup.trees.reload)()?;
-    let found = tree.zxid();
-    if found != zxid {
-        return Err(Ended::Files(ServerError::Unsupported(format!("the data ends at {found} after TRUNC to {zxid}"))));
-    }
-    setup.pipeline.replace_tree(tree, store::is_incomplete(&RealDisk, &setup.dirs)?);
     Ok(())
 }
 
-/// Takes everything from the leader.
+/// SNAP sync.
 fn install(setup: &Setup, reader: &mut PacketReader, zxid: Zxid) -> Result<(), Ended> {
-    tracing::info!(%zxid, "SNAP sync: receiving a snapshot from the leader");
     reader.socket().set_read_timeout(Some(setup.init))?;
-    // There may be no room for two trees. From half of one no snapshot may be written.
-    let _turn = setup.snapshotter.turn();
-    setup.pipeline.clear_tree((setup.trees.empty)());
-    let mut replay = Replay::new((setup.trees.empty)());
-    let ahead = match store::read_stream(&mut *reader, zxid, &mut replay) {
-        Ok(ahead) => ahead,
-        Err(error) => {
-            // It goes on with what it had: that is still in its files.
-            drop(replay);
-            setup.pipeline.replace_tree((setup.trees.reload)()?, store::is_incomplete(&RealDisk, &setup.dirs)?);
-            return violation(error.to_string());
+    let _lock = setup.snapshotter.lock_for_sync();
+    match setup.storage.receive_snapshot(zxid, &mut *reader, |empty| setup.pipeline.gate.swap(empty))? {
+        Receive::Done { mut tree, unread } => {
+            reader.put_back(&unread);
+            if !setup.known.reconfigures() {
+                setup.known.put_into(&mut tree, setup.pipeline.clock.wall_ms());
+            }
+            setup.known.copied(&tree)?;
+            setup.snapshotter.record(&setup.storage.install_snapshot(zxid, &*tree)?);
+            setup.pipeline.replace_tree(*tree, true);
+            Ok(reader.socket().set_read_timeout(Some(setup.look))?)
         }
-    };
-    reader.put_back(&ahead);
-    reader.socket().set_read_timeout(Some(setup.look))?;
-    // Of a copy that was long before this one.
-    store::forget_outdated(&RealDisk, &setup.dirs)?;
-    let mut tree = replay.tree;
-    for path in tree.restore_done() {
-        tracing::warn!(path, "the snapshot lacks the ACL of this node; a later transaction should set it");
+        Receive::Interrupted { reloaded, why } => {
+            use_loaded(setup, *reloaded);
+            violation(why.to_string())
+        }
     }
-    tree.set_zxid(zxid);
-    if !setup.known.reconfigures() {
-        setup.known.put_into(&mut tree, setup.pipeline.clock.wall_ms());
-    }
-    setup.known.copied(&tree)?;
-    setup.pipeline.replace_tree(tree, true);
-    store::begin_copy(&RealDisk, &setup.dirs, zxid)?;
-    setup.snapshotter.take_copy()?;
-    // As the next start would: Apache's refuses data that is later than its epoch, and NEWLEADER may take its time.
-    setup.epochs(zxid)?;
-    // What the leader's history does not have was never committed.
-    store::supersede(&RealDisk, &setup.dirs, zxid)?;
-    setup.pipeline.listens();
-    Ok(())
+}
+
+fn use_loaded(setup: &Setup, Loaded { mut tree, is_partial, .. }: Loaded) {
+    setup.known.put_into(&mut tree, setup.pipeline.clock.wall_ms());
+    setup.pipeline.replace_tree(tree, is_partial);
 }
 
 #[cfg(test)]

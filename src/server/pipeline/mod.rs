@@ -15,6 +15,7 @@ use super::clients::reactor_thread::WatchCensus;
 use super::counts::ms;
 use super::digests::Digests;
 use super::disk::log_thread::{Held, Log};
+use super::disk::{Host, LogWork};
 use super::gate::Gate;
 use super::in_flight::Writes;
 use super::member::{Duties, LeaderCounts, Machine, Member, Role};
@@ -27,6 +28,7 @@ use crate::policy::throttle::{ConnectionThrottle, SessionKind};
 use crate::reactor::{Delivery, Item, Sizes, Submission, Wanted};
 use crate::state::engine::{Before, ConnectionKey, Engine, Request};
 use crate::state::tree::Tree;
+use crate::storage::LogEntry;
 use crate::telemetry::metrics::{self, Provider, Readings};
 use crate::wire::jute::Encode;
 use crate::wire::proto::session::SessionId;
@@ -43,13 +45,10 @@ pub const REACTORS_MAX: usize = 64;
 /// Bytes of a record beside those of its request: header, digest, counter.
 pub(super) const RECORD_FRAME: usize = 64;
 
-/// A record for the log, with the time it was taken, µs of the monotonic clock.
-pub type ToLog = (Zxid, Bytes, i64);
-
 pub(super) struct State {
     pub(super) engine: Engine,
     pub(super) in_flight: Writes,
-    pub(super) to_log: Vec<ToLog>,
+    pub(super) to_log: Vec<LogEntry>,
     /// Their bytes.
     pub(super) to_log_bytes: usize,
     pub(super) throttle: ConnectionThrottle,
@@ -447,7 +446,9 @@ impl Pipeline {
         drop(state);
         self.wake(&wakes);
         if let Some((log, (held, batch))) = own {
+            self.stall.begins(self.clock.now_ms());
             log.write_held(held, &batch);
+            self.stall.ends(self.clock.now_ms());
         }
     }
 
@@ -457,7 +458,7 @@ impl Pipeline {
         state: &mut State,
         wakes: &mut Wakes,
         log: &'a Log,
-    ) -> Option<(MutexGuard<'a, Held>, Vec<ToLog>)> {
+    ) -> Option<(MutexGuard<'a, Held>, Vec<LogEntry>)> {
         let held = log.hold_if_quick()?;
         (wakes.log, state.log_sleeps, state.to_log_bytes) = (false, true, 0);
         Some((held, std::mem::take(&mut state.to_log)))
@@ -522,7 +523,7 @@ impl Pipeline {
     /// Hands a record that was taken then, µs, to the log thread.
     pub(super) fn to_disk(&self, state: &mut State, zxid: Zxid, record: Bytes, since_us: i64, wakes: &mut Wakes) {
         state.to_log_bytes += record.len();
-        state.to_log.push((zxid, record, since_us));
+        state.to_log.push(LogEntry { zxid, record, since_us });
         // While it syncs, the log thread looks for more by itself.
         wakes.log |= std::mem::take(&mut state.log_sleeps);
     }
@@ -534,21 +535,6 @@ impl Pipeline {
 
     pub(super) fn count(&self, state: &State) {
         self.outstanding.store(state.in_flight.own() + Self::forwarded(state), Ordering::Relaxed);
-    }
-
-    /// For the log thread: waits for records; empty after `patience` without any, `None` once the pipeline is closed
-    /// and everything was handed out.
-    pub fn next_batch(&self, patience: Duration) -> Option<Vec<ToLog>> {
-        let mut state = self.lock();
-        let idle = |state: &mut State| state.to_log.is_empty() && !state.closed && state.member.roll.is_none();
-        if idle(&mut state) {
-            state.log_sleeps = true;
-            let waited = self.to_log.wait_timeout_while(state, patience, idle);
-            state = waited.unwrap_or_else(PoisonError::into_inner).0;
-            state.log_sleeps = false;
-        }
-        state.to_log_bytes = 0;
-        if state.to_log.is_empty() && state.closed { None } else { Some(std::mem::take(&mut state.to_log)) }
     }
 
     /// For the log thread: everything up to `zxid` is on this server's disk (DURABLE: no reply before this).
@@ -610,5 +596,55 @@ impl Pipeline {
         }
         drop(to);
         let _ = from.recv_timeout(left());
+    }
+}
+
+impl Host for Pipeline {
+    fn tree(&self) -> &Gate {
+        &self.gate
+    }
+
+    fn next_log_work(&self, patience: Duration) -> Option<LogWork> {
+        let mut state = self.lock();
+        let idle = |state: &mut State| state.to_log.is_empty() && !state.closed && state.member.roll.is_none();
+        if idle(&mut state) {
+            state.log_sleeps = true;
+            let waited = self.to_log.wait_timeout_while(state, patience, idle);
+            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            state.log_sleeps = false;
+        }
+        state.to_log_bytes = 0;
+        let ends = state.to_log.is_empty() && state.closed;
+        (!ends).then(|| LogWork { entries: std::mem::take(&mut state.to_log), flushed: state.member.roll.take() })
+    }
+
+    fn logged(&self, zxid: Zxid) {
+        Pipeline::logged(self, zxid);
+    }
+
+    fn is_synced(&self) -> bool {
+        !matches!(self.role(), Role::Looking | Role::Syncing)
+    }
+
+    fn is_partial(&self) -> bool {
+        self.lock().member.is_partial
+    }
+
+    fn close(&self) {
+        Pipeline::close(self);
+    }
+
+    fn is_closed(&self) -> bool {
+        Pipeline::is_closed(self)
+    }
+
+    fn apply_logged(&self) {
+        self.part_from_all();
+        let mut state = self.lock();
+        if let Machine::Resting(history) = &mut state.member.machine {
+            history.advance(Zxid(i64::MAX), |_, _| {});
+            let applied = history.applied();
+            self.apply(&mut state, applied, &mut Wakes::default());
+        }
     }
 }

@@ -3,7 +3,8 @@
 use super::super::measures::Measures;
 use super::*;
 use crate::config::Config;
-use crate::server::admin::monitor::{LoadTimes, Monitor};
+use crate::server::admin::monitor::Monitor;
+use crate::storage::LoadTimes;
 use crate::telemetry::metrics::{self, Provider, Readings};
 
 /// A client may connect long before it says what it wants, and an old session is no request to the original.

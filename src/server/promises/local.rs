@@ -200,7 +200,7 @@ fn a_global_session_is_not_renewed_without_a_leader_and_a_leader_sends_readers_a
     world.create(client, 1, "/e", 1);
     assert_eq!(world.error(client), ErrorCode::OK);
     std::thread::scope(|scope| {
-        let log = scope.spawn(|| while world.pipeline.take_roll().is_none_or(|roll| roll.send(()).is_err()) {});
+        let log = scope.spawn(|| while super::take_roll(&world.pipeline).is_none_or(|roll| roll.send(()).is_err()) {});
         assert_eq!(world.pipeline.stand_down(), Some(Zxid::new(1, 2)));
         log.join().unwrap();
     });

@@ -325,7 +325,7 @@ fn bounded_the_record_of_a_refused_write_does_not_keep_the_room_of_its_request()
     let request = Output::Request { link: 7, data: data.into(), ids: Vec::new() };
     let mut state = world.pipeline.lock();
     world.pipeline.perform(&mut state, vec![request], &mut Wakes::default());
-    let (_, record, _) = state.to_log.pop().unwrap();
+    let record = state.to_log.pop().unwrap().record;
     drop(state);
     drop(world);
     assert!(record.try_into_mut().unwrap().capacity() < 1_000);

@@ -190,7 +190,7 @@ impl Ensemble {
                 let standing_down = scope.spawn(|| pipeline.stand_down().unwrap());
                 while !standing_down.is_finished() {
                     self.members[*learner].sync();
-                    if let Some(waits) = pipeline.take_roll() {
+                    if let Some(waits) = super::take_roll(pipeline) {
                         waits.send(()).unwrap();
                     }
                 }

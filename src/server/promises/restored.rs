@@ -23,7 +23,7 @@ fn watch_1_who_comes_back_after_a_restore_hears_that_everything_may_be_different
     let empty = Tree::new(OwnerRules { extended_types: true, emulate_353: false }, true);
     let tree = older.pipeline.gate.write(|tree| std::mem::replace(tree, empty));
     std::thread::scope(|scope| {
-        scope.spawn(|| while world.pipeline.take_roll().is_none_or(|roll| roll.send(()).is_err()) {});
+        scope.spawn(|| while super::take_roll(&world.pipeline).is_none_or(|roll| roll.send(()).is_err()) {});
         assert_eq!(world.pipeline.restore(tree, || Ok::<_, ()>(())), Ok(Zxid(seen + 1)));
     });
     world.wake();
@@ -61,7 +61,7 @@ fn order_2_what_was_read_and_not_submitted_ends_with_the_term() {
         let empty = Tree::new(OwnerRules { extended_types: true, emulate_353: false }, true);
         let tree = world.pipeline.gate.write(|tree| std::mem::replace(tree, empty));
         std::thread::scope(|scope| {
-            scope.spawn(|| while world.pipeline.take_roll().is_none_or(|roll| roll.send(()).is_err()) {});
+            scope.spawn(|| while super::take_roll(&world.pipeline).is_none_or(|roll| roll.send(()).is_err()) {});
             world.pipeline.restore(tree, || Ok::<_, ()>(())).unwrap();
         });
         if hears {

@@ -78,7 +78,7 @@ impl Tree {
         };
         // Only now, as a whole: a reload in the middle of a multi would skip its second half.
         if header.zxid() > self.zxid {
-            self.zxid = header.zxid();
+            (self.zxid, self.transaction) = (header.zxid(), header.zxid());
         }
         outcome
     }

@@ -46,6 +46,8 @@ pub struct Tree {
     ttls: HashSet<NodeId>,
     quotas: quota::Quotas,
     zxid: Zxid,
+    /// `zxid`, except after [`Tree::set_zxid`].
+    transaction: Zxid,
     replaced: Zxid,
     digest: u64,
     data_size: u64,
@@ -76,6 +78,7 @@ impl Tree {
             ttls: HashSet::new(),
             quotas: quota::Quotas::default(),
             zxid: Zxid::ZERO,
+            transaction: Zxid::ZERO,
             replaced: Zxid::ZERO,
             digest: 0,
             data_size: 0,
@@ -119,6 +122,11 @@ impl Tree {
         self.zxid
     }
 
+    /// As [`Tree::zxid`], but not the start of an epoch that a leader has set: the zxid at which the files end.
+    pub(crate) fn last_transaction(&self) -> Zxid {
+        if self.zxid.counter() == 0 { self.transaction } else { self.zxid }
+    }
+
     /// Sets the last applied transaction without applying one (a member that joins at an epoch's start).
     pub fn set_zxid(&mut self, zxid: Zxid) {
         self.zxid = zxid;
@@ -126,7 +134,7 @@ impl Tree {
 
     /// Takes the place of another tree, as its next transaction would.
     pub fn replace_at(&mut self, zxid: Zxid) {
-        (self.zxid, self.replaced) = (zxid, zxid);
+        (self.zxid, self.transaction, self.replaced) = (zxid, zxid, zxid);
     }
 
     /// Whether a client that has seen everything up to `since` knows another tree than this one: what its nodes say of their last

@@ -104,7 +104,7 @@ impl Tree {
     /// The snapshot is read; its zxid is where replay begins.
     pub fn restore_snapshot_done(&mut self, zxid: Zxid) {
         self.restoring = Restoring::default();
-        self.zxid = zxid;
+        (self.zxid, self.transaction) = (zxid, zxid);
         self.ensure_system_nodes();
         self.reload_quotas();
     }

@@ -164,7 +164,8 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
     // The error may quote a path of any length.
     let put = restored.map_err(|error| error.to_string().chars().take(ERROR_CHARS_MAX).collect()).and_then(|tree| {
         tracing::warn!(nodes = tree.node_count(), zxid = %tree.zxid(), "replacing all data with the uploaded snapshot");
-        running.snapshotter.restore(tree).map_err(|error| error.to_string())
+        let _lock = running.snapshotter.lock();
+        running.pipeline.restore(tree, || running.snapshotter.write_restored()).map_err(|error| error.to_string())
     });
     match &put {
         Ok(zxid) => {

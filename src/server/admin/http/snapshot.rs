@@ -2,6 +2,7 @@
 
 use super::commands::document;
 use super::{Running, Shared};
+use crate::storage::Snapshot;
 use crate::store::StoreError;
 use crate::telemetry::admin::{Command, View};
 use crate::telemetry::metrics;
@@ -70,7 +71,7 @@ async fn taken(running: &Running) -> Result<(Zxid, File, u64), String> {
     let snapshotter = running.snapshotter.clone();
     let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
         let open = || -> Result<(Zxid, File, u64), StoreError> {
-            let (zxid, path) = snapshotter.take_in_turn()?;
+            let Snapshot { zxid, path, .. } = snapshotter.take_in_turn()?;
             let opened = File::open(&path).and_then(|file| file.metadata().map(|data| (file, data.len())));
             let (file, size) = opened.map_err(StoreError::io(&path, "open the snapshot"))?;
             Ok((zxid, file, size))
