@@ -142,7 +142,10 @@ impl World {
 
     /// The disk syncs everything that was handed to it so far; reactors do not wake up yet.
     fn sync(&self) {
-        let entries = std::mem::take(&mut self.pipeline.lock().to_log);
+        let mut state = self.pipeline.lock();
+        state.to_log_bytes = 0;
+        let entries = std::mem::take(&mut state.to_log);
+        drop(state);
         if let Some(last) = entries.last() {
             self.pipeline.logged(last.zxid);
         }
@@ -643,7 +646,7 @@ fn digests_prepared_ahead_are_those_of_the_tree_also_through_failed_multis() {
         }
     }
     assert!(
-        batch.iter().any(|(_, record, _)| crate::wire::proto::txn::TxnRecord::decode(record).unwrap().digest.is_none())
+        batch.iter().any(|entry| crate::wire::proto::txn::TxnRecord::decode(&entry.record).unwrap().digest.is_none())
     );
 }
 
