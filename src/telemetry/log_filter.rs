@@ -38,7 +38,7 @@ const MOVED: &[(&str, &str)] = &[
     ("server::learner", "server::peers::learner"),
     ("server::limits", "server::clients::limits"),
     ("server::link", "server::peers::link"),
-    ("server::load", "server::disk::load"),
+    ("server::load", "storage::load"),
     ("server::log_thread", "server::disk::log_thread"),
     ("server::logins", "server::security::logins"),
     ("server::mailbox", "server::clients::mailbox"),
