@@ -42,7 +42,6 @@
 mod commands;
 pub mod config;
 mod consensus;
-#[allow(dead_code, unused_imports)]
 mod member;
 #[doc(hidden)]
 pub mod mutant;

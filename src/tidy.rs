@@ -157,13 +157,11 @@ fn server_cycles(modules: &[Module]) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "the write path is still in server/"]
 fn the_server_has_no_import_cycles() {
     assert_none(server_cycles(&modules()));
 }
 
 #[test]
-#[ignore = "the write path is still in server/"]
 fn functions_of_the_member_and_the_server_are_short() {
     let modules = modules();
     assert_none(modules.iter().filter(|module| is_in(&module.path, "member server")).flat_map(|module| {

@@ -82,7 +82,7 @@ fn assert_none(found: &[String]) {
 
 #[test]
 fn messages_use_standard_terms() {
-    let test_only = regex(r"(^|[/_])(tests?|testing|testdata|simulation|promises|mutant|tidy)[/.]");
+    let test_only = regex(r"(^|[/_])(tests?|testing|testdata|simulation|mutant|tidy|log_filter)[/.]");
     let mut found = Vec::new();
     for file in files(Path::new("src")) {
         if has_extension(&file, "rs") && !test_only.is_match(&file.to_string_lossy()) {

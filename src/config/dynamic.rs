@@ -1,5 +1,5 @@
 //! What a server writes when its membership changes: the dynamic file, and zoo.cfg without the members' lines. Texts in,
-//! texts out; which files they go to is `server/membership`'s business (QuorumPeerConfig.writeDynamicConfig,
+//! texts out; which files they go to is `consensus::membership`'s business (QuorumPeerConfig.writeDynamicConfig,
 //! editStaticConfig).
 //!
 //! The original rewrites zoo.cfg from a hash map, so comments vanish and lines change places; here too, in the same order,

@@ -8,12 +8,10 @@ use crate::wire::proto::{Zxid, path};
 
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn truncate(&mut self, zxid: Zxid) {
-        tracing::warn!(%zxid, "TRUNC sync: truncating the transaction log to this zxid; later transactions were never committed");
         self.begin_file_job(Job::Truncate(zxid));
     }
 
     pub(super) fn receive_snapshot(&mut self, zxid: Zxid) {
-        tracing::info!(%zxid, "SNAP sync: receiving a snapshot from the leader");
         let link = self.member.role.as_learner().link;
         self.begin_file_job(Job::ReceiveSnapshot { link, zxid });
     }

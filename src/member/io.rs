@@ -163,7 +163,7 @@ pub enum Transfer {
     Queued,
     /// The transactions after `from` and up to `to` from the log files, preceded by the encoded packet `head`. With a
     /// `head`, the driver first checks that the files hold all of them within `snapshotSizeFactor`.
-    Log { head: Option<Bytes>, from: Zxid, to: Zxid },
+    Log { member: ServerId, head: Option<Bytes>, from: Zxid, to: Zxid },
     /// A fuzzy snapshot of the tree.
     Snapshot,
 }

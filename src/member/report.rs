@@ -24,11 +24,6 @@ impl Member {
         self.is_partial
     }
 
-    /// The last applied transaction. Unlike the tree's zxid, it is never the start of this leader's epoch.
-    pub fn newest_zxid(&self) -> Zxid {
-        self.role.history().newest()
-    }
-
     /// The leader that the last election found, while this server leads, follows or dials it.
     pub fn elected(&self) -> Option<ServerId> {
         self.role.leader(self.quorum.as_ref()?.me)
@@ -52,14 +47,6 @@ impl Member {
             Role::Learning(learning) => learning.learner.observers().collect(),
             _ => Vec::new(),
         }
-    }
-
-    /// On a leader: whether the peer on a link has named an id of the active configuration.
-    pub fn is_listed(&self, link: LinkId) -> bool {
-        let member = self.role.leading().and_then(|leading| leading.leader.member(link));
-        member
-            .zip(self.quorum.as_ref())
-            .is_some_and(|(id, quorum)| quorum.membership.active().members.contains_key(&id))
     }
 
     /// Why the running election has no leader yet, given which servers are `connected`.

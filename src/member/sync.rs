@@ -134,7 +134,9 @@ impl<S: SharedTree> Step<'_, S> {
                 packets.into_iter().for_each(|packet| self.send(link, packet.encode()));
                 Transfer::Queued
             }
-            Ok(Next::Files { head, from, to }) => Transfer::Log { head: head.map(|head| head.encode()), from, to },
+            Ok(Next::Files { head, from, to }) => {
+                Transfer::Log { member, head: head.map(|head| head.encode()), from, to }
+            }
             Ok(Next::Copy(head)) => {
                 tracing::info!(member, %peer, upto = %head.zxid, "SNAP sync: sending a snapshot");
                 self.send(link, head.encode());

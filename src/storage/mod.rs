@@ -51,6 +51,10 @@ impl<D: Disk> Storage<D> {
         Storage { dirs, ..self.clone() }
     }
 
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
     pub(crate) fn dirs(&self) -> &Dirs {
         &self.dirs
     }

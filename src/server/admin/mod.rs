@@ -1,6 +1,6 @@
-//! Operator interfaces: the admin server, four-letter words, the metrics endpoint and the audit log.
+//! Operator interfaces: the admin server, four-letter words and the metrics endpoint. They ask the driver and the
+//! reactors, and must not depend on `clients`.
 
-pub(super) mod audit_log;
 pub(super) mod http;
 pub(super) mod monitor;
 pub(super) mod scrape;

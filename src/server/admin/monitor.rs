@@ -4,11 +4,11 @@
 
 use super::words::{Output, Worker, listing};
 use crate::config::Config;
+use crate::member::{Member, Mode};
 use crate::reactor::{Reactor, ReactorStats};
-use crate::server::known::Known;
-use crate::server::measures::Measures;
-use crate::server::member::Role;
-use crate::server::pipeline::Pipeline;
+use crate::server::disk::measures::Measures;
+use crate::server::driver::Driver;
+use crate::server::provider_of;
 use crate::storage::LoadTimes;
 use crate::telemetry::admin::process::{Process, open_fds};
 use crate::telemetry::admin::prometheus;
@@ -35,9 +35,8 @@ pub struct Monitor {
     speaks_tls: bool,
     /// `observerMasterPort`.
     serves_observers: bool,
-    pub(in crate::server) pipeline: Arc<Pipeline>,
+    pub(in crate::server) driver: Arc<Driver>,
     pub(in crate::server) measures: Arc<Measures>,
-    pub(in crate::server) known: Option<Arc<Known>>,
     /// The keys that were shown, without events.
     keys: Mutex<Readings>,
     /// By reactor.
@@ -57,24 +56,17 @@ struct Told {
 
 impl Monitor {
     /// For a server with this configuration.
-    pub fn new(
-        config: &Config,
-        pipeline: Arc<Pipeline>,
-        measures: Arc<Measures>,
-        loaded: LoadTimes,
-        known: Option<Arc<Known>>,
-    ) -> Arc<Self> {
+    pub fn new(config: &Config, driver: Arc<Driver>, measures: Arc<Measures>, loaded: LoadTimes) -> Arc<Self> {
         measures.with(|readings| count_start(loaded, readings));
-        let told_last = Mutex::new(vec![None; pipeline.mailboxes.len()]);
+        let told_last = Mutex::new(vec![None; driver.mailboxes.len()]);
         Arc::new(Monitor {
             provider: provider_of(config),
             shows_process: config.metrics_export_jvm_info,
             memory_budget: u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20),
             speaks_tls: config.secure_client_port.is_some() || config.client_port_unification,
             serves_observers: config.observer_master_port > 0,
-            pipeline,
+            driver,
             measures,
-            known,
             keys: Mutex::new(Readings::new(provider_of(config))),
             told_last,
             worker: Worker::new("admin-metrics"),
@@ -124,15 +116,15 @@ impl Monitor {
         }
         readings.add(metrics::BYTES_RECEIVED_COUNT, stats.bytes_received as i64);
         self.measures.with(|theirs| {
-            theirs.turn(self.pipeline.clock.now_ms());
+            theirs.turn(self.driver.clock.now_ms());
             readings.merge(theirs);
         });
-        self.pipeline.readings_into(&mut readings);
+        self.driver.readings_into(&mut readings);
         *keys = readings.keys();
         drop(keys);
         self.put_refused(&stats, &mut readings);
         // Without a leader they would look healthy; the original takes them away with the term (`ZooKeeperServer.unregisterMetrics`).
-        if self.pipeline.is_serving() {
+        if self.driver.is_serving() {
             self.put_connections(&stats, watches, &mut readings);
             self.put_tree(&mut readings);
         }
@@ -151,7 +143,7 @@ impl Monitor {
             waiting: reactor.waiting(),
         };
         let mut asked = Vec::new();
-        for mailbox in &self.pipeline.mailboxes {
+        for mailbox in &self.driver.mailboxes {
             let (to, from) = oneshot::channel();
             mailbox.ask(Box::new(move |reactor| {
                 if !to.is_closed() {
@@ -179,7 +171,7 @@ impl Monitor {
     }
 
     fn put_connections(&self, stats: &ReactorStats, watches: usize, readings: &mut Readings) {
-        let mailboxes = &self.pipeline.mailboxes;
+        let mailboxes = &self.driver.mailboxes;
         let connections: usize = mailboxes.iter().map(|mailbox| mailbox.connections.load(Ordering::Relaxed)).sum();
         let mean =
             if stats.latency_count == 0 { 0.0 } else { stats.latency_sum_ms as f64 / stats.latency_count as f64 };
@@ -193,16 +185,16 @@ impl Monitor {
             (metrics::PACKETS_RECEIVED, stats.received as i64),
             (metrics::PACKETS_SENT, stats.sent as i64),
             (metrics::NUM_ALIVE_CONNECTIONS, connections as i64),
-            (metrics::OUTSTANDING_REQUESTS, self.pipeline.outstanding() as i64),
+            (metrics::OUTSTANDING_REQUESTS, self.driver.outstanding() as i64),
             (metrics::WATCH_COUNT, watches as i64),
-            (metrics::AUTH_FAILED_COUNT, self.pipeline.auth_failed.load(Ordering::Relaxed)),
+            (metrics::AUTH_FAILED_COUNT, self.driver.auth_failed.load(Ordering::Relaxed)),
             (metrics::OPEN_FILE_DESCRIPTOR_COUNT, open_fds() as i64),
             (metrics::MAX_FILE_DESCRIPTOR_COUNT, file_descriptors_max()),
-            (metrics::UPTIME, self.pipeline.uptime_ms()),
+            (metrics::UPTIME, self.driver.uptime_ms()),
             (metrics::LAST_CLIENT_RESPONSE_SIZE, last),
             (metrics::MIN_CLIENT_RESPONSE_SIZE, least),
             (metrics::MAX_CLIENT_RESPONSE_SIZE, greatest),
-            (metrics::OUTSTANDING_TLS_HANDSHAKE, self.pipeline.handshakes.load(Ordering::Relaxed) as i64),
+            (metrics::OUTSTANDING_TLS_HANDSHAKE, self.driver.handshakes.load(Ordering::Relaxed) as i64),
             (metrics::NON_MTLS_LOCAL_CONN_COUNT, plain(stats.plain_local)),
             (metrics::NON_MTLS_REMOTE_CONN_COUNT, plain(stats.plain_remote)),
         ] {
@@ -211,16 +203,16 @@ impl Monitor {
     }
 
     fn put_tree(&self, readings: &mut Readings) {
-        let (nodes, ephemerals, bytes, sessions) = self.pipeline.gate.read(|tree| {
+        let (nodes, ephemerals, bytes, sessions) = self.driver.tree.read(|tree| {
             (tree.node_count(), tree.ephemeral_count(), tree.approximate_data_size(), tree.sessions().len())
         });
-        for (namespace, [count_limit, bytes_limit, count, bytes]) in listing::quotas(&self.pipeline.gate) {
+        for (namespace, [count_limit, bytes_limit, count, bytes]) in listing::quotas(&self.driver.tree) {
             readings.set_for(metrics::QUOTA_COUNT_LIMIT_PER_NAMESPACE, &namespace, count_limit);
             readings.set_for(metrics::QUOTA_BYTES_LIMIT_PER_NAMESPACE, &namespace, bytes_limit);
             readings.set_for(metrics::QUOTA_COUNT_USAGE_PER_NAMESPACE, &namespace, count);
             readings.set_for(metrics::QUOTA_BYTES_USAGE_PER_NAMESPACE, &namespace, bytes);
         }
-        let local_sessions = self.pipeline.engine(|engine| engine.local_sessions.len());
+        let local_sessions = self.driver.member(|member| member.engine().local_sessions.len());
         for (gauge, value) in [
             (metrics::ZNODE_COUNT, nodes as i64),
             (metrics::EPHEMERALS_COUNT, ephemerals as i64),
@@ -233,9 +225,9 @@ impl Monitor {
     }
 
     fn put_member(&self, readings: &mut Readings) {
-        let role = self.pipeline.role();
-        if role == Role::Leading {
-            let learners = self.pipeline.learners();
+        let mode = self.driver.status().mode;
+        if mode == Mode::Leading {
+            let learners = self.driver.member(Member::learners);
             for (gauge, value) in [
                 (metrics::LEARNERS, learners.connected),
                 (metrics::SYNCED_FOLLOWERS, learners.followers),
@@ -246,14 +238,14 @@ impl Monitor {
             }
         }
         // Also without a leader, other than the original: who wants to be told of just that needs a number to go by.
-        if let Some(known) = &self.known {
-            readings.set(metrics::QUORUM_SIZE, known.active().voters().count() as i64);
+        if let Some(ensemble) = self.driver.ensemble() {
+            readings.set(metrics::QUORUM_SIZE, ensemble.voters().count() as i64);
         }
         // The original's default provider is silent where there is nothing to tell.
-        if role == Role::Following && (self.serves_observers || self.provider == Provider::Prometheus) {
-            readings.set(metrics::SYNCED_OBSERVERS, self.pipeline.learners().observers as i64);
+        if mode == Mode::Following && (self.serves_observers || self.provider == Provider::Prometheus) {
+            readings.set(metrics::SYNCED_OBSERVERS, self.driver.member(Member::learners).observers as i64);
         }
-        let led = self.pipeline.leader_counts();
+        let led = self.driver.member(Member::leader_counts);
         readings.add(metrics::PROPOSAL_COUNT, led.proposals);
         readings.add(metrics::COMMIT_COUNT, led.commits);
         readings.add(metrics::SNAP_COUNT, led.snaps);
@@ -279,15 +271,6 @@ fn count_start(loaded: LoadTimes, readings: &mut Readings) {
     readings.add(metrics::DIGEST_MISMATCHES_COUNT, digest_mismatches);
 }
 
-/// The provider of metrics that a configuration names (`metricsProvider.className`).
-pub fn provider_of(config: &Config) -> Provider {
-    match config.metrics_provider_class.rsplit('.').next() {
-        Some("PrometheusMetricsProvider") => Provider::Prometheus,
-        Some("NullMetricsProvider") => Provider::None,
-        _ => Provider::Default,
-    }
-}
-
 fn file_descriptors_max() -> i64 {
     rustix::process::getrlimit(rustix::process::Resource::Nofile)
         .current
@@ -297,6 +280,23 @@ fn file_descriptors_max() -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// It may be writing to a disk that stalls.
+    #[tokio::test]
+    async fn a_reactor_that_does_not_answer_is_shown_as_it_was() {
+        let fixture = crate::server::driver::tests::Unstarted::new();
+        let (server, mut reactor) = (&fixture.server, fixture.reactor(0));
+        let monitor =
+            Monitor::new(&server.config, server.driver.clone(), server.measures.clone(), LoadTimes::default());
+        reactor.stats.bytes_received = 7;
+        let answer =
+            async { server.driver.mailboxes[0].others().1.into_iter().for_each(|question| question(&mut reactor)) };
+        let (answered, ()) = tokio::join!(biased; monitor.readings(), answer);
+        for readings in [answered, monitor.readings().await] {
+            let found = readings.counters().find(|(counter, ..)| *counter == metrics::BYTES_RECEIVED_COUNT);
+            assert_eq!(found.map(|(.., bytes)| bytes), Some(7));
+        }
+    }
 
     #[test]
     fn an_answer_that_is_read_late_replaces_no_newer_one() {

@@ -4,8 +4,8 @@
 use super::monitor::Monitor;
 use super::words::Output;
 use crate::config::Config;
-use crate::server::clients::limits::{Callers, Connections};
-use crate::server::peers::addresses::{bind, look_up, place_of};
+use crate::server::net::addresses::{bind, look_up, place_of};
+use crate::server::net::limits::{Callers, Connections};
 use crate::server::{ServerError, thread};
 use crate::telemetry::admin::prometheus::CONTENT_TYPE;
 use hyper::header::{ALLOW, CONTENT_TYPE as TYPE, HeaderValue};
@@ -43,7 +43,7 @@ enum Answer {
 
 /// Listens, if the configured provider has a page.
 pub fn listen(config: &Config) -> Result<Option<(TcpListener, SocketAddr)>, ServerError> {
-    if super::monitor::provider_of(config) != crate::telemetry::metrics::Provider::Prometheus {
+    if crate::server::provider_of(config) != crate::telemetry::metrics::Provider::Prometheus {
         return Ok(None);
     }
     let (host, port) = (config.metrics_http_host.as_str(), config.metrics_http_port);

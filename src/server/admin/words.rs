@@ -14,12 +14,11 @@ use super::http::Row;
 use super::monitor::Monitor;
 use crate::config::{self, Config, PeerType};
 use crate::consensus::zab::ServerId;
+use crate::member::{Member, Mode as Role};
 use crate::reactor::{Reactor, ReactorStats};
-use crate::server::known::Known;
-use crate::server::measures::Measures;
-use crate::server::member::Role;
-use crate::server::peers::link::Link;
-use crate::server::pipeline::Pipeline;
+use crate::server::disk::measures::Measures;
+use crate::server::driver::Driver;
+use crate::server::peers::Link;
 use crate::store::{Dirs, size_below};
 use crate::telemetry::admin::top::{TALKERS_SHOWN, Talk};
 use crate::telemetry::admin::view::Extent;
@@ -49,11 +48,9 @@ pub struct Words {
     settings: Settings,
     dirs: Dirs,
     trace_mask: Arc<AtomicI64>,
-    pipeline: Arc<Pipeline>,
+    driver: Arc<Driver>,
     measures: Arc<Measures>,
     monitor: Arc<Monitor>,
-    /// What a member knows of its ensemble.
-    known: Option<Arc<Known>>,
     client_port: AtomicI32,
     /// Where a reconfiguration has put it.
     moved_to: Mutex<Option<IpAddr>>,
@@ -96,9 +93,8 @@ impl Words {
             },
             dirs,
             trace_mask,
-            pipeline: monitor.pipeline.clone(),
+            driver: monitor.driver.clone(),
             measures: monitor.measures.clone(),
-            known: monitor.known.clone(),
             monitor,
             client_port: AtomicI32::new(port),
             moved_to: Mutex::default(),
@@ -126,10 +122,10 @@ impl Words {
     fn settings(&self) -> Settings {
         let mut settings = self.settings.clone();
         settings.client_port = self.client_port.load(Ordering::Relaxed);
-        if let (Some(member), Some(known)) = (&mut settings.member, &self.known) {
+        if let (Some(member), Some(ensemble)) = (&mut settings.member, self.driver.ensemble()) {
             let (init_limit, sync_limit) = (member.init_limit, member.sync_limit);
-            *member = MemberSettings { init_limit, sync_limit, ..settings_of(&known.active(), settings.server_id) };
-            if self.pipeline.is_read_only() {
+            *member = MemberSettings { init_limit, sync_limit, ..settings_of(&ensemble, settings.server_id) };
+            if self.driver.status().mode == Role::ReadOnly {
                 // As `ReadOnlyZooKeeperServer.dumpConf`.
                 member.membership = None;
             }
@@ -151,7 +147,7 @@ impl Words {
             return four_letter::not_whitelisted(command).into();
         }
         // Words come by the client port. What is not served there is seen by the admin server alone.
-        let serving = self.pipeline.serves_clients();
+        let serving = self.driver.serves_clients();
         if let Some(effect) = command.effect(serving, argument) {
             self.perform(effect).await;
         }
@@ -180,7 +176,7 @@ impl Words {
             let mut allowance = Allowance::new(words.monitor.memory_budget);
             let mut view = words.view(&parts, &mut allowance).await;
             if parts.contains(&Part::Talk) {
-                viewer.redact(&words.pipeline.gate, &mut view.talk.talkers);
+                viewer.redact(&words.driver.tree, &mut view.talk.talkers);
             }
             render(view, allowance.is_exceeded().then_some(TRUNCATED))
         };
@@ -205,7 +201,7 @@ impl Words {
 
     /// Whether there is a leader, and this server does not end.
     pub fn is_serving(&self) -> bool {
-        self.pipeline.is_serving()
+        self.driver.is_serving()
     }
 
     /// Changes what a command changes.
@@ -214,11 +210,11 @@ impl Words {
             Effect::SetTraceMask(mask) => self.trace_mask.store(mask, Ordering::Relaxed),
             Effect::ResetStatistics => {
                 self.measures.with(Readings::reset);
-                self.pipeline.reset_readings();
+                self.driver.reset_readings();
                 drop(self.ask(|reactor, _| reactor.reset_statistics()).await);
             }
             Effect::ResetConnections => drop(self.ask(|reactor, _| reactor.reset_connections()).await),
-            Effect::ResetObservers => self.pipeline.observers().iter().for_each(|(_, link)| link.reset_traffic()),
+            Effect::ResetObservers => self.driver.observers().iter().for_each(|(_, link)| link.reset_traffic()),
         }
     }
 
@@ -235,7 +231,7 @@ impl Words {
         let (syncs, sync_us) = self.measures.syncs();
         let of = |number: u64| number as i64;
         [
-            self.pipeline.clock.wall_ms(),
+            self.driver.clock.wall_ms(),
             of(sum.received),
             of(sum.sent),
             of(sum.bytes_received),
@@ -244,19 +240,19 @@ impl Words {
             of(syncs),
             of(sync_us),
             self.connections() as i64,
-            self.pipeline.outstanding() as i64,
+            self.driver.outstanding() as i64,
         ]
     }
 
     async fn ask<R: Send + 'static>(
         &self,
-        question: impl Fn(&mut Reactor, &Pipeline) -> R + Clone + Send + 'static,
+        question: impl Fn(&mut Reactor, &Driver) -> R + Clone + Send + 'static,
     ) -> Vec<R> {
         let mut answers = Vec::new();
-        for mailbox in &self.pipeline.mailboxes {
+        for mailbox in &self.driver.mailboxes {
             let (to, from) = oneshot::channel();
-            let (question, pipeline) = (question.clone(), self.pipeline.clone());
-            mailbox.ask(Box::new(move |reactor| drop(to.send(question(reactor, &pipeline)))));
+            let (question, driver) = (question.clone(), self.driver.clone());
+            mailbox.ask(Box::new(move |reactor| drop(to.send(question(reactor, &driver)))));
             answers.extend(from.await);
         }
         answers
@@ -265,7 +261,7 @@ impl Words {
     /// The parts that a command needs, without redaction.
     async fn view(&self, parts: &[Part], allowance: &mut Allowance) -> View {
         let wants = |part: Part| parts.contains(&part);
-        let role = self.pipeline.role();
+        let role = self.driver.status().mode;
         let mut view = View {
             serving: self.is_serving(),
             read_only: role == Role::ReadOnly,
@@ -275,7 +271,7 @@ impl Words {
         let mut all = Told::default();
         if wants(Part::Connections) || wants(Part::Statistics) {
             let parts = parts.to_vec();
-            for told in self.ask(move |reactor, pipeline| tell(reactor, pipeline, &parts)).await {
+            for told in self.ask(move |reactor, driver| tell(reactor, driver, &parts)).await {
                 all.add(told);
             }
         }
@@ -286,46 +282,13 @@ impl Words {
         if wants(Part::WatchSummary) {
             view.watch_summary = watches::summary(self).await;
         }
-        let latency = Latency {
-            min: all.stats.min_latency_ms.unwrap_or(0),
-            max: all.stats.max_latency_ms,
-            sum: all.stats.latency_sum_ms,
-            count: all.stats.latency_count as u64,
-        };
         // What is said of the ensemble, or with the readings, says also what this server is. No reactor is asked for that.
         if [Part::Statistics, Part::Ensemble, Part::Metrics].into_iter().any(wants) {
-            let (zxid, nodes) = self.pipeline.gate.read(|tree| (tree.zxid(), tree.node_count()));
-            view.statistics = Statistics {
-                latency,
-                received: all.stats.received,
-                sent: all.stats.sent,
-                connections: self.connections(),
-                outstanding: self.pipeline.outstanding(),
-                zxid,
-                mode: match role {
-                    Role::Leading => Mode::Leader,
-                    Role::ReadOnly => Mode::ReadOnly,
-                    Role::Following => Mode::Follower,
-                    Role::Observing => Mode::Observer,
-                    _ => Mode::Standalone,
-                },
-                peer_state: match role {
-                    Role::Leading => Some("leading - broadcast".into()),
-                    Role::Following => Some("following - broadcast".into()),
-                    Role::Observing => Some("observing - broadcast".into()),
-                    _ => None,
-                },
-                observer_master: (role == Role::Observing).then(|| self.pipeline.learner_master()),
-                nodes,
-                uptime_ms: self.pipeline.uptime_ms(),
-                auth_failed: self.pipeline.auth_failed.load(Ordering::Relaxed),
-                slow_syncs: self.measures.slow_syncs(),
-                proposals: self.pipeline.proposal_sizes().map(|[last, min, max]| Extent { last, min, max }),
-            };
+            view.statistics = self.statistics(&all.stats, role);
         }
         if wants(Part::Sessions) {
-            view.sessions = listing::sessions(&self.pipeline, !role.learns() && role != Role::ReadOnly);
-            view.ephemerals = listing::ephemerals(&self.pipeline.gate, allowance);
+            view.sessions = listing::sessions(&self.driver, !role.forwards() && role != Role::ReadOnly);
+            view.ephemerals = listing::ephemerals(&self.driver.tree, allowance);
         }
         if wants(Part::Sizes) {
             view.sizes = Sizes { data_dir: size_below(&self.dirs.snapshots), log_dir: size_below(&self.dirs.logs) };
@@ -334,13 +297,13 @@ impl Words {
             view.settings = self.settings();
         }
         if wants(Part::Digests) {
-            view.digests = self.pipeline.digests();
+            view.digests = self.driver.member(Member::digests);
         }
         if wants(Part::Snapshot) {
             view.snapshot = self.dirs.newest_snapshot();
         }
         if wants(Part::Ensemble) {
-            let ensemble = self.known.as_ref().map(|known| ensemble_of(self.settings.server_id, &known.active()));
+            let ensemble = self.driver.ensemble().map(|ensemble| ensemble_of(self.settings.server_id, &ensemble));
             view.ensemble = ensemble.map(|ensemble| self.ensemble_now(ensemble));
         }
         if wants(Part::Environment) {
@@ -356,27 +319,64 @@ impl Words {
         view
     }
 
+    fn statistics(&self, stats: &ReactorStats, role: Role) -> Statistics {
+        let latency = Latency {
+            min: stats.min_latency_ms.unwrap_or(0),
+            max: stats.max_latency_ms,
+            sum: stats.latency_sum_ms,
+            count: stats.latency_count as u64,
+        };
+        let (zxid, nodes) = self.driver.tree.read(|tree| (tree.zxid(), tree.node_count()));
+        Statistics {
+            latency,
+            received: stats.received,
+            sent: stats.sent,
+            connections: self.connections(),
+            outstanding: self.driver.outstanding(),
+            zxid,
+            mode: match role {
+                Role::Leading => Mode::Leader,
+                Role::ReadOnly => Mode::ReadOnly,
+                Role::Following => Mode::Follower,
+                Role::Observing => Mode::Observer,
+                _ => Mode::Standalone,
+            },
+            peer_state: match role {
+                Role::Leading => Some("leading - broadcast".into()),
+                Role::Following => Some("following - broadcast".into()),
+                Role::Observing => Some("observing - broadcast".into()),
+                _ => None,
+            },
+            observer_master: (role == Role::Observing).then(|| self.driver.member(Member::learner_master)),
+            nodes,
+            uptime_ms: self.driver.uptime_ms(),
+            auth_failed: self.driver.auth_failed.load(Ordering::Relaxed),
+            slow_syncs: self.measures.slow_syncs(),
+            proposals: self.driver.member(Member::proposal_sizes).map(|[last, min, max]| Extent { last, min, max }),
+        }
+    }
+
     fn ensemble_now(&self, mut ensemble: Ensemble) -> Ensemble {
         if ensemble.own_client.is_none() {
             ensemble.own_client = self.client_address.clone();
             let own = ensemble.voters.iter_mut().find(|voter| voter.id == ensemble.my_id);
             own.into_iter().for_each(|own| own.client = self.client_address.clone());
         }
-        ensemble.leader = self.pipeline.elected().map(|leader| {
+        ensemble.leader = self.driver.member(Member::elected).map(|leader| {
             let hosts = ensemble.voters.iter().find(|voter| voter.id == leader).map(|voter| &voter.quorum);
             let hosts: Vec<_> =
                 hosts.into_iter().flat_map(|hosts| hosts.0.iter().map(|(host, _)| host.clone())).collect();
             (leader, hosts.join("|"))
         });
-        ensemble.observers = self.pipeline.observers().into_iter().map(|(id, link)| observer(id, &link)).collect();
+        ensemble.observers = self.driver.observers().into_iter().map(|(id, link)| observer(id, &link)).collect();
         ensemble
     }
 
     async fn talk(&self, stats: &ReactorStats) -> Talk {
         let mut talk = Talk {
-            sessions: self.pipeline.gate.read(|tree| tree.sessions().len()),
-            uptime_ms: self.pipeline.clock.now_ms(),
-            now_ms: self.pipeline.clock.wall_ms(),
+            sessions: self.driver.tree.read(|tree| tree.sessions().len()),
+            uptime_ms: self.driver.clock.now_ms(),
+            now_ms: self.driver.clock.wall_ms(),
             bytes_received: stats.bytes_received,
             refused: stats.refused,
             ..Talk::default()
@@ -392,7 +392,7 @@ impl Words {
     }
 
     fn connections(&self) -> usize {
-        self.pipeline.mailboxes.iter().map(|mailbox| mailbox.connections.load(Ordering::Relaxed)).sum()
+        self.driver.mailboxes.iter().map(|mailbox| mailbox.connections.load(Ordering::Relaxed)).sum()
     }
 }
 
@@ -407,9 +407,9 @@ impl Told {
 /// The ledger, the clients and the numbers of watches of one reactor.
 type ToldTalk = (Option<Ledger>, Vec<(i64, std::net::SocketAddr)>, Vec<(i64, usize)>);
 
-fn tell_talk(reactor: &mut Reactor, pipeline: &Pipeline) -> ToldTalk {
+fn tell_talk(reactor: &mut Reactor, driver: &Driver) -> ToldTalk {
     // Up to this moment, not to the last second.
-    reactor.count_talkers(pipeline.clock.now_ms());
+    reactor.count_talkers(driver.clock.now_ms());
     let clients =
         reactor.connections().filter_map(|(_, connection)| Some((connection.session()?, connection.remote())));
     let session = |number| reactor.connection(number).and_then(|connection| connection.session());
@@ -418,8 +418,8 @@ fn tell_talk(reactor: &mut Reactor, pipeline: &Pipeline) -> ToldTalk {
     (reactor.ledger().cloned(), clients.collect(), watches.collect())
 }
 
-fn tell(reactor: &Reactor, pipeline: &Pipeline, parts: &[Part]) -> Told {
-    let offset = pipeline.clock.wall_ms() - pipeline.clock.now_ms();
+fn tell(reactor: &Reactor, driver: &Driver, parts: &[Part]) -> Told {
+    let offset = driver.clock.wall_ms() - driver.clock.now_ms();
     let mut told = Told { stats: reactor.stats, ..Told::default() };
     if parts.contains(&Part::Connections) {
         for (_, connection) in reactor.connections() {

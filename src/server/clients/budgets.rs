@@ -5,7 +5,7 @@ use crate::os::clock::Clock;
 use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
 use crate::server::ServerError;
 use crate::server::disk::autopurge::forget_superseded;
-use crate::server::pipeline::Pipeline;
+use crate::server::driver::Driver;
 use crate::state::tree::Tree;
 use crate::store::{Dirs, Disk, RealDisk};
 use hashbrown::HashMap;
@@ -17,7 +17,7 @@ use tikv_jemalloc_ctl::{background_thread, epoch, stats};
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The budgets of a configuration; starts the thread that measures if there are any.
-pub fn start(config: &Config, dirs: &Dirs, pipeline: Arc<Pipeline>) -> Result<Arc<Budget>, ServerError> {
+pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Budget>, ServerError> {
     let bytes = |mb: i64| u64::try_from(mb).unwrap_or(0) << 20;
     let budget = Arc::new(Budget::new(Budgets {
         memory: bytes(config.memory_budget_mb),
@@ -27,7 +27,7 @@ pub fn start(config: &Config, dirs: &Dirs, pipeline: Arc<Pipeline>) -> Result<Ar
     if budget.is_limited() {
         let (budget, dirs) = (budget.clone(), dirs.clone());
         // The first measurement comes before the first client.
-        let vacant = move || pipeline.gate.read(Tree::free_bytes) as u64;
+        let vacant = move || driver.tree.read(Tree::free_bytes) as u64;
         let has_files = config.disk_budget_mb > 0;
         let mut latest = Latest::default().measure(&dirs, vacant(), has_files);
         apply(&budget, &dirs, latest);

@@ -3,8 +3,8 @@
 
 use crate::config::{ClientAddress, Config};
 use crate::server::ServerError;
-use crate::server::peers::addresses::{place_of, socket_at};
-use crate::server::peers::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, is_foreign, is_name};
+use crate::server::net::addresses::{place_of, socket_at};
+use crate::server::net::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, is_foreign, is_name};
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::mpsc::Receiver;

@@ -1,7 +1,139 @@
-//! Client connections: listeners, connection limits and reactor threads.
+//! Client connections: the listeners, TLS handshakes, memory budgets, and the threads that run the reactors.
+//! Must not depend on `peers` or on the core; requests go to the driver.
 
 pub(super) mod budgets;
-pub(super) mod client_port;
-pub(super) mod limits;
-pub(super) mod mailbox;
+mod client_port;
 pub(super) mod reactor_thread;
+mod secure_port;
+
+use super::admin::words::Words;
+use super::driver::Driver;
+use super::net::limits::Connections;
+use super::security::logins;
+use super::{ServerError, provider_of, thread};
+use crate::config::{ClientAddress, Config};
+use crate::policy::auth::Policy;
+use crate::policy::guard::{Budget, PrefixRates};
+use crate::policy::throttle::{LargeRequests, RequestThrottle};
+use crate::reactor::Settings;
+use crate::telemetry::talkers;
+use client_port::{ClientPort, Listeners};
+use reactor_thread::ReactorShared;
+use secure_port::{SecurePort, Work};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+/// Entries of each sketch of top talkers. A client that causes more than 1/256 of the load is never missed.
+const TALKERS_MAX: usize = 256;
+
+/// The client ports, bound. Connections wait until [`Ports::serve`].
+pub(super) struct Ports {
+    pub address: SocketAddr,
+    pub secure_address: Option<SocketAddr>,
+    plain: ClientPort,
+    listeners: Listeners,
+    secure: Option<(Arc<SecurePort>, Work)>,
+}
+
+impl Ports {
+    pub fn open(config: &Config) -> Result<Ports, ServerError> {
+        let secure = SecurePort::open(config)?;
+        let secure_address = secure.as_ref().and_then(|(port, _)| port.address);
+        let (plain, address, listeners) = ClientPort::open(config, secure_address)?;
+        Ok(Ports { address, secure_address, plain, listeners, secure })
+    }
+
+    /// Starts the threads that serve clients. `moves` brings the client addresses of later configurations.
+    pub fn serve(
+        self,
+        config: &Config,
+        settings: Settings,
+        driver: &Arc<Driver>,
+        words: &Arc<Words>,
+        moves: Receiver<ClientAddress>,
+    ) -> Result<(), ServerError> {
+        let shared = Arc::new(ReactorShared {
+            driver: driver.clone(),
+            limits: Connections::of_port(config, false),
+            words: words.clone(),
+            keep_alive: config.client_tcp_keep_alive,
+            set_watches_max: usize::try_from(config.set_watches_max_bytes()).unwrap_or(0),
+            decides: self.secure.as_ref().map(|(port, _)| port.clone()).filter(|_| config.client_port_unification),
+            complaints: Default::default(),
+        });
+        if let Some((_, work)) = self.secure {
+            let shared = shared.clone();
+            run_or_exit("tls".into(), "the TLS listener", move || work.run(shared))?;
+        }
+        if config.is_quorum() {
+            let words = words.clone();
+            thread("client-port".into(), move || {
+                self.plain.follow(&moves, |address| words.set_client_address(address))
+            })?;
+        }
+        let (settings, mut listeners) = (Arc::new(settings), Some(self.listeners));
+        (0..driver.mailboxes.len()).try_for_each(|id| {
+            let (shared, settings, listeners) = (shared.clone(), settings.clone(), listeners.take());
+            let run = move || reactor_thread::run(id, shared, settings, listeners);
+            run_or_exit(format!("reactor-{id}"), "a client I/O thread", run)
+        })
+    }
+}
+
+fn run_or_exit(
+    name: String,
+    what: &'static str,
+    run: impl FnOnce() -> io::Result<()> + Send + 'static,
+) -> Result<(), ServerError> {
+    let run = move || {
+        if let Err(error) = run() {
+            tracing::error!(%error, "{what} failed; exiting");
+            std::process::exit(1);
+        }
+    };
+    thread(name, run).map(drop)
+}
+
+pub(super) fn reactor_settings(
+    config: &Config,
+    field_max: usize,
+    policy: Arc<Policy>,
+    budget: Arc<Budget>,
+    driver: &Driver,
+) -> Result<Settings, ServerError> {
+    Ok(Settings {
+        policy,
+        eager_acl_check: config.enable_eager_acl_check && config.is_quorum(),
+        sasl: logins::of_clients(config)?,
+        frame_max: usize::try_from(config.jute_max_buffer).unwrap_or(0),
+        field_max,
+        min_session_timeout_ms: config.min_session_timeout_ms,
+        max_session_timeout_ms: config.max_session_timeout_ms,
+        sessionless_timeout_ms: i64::from(config.sessionless_cnxn_timeout_ms),
+        ensemble: config.is_quorum(),
+        outstanding_max: config.global_outstanding_limit,
+        throttle: RequestThrottle {
+            max_requests: config.request_throttle_max_requests,
+            stall_time_ms: i64::from(config.request_throttle_stall_time_ms),
+            drop_stale: config.request_throttle_drop_stale,
+            stale_connection_check: config.request_stale_connection_check,
+            stale_latency_check: config.request_stale_latency_check,
+            throttled_op_wait_ms: i64::from(config.throttled_op_wait_time_ms),
+        },
+        large: Arc::new(LargeRequests::new(config.large_request_threshold, config.large_request_max_bytes)),
+        provider: provider_of(config),
+        talkers: config.top_talkers_enabled.then(|| talkers::Settings {
+            half_life_ms: i64::from(config.top_talkers_half_life_ms),
+            prefix_depth: usize::try_from(config.top_talkers_prefix_depth).unwrap_or(1),
+            capacity: TALKERS_MAX,
+        }),
+        audit: driver.audit.is_some(),
+        budget,
+        rates: budgets::rates(config, driver.clock),
+        prefix_rates: Arc::new(PrefixRates::new(config.prefix_rates())),
+        slow_request_ms: config.slow_request_threshold_ms.max(0),
+        is_word: crate::telemetry::admin::four_letter::is_word,
+    })
+}

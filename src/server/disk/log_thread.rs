@@ -2,11 +2,12 @@
 //! connections may write a single entry itself, which saves two thread switches. Must not decide how entries are
 //! grouped or when a snapshot is due: [`TxnLog`] does.
 
+use super::measures::Measures;
 use super::snapshots::Snapshotter;
 use super::{Host, LogWork};
+use crate::member::{ms, record_age};
 use crate::os::clock::Clock;
 use crate::server::locked;
-use crate::server::measures::{Measures, ms, record_age};
 use crate::storage::{Group, LogEntry, TxnLog};
 use crate::store::{RealDisk, StoreError};
 use crate::telemetry::metrics::{self, PROPOSAL_ACK_CREATION_LATENCY as ACK_CREATION, Readings};
@@ -25,7 +26,6 @@ pub struct Log {
     snapshotter: Arc<Snapshotter>,
     /// Set on a member of an ensemble, which measures the age of the proposals that it acknowledges.
     member_clock: Option<Clock>,
-    inline_sync_max: Duration,
     /// Taken by the log thread for each batch, and by another thread only while that one sleeps.
     held: Mutex<Held>,
 }
@@ -48,7 +48,7 @@ impl Log {
         let storage = snapshotter.storage();
         let log = storage.open_log(storage.log_options(), rand::random(), unsaved);
         let held = Mutex::new(Held { log, failure: None });
-        Log { host, measures, snapshotter, member_clock, inline_sync_max: INLINE_SYNC_MAX, held }
+        Log { host, measures, snapshotter, member_clock, held }
     }
 
     /// The log thread. Runs until the server is closed or the log fails; then nothing more is acknowledged.
@@ -61,7 +61,7 @@ impl Log {
 
     /// The log, for an inline write while the log thread sleeps, if writing one entry is quick.
     pub fn hold_if_quick(&self) -> Option<MutexGuard<'_, Held>> {
-        self.held.try_lock().ok().filter(|held| held.log.is_quick(self.inline_sync_max))
+        self.held.try_lock().ok().filter(|held| held.failure.is_none() && held.log.is_quick(INLINE_SYNC_MAX))
     }
 
     /// The inline write. After a failure it closes the server, which wakes the log thread.
@@ -77,7 +77,7 @@ impl Log {
         held.failure.take().map_or(Ok(held), Err)
     }
 
-    fn perform(&self, LogWork { entries, flushed }: LogWork) -> Result<(), StoreError> {
+    pub(in crate::server) fn perform(&self, LogWork { entries, flushed }: LogWork) -> Result<(), StoreError> {
         let mut held = self.hold()?;
         if let Some(flushed) = flushed {
             self.flush(&mut held, &entries)?;
@@ -93,7 +93,7 @@ impl Log {
         Ok(())
     }
 
-    fn flush(&self, held: &mut Held, entries: &[LogEntry]) -> Result<(), StoreError> {
+    pub(in crate::server) fn flush(&self, held: &mut Held, entries: &[LogEntry]) -> Result<(), StoreError> {
         held.log.flush(entries, |group| self.acknowledge(group))?;
         self.snapshotter.files.log_closed();
         Ok(())
@@ -141,155 +141,11 @@ fn count_group(
 }
 
 #[cfg(test)]
-pub(in crate::server) mod tests {
+mod tests {
     use super::*;
-    use crate::config::Config;
-    use crate::os::clock::Clock;
-    use crate::policy::throttle::{ConnectionThrottle, ConnectionThrottleSettings};
-    use crate::reactor::{Submission, Wanted};
-    use crate::server::member::Role;
-    use crate::server::pipeline::Pipeline;
-    use crate::state::engine::{ConnectionKey, Engine, Replay, Rules, SessionTable};
-    use crate::state::tree::{OwnerRules, Tree};
-    use crate::store::{Dirs, RecoverOptions, recover};
     use crate::telemetry::metrics::{Provider, Summary};
     use crate::wire::proto::Zxid;
     use bytes::Bytes;
-
-    const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
-
-    /// A log that nobody runs: the test is its thread.
-    pub fn log_in(dirs: &Dirs) -> Log {
-        log_behind(dirs, 0).0
-    }
-
-    /// The same, with so many transactions that no snapshot has.
-    fn log_behind(dirs: &Dirs, behind: u64) -> (Log, Arc<Pipeline>) {
-        let tree = Tree::new(OWNERS, true);
-        let rules = Rules {
-            policy: Arc::default(),
-            owners: OWNERS,
-            enforce_quota: false,
-            digest: true,
-            close_session_paths: true,
-            reconfig: false,
-            member: None,
-        };
-        let engine = Engine::new(rules, SessionTable::new(1000, 1 << 56), &tree);
-        let throttle = ConnectionThrottle::new(ConnectionThrottleSettings::default(), 0);
-        let pipeline = Arc::new(Pipeline::new(tree, engine, 1, 1 << 20, throttle, Clock::default(), None, 0));
-        let measures = Arc::new(Measures::new(Provider::Default));
-        let storage = crate::server::disk::storage(&Config::default(), pipeline.clock).in_dirs(dirs.clone());
-        let snapshotter = Snapshotter::new(pipeline.clone(), storage, measures.clone());
-        let log = Log::new(pipeline.clone(), measures, snapshotter, None, behind);
-        (Log { inline_sync_max: Duration::MAX, ..log }, pipeline)
-    }
-
-    fn open_sessions(log: &Log, pipeline: &Pipeline, count: u64) {
-        let connection = |number| ConnectionKey { reactor: 0, number };
-        let what = || Wanted::NewSession { timeout_ms: 5000 };
-        let open = |number| Submission { connection: connection(number), what: what() };
-        pipeline.submit(&mut (0..count).map(open).collect(), Some(log));
-    }
-
-    fn work_once(log: &Log) {
-        log.perform(log.host.next_log_work(Duration::ZERO).unwrap()).unwrap();
-    }
-
-    fn sessions_on_disk(dirs: &Dirs) -> usize {
-        let mut replay = Replay::new(Tree::new(OWNERS, true));
-        let options = RecoverOptions { trust_empty: true, ..RecoverOptions::default() };
-        recover(&RealDisk, dirs, &options, &mut replay).unwrap();
-        replay.tree.sessions().len()
-    }
-
-    #[test]
-    fn durable_a_lone_record_is_on_disk_when_its_reactor_has_submitted_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let dirs = Dirs::new(folder.path(), None);
-        dirs.open(&RealDisk, true).unwrap();
-        let (log, pipeline) = log_behind(&dirs, 0);
-        open_sessions(&log, &pipeline, 1);
-        assert_eq!(pipeline.outstanding(), 1, "a file is begun by the log thread");
-        work_once(&log);
-        assert_eq!(pipeline.outstanding(), 0);
-
-        open_sessions(&log, &pipeline, 1);
-        assert_eq!(pipeline.outstanding(), 1, "the log thread is awake, and will look for more itself");
-        work_once(&log);
-
-        pipeline.lock().log_sleeps = true;
-        open_sessions(&log, &pipeline, 1);
-        assert_eq!((pipeline.outstanding(), sessions_on_disk(&dirs)), (0, 3));
-        assert!(pipeline.lock().log_sleeps, "whoever comes next still has to wake it");
-
-        open_sessions(&log, &pipeline, 2);
-        assert_eq!((pipeline.outstanding(), sessions_on_disk(&dirs)), (2, 3), "a group is for the log thread");
-        assert!(!pipeline.lock().log_sleeps);
-        work_once(&log);
-        assert_eq!((pipeline.outstanding(), sessions_on_disk(&dirs)), (0, 5));
-    }
-
-    /// Records may come while somebody else holds the log: it is written out only when they are, too.
-    #[test]
-    fn durable_the_log_is_not_called_written_out_while_records_wait() {
-        let folder = tempfile::tempdir().unwrap();
-        let dirs = Dirs::new(folder.path(), None);
-        dirs.open(&RealDisk, true).unwrap();
-        let (log, pipeline) = log_behind(&dirs, 0);
-        open_sessions(&log, &pipeline, 2);
-        assert!(!pipeline.flush_log(Duration::ZERO), "nobody runs the log");
-        let work = log.host.next_log_work(Duration::ZERO).unwrap();
-        assert!(work.flushed.is_some());
-        log.perform(work).unwrap();
-        assert_eq!(sessions_on_disk(&dirs), 2);
-    }
-
-    #[test]
-    fn durable_a_reactor_that_cannot_write_acknowledges_nothing_and_ends_the_log() {
-        let folder = tempfile::tempdir().unwrap();
-        let (log, pipeline) = log_behind(&Dirs::new(&folder.path().join("missing"), None), 0);
-        open_sessions(&log, &pipeline, 1);
-        let batch = log.host.next_log_work(Duration::ZERO).unwrap().entries;
-        log.write_held(log.held.lock().unwrap(), &batch);
-        assert_eq!(pipeline.outstanding(), 1);
-        assert!(matches!(log.run(), Err(StoreError::Io { .. })), "the thread ends with what the reactor met");
-        open_sessions(&log, &pipeline, 1);
-        assert_eq!(pipeline.outstanding(), 1, "nothing is taken any more");
-    }
-
-    /// A leader that goes on proposing would keep its log busy for as long as others write.
-    #[test]
-    fn a_server_that_is_stopped_hears_its_leader_no_more() {
-        let folder = tempfile::tempdir().unwrap();
-        let (log, pipeline) = log_behind(&Dirs::new(folder.path(), None), 0);
-        let hears = || {
-            let packet = crate::consensus::zab::Packet::bare(crate::consensus::zab::kind::PING, Zxid(0));
-            pipeline.receive::<crate::consensus::zab::Violation>(packet, || Ok(None), &log).is_ok()
-        };
-        assert!(hears());
-        pipeline.close();
-        assert!(!hears());
-    }
-
-    #[test]
-    fn a_snapshot_is_due_for_what_was_replayed_too_once_a_member_is_in_step() {
-        for (behind, role, expected) in
-            [(0, Role::Alone, 0), (100_000, Role::Alone, 1), (100_000, Role::Syncing, 0), (100_000, Role::Leading, 1)]
-        {
-            let folder = tempfile::tempdir().unwrap();
-            let dirs = Dirs::new(folder.path(), None);
-            dirs.open(&RealDisk, true).unwrap();
-            let (log, pipeline) = log_behind(&dirs, behind);
-            open_sessions(&log, &pipeline, 1);
-            let work = log.host.next_log_work(Duration::ZERO).unwrap();
-            pipeline.lock().member.role = role;
-            log.perform(work).unwrap();
-            drop(log.snapshotter.lock());
-            let snapshots = dirs.list_snapshots(&RealDisk).unwrap();
-            assert_eq!(snapshots.len(), expected, "{behind} {role:?}");
-        }
-    }
 
     #[test]
     fn a_group_is_counted_record_by_record() {

@@ -2,15 +2,17 @@
 //! reaction to lost files and full disks. Must not depend on the member or on other folders of `server`; it reaches
 //! the member through [`Host`].
 
+pub(super) mod audit_log;
 pub(super) mod autopurge;
 pub(super) mod give_up;
 pub(super) mod log_thread;
+pub(super) mod measures;
 pub(super) mod rescue;
 pub(super) mod snapshots;
 
 use crate::config::Config;
 use crate::os::clock::Clock;
-use crate::server::gate::Gate;
+use crate::server::tree_lock::TreeLock;
 use crate::storage::{LogEntry, Storage};
 use crate::store::RealDisk;
 use crate::wire::proto::Zxid;
@@ -32,7 +34,7 @@ pub(super) struct LogWork {
 
 /// What the disk threads need from the member.
 pub(super) trait Host: Send + Sync {
-    fn tree(&self) -> &Gate;
+    fn tree(&self) -> &TreeLock;
     /// Waits until the log thread has work. `None` once the server is closed and all entries have been taken.
     fn next_log_work(&self, timeout: Duration) -> Option<LogWork>;
     /// The log is durable up to `zxid`.

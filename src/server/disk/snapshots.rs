@@ -2,13 +2,12 @@
 //! Must not decide what is written: [`crate::storage`] does.
 
 use super::Host;
-use crate::server::measures::Measures;
+use crate::server::disk::measures::Measures;
 use crate::state::tree::Tree;
-use crate::storage::{NODES_PER_STEP, Snapshot, SnapshotStream, Storage};
+use crate::storage::{Snapshot, Storage};
 use crate::store::{LiveFiles, Loss, RealDisk, StoreError};
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -160,17 +159,6 @@ impl Snapshotter {
         let lock = self.lock();
         self.files.forget_files();
         SyncLock { snapshotter: self, _lock: lock }
-    }
-
-    /// Sends a fuzzy snapshot to a learner.
-    pub fn stream(&self, out: &mut impl io::Write) -> io::Result<()> {
-        let (mut stream, mut part, mut more) = (SnapshotStream::default(), Vec::new(), true);
-        while more {
-            part.clear();
-            more = stream.step(self.host.tree(), NODES_PER_STEP, &mut part);
-            out.write_all(&part)?;
-        }
-        Ok(())
     }
 
     /// Records a new snapshot for the metrics, for autopurge and for the check of lost files.

@@ -1,29 +1,33 @@
-//! Connections between members: packets read from a socket, and a link that sends them. Who queued packets gives the
-//! socket what it takes at once; only what it does not take, and bulk work, is left to the thread of the link.
+//! One quorum connection: packets read from a socket, and a queue of packets to send. The thread that queues packets gives
+//! the socket what it takes at once; the rest, and bulk transfers, are left to the link's own sending thread.
+//! Must not depend on the state of the protocol.
 
-use crate::consensus::zab::{LinkId, Packet, ServerId, Violation, kind};
-use crate::wire::proto::Zxid;
+use super::Peers;
+use crate::consensus::zab::{LinkId, Packet, Violation, kind};
+use crate::member::Transfer;
+use crate::server::{locked, thread};
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::VecDeque;
+use std::io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
 use std::io::{self, IoSlice, Read};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-/// Bytes that may wait for one member that reads slowly; above, it is cut off and starts over.
+/// Bytes that may be queued for one member; above this, its link is closed.
 const QUEUE_MAX: usize = 256 << 20;
-/// Packets that may wait for all of them together; above, whoever has more than its share of them is cut off. Most packets are for many,
-/// and in memory once: each link only remembers them, with 32 bytes.
+/// Packets that may be queued for all links; above this, each link with more than its share is closed. A packet is in
+/// memory once, and costs each queue only an entry.
 const PACKETS_MAX: usize = 16 << 20;
 /// Bytes read and written at a time.
 const CHUNK: usize = 64 << 10;
-/// Packets written at a time: the system takes no more.
+/// Packets written at a time (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
-/// Who gives packets to the socket does it so often for others who queued more meanwhile; then the thread goes on.
+/// Writes of one flush; what other threads keep queueing is then left to the sending thread.
 const FLUSHES_MAX: usize = 4;
 
-/// What waits for all links of a server.
+/// What is queued for all links of a server.
 #[derive(Debug, Default)]
 pub struct Backlog {
     packets: AtomicUsize,
@@ -31,7 +35,7 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// Whether a link for which so much waits has to go. A member that keeps up does not pay for those that do not.
+    /// Whether this link must be closed. A member that keeps up does not pay for those that do not.
     fn is_too_much(&self, queue: &Queue) -> bool {
         let share = PACKETS_MAX / self.links.load(Ordering::Relaxed).max(1);
         queue.bytes > QUEUE_MAX || self.packets.load(Ordering::Relaxed) > PACKETS_MAX && queue.packets > share
@@ -39,6 +43,7 @@ impl Backlog {
 }
 
 /// Reads packets off a socket.
+#[derive(Debug)]
 pub struct PacketReader {
     socket: TcpStream,
     /// Bytes of packets that are not whole yet.
@@ -61,13 +66,8 @@ impl PacketReader {
         PacketReader { short: 2, ..PacketReader::new(socket, max) }
     }
 
-    /// The socket.
-    pub fn socket(&self) -> &TcpStream {
-        &self.socket
-    }
-
     /// The next packet, if it has been read already.
-    pub fn read_packet(&mut self) -> io::Result<Option<Packet>> {
+    fn buffered_packet(&mut self) -> io::Result<Option<Packet>> {
         let invalid = |violation| io::Error::new(io::ErrorKind::InvalidData, violation);
         let packet = Packet::decode(&mut self.buffer, self.max).map_err(invalid)?;
         if packet.is_some() {
@@ -78,19 +78,18 @@ impl PacketReader {
         Ok(packet)
     }
 
-    /// The next packet; `None` when the socket's patience has ended without one.
-    pub fn next_packet(&mut self) -> io::Result<Option<Packet>> {
-        self.next_packet_within(|_| Ok(()))
-    }
-
-    /// The same, asking `hold` before it reads on for an incomplete packet of more than a [`CHUNK`], with the bytes so far.
-    pub fn next_packet_within(
-        &mut self,
-        mut hold: impl FnMut(usize) -> Result<(), Violation>,
-    ) -> io::Result<Option<Packet>> {
+    /// Waits for a packet, and returns it with those that arrived along with it. Asks `hold` before it reads on for an
+    /// incomplete packet of more than a [`CHUNK`], with the bytes so far.
+    fn read_batch(&mut self, mut hold: impl FnMut(usize) -> Result<(), Violation>) -> io::Result<Vec<Packet>> {
+        let mut packets = Vec::new();
         loop {
-            if let Some(packet) = self.read_packet()? {
-                return Ok(Some(packet));
+            while !packets.last().is_some_and(ends_batch)
+                && let Some(packet) = self.buffered_packet()?
+            {
+                packets.push(packet);
+            }
+            if !packets.is_empty() {
+                return Ok(packets);
             }
             if self.buffer.len() > CHUNK {
                 hold(self.buffer.len()).map_err(|violation| io::Error::new(io::ErrorKind::InvalidData, violation))?;
@@ -98,10 +97,7 @@ impl PacketReader {
             match self.socket.read(&mut self.chunk) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => self.buffer.extend_from_slice(&self.chunk[..count]),
-                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
-                    return Ok(None);
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -117,6 +113,11 @@ impl PacketReader {
         let rest = std::mem::replace(&mut self.buffer, bytes.into());
         self.buffer.extend_from_slice(&rest);
     }
+}
+
+/// Whether files must change before the next packet is read. A snapshot follows a SNAP packet without any framing.
+pub(super) fn ends_batch(packet: &Packet) -> bool {
+    matches!(packet.kind, kind::TRUNC | kind::SNAP)
 }
 
 /// The bytes behind the last packet.
@@ -136,18 +137,17 @@ impl Read for PacketReader {
 enum Item {
     /// A packet, perhaps the rest of one.
     Packet(Bytes),
-    /// Bring the learner up to date.
-    Join { member: ServerId, peer: Zxid },
+    Transfer(Box<Transfer>),
 }
 
-/// The sending half of a connection to another member. It lives until [`Link::close`].
+/// A connection to another member. It lives until [`Link::close`].
 #[derive(Debug, Clone)]
 pub struct Link {
-    /// Never used again in this process.
+    /// Never reused.
     pub id: LinkId,
     /// The other end.
     pub peer: SocketAddr,
-    /// Since when it is there.
+    /// When it was established.
     pub since: SystemTime,
     shared: Arc<Shared>,
 }
@@ -155,8 +155,9 @@ pub struct Link {
 #[derive(Debug)]
 struct Shared {
     socket: TcpStream,
+    reader: Mutex<PacketReader>,
     queue: Mutex<Queue>,
-    /// There is something for the thread.
+    /// Wakes the sending thread.
     handed_over: Condvar,
     all: Arc<Backlog>,
 }
@@ -187,7 +188,9 @@ struct Queue {
     packets: usize,
     bytes: usize,
     traffic: Traffic,
-    /// Somebody uses the socket, outside the lock.
+    /// A thread has queued something, and is about to flush.
+    is_flush_due: bool,
+    /// A thread writes to the socket, outside the lock.
     busy: bool,
     closed: bool,
     /// Why this server closed the link, unless it did so because its role ended.
@@ -195,6 +198,11 @@ struct Queue {
 }
 
 impl Queue {
+    fn push(&mut self, item: Item) -> bool {
+        self.items.push_back(item);
+        !std::mem::replace(&mut self.is_flush_due, true)
+    }
+
     /// Takes packets off the front, a little more than a [`CHUNK`] at most unless one of them is longer.
     fn take(&mut self) -> VecDeque<Bytes> {
         let (mut taken, mut bytes) = (VecDeque::new(), 0);
@@ -214,7 +222,7 @@ impl Queue {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.queue)
     }
 
     /// So many packets and bytes wait no longer.
@@ -235,22 +243,50 @@ impl Shared {
     }
 }
 
-/// What the thread of a link does.
-pub struct Outgoing(Arc<Shared>);
-
 impl Link {
-    /// A link over a socket; somebody must run the other half. `all` counts what waits for all links of a server.
-    pub fn new(id: LinkId, peer: SocketAddr, socket: TcpStream, all: Arc<Backlog>) -> (Link, Outgoing) {
-        all.links.fetch_add(1, Ordering::Relaxed);
-        let shared = Arc::new(Shared { socket, queue: Mutex::default(), handed_over: Condvar::new(), all });
-        (Link { id, peer, since: SystemTime::now(), shared: shared.clone() }, Outgoing(shared))
+    /// Starts the sending thread, and gives the link to the host. The caller reads it.
+    pub(super) fn start(
+        peers: &Peers,
+        id: LinkId,
+        peer: SocketAddr,
+        socket: TcpStream,
+        reader: PacketReader,
+    ) -> io::Result<Link> {
+        socket.set_write_timeout(Some(peers.init_timeout()))?;
+        let link = Link::new(id, peer, socket, reader, peers.backlog.clone());
+        let (shared, host) = (link.shared.clone(), peers.host.clone());
+        thread("to-peer".into(), move || shared.run(|what, socket| host.transfer(id, what, socket)))
+            .map_err(io::Error::other)?;
+        peers.host.opened(&link);
+        Ok(link)
     }
 
-    /// Queues a packet; it leaves with the next [`Link::flush`], by which more may have come.
-    pub fn send(&self, packet: &Bytes) {
+    fn new(id: LinkId, peer: SocketAddr, socket: TcpStream, reader: PacketReader, all: Arc<Backlog>) -> Link {
+        all.links.fetch_add(1, Ordering::Relaxed);
+        let shared =
+            Shared { socket, reader: reader.into(), queue: Mutex::default(), handed_over: Condvar::new(), all };
+        Link { id, peer, since: SystemTime::now(), shared: Arc::new(shared) }
+    }
+
+    /// The receiving half. The job thread takes it for a snapshot, while the link's reader waits for the core.
+    pub fn reader(&self) -> MutexGuard<'_, PacketReader> {
+        locked(&self.shared.reader)
+    }
+
+    /// Reads and counts a batch: see [`PacketReader::read_batch`].
+    pub(super) fn read(&self, hold: impl FnMut(usize) -> Result<(), Violation>) -> io::Result<Vec<Packet>> {
+        let packets = self.reader().read_batch(hold)?;
+        let traffic = &mut self.shared.lock().traffic;
+        traffic.received += packets.len() as u64;
+        traffic.requests += packets.iter().filter(|packet| packet.kind == kind::REQUEST).count() as u64;
+        Ok(packets)
+    }
+
+    /// Queues a packet. Returns whether the caller must call [`Link::flush`]; otherwise a flush is due already.
+    pub fn send(&self, packet: Bytes) -> bool {
         let mut queue = self.shared.lock();
         if queue.closed {
-            return;
+            return false;
         }
         queue.packets += 1;
         queue.bytes += packet.len();
@@ -261,14 +297,7 @@ impl Link {
         {
             queue.traffic.last_zxid = zxid;
         }
-        queue.items.push_back(Item::Packet(packet.clone()));
-    }
-
-    /// Counts a packet from the other end.
-    pub fn heard(&self, packet: &Packet) {
-        let traffic = &mut self.shared.lock().traffic;
-        traffic.received += 1;
-        traffic.requests += u64::from(packet.kind == kind::REQUEST);
+        queue.push(Item::Packet(packet))
     }
 
     /// What has gone over it, with the number of packets that wait, and their bytes.
@@ -282,22 +311,21 @@ impl Link {
         self.shared.lock().traffic = Traffic { last_zxid: -1, ..Traffic::default() };
     }
 
-    /// Lets the link's thread bring the learner up to date; what is queued later waits for that.
-    pub fn join(&self, member: ServerId, peer: Zxid) {
+    /// Queues a transfer for the sending thread. Returns the same as [`Link::send`].
+    pub fn transfer(&self, what: Transfer) -> bool {
         let mut queue = self.shared.lock();
-        if !queue.closed {
-            queue.items.push_back(Item::Join { member, peer });
-        }
+        !queue.closed && queue.push(Item::Transfer(Box::new(what)))
     }
 
-    /// Gives the socket what it takes now, and never waits for it. Only then it shows whether the member reads too slowly: any number of
-    /// packets may have been queued at once. It takes time: under the lock of the pipeline only while hardly anybody else wants that.
+    /// Gives the socket what it takes without blocking. The limits apply only to what is left after that, because one
+    /// step may queue any number of packets.
     pub fn flush(&self) {
         let shared = &*self.shared;
         let mut queue = shared.lock();
+        queue.is_flush_due = false;
         for _ in 0..FLUSHES_MAX {
             if queue.busy {
-                // Whoever is at it looks again afterwards.
+                // That thread looks at the queue again afterwards.
                 break;
             }
             let mut packets = queue.take();
@@ -328,9 +356,8 @@ impl Link {
         }
     }
 
-    /// Bytes that wait to be sent.
-    pub fn waiting(&self) -> usize {
-        self.shared.lock().bytes
+    pub fn has_unsent(&self) -> bool {
+        self.shared.lock().bytes > 0
     }
 
     /// Whether this server has closed the link.
@@ -338,14 +365,9 @@ impl Link {
         self.shared.lock().closed
     }
 
-    /// Ends the connection in both directions; what waits is dropped.
-    pub fn close(&self) {
-        self.shared.close(&mut self.shared.lock(), None);
-    }
-
-    /// The same, with a reason for the thread that reads the connection to log.
-    pub fn close_because(&self, reason: String) {
-        self.shared.close(&mut self.shared.lock(), Some(reason));
+    /// Ends the connection in both directions and drops what is queued. The thread that reads it logs the reason.
+    pub fn close(&self, reason: Option<String>) {
+        self.shared.close(&mut self.shared.lock(), reason);
     }
 
     /// Why this server closed the link, unless it did so because its role ended.
@@ -364,8 +386,8 @@ fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Re
         };
         let mut sent = match sent {
             Ok(sent) => sent,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && flags == libc::MSG_DONTWAIT => break,
+            Err(error) if error.kind() == Interrupted => continue,
+            Err(error) if error.kind() == WouldBlock && flags == libc::MSG_DONTWAIT => break,
             Err(error) => return Err(error),
         };
         bytes += sent;
@@ -379,51 +401,40 @@ fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Re
     Ok(bytes)
 }
 
-impl Outgoing {
-    /// Does what others leave to it until the link is closed. `join` brings the learner up to date, and writes to the
-    /// socket itself.
-    pub fn run(self, join: impl Fn(ServerId, Zxid, &TcpStream) -> io::Result<()>) {
-        let mut queue = self.0.lock();
+impl Shared {
+    /// The sending thread. `transfer` writes to the socket itself.
+    fn run(&self, transfer: impl Fn(Transfer, &TcpStream) -> io::Result<()>) {
+        let mut queue = self.lock();
         while !queue.closed {
             queue = match queue.busy || queue.items.is_empty() {
-                true => self.0.handed_over.wait(queue).unwrap_or_else(PoisonError::into_inner),
-                false => self.carry(queue, &join),
+                true => self.handed_over.wait(queue).unwrap_or_else(PoisonError::into_inner),
+                false => self.send_next(queue, &transfer),
             };
         }
     }
 
-    /// Does what there is by now.
-    #[cfg(test)]
-    pub fn run_now(&self, join: impl Fn(ServerId, Zxid, &TcpStream) -> io::Result<()>) {
-        let mut queue = self.0.lock();
-        while !queue.items.is_empty() {
-            queue = self.carry(queue, &join);
-        }
-    }
-
-    /// Does what is in front, and leaves the queue to others meanwhile.
-    fn carry<'a>(
+    /// Sends what is at the front of the queue, which is unlocked meanwhile.
+    fn send_next<'a>(
         &'a self,
         mut queue: MutexGuard<'a, Queue>,
-        join: &impl Fn(ServerId, Zxid, &TcpStream) -> io::Result<()>,
+        transfer: &impl Fn(Transfer, &TcpStream) -> io::Result<()>,
     ) -> MutexGuard<'a, Queue> {
-        let shared = &*self.0;
         let mut packets = queue.take();
         let (count, next) = (packets.len(), if packets.is_empty() { queue.items.pop_front() } else { None });
         queue.busy = true;
         drop(queue);
         let done = match next {
-            Some(Item::Join { member, peer }) => {
-                join(member, peer, &shared.socket).map(|()| 0).map_err(|error| format!("the sync failed: {error}"))
+            Some(Item::Transfer(what)) => {
+                transfer(*what, &self.socket).map(|()| 0).map_err(|error| format!("the sync failed: {error}"))
             }
-            _ => send(&shared.socket, &mut packets, 0).map_err(|error| format!("cannot send: {error}")),
+            _ => send(&self.socket, &mut packets, 0).map_err(|error| format!("cannot send: {error}")),
         };
-        queue = shared.lock();
+        queue = self.lock();
         queue.busy = false;
         match done {
             _ if queue.closed => {}
-            Ok(bytes) => shared.left(&mut queue, count, bytes),
-            Err(reason) => shared.close(&mut queue, Some(reason)),
+            Ok(bytes) => self.left(&mut queue, count, bytes),
+            Err(reason) => self.close(&mut queue, Some(reason)),
         }
         queue
     }
@@ -432,6 +443,7 @@ impl Outgoing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::proto::Zxid;
     use crate::wire::proto::acl::Id;
     use std::io::Write;
     use std::net::TcpListener;
@@ -446,35 +458,55 @@ mod tests {
         (near, listener.accept().unwrap().0)
     }
 
+    fn link_on(socket: TcpStream, all: Arc<Backlog>) -> Link {
+        Link::new(1, PEER, socket.try_clone().unwrap(), PacketReader::new(socket, 0), all)
+    }
+
+    fn run(link: &Link) -> std::thread::JoinHandle<()> {
+        let shared = link.shared.clone();
+        std::thread::spawn(move || shared.run(|_, mut socket| socket.write_all(&packet(1, 100_000).encode())))
+    }
+
+    /// The zxids of the packets that arrive, until the connection ends.
+    fn arriving(socket: TcpStream) -> impl Iterator<Item = i64> {
+        let mut reader = PacketReader::new(socket, 2 << 20);
+        std::iter::from_fn(move || reader.read_batch(|_| Ok(())).ok()).flatten().map(|packet| packet.zxid.0)
+    }
+
+    #[test]
+    fn a_batch_ends_with_a_snap_packet_and_leaves_the_snapshot_unread() {
+        let (mut near, far) = sockets();
+        near.write_all(&[&Packet::bare(kind::SNAP, Zxid(1)).encode()[..], &[0xff; 100]].concat()).unwrap();
+        let (mut reader, mut snapshot) = (PacketReader::new(far, 1 << 20), [0; 100]);
+        assert_eq!(reader.read_batch(|_| Ok(())).unwrap().len(), 1);
+        reader.read_exact(&mut snapshot).unwrap();
+        assert_eq!(snapshot, [0xff; 100]);
+    }
+
     fn packet(number: i64, size: usize) -> Packet {
         Packet::with(kind::PROPOSAL, Zxid(number), vec![7; size])
     }
 
     #[test]
-    fn packets_arrive_in_order_around_a_join_whoever_sends_them() {
+    fn packets_arrive_in_order_around_a_transfer_whoever_sends_them() {
         let (near, far) = sockets();
-        let (link, outgoing) = Link::new(1, PEER, near, Arc::default());
-        let thread = std::thread::spawn(move || {
-            outgoing.run(|member, peer, mut socket| {
-                assert_eq!((member, peer), (3, Zxid(9)));
-                socket.write_all(&packet(1, 100_000).encode())
-            });
-        });
-        link.send(&packet(0, 10).encode());
-        link.join(3, Zxid(9));
+        let link = link_on(near, Arc::default());
+        let thread = run(&link);
+        link.send(packet(0, 10).encode());
+        link.transfer(Transfer::Snapshot);
         // More than the socket holds: what it does not take is the thread's.
-        (2..100).for_each(|number| link.send(&packet(number, 10_000).encode()));
+        (2..100).for_each(|number| _ = link.send(packet(number, 10_000).encode()));
         link.flush();
-        let mut reader = PacketReader::new(far, 1 << 20);
+        let mut arriving = arriving(far);
         for number in 0..100 {
-            assert_eq!(reader.next_packet().unwrap().unwrap().zxid, Zxid(number));
+            assert_eq!(arriving.next(), Some(number));
         }
         for number in 100..200 {
-            link.send(&packet(number, 10).encode());
+            link.send(packet(number, 10).encode());
             link.flush();
-            assert_eq!(reader.next_packet().unwrap().unwrap().zxid, Zxid(number));
+            assert_eq!(arriving.next(), Some(number));
         }
-        link.close();
+        link.close(None);
         thread.join().unwrap();
     }
 
@@ -486,8 +518,8 @@ mod tests {
             let sent = [vec![packet(0, 20).encode(); before].concat(), long.encode().to_vec()].concat();
             let thread = std::thread::spawn(move || near.write_all(&sent));
             let mut reader = PacketReader::of_learner(far, 1 << 20);
-            (0..before).for_each(|_| drop(reader.next_packet().unwrap()));
-            assert_eq!(reader.next_packet().ok(), (before == 2).then_some(Some(long)));
+            let last = std::iter::from_fn(|| reader.read_batch(|_| Ok(())).ok()).flatten().nth(before);
+            assert_eq!(last, (before == 2).then_some(long));
             drop(reader);
             let _ = thread.join().unwrap();
         }
@@ -498,32 +530,30 @@ mod tests {
     fn bounded_a_member_that_does_not_read_is_cut_off_and_leaves_nothing() {
         let (near, far) = sockets();
         let all = Arc::new(Backlog::default());
-        let (link, outgoing) = Link::new(1, PEER, near, all.clone());
-        let thread = std::thread::spawn(move || outgoing.run(|_, _, _| Ok(())));
+        let link = link_on(near, all.clone());
+        let thread = run(&link);
         let large = packet(0, 1 << 20).encode();
         let mut most = 0;
         for _ in 0..QUEUE_MAX / large.len() + 20 {
-            link.send(&large);
+            link.send(large.clone());
             link.flush();
-            most = most.max(link.waiting());
+            most = most.max(link.traffic().2);
         }
         assert!((QUEUE_MAX / 2..=QUEUE_MAX).contains(&most), "{most}");
-        link.close();
+        link.close(None);
         assert!(link.close_reason().is_some_and(|reason| reason.contains("too slowly")), "the first reason stays");
-        assert_eq!((link.waiting(), all.packets.load(Ordering::Relaxed)), (0, 0));
+        assert_eq!((link.traffic().2, all.packets.load(Ordering::Relaxed)), (0, 0));
         thread.join().unwrap();
-        let mut reader = PacketReader::new(far, 2 << 20);
-        while reader.next_packet().is_ok() {}
+        arriving(far).for_each(drop);
     }
 
     /// BOUNDED: together they have an end as well, and who keeps up stays.
     #[test]
     fn bounded_a_member_that_keeps_up_does_not_pay_for_those_that_do_not() {
         let all = Arc::new(Backlog::default());
-        let [(slow, _slow, _slow_far), (good, _good, _good_far)] = [1, 2].map(|id| {
+        let [(slow, _slow_far), (good, _good_far)] = [(); 2].map(|()| {
             let (near, far) = sockets();
-            let (link, outgoing) = Link::new(id, PEER, near, all.clone());
-            (link, outgoing, far)
+            (link_on(near, all.clone()), far)
         });
         // Of very many, for whom much waits.
         let share = 1000;
@@ -531,8 +561,8 @@ mod tests {
         all.packets.fetch_add(PACKETS_MAX, Ordering::Relaxed);
         let (large, mut sent) = (packet(0, 100_000).encode(), 0);
         while !slow.is_closed() {
-            slow.send(&large);
-            good.send(&packet(0, 10).encode());
+            slow.send(large.clone());
+            good.send(packet(0, 10).encode());
             slow.flush();
             good.flush();
             sent += 1;
@@ -546,44 +576,45 @@ mod tests {
     fn many_packets_for_many_members_may_be_queued_at_once() {
         let all = Arc::new(Backlog::default());
         let links: Vec<_> = (0..4)
-            .map(|id| {
+            .map(|_| {
                 let (near, far) = sockets();
-                (Link::new(id, PEER, near, all.clone()), far)
+                (link_on(near, all.clone()), far)
             })
             .collect();
         all.links.fetch_add(1000, Ordering::Relaxed);
         let large = packet(0, 1 << 20).encode();
         for _ in 0..200 {
-            links.iter().for_each(|((link, _), _)| link.send(&large));
+            links.iter().for_each(|(link, _)| _ = link.send(large.clone()));
         }
-        links.iter().for_each(|((link, _), _)| link.flush());
-        assert!(links.iter().all(|((link, _), _)| !link.is_closed()));
+        links.iter().for_each(|(link, _)| link.flush());
+        assert!(links.iter().all(|(link, _)| !link.is_closed()));
     }
 
     /// Two threads queue and flush; each finds its packets in order at the other end.
     #[test]
     fn nothing_stays_behind_when_several_flush() {
         let (near, far) = sockets();
-        let (link, outgoing) = Link::new(1, PEER, near, Arc::default());
-        let thread = std::thread::spawn(move || outgoing.run(|_, _, _| Ok(())));
+        let link = link_on(near, Arc::default());
+        let thread = run(&link);
         let senders = [0, 1].map(|sender| {
             let link = link.clone();
             std::thread::spawn(move || {
                 for number in 0..5_000 {
-                    link.send(&packet(number * 2 + sender, 50).encode());
-                    link.flush();
+                    if link.send(packet(number * 2 + sender, 50).encode()) {
+                        link.flush();
+                    }
                 }
             })
         });
-        let (mut reader, mut next) = (PacketReader::new(far, 1 << 20), [0, 1]);
+        let (mut arriving, mut next) = (arriving(far), [0, 1]);
         for _ in 0..10_000 {
-            let Zxid(number) = reader.next_packet().unwrap().unwrap().zxid;
+            let number = arriving.next().unwrap();
             let next = &mut next[(number % 2) as usize];
             assert_eq!(number, *next);
             *next += 2;
         }
         senders.into_iter().for_each(|sender| sender.join().unwrap());
-        link.close();
+        link.close(None);
         thread.join().unwrap();
     }
 }

@@ -1,10 +1,115 @@
-//! Connections to other members: the election port and the quorum port.
+//! Connections to other members: sockets and their threads on the election port and the quorum port.
+//!
+//! Nothing here decides about the protocol. What arrives goes to a [`Host`], and the host says what to send, dial and
+//! listen on. Must not depend on `driver`, `disk`, `admin` or `clients`.
 
-pub(super) mod addresses;
-pub(super) mod allowance;
-pub(super) mod election;
-pub(super) mod leader;
-pub(super) mod learner;
-pub(super) mod link;
-pub(super) mod own_names;
-pub(super) mod strangers;
+mod allowance;
+mod directory;
+mod election;
+mod handshakes;
+mod leader;
+mod learner;
+mod link;
+
+pub(super) use election::Election;
+pub(super) use leader::Listener;
+pub(super) use learner::dial;
+pub(super) use link::Link;
+
+use super::ServerError;
+use super::net::log_limit::LogLimit;
+use super::security::credentials::Credentials;
+use crate::config::Config;
+use crate::consensus::quorum::Notification;
+use crate::consensus::zab::{LinkId, Packet, ServerId};
+use crate::member::{Disconnect, Transfer};
+use directory::Directory;
+use link::Backlog;
+use std::io;
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+/// The member whose connections these are. A call may block while the member takes no input.
+pub(super) trait Host: Send + Sync {
+    /// An election notification has arrived.
+    fn voted(&self, from: ServerId, notification: Notification);
+    /// Whether the member has no leader.
+    fn is_looking(&self) -> bool;
+    /// A quorum connection is established and authenticated.
+    fn opened(&self, link: &Link);
+    /// Packets have arrived. Returns when the link may be read again; `is_stall`: timeouts are suspended until then.
+    fn received(&self, link: LinkId, packets: Vec<Packet>, is_stall: bool);
+    /// A quorum connection has ended, or could not be established.
+    fn closed(&self, link: LinkId, reason: Disconnect);
+    /// For metrics: closing the socket to the leader took this long.
+    fn record_closing(&self, took: Duration);
+    /// Writes bulk data to a learner, on the sending thread of its link.
+    fn transfer(&self, link: LinkId, what: Transfer, socket: &TcpStream) -> io::Result<()>;
+}
+
+/// What the election port and the quorum port of one member share.
+pub(super) struct Peers {
+    me: ServerId,
+    config: Config,
+    host: Arc<dyn Host>,
+    credentials: Credentials,
+    directory: Directory,
+    /// The longest quorum packet.
+    packet_max: usize,
+    backlog: Arc<Backlog>,
+    /// The id of the next accepted link.
+    next_link: AtomicU64,
+    /// For warnings about a lost follower or observer. Unlisted ids share the key `None`.
+    lost_learners: LogLimit<Option<ServerId>, 5>,
+}
+
+impl Peers {
+    /// Opens no socket yet.
+    pub fn new(
+        config: &Config,
+        me: ServerId,
+        packet_max: usize,
+        host: Arc<dyn Host>,
+    ) -> Result<Arc<Self>, ServerError> {
+        check_listed(config)?;
+        Ok(Arc::new(Peers {
+            me,
+            config: config.clone(),
+            host,
+            credentials: Credentials::new(config)?,
+            directory: Directory::new(config, me),
+            packet_max,
+            backlog: Arc::default(),
+            next_link: AtomicU64::new(1),
+            lost_learners: LogLimit::default(),
+        }))
+    }
+
+    /// `initLimit`: the timeout of handshakes and of blocked writes on the quorum port.
+    fn init_timeout(&self) -> Duration {
+        millis(i64::from(self.config.tick_time_ms) * i64::from(self.config.init_limit_ticks.max(1)))
+    }
+
+    /// `observerMasterPort`.
+    fn observer_master_port(&self) -> u16 {
+        u16::try_from(self.config.observer_master_port).unwrap_or(0)
+    }
+}
+
+/// A socket timeout, which must not be zero.
+fn millis(ms: i64) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0).max(1))
+}
+
+/// Refuses a member that has no `server.N` line.
+pub(super) fn check_listed(config: &Config) -> Result<(), ServerError> {
+    let members = &config.more.ensemble.members;
+    let Some(me) = config.more.my_id.filter(|me| !members.contains_key(me)) else { return Ok(()) };
+    let ids = members.keys().map(i64::to_string).collect::<Vec<_>>().join(", ");
+    Err(ServerError::Unsupported(format!(
+        "myid says {me}, but the configuration has no server.{me} line (it lists {ids}); correct myid or \
+         the server list"
+    )))
+}

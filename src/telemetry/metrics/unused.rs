@@ -40,7 +40,7 @@ mod tests {
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
             if path.is_dir() && name != "metrics" {
                 words(&path, out);
-            } else if name.ends_with(".rs") && !name.contains("test") && !path.ends_with("server/promises.rs") {
+            } else if name.ends_with(".rs") && !name.contains("test") {
                 let text = std::fs::read_to_string(&path).unwrap();
                 let code = text.split("#[cfg(test)]\nmod tests").next().unwrap();
                 let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';

@@ -1,7 +1,7 @@
 //! Where the admin server listens.
 
 use super::Bound;
-use crate::server::peers::addresses::{bind as listen, look_up, place_of};
+use crate::server::net::addresses::{bind as listen, look_up, place_of};
 use std::io;
 use std::net::SocketAddr;
 

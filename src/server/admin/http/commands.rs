@@ -145,7 +145,7 @@ fn authorize(shared: &Shared, running: &Running, request: &Request) -> Result<()
     }
     let policy = &shared.settings.policy;
     let identities = proven(policy, request).ok_or((StatusCode::UNAUTHORIZED, "Not authenticated"))?;
-    let list = running.pipeline.gate.read(|tree| tree.get("/").and_then(|root| tree.acl(root.acl())).cloned());
+    let list = running.driver.tree.read(|tree| tree.get("/").and_then(|root| tree.acl(root.acl())).cloned());
     let permitted = policy.permits_each(list.as_deref(), acl::ALL, &identities);
     if permitted { Ok(()) } else { Err((StatusCode::FORBIDDEN, "Not authorized")) }
 }

@@ -2,7 +2,7 @@
 //! may be idle.
 
 use super::routes::Peer;
-use crate::server::clients::limits::{Callers, Connections};
+use crate::server::net::limits::{Callers, Connections};
 use axum::body::Body;
 use axum::http::{Method, Request, Response, StatusCode};
 use axum::{Router, response::IntoResponse};

@@ -23,10 +23,10 @@ use super::monitor::Monitor;
 use super::words::Words;
 use crate::config::Config;
 use crate::policy::auth::Policy;
-use crate::server::clients::limits::Connections;
+use crate::server::disk::measures::Measures;
 use crate::server::disk::snapshots::Snapshotter;
-use crate::server::measures::Measures;
-use crate::server::pipeline::Pipeline;
+use crate::server::driver::Driver;
+use crate::server::net::limits::Connections;
 use crate::server::{ServerError, thread};
 use crate::state::tree::OwnerRules;
 use crate::telemetry::admin::View;
@@ -95,7 +95,7 @@ pub struct Running {
     /// Gathers what commands show.
     pub words: Arc<Words>,
     /// The write path.
-    pub pipeline: Arc<Pipeline>,
+    pub driver: Arc<Driver>,
     /// Takes snapshots.
     pub snapshotter: Arc<Snapshotter>,
     /// Gathers readings.

@@ -198,9 +198,9 @@ async fn node(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let mut parameters = query::parameters(request.uri().query());
     let path = parameters.remove("path").unwrap_or_else(|| "/".into());
     let offset = parameters.get("offset").and_then(|offset| offset.parse().ok()).unwrap_or(0);
-    let pipeline = running.pipeline.clone();
+    let driver = running.driver.clone();
     let output = running.words.reports.run_with(async move {
-        let Some((mut fields, list)) = pipeline.gate.read(|tree| shown(tree, &path, offset, &viewer)) else {
+        let Some((mut fields, list)) = driver.tree.read(|tree| shown(tree, &path, offset, &viewer)) else {
             return (false, String::new());
         };
         fields.extend(list.map(|list| ("acl".to_owned(), list.into_json())));

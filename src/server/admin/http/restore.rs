@@ -165,7 +165,7 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
     let put = restored.map_err(|error| error.to_string().chars().take(ERROR_CHARS_MAX).collect()).and_then(|tree| {
         tracing::warn!(nodes = tree.node_count(), zxid = %tree.zxid(), "replacing all data with the uploaded snapshot");
         let _lock = running.snapshotter.lock();
-        running.pipeline.restore(tree, || running.snapshotter.write_restored()).map_err(|error| error.to_string())
+        running.driver.restore(tree)
     });
     match &put {
         Ok(zxid) => {

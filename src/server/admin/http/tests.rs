@@ -81,7 +81,7 @@ impl Fixture {
     }
 
     fn zxid(&self) -> i64 {
-        self.server.as_ref().unwrap().pipeline.gate.read(|tree| tree.zxid().0)
+        self.server.as_ref().unwrap().driver.tree.read(|tree| tree.zxid().0)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The parts of admin commands that grow with the tree: sessions, ephemeral nodes and quotas. They are read in short steps,
 //! so a listing is not a consistent snapshot. Everything here blocks, and runs on a worker thread.
 
-use crate::server::gate::Gate;
-use crate::server::pipeline::Pipeline;
+use crate::server::driver::Driver;
+use crate::server::tree_lock::TreeLock;
 use crate::state::engine::SessionTable;
 use crate::state::tree::Tree;
 use crate::telemetry::admin::view::{ExpiryBuckets, Sessions};
@@ -59,7 +59,7 @@ impl Allowance {
 }
 
 /// Visits the items under the tree's read lock, releasing it after each [`STEP`]. Stops when `visit` returns false.
-fn in_steps<T>(gate: &Gate, items: Vec<T>, mut visit: impl FnMut(&Tree, T) -> bool) {
+fn in_steps<T>(tree_lock: &TreeLock, items: Vec<T>, mut visit: impl FnMut(&Tree, T) -> bool) {
     let mut items = items.into_iter();
     let mut step = |tree: &Tree| {
         let end = Instant::now() + STEP;
@@ -70,14 +70,14 @@ fn in_steps<T>(gate: &Gate, items: Vec<T>, mut visit: impl FnMut(&Tree, T) -> bo
         }
         false
     };
-    while gate.read(&mut step) {
+    while tree_lock.read(&mut step) {
         std::thread::sleep(STEP_PAUSE);
     }
 }
 
 /// The sessions that `dump` shows. `tracks` is whether this server expires the global ones.
-pub(super) fn sessions(pipeline: &Pipeline, tracks: bool) -> Sessions {
-    let offset_ms = pipeline.clock.wall_ms() - pipeline.clock.now_ms();
+pub(super) fn sessions(driver: &Driver, tracks: bool) -> Sessions {
+    let offset_ms = driver.clock.wall_ms() - driver.clock.now_ms();
     // Writes wait for this lock: copy under it, sort afterwards.
     let copy = |sessions: &SessionTable| sessions.expiries().collect::<Vec<_>>();
     let buckets = |mut expiries: Vec<(i64, SessionId)>| -> ExpiryBuckets {
@@ -85,28 +85,29 @@ pub(super) fn sessions(pipeline: &Pipeline, tracks: bool) -> Sessions {
         let buckets = expiries.chunk_by(|one, other| one.0 == other.0);
         buckets.map(|bucket| (bucket[0].0 + offset_ms, bucket.iter().map(|(_, id)| *id).collect())).collect()
     };
-    let local = pipeline.engine(|engine| engine.opens_local_sessions().then(|| copy(&engine.local_sessions)));
+    let local =
+        driver.member(|member| member.engine().opens_local_sessions().then(|| copy(&member.engine().local_sessions)));
     let local = local.map(buckets);
     if tracks {
-        return Sessions::Tracked { local, global: buckets(pipeline.engine(|engine| copy(&engine.sessions))) };
+        return Sessions::Tracked { local, global: buckets(driver.member(|member| copy(&member.engine().sessions))) };
     }
     let mut global: Vec<_> =
-        pipeline.gate.read(|tree| tree.sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)).collect());
+        driver.tree.read(|tree| tree.sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)).collect());
     global.sort_unstable();
     Sessions::Learned { local, global }
 }
 
 /// The paths of the ephemeral nodes by owner, sorted.
-pub(super) fn ephemerals(gate: &Gate, allowance: &mut Allowance) -> Vec<(SessionId, Vec<String>)> {
-    let mut owners: Vec<_> = gate.read(|tree| tree.ephemeral_owners().collect());
+pub(super) fn ephemerals(tree_lock: &TreeLock, allowance: &mut Allowance) -> Vec<(SessionId, Vec<String>)> {
+    let mut owners: Vec<_> = tree_lock.read(|tree| tree.ephemeral_owners().collect());
     owners.sort_unstable();
     let mut nodes = Vec::new();
-    in_steps(gate, owners, |tree, owner| {
+    in_steps(tree_lock, owners, |tree, owner| {
         nodes.extend(tree.ephemerals(owner).map(|id| (owner, id)));
         nodes.len() <= LISTING_BYTES_MAX / ENTRY_BYTES
     });
     let mut by_owner = BTreeMap::<SessionId, Vec<String>>::new();
-    in_steps(gate, nodes, |tree, (owner, id)| {
+    in_steps(tree_lock, nodes, |tree, (owner, id)| {
         // The node may have been deleted since its id was copied.
         if tree.is_ephemeral_of(owner, id) {
             let path = tree.path(id);
@@ -122,9 +123,9 @@ pub(super) fn ephemerals(gate: &Gate, allowance: &mut Allowance) -> Vec<(Session
 
 /// Limits and usage of each namespace that has quotas, summed: nodes allowed, bytes allowed, nodes, bytes. A hard limit
 /// takes precedence over a soft one (`QuotaMetricsUtils`).
-pub(in crate::server) fn quotas(gate: &Gate) -> BTreeMap<String, [i64; 4]> {
+pub(in crate::server) fn quotas(tree_lock: &TreeLock) -> BTreeMap<String, [i64; 4]> {
     let mut bytes = 0;
-    let prefixes: Vec<String> = gate.read(|tree| {
+    let prefixes: Vec<String> = tree_lock.read(|tree| {
         let prefixes = tree.quota_prefixes().take(QUOTAS_MAX).take_while(|prefix| {
             bytes += prefix.len();
             bytes <= QUOTA_PATH_BYTES_MAX
@@ -132,7 +133,7 @@ pub(in crate::server) fn quotas(gate: &Gate) -> BTreeMap<String, [i64; 4]> {
         prefixes.map(str::to_owned).collect()
     });
     let mut all = BTreeMap::<String, [i64; 4]>::new();
-    in_steps(gate, prefixes, |tree, prefix| {
+    in_steps(tree_lock, prefixes, |tree, prefix| {
         let key = metrics::namespace_of(&prefix).map(metrics::key_of);
         if let Some(key) = key.filter(|key| all.len() < metrics::KEYS_MAX || all.contains_key(*key)) {
             let (limit, usage) = tree.quota(&prefix);
@@ -163,13 +164,13 @@ mod tests {
 
     #[test]
     fn a_writer_gets_the_lock_while_a_listing_runs() {
-        let gate = Gate::new(Tree::new(OwnerRules::default(), false));
+        let tree_lock = TreeLock::new(Tree::new(OwnerRules::default(), false));
         let written = crate::wire::proto::Zxid(7);
         let mut seen = false;
         std::thread::scope(|scope| {
             let mut writer = None;
-            in_steps(&gate, vec![(); 5_000], |tree, ()| {
-                writer.get_or_insert_with(|| scope.spawn(|| gate.write(|tree| tree.set_zxid(written))));
+            in_steps(&tree_lock, vec![(); 5_000], |tree, ()| {
+                writer.get_or_insert_with(|| scope.spawn(|| tree_lock.write_waited(|tree| tree.set_zxid(written))));
                 std::thread::sleep(STEP);
                 seen = tree.zxid() == written;
                 !seen

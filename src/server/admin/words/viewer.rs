@@ -2,7 +2,7 @@
 //! follow the ACLs. A hidden name is replaced; its rates stay visible.
 
 use crate::policy::auth::Policy;
-use crate::server::gate::Gate;
+use crate::server::tree_lock::TreeLock;
 use crate::state::tree::AclList;
 use crate::telemetry::talkers::Summary;
 use crate::wire::proto::acl::{self, Acl, Id};
@@ -22,11 +22,11 @@ pub(in crate::server) struct Viewer {
 
 impl Viewer {
     /// Replaces the path prefixes and user names that this caller may not see.
-    pub(super) fn redact(&self, gate: &Gate, talkers: &mut Summary) {
+    pub(super) fn redact(&self, tree_lock: &TreeLock, talkers: &mut Summary) {
         let is_admitted = self.may_connect && self.policy.admits(&self.identities);
         // The outer `None` is a missing node, the inner one the open ACL. ACLs are searched outside the lock.
         let acl_of = |path: &str| -> Option<Option<AclList>> {
-            gate.read(|tree| tree.get(path).map(|node| tree.acl(node.acl()).cloned()))
+            tree_lock.read(|tree| tree.get(path).map(|node| tree.acl(node.acl()).cloned()))
         };
         if is_admitted && self.is_administrator(acl_of("/").flatten().as_deref().unwrap_or_default()) {
             return;

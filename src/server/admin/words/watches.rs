@@ -14,7 +14,7 @@ pub(super) async fn summary(words: &Words) -> WatchSummary {
         summary.connections += connections;
         summary.total += total;
     }
-    WatchSummary { paths: words.pipeline.watches.paths(), ..summary }
+    WatchSummary { paths: words.driver.watches.paths(), ..summary }
 }
 
 /// Lists the data watches by session. A reactor lists one shard at a time, and serves its clients in between.

@@ -2,22 +2,20 @@
 //! It schedules work and must not make protocol decisions. Each connection is one small task. All connections share one read buffer,
 //! so an idle connection owns none.
 
-mod census;
 mod sockets;
 
-pub(in crate::server) use census::WatchCensus;
-
 use super::client_port::Listeners;
-use super::limits::{Admitted, Callers, Connections};
-use super::mailbox::Arrival;
+use super::secure_port::SecurePort;
+use crate::member::Input;
 use crate::policy::auth::Policy;
 use crate::policy::throttle::LogLimiter;
 use crate::reactor::{Number, Reactor, Settings, TURN_WORK};
 use crate::server::admin::words::{Viewer, Words};
-use crate::server::disk::log_thread::Log;
+use crate::server::driver::Arrival;
+use crate::server::driver::Driver;
 use crate::server::locked;
-use crate::server::pipeline::Pipeline;
-use crate::server::security::tls::{SecurePort, Secured};
+use crate::server::net::limits::{Admitted, Callers, Connections};
+use crate::server::security::tls::Secured;
 use crate::telemetry::admin::memory::Memory;
 use crate::telemetry::metrics;
 use sockets::{Leftover, Ready, Sockets};
@@ -52,9 +50,7 @@ const LEFTOVER_PAUSE: Duration = Duration::from_millis(10);
 /// What all reactor threads share.
 pub struct ReactorShared {
     /// The write path.
-    pub pipeline: Arc<Pipeline>,
-    /// The transaction log.
-    pub log: Arc<Log>,
+    pub driver: Arc<Driver>,
     /// Connection limits of the plaintext port.
     pub limits: Connections,
     /// Four-letter words.
@@ -100,7 +96,7 @@ impl ReactorShared {
                     tracing::warn!(withheld, "closing a new connection from {from}: {why}");
                 }
             }
-            self.pipeline.count_event(|readings| readings.add(metrics::CONNECTION_REJECTED, 1));
+            self.driver.count(metrics::CONNECTION_REJECTED);
             let _ = socket2::SockRef::from(socket).set_linger(Some(Duration::ZERO));
         }
         permit
@@ -115,12 +111,12 @@ impl ReactorShared {
     }
 
     fn may_log(&self, about: &Mutex<LogLimiter>) -> Option<u64> {
-        locked(about).pass(self.pipeline.clock.now_ms())
+        locked(about).pass(self.driver.clock.now_ms())
     }
 
     /// Picks the reactor with the fewest connections, and counts one more for it.
     fn assign_reactor(&self) -> usize {
-        let mailboxes = &self.pipeline.mailboxes;
+        let mailboxes = &self.driver.mailboxes;
         let fewest = |id: &usize| mailboxes[*id].connections.load(Ordering::Relaxed);
         let least = (0..mailboxes.len()).min_by_key(fewest).unwrap_or(0);
         mailboxes[least].connections.fetch_add(1, Ordering::Relaxed);
@@ -129,7 +125,7 @@ impl ReactorShared {
 
     /// Hands a connection to a reactor.
     pub fn give(&self, arrival: Arrival) {
-        self.pipeline.mailboxes[self.assign_reactor()].arrive(arrival);
+        self.driver.mailboxes[self.assign_reactor()].arrive(arrival);
     }
 }
 
@@ -161,9 +157,9 @@ pub fn run(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (throttle, policy) = (settings.throttle, settings.policy.clone());
     let mut reactor = Reactor::new(id as u16, settings);
-    reactor.share_limits(shared.pipeline.mailboxes.len(), Memory::of_this_process().limit);
+    reactor.share_limits(shared.driver.mailboxes.len(), Memory::of_this_process().limit);
     (reactor.set_watches_max, reactor.is_scheduled) = (shared.set_watches_max, true);
-    let sockets = RefCell::new(Sockets::new(id, shared.pipeline.clone(), reactor));
+    let sockets = RefCell::new(Sockets::new(id, shared.driver.clone(), reactor));
     let event_loop = Rc::new(EventLoop {
         id,
         shared,
@@ -223,7 +219,7 @@ impl EventLoop {
     /// Runs a step for a connection. All heavy connections together get one slice between two polls of the sockets, so the wait of
     /// the others does not grow with their number.
     async fn run_fairly<R>(self: &Rc<Self>, number: Number, steps: impl FnOnce(&mut Sockets) -> R) -> R {
-        let is_heavy = self.sockets().reactor.is_heavy(number, || self.shared.pipeline.clock.now_ms());
+        let is_heavy = self.sockets().reactor.is_heavy(number, || self.shared.driver.clock.now_ms());
         if !is_heavy {
             return self.run(steps);
         }
@@ -237,8 +233,8 @@ impl EventLoop {
     }
 
     async fn serve_mailbox(self: Rc<Self>) {
-        let pipeline = self.shared.pipeline.clone();
-        let mailbox = &pipeline.mailboxes[self.id];
+        let driver = self.shared.driver.clone();
+        let mailbox = &driver.mailboxes[self.id];
         loop {
             mailbox.woken().await;
             let (arrivals, questions) = mailbox.others();
@@ -306,7 +302,7 @@ impl EventLoop {
             match (socket.into_std(), &shared.decides) {
                 (Ok(socket), Some(port)) => port.decide(socket, peer, place),
                 (Ok(socket), None) => {
-                    shared.pipeline.mailboxes[least].arrive(Arrival { socket, peer, place, secured: None });
+                    shared.driver.mailboxes[least].arrive(Arrival { socket, peer, place, secured: None });
                 }
                 (Err(error), _) => {
                     tracing::warn!(%peer, %error, "closing the connection: cannot hand its socket to a reactor")
@@ -331,10 +327,10 @@ impl EventLoop {
         let mut silent = Vec::new();
         loop {
             interval.tick().await;
-            let now_ms = self.shared.pipeline.clock.now_ms();
+            let now_ms = self.shared.driver.clock.now_ms();
             let mut sockets = self.sockets();
             let reactor = &mut sockets.reactor;
-            reactor.silent(self.shared.pipeline.stall.heard_until(now_ms), &mut silent);
+            reactor.silent(self.shared.driver.stall.read_until(now_ms), &mut silent);
             reactor.count_talkers(now_ms);
             reactor.readings.turn(now_ms);
             reactor.readings.add(metrics::SESSIONLESS_CONNECTIONS_EXPIRED, silent.len() as i64);
@@ -352,17 +348,17 @@ impl EventLoop {
     async fn submit_pending(self: Rc<Self>) {
         loop {
             self.submissions_pending.notified().await;
-            self.sockets().submit(&self.shared.log);
+            self.sockets().submit();
         }
     }
 
     async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {
-        let mailbox = &self.shared.pipeline.mailboxes[self.id];
+        let mailbox = &self.shared.driver.mailboxes[self.id];
         set_options(&stream, self.shared.keep_alive);
         let number = {
             let mut sockets = self.sockets();
             let name = secured.as_ref().and_then(|secured| secured.name.as_deref());
-            let number = sockets.reactor.open_as(peer, name, place.is_secure(), self.shared.pipeline.clock.now_ms());
+            let number = sockets.reactor.open_as(peer, name, place.is_secure(), self.shared.driver.clock.now_ms());
             sockets.open(number, stream, secured);
             number
         };
@@ -376,7 +372,7 @@ impl EventLoop {
                 let _ = socket2::SockRef::from(stream).shutdown(std::net::Shutdown::Write);
             }
             if let Some(session) = sockets.reactor.closed(number) {
-                self.shared.pipeline.unbind(session, sockets.reactor.key(number));
+                self.shared.driver.step(Input::ClientClosed { session, connection: sockets.reactor.key(number) });
             }
             sockets.closed();
             mailbox.connections.fetch_sub(1, Ordering::Relaxed);

@@ -2,16 +2,13 @@
 //! output. Nothing here is asynchronous or decides what a client is told; the parent module schedules the steps.
 
 use crate::reactor::{Connection, Number, Reactor, Turn};
-use crate::server::disk::log_thread::Log;
-use crate::server::pipeline::Pipeline;
+use crate::server::driver::Driver;
 use crate::server::security::tls::Secured;
 use crate::telemetry::metrics;
-use crate::wire::proto::Zxid;
 use hashbrown::HashMap;
 use socket2::SockRef;
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -67,7 +64,7 @@ pub enum Leftover {
 /// A reactor and its sockets.
 pub struct Sockets {
     id: usize,
-    pipeline: Arc<Pipeline>,
+    driver: Arc<Driver>,
     pub reactor: Reactor,
     slots: HashMap<Number, Slot>,
     /// What the reactor has asked for and is not done yet.
@@ -79,9 +76,9 @@ pub struct Sockets {
 
 impl Sockets {
     /// `id` is the index of the reactor's mailbox.
-    pub fn new(id: usize, pipeline: Arc<Pipeline>, reactor: Reactor) -> Self {
+    pub fn new(id: usize, driver: Arc<Driver>, reactor: Reactor) -> Self {
         let buffer = vec![0; READ_MAX].into_boxed_slice();
-        Sockets { id, pipeline, reactor, slots: HashMap::new(), effects: Turn::default(), last_sender: (0, 0), buffer }
+        Sockets { id, driver, reactor, slots: HashMap::new(), effects: Turn::default(), last_sender: (0, 0), buffer }
     }
 
     /// Adds the socket of a connection that the reactor has opened.
@@ -94,44 +91,39 @@ impl Sockets {
     /// [`Sockets::effects`].
     pub fn step(&mut self, input: Option<(Number, &[u8])>) {
         self.process(input);
-        if let Some(audit) = &self.pipeline.audit
+        if let Some(audit) = &self.driver.audit
             && !self.effects.audited.is_empty()
         {
             audit.write(std::mem::take(&mut self.effects.audited));
         }
         if self.effects.submissions.len() >= SUBMISSIONS_MAX {
-            self.pipeline.submit(&mut self.effects.submissions, None);
+            self.driver.submit(self.reactor.generation(), &mut self.effects.submissions, false);
         }
         self.flush_and_close();
     }
 
     /// The part of a step that holds the tree's read lock.
     fn process(&mut self, input: Option<(Number, &[u8])>) {
-        let Sockets { pipeline, reactor, effects, .. } = self;
-        let mailbox = &pipeline.mailboxes[self.id];
-        let (now_ms, load) = (pipeline.clock.now_ms(), pipeline.outstanding());
+        let Sockets { driver, reactor, effects, .. } = self;
+        let mailbox = &driver.mailboxes[self.id];
+        let (now_ms, load) = (driver.clock.now_ms(), driver.outstanding());
         if let Some((number, _)) = input.filter(|(number, _)| *number != self.last_sender.0) {
             self.last_sender = (number, now_ms);
         }
-        reactor.set_read_only(pipeline.is_read_only());
-        reactor.set_begun(Zxid(pipeline.begun.load(Ordering::Relaxed)));
-        reactor.set_sharers(pipeline.sharers.load(Ordering::Relaxed));
-        let ((), waited_us) = pipeline.gate.read_waited(|tree| {
-            let began_us = pipeline.clock.now_us();
+        driver.update(reactor);
+        let ((), waited_us) = driver.tree.read_waited(|tree| {
+            let began_us = driver.clock.now_us();
             let now_ms = began_us / 1_000;
-            reactor.deliver(tree, mailbox.deliveries(), load, now_ms, effects);
-            if let Some((number, bytes)) = input {
-                reactor.receive(tree, number, bytes, load, now_ms, effects);
-            }
+            reactor.run(tree, mailbox.deliveries(), input, load, now_ms, effects);
             mailbox.set_watching(!reactor.watches().is_empty());
             if reactor.wants_time() {
-                let spent_us = u64::try_from(pipeline.clock.now_us() - began_us).unwrap_or(0);
+                let spent_us = u64::try_from(driver.clock.now_us() - began_us).unwrap_or(0);
                 reactor.settle(spent_us, now_ms);
             }
         });
-        pipeline.watches.update(self.id, reactor);
+        driver.watches.update(self.id, reactor);
         reactor.readings.observe(metrics::GATE_WAIT_SECONDS, "readers", waited_us, 1);
-        reactor.count_reads(|| pipeline.clock.now_ms() - now_ms);
+        reactor.count_reads(|| driver.clock.now_ms() - now_ms);
     }
 
     /// Writes the output that the reactor has produced, and closes the connections that it has ended.
@@ -143,7 +135,7 @@ impl Sockets {
             self.flush(number);
             let Some(slot) = self.slots.get(&number) else { continue };
             // Wake the task only if it has something to do.
-            let resumes = || self.reactor.can_resume(number, self.pipeline.outstanding());
+            let resumes = || self.reactor.can_resume(number, self.driver.outstanding());
             if !slot.awaits_input || slot.blocked || slot.closing || resumes() {
                 slot.wake();
             }
@@ -164,28 +156,28 @@ impl Sockets {
     /// Schedules another step if one is needed.
     fn request_step(&self) {
         if self.needs_step() {
-            self.pipeline.mailboxes[self.id].wake();
+            self.driver.mailboxes[self.id].wake();
         }
     }
 
     /// Called after [`Reactor::closed`].
     pub fn closed(&mut self) {
-        self.pipeline.watches.update(self.id, &mut self.reactor);
+        self.driver.watches.update(self.id, &mut self.reactor);
         self.request_step();
     }
 
     /// Closes the connections that hold memory which others need.
     pub fn enforce_limits(&mut self, now_ms: i64) {
-        self.reactor.enforce_limits(self.pipeline.watches.bytes_of_others(self.id), now_ms, &mut self.effects);
-        self.pipeline.watches.update(self.id, &mut self.reactor);
+        self.reactor.enforce_limits(self.driver.watches.bytes_of_others(self.id), now_ms, &mut self.effects);
+        self.driver.watches.update(self.id, &mut self.reactor);
         self.flush_and_close();
     }
 
     /// Submits the collected requests. For a sole client, this thread also writes the log.
-    pub fn submit(&mut self, log: &Log) {
+    pub fn submit(&mut self) {
         if !self.effects.submissions.is_empty() {
-            let is_sole_client = self.pipeline.clock.now_ms() - self.last_sender.1 >= SOLE_CLIENT_MS;
-            self.pipeline.submit(&mut self.effects.submissions, is_sole_client.then_some(log));
+            let is_sole_client = self.driver.clock.now_ms() - self.last_sender.1 >= SOLE_CLIENT_MS;
+            self.driver.submit(self.reactor.generation(), &mut self.effects.submissions, is_sole_client);
         }
     }
 
@@ -203,7 +195,7 @@ impl Sockets {
             output.clear();
             0
         });
-        let waits = self.reactor.sent(number, sent, || self.pipeline.clock.now_ms());
+        let waits = self.reactor.sent(number, sent, || self.driver.clock.now_ms());
         slot.blocked = waits || tls_blocked;
     }
 
@@ -245,7 +237,7 @@ impl Sockets {
         if slot.blocked && slot.stream.poll_write_ready(context).is_ready() {
             return Poll::Ready(Ready::Write);
         }
-        let load = self.pipeline.outstanding();
+        let load = self.driver.outstanding();
         if self.reactor.can_resume(number, load) {
             return Poll::Ready(Ready::Resume);
         }
@@ -293,7 +285,7 @@ impl Sockets {
     pub fn process_remaining(&mut self, number: Number, reads: &mut usize) -> Leftover {
         let Some(slot) = self.slots.get_mut(&number) else { return Leftover::Nothing };
         let mut count = 0;
-        if !self.reactor.can_resume(number, self.pipeline.outstanding()) {
+        if !self.reactor.can_resume(number, self.driver.outstanding()) {
             if self.reactor.is_pooled(number) {
                 return Leftover::Waiting;
             }

@@ -1,13 +1,13 @@
-//! The own election addresses: a listener each, on a thread that looks the name up, binds, and takes connections
-//! (`QuorumCnxManager.Listener`). An accepted connection says first whose it is.
+//! Listens on this server's election addresses, each with a thread that looks the name up, binds and accepts
+//! (`QuorumCnxManager.Listener`), and reads the greeting of a new connection. Must not depend on the election algorithm.
 
-use super::super::addresses::{anywhere, bind, look_up};
-use super::super::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
-use super::{HostPort, Shared, bad, bracketed, locked};
-use crate::consensus::quorum::{Greeting, PeerState};
+use super::{HostPort, Shared, bracketed, invalid};
+use crate::consensus::quorum::Greeting;
 use crate::os::tls::HANDSHAKE;
-use crate::server::log_limit::LogLimit;
-use crate::server::{ServerError, thread};
+use crate::server::net::addresses::{anywhere, bind, look_up};
+use crate::server::net::log_limit::LogLimit;
+use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
+use crate::server::{ServerError, locked, thread};
 use socket2::SockRef;
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -16,40 +16,40 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Attempts at binding unless `electionPortBindRetry` says otherwise.
-pub(super) const BIND_ATTEMPTS: u32 = 3;
-/// The exit code of the original when it cannot listen for other members (`ExitCode.UNABLE_TO_BIND_QUORUM_PORT`).
+const BIND_ATTEMPTS: u32 = 3;
+/// The exit code of the Java server when it cannot listen for other members (`ExitCode.UNABLE_TO_BIND_QUORUM_PORT`).
 const UNABLE_TO_BIND: i32 = 14;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The listeners of this server.
 #[derive(Default)]
-pub(super) struct Listeners(Mutex<Vec<Arc<One>>>);
+pub(super) struct Listeners(Vec<Arc<Listener>>);
 
-/// One of them; its socket once it is bound.
+/// It has a socket once it is bound.
 #[derive(Default)]
-struct One {
+struct Listener {
     closed: AtomicBool,
     socket: Mutex<Option<Arc<TcpListener>>>,
 }
 
 impl Listeners {
-    /// Closes those there are and listens on these addresses.
-    pub fn replace(&self, shared: &Arc<Shared>, own: &[HostPort]) -> Result<(), ServerError> {
+    /// Closes the listeners, and listens on this server's current addresses.
+    pub fn replace(&mut self, shared: &Arc<Shared>) -> Result<(), ServerError> {
         self.close();
-        let mut addresses = own.to_vec();
-        if shared.options.listen_on_all {
+        let mut addresses = shared.peers.directory.own_election_ports();
+        if shared.peers.config.quorum_listen_on_all_ips {
             addresses.iter_mut().for_each(|(host, _)| host.clear());
             addresses.sort();
             addresses.dedup();
         }
         let alive = Arc::new(AtomicUsize::new(addresses.len()));
         for address in addresses {
-            let one = Arc::new(One::default());
-            locked(&self.0).push(one.clone());
+            let one = Arc::new(Listener::default());
+            self.0.push(one.clone());
             let (shared, alive) = (shared.clone(), alive.clone());
             thread("election".into(), move || {
                 let Some(error) = one.run(&shared, &address) else { return };
-                let (address, me) = (bracketed(&address), shared.me);
+                let (address, me) = (bracketed(&address), shared.peers.me);
                 tracing::error!(
                     address,
                     %error,
@@ -64,8 +64,8 @@ impl Listeners {
         Ok(())
     }
 
-    pub fn close(&self) {
-        for one in locked(&self.0).drain(..) {
+    pub fn close(&mut self) {
+        for one in self.0.drain(..) {
             one.closed.store(true, Ordering::Relaxed);
             if let Some(socket) = &*locked(&one.socket) {
                 // Wakes the thread that accepts.
@@ -75,14 +75,15 @@ impl Listeners {
     }
 }
 
-impl One {
+impl Listener {
     fn closed(&self) -> bool {
         self.closed.load(Ordering::Relaxed)
     }
 
     /// Returns why there is no listening, unless it was told to end.
     fn run(&self, shared: &Arc<Shared>, address: &HostPort) -> Option<io::Error> {
-        let listener = match bind_patiently(address, shared.options.bind_attempts, || self.closed()) {
+        let attempts = u32::try_from(shared.peers.config.election_port_bind_retry).unwrap_or(BIND_ATTEMPTS);
+        let listener = match bind_with_retries(address, attempts, || self.closed()) {
             Ok(listener) => listener?,
             Err(error) => return Some(error),
         };
@@ -109,7 +110,7 @@ impl One {
         while let Some(listener) = current() {
             match listener.accept() {
                 _ if self.closed() => return,
-                Ok((socket, from)) if shared.strangers.may_keep(&socket) => shared.welcome(socket, from),
+                Ok((socket, from)) if shared.handshakes.may_keep(&socket) => shared.admit(socket, from),
                 Ok(_) => {}
                 Err(_) => std::thread::sleep(Duration::from_millis(100)),
             }
@@ -121,7 +122,7 @@ impl One {
     fn follow_name(&self, shared: &Shared, (host, port): &HostPort) {
         while !self.closed() {
             std::thread::sleep(PAUSE);
-            if locked(&shared.core).state() != PeerState::Looking {
+            if !shared.peers.host.is_looking() {
                 continue;
             }
             let bound = locked(&self.socket).as_ref().and_then(|socket| socket.local_addr().ok());
@@ -139,7 +140,7 @@ impl One {
 
 /// Binds, with so many attempts a second apart; 0 never gives up. A name that does not resolve yet costs none, nor for a
 /// while does one that resolves to another host. `None` when it was told to end.
-fn bind_patiently(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) -> io::Result<Option<TcpListener>> {
+fn bind_with_retries(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) -> io::Result<Option<TcpListener>> {
     let (host, port) = address;
     let mut failed = 0;
     let (began, warnings) = (Instant::now(), LogLimit::<&str>::default());
@@ -183,12 +184,12 @@ fn bind_patiently(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) 
 }
 
 impl Shared {
-    /// Hears out a connection on a thread of its own.
-    fn welcome(self: &Arc<Self>, socket: TcpStream, from: SocketAddr) {
+    /// Serves an accepted connection on a new thread.
+    fn admit(self: &Arc<Self>, socket: TcpStream, from: SocketAddr) {
         let shared = self.clone();
         let greeted = thread("election-peer".into(), move || {
             if let Err(error) = shared.greeted(socket, from) {
-                if error.kind() == io::ErrorKind::InvalidData && shared.strangers.may_remark(Some(from.ip())) {
+                if error.kind() == io::ErrorKind::InvalidData && shared.handshakes.may_log(Some(from.ip())) {
                     tracing::warn!(%from, %error, "closing a connection on the election port: invalid handshake");
                 } else {
                     tracing::debug!(%from, %error, "a connection on the election port was closed");
@@ -200,26 +201,21 @@ impl Shared {
         }
     }
 
-    /// Where members are, as the configuration says.
-    fn names(&self) -> Vec<String> {
-        locked(&self.book).0.values().flatten().map(|(host, _)| host.clone()).collect()
-    }
-
-    /// Somebody dialled. The larger id keeps the connection it dialled; to a smaller one this server dials back.
+    /// Reads the greeting. The larger id keeps the connection it dialled; to a smaller one this server dials back.
     fn greeted(self: &Arc<Self>, socket: TcpStream, from: SocketAddr) -> io::Result<()> {
         self.prepare(&socket, None)?;
         let wire = Arc::new(socket.try_clone()?);
-        let place = self.strangers.admit(wire.clone())?;
-        let names = self.names();
-        let mut socket = self.credentials.accepted(socket, &names, self.options.handshake)?;
-        let greeting = read_greeting(&mut socket, self.options.handshake)?;
-        self.credentials.judge(&socket, &names, self.options.handshake)?;
-        drop(place);
-        let broken = |error: crate::wire::jute::DecodeError| bad(error.to_string());
+        let permit = self.handshakes.admit(wire.clone())?;
+        let names = self.peers.directory.hosts();
+        let mut socket = self.peers.credentials.accepted(socket, &names, self.timeout)?;
+        let greeting = read_greeting(&mut socket, self.timeout)?;
+        self.peers.credentials.judge(&socket, &names, self.timeout)?;
+        drop(permit);
+        let broken = |error: crate::wire::jute::DecodeError| invalid(error.to_string());
         let addresses = greeting.dialable().map_err(broken)?;
         let peer = greeting.server;
-        if peer == self.me {
-            if self.strangers.may_remark(Some(from.ip())) {
+        if peer == self.peers.me {
+            if self.handshakes.may_log(Some(from.ip())) {
                 tracing::error!(
                     %from,
                     addresses = greeting.addresses.join("|"),
@@ -229,37 +225,37 @@ impl Shared {
             }
             return Ok(());
         }
-        // An observer without an id of its own (`QuorumPeer.OBSERVER_ID`) cannot be dialled; so says the original, too.
+        // An observer without an id of its own (`QuorumPeer.OBSERVER_ID`) cannot be dialled; as in Apache ZooKeeper.
         if !(0..i64::MAX).contains(&peer) {
-            return Err(bad(format!("invalid server id {peer}; give that server a myid file")));
+            return Err(invalid(format!("invalid server id {peer}; give that server a myid file")));
         }
-        if self.peers.dialled_from(peer, from.ip()) {
+        if self.table.dialled_from(peer, from.ip()) {
             tracing::error!(
                 peer,
                 %from,
                 "this server id connects from alternating addresses; check whether two servers have the same myid"
             );
         }
-        if peer < self.me {
-            self.peers.drop_old(peer);
+        if peer < self.peers.me {
+            self.table.drop_old(peer);
             drop((socket, wire));
-            self.dial_back(peer, addresses);
+            self.dial(peer, Some(addresses));
             return Ok(());
         }
         self.prepare(&wire, Some(peer))?;
         socket.set_read_timeout(None)?;
         drop(wire);
-        if let Some(conversation) = self.join(peer, socket) {
-            conversation.hear();
+        if let Some(socket) = self.attach(peer, socket) {
+            self.read(peer, &socket);
         }
         Ok(())
     }
 }
 
 /// Reads a greeting, which must be whole in so much time, however slowly it comes.
-fn read_greeting(socket: &mut TcpStream, patience: Duration) -> io::Result<Greeting> {
-    let broken = |error: crate::wire::jute::DecodeError| bad(error.to_string());
-    let deadline = Instant::now() + patience;
+fn read_greeting(socket: &mut TcpStream, timeout: Duration) -> io::Result<Greeting> {
+    let broken = |error: crate::wire::jute::DecodeError| invalid(error.to_string());
+    let deadline = Instant::now() + timeout;
     let mut bytes = Vec::new();
     loop {
         let wanted = Greeting::wanted(&bytes).map_err(broken)?;
@@ -276,15 +272,15 @@ fn read_greeting(socket: &mut TcpStream, patience: Duration) -> io::Result<Greet
         let read = socket.read(&mut bytes[start..])?;
         bytes.truncate(start + read);
         if read == 0 {
-            // Who says nothing at all asks whether the port is open.
+            // A port check connects and closes.
             return Err(if start == 0 {
                 io::ErrorKind::UnexpectedEof.into()
             } else {
-                bad("the connection was closed during the handshake")
+                invalid("the connection was closed during the handshake")
             });
         }
         if bytes[0] == HANDSHAKE {
-            return Err(bad("the peer uses TLS, but sslQuorum is false on this server"));
+            return Err(invalid("the peer uses TLS, but sslQuorum is false on this server"));
         }
     }
 }
@@ -297,11 +293,11 @@ mod tests {
     fn a_port_that_others_have_is_asked_for_as_often_as_told() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = ("127.0.0.1".to_owned(), taken.local_addr().unwrap().port());
-        let error = bind_patiently(&address, 1, || false).unwrap_err();
+        let error = bind_with_retries(&address, 1, || false).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         let held = std::thread::spawn({
             let address = address.clone();
-            move || bind_patiently(&address, 0, || false)
+            move || bind_with_retries(&address, 0, || false)
         });
         drop(taken);
         assert_eq!(held.join().unwrap().unwrap().unwrap().local_addr().unwrap().port(), address.1);
@@ -311,12 +307,12 @@ mod tests {
     fn a_name_that_nobody_knows_costs_no_attempt() {
         let asked = AtomicUsize::new(0);
         let closed = || asked.fetch_add(1, Ordering::Relaxed) == 2;
-        assert!(bind_patiently(&("no-such-host.invalid".into(), 1), 1, closed).unwrap().is_none());
+        assert!(bind_with_retries(&("no-such-host.invalid".into(), 1), 1, closed).unwrap().is_none());
     }
 
     #[test]
     fn all_interfaces_of_both_kinds_are_listened_on() {
-        let listener = bind_patiently(&(String::new(), 0), 1, || false).unwrap().unwrap();
+        let listener = bind_with_retries(&(String::new(), 0), 1, || false).unwrap().unwrap();
         let port = listener.local_addr().unwrap().port();
         TcpStream::connect(("127.0.0.1", port)).unwrap();
     }

@@ -1,24 +1,62 @@
 //! The election port as peers see it: the tests play the other members.
 
 use super::*;
-use crate::config::SystemProperties;
-use crate::consensus::quorum::{Greeting, Vote};
+use crate::config::{Config, Ensemble, SystemProperties};
+use crate::consensus::quorum::{Greeting, PeerState, Vote};
+use crate::consensus::zab::{LinkId, Packet};
+use crate::member::{Disconnect, Transfer};
+use crate::server::peers::{Host, Link};
+use crate::wire::proto::Zxid;
 use std::io::Write;
 use std::net::TcpListener;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+/// Passes on the sender and the round of each notification.
+struct Votes(Sender<(ServerId, i64)>);
+
+impl Host for Votes {
+    fn voted(&self, from: ServerId, notification: Notification) {
+        let _ = self.0.send((from, notification.vote.round));
+    }
+
+    fn is_looking(&self) -> bool {
+        true
+    }
+
+    fn opened(&self, _: &Link) {}
+
+    fn received(&self, _: LinkId, _: Vec<Packet>, _: bool) {}
+
+    fn closed(&self, _: LinkId, _: Disconnect) {}
+
+    fn record_closing(&self, _: Duration) {}
+
+    fn transfer(&self, _: LinkId, _: Transfer, _: &TcpStream) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+fn start(config: &Config, me: ServerId) -> Result<(Election, Receiver<(ServerId, i64)>), ServerError> {
+    let (sender, votes) = channel();
+    Ok((Election::start(&Peers::new(config, me, 0, Arc::new(Votes(sender)))?)?, votes))
+}
 
 /// Member `me` of two, and the listener of the other, which the test plays.
 struct Pair {
     election: Election,
+    votes: Receiver<(ServerId, i64)>,
     port: u16,
     peer: TcpListener,
     _folder: tempfile::TempDir,
 }
 
 fn pair() -> Pair {
-    pair_of(1, "")
+    pair_of(1)
 }
 
-fn pair_of(me: ServerId, more: &str) -> Pair {
+fn pair_of(me: ServerId) -> Pair {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("myid"), format!("{me}\n")).unwrap();
     let peer = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -27,17 +65,15 @@ fn pair_of(me: ServerId, more: &str) -> Pair {
     drop(free);
     let text = format!(
         "dataDir={}\nclientPort=0\ntickTime=500\ninitLimit=20\nsyncLimit=6\n\
-         server.{me}=127.0.0.1:1:{port}\nserver.{}=127.0.0.1:2:{other}\n{more}",
+         server.{me}=127.0.0.1:1:{port}\nserver.{}=127.0.0.1:2:{other}\n",
         folder.path().display(),
         3 - me,
     );
     let file = folder.path().join("zoo.cfg");
     let config = Config::parse(text.as_bytes(), &file, &SystemProperties::default()).unwrap();
-    Pair { election: Election::start(&config, me).unwrap(), port, peer, _folder: folder }
+    let (election, votes) = start(&config, me).unwrap();
+    Pair { election, votes, port, peer, _folder: folder }
 }
-
-/// Votes are repeated after minutes.
-const SELDOM: &str = "fastleader.minNotificationInterval=300000\nfastleader.maxNotificationInterval=300000";
 
 fn framed(told: &Notification) -> Vec<u8> {
     let body = told.encode();
@@ -49,11 +85,11 @@ fn greet(port: u16, peer: ServerId) -> TcpStream {
 }
 
 fn greet_as(port: u16, peer: ServerId, addresses: &str) -> TcpStream {
-    let patience = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(20);
     let mut socket = loop {
         match TcpStream::connect(("127.0.0.1", port)) {
             Ok(socket) => break socket,
-            Err(error) => assert!(Instant::now() < patience, "{error}"),
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
         }
     };
     let addresses = addresses.split('|').map(str::to_owned).collect();
@@ -67,30 +103,32 @@ fn looking(round: i64) -> Notification {
 }
 
 #[test]
-fn who_waited_alone_decides_as_soon_as_there_is_company() {
-    let Pair { mut election, port, peer, _folder } = pair_of(1, SELDOM);
-    let (to, decision) = channel();
-    std::thread::spawn(move || to.send(election.elect(Zxid(0), 0)));
+fn a_larger_id_is_greeted_dials_back_and_exchanges_votes() {
+    let Pair { election, votes, port, peer, _folder } = pair();
+    election.send(2, &looking(7));
     assert_eq!(greeting_on(&peer).1.server, 1);
     let mut socket = greet(port, 2);
     socket.write_all(&framed(&looking(1))).unwrap();
-    assert_eq!(decision.recv_timeout(Duration::from_secs(20)), Ok(Decision::Follow(2)));
+    assert_eq!((votes.recv_timeout(TIMEOUT), vote_on(&mut socket).vote.round), (Ok((2, 1)), 7));
 }
 
-/// A network that is whole again after a minute would otherwise have no leader for another one.
+/// Votes are repeated after up to a minute, and a network that has healed would wait for that.
 #[test]
-fn who_looks_for_a_leader_dials_members_again_and_again() {
-    let Pair { mut election, port: _, peer, _folder } = pair_of(2, SELDOM);
-    std::thread::spawn(move || election.elect(Zxid(7), 1));
+fn a_member_that_was_lost_is_dialled_again_and_gets_the_last_vote() {
+    let Pair { election, peer, _folder, .. } = pair_of(2);
+    election.send(1, &looking(7));
     for _ in 0..3 {
-        let (mut socket, _) = greeting_on(&peer);
-        assert_eq!(vote_on(&mut socket).vote.leader, 2, "and what was said before is said again");
+        assert_eq!(vote_on(&mut greeting_on(&peer).0).vote.round, 7);
+        while election.is_connected(1) {
+            std::thread::yield_now();
+        }
+        election.redial(0);
     }
 }
 
 #[test]
-fn strangers_and_votes_that_cannot_be_read_lose_their_connection() {
-    let Pair { election, port, peer: _peer, _folder } = pair();
+fn greetings_and_votes_that_cannot_be_read_lose_their_connection() {
+    let Pair { election, port, peer: _peer, _folder, .. } = pair();
     let hostile: [&[u8]; 4] = [b"\x7f\xff\xff\xff", b"\0\0\0\0", b"\xff\xff\xff\xff", b"\0\0\0\x04\0\0\0\x09"];
     for bytes in hostile {
         let mut socket = greet(port, 2);
@@ -114,11 +152,11 @@ fn strangers_and_votes_that_cannot_be_read_lose_their_connection() {
 
 fn accepted(listener: &TcpListener) -> TcpStream {
     listener.set_nonblocking(true).unwrap();
-    let patience = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(20);
     let socket = loop {
         match listener.accept() {
             Ok((socket, _)) => break socket,
-            Err(error) => assert!(Instant::now() < patience, "{error}"),
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
         }
         std::thread::sleep(Duration::from_millis(5));
     };
@@ -143,13 +181,13 @@ fn greeting_on(listener: &TcpListener) -> (TcpStream, Greeting) {
 }
 
 fn vote_on(socket: &mut TcpStream) -> Notification {
-    Notification::decode(&read_frame(socket).unwrap()).unwrap()
+    read_notification(socket).unwrap()
 }
 
 #[test]
 fn a_smaller_id_that_dials_is_dialled_back_and_hears_the_last_vote_again() {
-    let Pair { mut election, port, peer, _folder } = pair_of(2, "");
-    std::thread::spawn(move || election.elect(Zxid(7), 1));
+    let Pair { election, port, peer, _folder, .. } = pair_of(2);
+    election.send(1, &looking(7));
     // The larger id dials, and keeps what it dialled.
     let (mut first, greeting) = greeting_on(&peer);
     assert_eq!(greeting.server, 2);
@@ -163,23 +201,15 @@ fn a_smaller_id_that_dials_is_dialled_back_and_hears_the_last_vote_again() {
 }
 
 #[test]
-fn a_server_that_is_not_in_the_configuration_is_dialled_where_it_says_and_told_who_leads() {
-    let Pair { mut election, port, peer, _folder } = pair_of(2, "");
-    let (to, decision) = channel();
-    std::thread::spawn(move || {
-        let _ = to.send(election.elect(Zxid(7), 1));
-        std::thread::park();
-    });
+fn a_server_that_is_not_in_the_configuration_is_dialled_where_it_says_and_answered() {
+    let Pair { election, votes, port, _folder, .. } = pair_of(2);
     let joiner = TcpListener::bind("127.0.0.1:0").unwrap();
     drop(greet_as(port, 0, &format!("0.0.0.0:1|127.0.0.1:{}", joiner.local_addr().unwrap().port())));
     let (mut joining, _) = greeting_on(&joiner);
-    let (mut member, _) = greeting_on(&peer);
-    let vote = vote_on(&mut member).vote;
-    member.write_all(&framed(&Notification::new(PeerState::Looking, vote, "server.1=a:1:2\nversion=0"))).unwrap();
-    assert_eq!(decision.recv_timeout(Duration::from_secs(20)), Ok(Decision::Lead));
     joining.write_all(&framed(&looking(1))).unwrap();
-    let told = vote_on(&mut joining);
-    assert_eq!((told.state, told.vote.leader), (PeerState::Leading, 2));
+    assert_eq!(votes.recv_timeout(TIMEOUT), Ok((0, 1)));
+    election.send(0, &looking(7));
+    assert_eq!(vote_on(&mut joining).vote.round, 7);
 }
 
 #[test]
@@ -201,18 +231,18 @@ fn all_addresses_are_told_and_dialled_if_members_may_have_several() {
     let own = [port(&one), port(&two)];
     drop((dead, one, two));
     let config = Config::parse(text.as_bytes(), &folder.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
-    let mut election = Election::start(&config, 2).unwrap();
-    std::thread::spawn(move || election.elect(Zxid(7), 1));
+    let (election, _votes) = start(&config, 2).unwrap();
+    election.send(1, &looking(7));
     let (mut first, greeting) = greeting_on(&peer);
     // Until then it is still being dialled, and who asks for that has it.
     vote_on(&mut first);
     assert_eq!(greeting.addresses, [format!("127.0.0.1:{}", own[0]), format!("127.0.0.2:{}", own[1])]);
     for (ip, port) in [("127.0.0.1", own[0]), ("127.0.0.2", own[1])] {
-        let patience = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + Duration::from_secs(20);
         let mut socket = loop {
             match TcpStream::connect((ip, port)) {
                 Ok(socket) => break socket,
-                Err(error) => assert!(Instant::now() < patience, "{ip}: {error}"),
+                Err(error) => assert!(Instant::now() < deadline, "{ip}: {error}"),
             }
         };
         socket.write_all(&Greeting { server: 1, addresses: vec!["127.0.0.1:1".into()] }.encode()).unwrap();
@@ -222,7 +252,7 @@ fn all_addresses_are_told_and_dialled_if_members_may_have_several() {
 
 #[test]
 fn a_server_with_the_same_id_is_refused_and_one_without_a_line_does_not_start() {
-    let Pair { election, port, peer: _peer, _folder } = pair();
+    let Pair { election, port, peer: _peer, _folder, .. } = pair();
     let mut twin = greet(port, 1);
     twin.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     assert_eq!(twin.read(&mut [0]).unwrap_or(0), 0);
@@ -231,8 +261,9 @@ fn a_server_with_the_same_id_is_refused_and_one_without_a_line_does_not_start() 
         "dataDir={}\nclientPort=0\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.3=b:1:2",
         _folder.path().display()
     );
+    std::fs::write(_folder.path().join("myid"), "2\n").unwrap();
     let config = Config::parse(text.as_bytes(), &_folder.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
-    let refusal = Election::start(&config, 2).err().unwrap().to_string();
+    let refusal = start(&config, 2).err().unwrap().to_string();
     assert_eq!(
         refusal,
         "myid says 2, but the configuration has no server.2 line (it lists 1, 3); correct myid or the server list"
@@ -240,11 +271,8 @@ fn a_server_with_the_same_id_is_refused_and_one_without_a_line_does_not_start() 
 }
 
 #[test]
-fn a_crowd_of_silent_strangers_keeps_no_member_out() {
-    let Pair { mut election, port, peer: _peer, _folder } = pair();
-    let (to, decision) = channel();
-    let shared = election.handle.shared.clone();
-    std::thread::spawn(move || to.send(election.elect(Zxid(0), 0)));
+fn a_crowd_of_silent_connections_keeps_no_member_out() {
+    let Pair { election, votes, port, _folder, .. } = pair();
     drop(greet(port, 2));
     let crowd: Vec<_> = (0..300)
         .map(|n| {
@@ -257,14 +285,14 @@ fn a_crowd_of_silent_strangers_keeps_no_member_out() {
         .collect();
     let mut socket = greet(port, 2);
     socket.write_all(&framed(&looking(1))).unwrap();
-    assert_eq!(decision.recv_timeout(Duration::from_secs(30)), Ok(Decision::Follow(2)));
-    assert!(shared.strangers.len() <= 64);
+    assert_eq!(votes.recv_timeout(TIMEOUT), Ok((2, 1)));
+    assert!(election.shared.handshakes.len() <= 64);
     drop(crowd);
 }
 
 #[test]
-fn a_later_configuration_is_taken_up_with_its_voters_and_its_ports() {
-    let Pair { mut election, port, peer, _folder } = pair_of(2, "reconfigEnabled=true\n");
+fn a_later_configuration_brings_its_members_and_moves_the_listener() {
+    let Pair { mut election, port, peer, _folder, .. } = pair_of(2);
     let (third, free) = (TcpListener::bind("127.0.0.1:0").unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let moved = free.local_addr().unwrap().port();
     drop(free);
@@ -274,44 +302,18 @@ fn a_later_configuration_is_taken_up_with_its_voters_and_its_ports() {
         peer.local_addr().unwrap().port(),
         third.local_addr().unwrap().port()
     );
-    std::thread::spawn(move || election.elect(Zxid(7), 1));
-    let (mut one, _) = greeting_on(&peer);
-    let vote = vote_on(&mut one).vote;
-    one.write_all(&framed(&Notification::new(PeerState::Looking, Vote { zxid: Zxid(0), leader: 1, ..vote }, &text)))
-        .unwrap();
-    // The new member is dialled, with the new text and the new address.
+    let active = Ensemble::parse_text(&text, true, false).unwrap();
+    election.configure(&Configuration { active, proposed: None, client_address: None });
+    election.send(3, &looking(7));
     let mut third_greeted = accepted(&third);
     let mut greeting = Vec::new();
     third_greeted.read_to_end(&mut greeting).unwrap();
     assert_eq!(Greeting::decode(&greeting).unwrap().addresses, [format!("127.0.0.1:{moved}")]);
     let mut again = greet_as(moved, 3, "127.0.0.1:1");
-    assert_eq!(vote_on(&mut again).config, text.as_bytes());
+    assert_eq!(vote_on(&mut again).vote.round, 7);
     // A thread that was about to listen there may find out a moment later.
-    let patience = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(20);
     while TcpStream::connect(("127.0.0.1", port)).is_ok() {
-        assert!(Instant::now() < patience, "nobody listens on the old port");
+        assert!(Instant::now() < deadline, "nobody listens on the old port");
     }
-}
-
-#[test]
-fn a_leader_hears_of_a_voter_that_looks_for_another() {
-    let Pair { mut election, port, peer, _folder } = pair_of(2, "leader.maxTimeToWaitForEpoch=70");
-    let (to, told) = channel();
-    let to = Mutex::new(to);
-    election.on_desertion(Box::new(move |desertion| {
-        let _ = locked(&to).send(desertion);
-    }));
-    let (decide, decision) = channel();
-    std::thread::spawn(move || {
-        let _ = decide.send(election.elect(Zxid(7), 1));
-        std::thread::park();
-    });
-    let (mut member, _) = greeting_on(&peer);
-    let vote = vote_on(&mut member).vote;
-    member.write_all(&framed(&Notification::new(PeerState::Looking, vote, "server.1=a:1:2\nversion=0"))).unwrap();
-    assert_eq!(decision.recv_timeout(Duration::from_secs(20)), Ok(Decision::Lead));
-    assert!(told.try_recv().is_err());
-    member.write_all(&framed(&looking(vote.round + 1))).unwrap();
-    assert_eq!(told.recv_timeout(Duration::from_secs(20)), Ok(Desertion::After(70)));
-    drop(TcpStream::connect(("127.0.0.1", port)));
 }

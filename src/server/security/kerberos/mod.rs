@@ -12,7 +12,7 @@ use crate::policy::auth::kerberos::{Fresh, Key, SKEW_S, Surroundings};
 use crate::policy::auth::names::NameRules;
 use crate::policy::auth::sasl::Mechanism;
 use crate::server::ServerError;
-use crate::server::peers::addresses::look_up;
+use crate::server::net::addresses::look_up;
 use conf::Krb5Conf;
 use keytab::Keytab;
 use std::collections::{HashMap, HashSet};

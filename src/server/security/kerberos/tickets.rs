@@ -7,7 +7,7 @@ use super::keytab::Keytab;
 use super::{HOSTS_MAX, fresh, login, refused, since_1970};
 use crate::config::{Config, LoginModule};
 use crate::policy::auth::kerberos::{Denial, Key, Request, Ticket};
-use crate::server::peers::addresses::look_up;
+use crate::server::net::addresses::look_up;
 use crate::server::{ServerError, locked};
 use std::collections::HashMap;
 use std::io::{self, Read, Write};

@@ -1,8 +1,8 @@
-//! TLS at the server's sockets: for clients (`port`) and between members (`members`). Handshakes take too long for a thread that
+//! TLS at the server's sockets: for clients (`clients`) and between members (`members`). Handshakes take too long for a thread that
 //! serves others. Keys and trust are in `crate::os::tls`.
 
+mod clients;
 mod members;
-mod port;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -12,7 +12,10 @@ use std::time::{Duration, SystemTime};
 const RELOAD: Duration = Duration::from_secs(2);
 
 /// Has changed stores taken up for connections that come from then on. A store that is no good changes nothing.
-async fn reload(files: Vec<PathBuf>, mut take_up: impl FnMut() -> Result<(), crate::server::ServerError>) {
+pub(in crate::server) async fn reload(
+    files: Vec<PathBuf>,
+    mut take_up: impl FnMut() -> Result<(), crate::server::ServerError>,
+) {
     let times = || -> HashMap<&PathBuf, Option<SystemTime>> {
         let changed = |file: &PathBuf| file.metadata().and_then(|file| file.modified()).ok();
         files.iter().map(|file| (file, changed(file))).collect()
@@ -42,5 +45,5 @@ async fn reload(files: Vec<PathBuf>, mut take_up: impl FnMut() -> Result<(), cra
 #[cfg(test)]
 pub(in crate::server) mod tests;
 
+pub(in crate::server) use clients::{Secured, shake_hands};
 pub(in crate::server) use members::Members;
-pub(in crate::server) use port::{SecurePort, Secured};

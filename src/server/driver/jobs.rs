@@ -1,0 +1,134 @@
+//! Runs the core's disk jobs outside its lock: a barrier on the thread whose step asked for it, the others on the job
+//! thread. A job that fails ends the process. Must not depend on file formats or their order: [`crate::storage`] does.
+
+use super::{Driver, State};
+use crate::member::{Done, Input, Job, MembershipChange};
+use crate::server::disk::give_up::give_up;
+use crate::server::disk::snapshots::Snapshotter;
+use crate::server::locked;
+use crate::server::peers::Link;
+use crate::storage::{Loaded, Receive};
+use crate::store::StoreError;
+use crate::wire::proto::Zxid;
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::mpsc::Receiver;
+
+impl State {
+    pub(super) fn queue_job(&self, job: Job) {
+        let link = if let Job::ReceiveSnapshot { link, .. } = &job { self.links.get(link).cloned() } else { None };
+        if let Some(jobs) = &self.jobs {
+            // The thread has ended only if the server is stopping.
+            let _ = jobs.send((job, link));
+        }
+    }
+}
+
+impl Driver {
+    /// What cannot be saved must not be acknowledged, and an ensemble survives a lost member better than a wrong one.
+    pub(super) fn run_barrier(&self, job: Job) -> Done {
+        let (saved, what) = match job {
+            Job::WriteEpoch(file, epoch) => (self.storage.write_epoch(file, epoch), "write the epoch file"),
+            Job::SaveMembership(change) => (self.save_membership(*change), "save the membership"),
+            Job::CompleteSync => {
+                self.storage.complete_sync();
+                return Done::Saved;
+            }
+            Job::ReadOracle => return Done::Oracle(self.storage.config().oracle_path.as_deref().is_some_and(grants)),
+            job => unreachable!("{job:?} is no barrier"),
+        };
+        if let Err(error) = saved {
+            tracing::error!(%error, "cannot {what}; stopping");
+            give_up(&error.into());
+        }
+        Done::Saved
+    }
+
+    fn save_membership(&self, change: MembershipChange) -> Result<(), StoreError> {
+        let mut membership = locked(&self.membership);
+        let membership = membership.as_mut().expect("only a member of an ensemble changes its membership");
+        match change {
+            MembershipChange::Propose(next) => membership.propose(next),
+            MembershipChange::Activate(next) => membership.activate(next, None).map(drop),
+        }
+    }
+
+    /// The job thread. Ends with the server.
+    pub(super) fn run_jobs(&self, jobs: Receiver<(Job, Option<Link>)>, snapshotter: &Snapshotter) {
+        let mut sync_lock = None;
+        for (job, link) in jobs {
+            if matches!(job, Job::Truncate(_) | Job::ReceiveSnapshot { .. }) {
+                self.lock().is_replacing_files = true;
+                sync_lock = Some(snapshotter.lock_for_sync());
+            }
+            let done = match self.run_job(job, link, snapshotter) {
+                Ok(Some(done)) => done,
+                Ok(None) => return,
+                Err(error) => {
+                    drop(sync_lock);
+                    if snapshotter.close_if_files_lost() {
+                        return self.halt();
+                    }
+                    tracing::error!(%error, "this server cannot continue as a member; stopping");
+                    give_up(&error.into())
+                }
+            };
+            let is_sync_over = !matches!(done, Done::Received(_));
+            // Not deferred by a barrier: the new tree is in place before the lock goes.
+            self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::JobDone(done), 0);
+            if is_sync_over && sync_lock.take().is_some() {
+                self.lock().is_replacing_files = false;
+                self.stepped.notify_all();
+            }
+        }
+    }
+
+    /// `None` if the log thread has ended.
+    fn run_job(&self, job: Job, link: Option<Link>, snapshotter: &Snapshotter) -> Result<Option<Done>, StoreError> {
+        Ok(Some(match job {
+            Job::FlushLog { .. } if !self.flush_log() => return Ok(None),
+            Job::FlushLog { last } => {
+                Done::Flushed(self.storage.config().is_quorum().then(|| self.storage.epochs(last)).transpose()?)
+            }
+            Job::Truncate(zxid) => match self.storage.truncate(zxid, |empty| self.tree.swap(empty)) {
+                Err(error @ StoreError::CannotTruncate { .. }) => Done::CannotTruncate(error.to_string()),
+                loaded => reloaded(loaded?, None),
+            },
+            Job::ReceiveSnapshot { zxid, .. } => self.receive_snapshot(zxid, link)?,
+            Job::InstallSnapshot(zxid) => {
+                snapshotter.record(&self.storage.install_snapshot(zxid, &self.tree)?);
+                Done::Installed
+            }
+            Job::SaveRestored => {
+                let saved = snapshotter.write_restored();
+                if let (Err(error), Some(waiting)) = (&saved, &self.lock().restore) {
+                    let _ = waiting.send(Err(error.to_string()));
+                }
+                Done::RestoreSaved(saved.is_ok())
+            }
+            job => unreachable!("{job:?} is a barrier"),
+        }))
+    }
+
+    fn receive_snapshot(&self, zxid: Zxid, link: Option<Link>) -> Result<Done, StoreError> {
+        let (mut reader, mut closed) = (link.as_ref().map(Link::reader), io::empty());
+        let source = reader.as_mut().map_or(&mut closed as &mut dyn Read, |reader| &mut **reader);
+        Ok(match self.storage.receive_snapshot(zxid, source, |empty| self.tree.swap(empty))? {
+            Receive::Done { tree, unread } => {
+                reader.iter_mut().for_each(|reader| reader.put_back(&unread));
+                Done::Received(tree)
+            }
+            Receive::Interrupted { reloaded: loaded, why } => reloaded(*loaded, Some(why.to_string())),
+        })
+    }
+}
+
+fn reloaded(loaded: Loaded, failure: Option<String>) -> Done {
+    Done::Reloaded { tree: Box::new(loaded.tree), is_partial: loaded.is_partial, failure }
+}
+
+/// An oracle file that begins with `1` lets this server decide alone. Any other, and one that cannot be read, does not.
+fn grants(path: &Path) -> bool {
+    let mut first = [0];
+    std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut first)).is_ok() && first == *b"1"
+}

@@ -1,0 +1,117 @@
+//! Starts and stops the driver's threads, and runs the timer. Must not depend on what a deadline is for.
+
+use super::links::Network;
+use super::{Driver, State};
+use crate::config::ClientAddress;
+use crate::member::Input;
+use crate::server::disk::Host;
+use crate::server::disk::log_thread::Log;
+use crate::server::disk::measures::Measures;
+use crate::server::disk::snapshots::Snapshotter;
+use crate::server::peers::{Election, Link, Peers};
+use crate::server::{ServerError, thread};
+use crate::state::tree::Tree;
+use crate::wire::proto::Zxid;
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+impl Driver {
+    /// Opens a member's election port, and starts the job thread, the core and the timer. Returns the timer thread,
+    /// which ends when the server has stopped and all connections to peers are closed.
+    pub fn start(
+        self: &Arc<Self>,
+        log: Arc<Log>,
+        snapshotter: Arc<Snapshotter>,
+        measures: Arc<Measures>,
+        client_addresses: Sender<ClientAddress>,
+    ) -> Result<JoinHandle<()>, ServerError> {
+        let config = self.storage.config();
+        let me = config.more.my_id.filter(|_| config.is_quorum());
+        let peers = me.map(|me| Peers::new(config, me, self.storage.packet_max(), self.clone())).transpose()?;
+        self.log.get_or_init(|| log);
+        let (driver, (sender, jobs)) = (self.clone(), channel());
+        thread("jobs".into(), move || driver.run_jobs(jobs, &snapshotter))?;
+        // Votes wait for this lock, and so arrive after the start.
+        let mut state = self.lock();
+        state.jobs = Some(sender);
+        if let Some(peers) = peers {
+            state.network =
+                Some(Network { election: Election::start(&peers)?, peers, listener: None, client_addresses });
+        }
+        self.step_locked(state, Input::Start, 0);
+        let driver = self.clone();
+        thread("timer".into(), move || {
+            driver.run_timer(&measures);
+            driver.disconnect();
+        })
+    }
+
+    fn tick_ms(&self) -> i64 {
+        i64::from(self.storage.config().tick_time_ms)
+    }
+
+    /// Sleeps until the core's next deadline, and one tick at most, so that a pause of the process is noticed.
+    fn run_timer(&self, measures: &Measures) {
+        loop {
+            let mut state = self.lock();
+            if state.is_stopped {
+                return;
+            }
+            let slept_ms = self.clock.now_ms();
+            let planned_ms =
+                state.member.next_deadline().unwrap_or(i64::MAX).clamp(slept_ms + 1, slept_ms + self.tick_ms());
+            state.timer_ms = planned_ms;
+            let waited = self.deadline_moved.wait_timeout(state, self.clock.until(planned_ms));
+            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            state.timer_ms = i64::MIN;
+            let now_ms = self.clock.now_ms();
+            self.stall.wakes(slept_ms, planned_ms, now_ms);
+            if state.member.next_deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
+                self.step_locked(state, Input::Timeout, 0);
+            } else {
+                drop(state);
+            }
+            // Quantiles must age on time even if nothing reads them.
+            measures.with(|readings| readings.turn(now_ms));
+        }
+    }
+
+    /// Gives peers and clients one tick to take what is queued for them, and closes all ports and links between members.
+    fn disconnect(&self) {
+        let end_ms = self.clock.now_ms() + self.tick_ms();
+        let links = Vec::from_iter(self.lock().links.values().cloned());
+        while links.iter().any(Link::has_unsent) && self.clock.now_ms() < end_ms {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        self.lock().network = None;
+        links.iter().for_each(|link| link.close(None));
+        // A reactor takes a question after it has sent the earlier deliveries.
+        let (sender, answered) = channel::<()>();
+        for (mailbox, sender) in self.mailboxes.iter().zip(std::iter::repeat(sender)) {
+            mailbox.ask(Box::new(move |_| drop(sender)));
+        }
+        let _ = answered.recv_timeout(self.clock.until(end_ms));
+    }
+
+    /// Ends the driver's threads without waiting for the core: the log or a job has failed, or the core has stopped.
+    pub fn halt(&self) {
+        self.close();
+        self.set_stopped(&mut self.lock());
+    }
+
+    pub(super) fn set_stopped(&self, state: &mut State) {
+        (state.is_stopped, state.jobs, state.restore, state.log.flushed) = (true, None, None, None);
+        [&self.log_work, &self.deadline_moved, &self.stepped].iter().for_each(|condvar| condvar.notify_all());
+    }
+
+    /// Replaces all data of a standalone server. The caller holds the snapshot lock.
+    pub fn restore(&self, tree: Tree) -> Result<Zxid, String> {
+        let (mut state, (sender, results)) = (self.lock(), channel());
+        state.restore = Some(sender).filter(|_| !state.is_stopped);
+        self.step_locked(state, Input::Restore(Box::new(tree)), 0);
+        // An error arrives before the old tree is back in place; the channel closes after that.
+        results.iter().last().unwrap_or_else(|| Err("the server is shutting down".into()))
+    }
+}

@@ -1,0 +1,135 @@
+//! Connects the core to `peers`: outputs go to sockets, and what arrives becomes input. Must not interpret a packet.
+
+use super::step::Effects;
+use super::{Driver, State};
+use crate::config::ClientAddress;
+use crate::consensus::quorum::Notification;
+use crate::consensus::zab::{LinkId, Packet, ServerId};
+use crate::member::{Disconnect, Input, Member, Mode, Output, Transfer};
+use crate::server::disk::give_up::give_up;
+use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
+use crate::storage::{NODES_PER_STEP, SnapshotStream};
+use crate::telemetry::metrics;
+use std::io::{self, BufWriter, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+/// Bytes of a transfer that are written to the socket at once.
+const TRANSFER_BUFFER: usize = 64 << 10;
+
+/// The ports of a member of an ensemble. Dropping this frees them.
+pub(super) struct Network {
+    pub peers: Arc<Peers>,
+    pub election: Election,
+    pub listener: Option<Listener>,
+    /// To the thread that moves the client port.
+    pub client_addresses: Sender<ClientAddress>,
+}
+
+impl State {
+    pub(super) fn wants_packets(&self) -> bool {
+        self.member.wants_packets() && !self.is_replacing_files
+    }
+
+    pub(super) fn queue_for_peers(&mut self, output: Output, effects: &mut Effects) {
+        let Some(Network { peers, election, listener, client_addresses }) = &mut self.network else { return };
+        match output {
+            Output::Send { link, packet } => {
+                effects.flush.extend(self.links.get(&link).filter(|link| link.send(packet)).cloned());
+            }
+            Output::Transfer { link, what } => {
+                effects.flush.extend(self.links.get(&link).filter(|link| link.transfer(what)).cloned());
+            }
+            Output::Close { link, why } => effects.close.extend(self.links.remove(&link).map(|link| (link, why))),
+            Output::Dial { link, to, port, timeout_ms } => {
+                if let Err(error) = peers::dial(peers, link, (to, port), timeout_ms) {
+                    tracing::error!(%error, "this server cannot continue as a member; stopping");
+                    give_up(&error);
+                }
+            }
+            Output::Listen(port) => {
+                *listener = None;
+                *listener = port.map(|port| Listener::open(peers, port));
+            }
+            Output::SendVote { to, notification } => election.send(to, &notification),
+            Output::RedialVoters { after_ms } => election.redial(after_ms),
+            Output::NoQuorum { seconds } => {
+                if let Some(why) = self.member.explain_election(|peer| election.is_connected(peer)) {
+                    tracing::warn!(seconds, why, "still LOOKING: no quorum");
+                }
+            }
+            Output::Configuration(configuration) => {
+                election.configure(&configuration);
+                if let Some(address) = configuration.client_address {
+                    // That thread ends only after this sender.
+                    let _ = client_addresses.send(address);
+                }
+            }
+            output => unreachable!("{output:?} is not for peers"),
+        }
+    }
+}
+
+impl Host for Driver {
+    fn voted(&self, from: ServerId, notification: Notification) {
+        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::Vote { from, notification }, 0);
+    }
+
+    fn is_looking(&self) -> bool {
+        self.member(Member::elected).is_none()
+    }
+
+    fn opened(&self, link: &Link) {
+        let mut state = self.lock();
+        if state.is_stopped {
+            return link.close(None);
+        }
+        state.links.insert(link.id, link.clone());
+        self.step_locked(state, Input::PeerOpened(link.id), 0);
+    }
+
+    fn received(&self, link: LinkId, packets: Vec<Packet>, is_stall: bool) {
+        let state = self.lock();
+        let mode = state.member.status().mode;
+        // A leader goes on reading while its disk writes, because a quorum may commit without it.
+        let inline_max = if mode == Mode::Leading { 0 } else { usize::MAX };
+        if !self.step_locked(state, Input::Packets { link, packets }, inline_max) {
+            let wait = || drop(self.wait_until(State::wants_packets));
+            if is_stall { self.stalled(wait) } else { wait() }
+        }
+    }
+
+    fn closed(&self, link: LinkId, reason: Disconnect) {
+        let mut state = self.lock();
+        state.links.remove(&link);
+        self.step_locked(state, Input::PeerClosed { link, reason }, 0);
+    }
+
+    fn record_closing(&self, took: Duration) {
+        self.lock().member.readings().record(metrics::SOCKET_CLOSING_TIME, took.as_millis() as i64);
+    }
+
+    fn transfer(&self, link: LinkId, what: Transfer, socket: &TcpStream) -> io::Result<()> {
+        let mut out = BufWriter::with_capacity(TRANSFER_BUFFER, socket);
+        let is_sent = match what {
+            Transfer::Queued => true,
+            Transfer::Log { member, head, from, to } => {
+                self.storage.send_diff(member, head, (from, to), |bytes| out.write_all(&bytes))?
+            }
+            Transfer::Snapshot => {
+                let (mut stream, mut part, mut has_more) = (SnapshotStream::default(), Vec::new(), true);
+                while has_more {
+                    part.clear();
+                    has_more = stream.step(&self.tree, NODES_PER_STEP, &mut part);
+                    out.write_all(&part)?;
+                }
+                true
+            }
+        };
+        out.flush()?;
+        self.step(if is_sent { Input::Transferred(link) } else { Input::TransferRefused(link) });
+        Ok(())
+    }
+}

@@ -1,0 +1,86 @@
+//! The records that wait for the log, and the driver as the disk threads see it. Must not depend on how they are written.
+
+use super::Driver;
+use crate::member::{Input, Member, Mode};
+use crate::server::disk::log_thread::{Held, Log};
+use crate::server::disk::{Host, LogWork};
+use crate::server::tree_lock::TreeLock;
+use crate::storage::LogEntry;
+use crate::wire::proto::Zxid;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+#[derive(Default)]
+pub(super) struct LogQueue {
+    pub entries: Vec<LogEntry>,
+    /// The log thread must be woken for new entries. Otherwise it looks for them after its current write.
+    pub is_asleep: bool,
+    /// To the thread that waits in [`Driver::flush_log`].
+    pub flushed: Option<SyncSender<()>>,
+}
+
+impl Driver {
+    /// Takes the log and up to `count_max` entries, if that spares waking the log thread and the write is quick. What
+    /// is queued later wakes that thread, which then waits for the log, so the order is kept.
+    pub(super) fn take_for_inline_write(
+        &self,
+        queue: &mut LogQueue,
+        count_max: usize,
+    ) -> Option<(&Log, MutexGuard<'_, Held>, Vec<LogEntry>)> {
+        let log = self.log.get().filter(|_| queue.is_asleep && (1..=count_max).contains(&queue.entries.len()))?;
+        Some((log, log.hold_if_quick()?, std::mem::take(&mut queue.entries)))
+    }
+
+    /// Waits until the log thread has written all entries and closed its file. Returns false if it has ended instead.
+    pub(super) fn flush_log(&self) -> bool {
+        let (sender, flushed) = sync_channel(1);
+        let mut state = self.lock();
+        state.log.flushed = Some(sender).filter(|_| !state.is_stopped);
+        drop(state);
+        self.log_work.notify_all();
+        flushed.recv().is_ok()
+    }
+}
+
+impl Host for Driver {
+    fn tree(&self) -> &TreeLock {
+        &self.tree
+    }
+
+    fn next_log_work(&self, timeout: Duration) -> Option<LogWork> {
+        let mut state = self.lock();
+        if state.log.entries.is_empty() && state.log.flushed.is_none() && !state.is_stopped {
+            state.log.is_asleep = true;
+            state = self.log_work.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0;
+        }
+        let LogQueue { entries, flushed, .. } = std::mem::take(&mut state.log);
+        (!entries.is_empty() || !state.is_stopped).then_some(LogWork { entries, flushed })
+    }
+
+    fn logged(&self, zxid: Zxid) {
+        self.step(Input::Logged(zxid));
+    }
+
+    fn is_synced(&self) -> bool {
+        !matches!(self.status().mode, Mode::Looking | Mode::Syncing)
+    }
+
+    fn is_partial(&self) -> bool {
+        self.member(Member::is_partial)
+    }
+
+    fn close(&self) {
+        self.step(Input::Shutdown);
+        // It may have to report a failed inline write.
+        self.log_work.notify_all();
+    }
+
+    fn is_closed(&self) -> bool {
+        self.status().is_stopping
+    }
+
+    fn apply_logged(&self) {
+        self.step(Input::Abort);
+    }
+}

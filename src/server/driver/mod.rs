@@ -1,0 +1,289 @@
+//! The production driver of [`Member`]: one mutex around the core, and the queues that its outputs go to.
+//!
+//! There is no core thread. A step runs on the thread that has the input: a reactor, the reader of a peer, the log
+//! thread, the job thread or the timer. Reads never take this mutex. Locks are taken in this order: log, core, tree,
+//! mailbox; a thread that holds the core may try for the log, but never waits for it.
+//!
+//! The driver makes no protocol decision. It must not depend on `admin` or `clients`, nor on Zab or the election.
+
+mod census;
+mod jobs;
+mod lifecycle;
+mod links;
+mod log_queue;
+mod mailbox;
+mod step;
+#[cfg(test)]
+pub(super) mod tests;
+
+pub(super) use mailbox::Arrival;
+
+use super::disk::audit_log::AuditLog;
+use super::disk::log_thread::Log;
+use super::locked;
+use super::peers::Link;
+use super::tree_lock::TreeLock;
+use crate::config::Ensemble;
+use crate::consensus::membership::Membership;
+use crate::consensus::zab::{LinkId, ServerId};
+use crate::member::{Input, Job, LockTimes, Member, Mode, Now, Output, SharedTree, Stall, Status};
+use crate::os::clock::Clock;
+use crate::reactor::{Delivery, Reactor, Submission};
+use crate::state::tree::Tree;
+use crate::storage::Storage;
+use crate::store::RealDisk;
+use crate::telemetry::metrics::{self, Counter, Readings};
+use crate::wire::proto::Zxid;
+use census::WatchCensus;
+use hashbrown::HashMap;
+use links::Network;
+use log_queue::LogQueue;
+use mailbox::Mailbox;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
+
+/// The most reactors that a server has.
+pub(super) const REACTORS_MAX: usize = u64::BITS as usize;
+
+/// What all threads of a server share.
+pub(super) struct Driver {
+    pub tree: TreeLock,
+    /// One for each reactor.
+    pub mailboxes: Vec<Mailbox>,
+    pub watches: WatchCensus,
+    pub clock: Clock,
+    pub stall: Stall,
+    pub audit: Option<Arc<AuditLog>>,
+    /// TLS handshakes in progress.
+    pub handshakes: AtomicUsize,
+    /// TLS handshakes that have failed since clients began to be served.
+    pub auth_failed: AtomicI64,
+    published: Published,
+    storage: Storage<RealDisk>,
+    /// The copy that writes the files; only barrier jobs use it.
+    membership: Mutex<Option<Membership<RealDisk>>>,
+    /// For inline writes.
+    log: OnceLock<Arc<Log>>,
+    state: Mutex<State>,
+    /// Wakes the log thread.
+    log_work: Condvar,
+    /// Wakes the timer.
+    deadline_moved: Condvar,
+    /// Wakes the threads in [`Driver::wait_until`].
+    stepped: Condvar,
+}
+
+/// What reactors read without the core's lock. Each value is stored before the reactors of its step are woken.
+#[derive(Default)]
+struct Published {
+    outstanding: AtomicUsize,
+    is_read_only: AtomicBool,
+    epoch_start: AtomicI64,
+    outstanding_divisor: AtomicI32,
+}
+
+/// The core, and the queues that must be filled in the order of its steps.
+struct State {
+    member: Member,
+    /// Empty between steps; kept for its capacity.
+    outputs: Vec<Output>,
+    serving_since_ms: i64,
+    log: LogQueue,
+    links: HashMap<LinkId, Link>,
+    /// Set while a member of an ensemble runs.
+    network: Option<Network>,
+    /// To the job thread, with the link that a job reads.
+    jobs: Option<Sender<(Job, Option<Link>)>>,
+    /// To the thread that waits for a restore.
+    restore: Option<Sender<Result<Zxid, String>>>,
+    /// The job thread has the lock of a TRUNC or SNAP sync. Nothing may be logged meanwhile.
+    is_replacing_files: bool,
+    /// When the timer will wake up by itself; `i64::MIN` while it is awake.
+    timer_ms: i64,
+    /// Threads in [`Driver::wait_until`].
+    waiters: usize,
+    /// The core has stopped, or cannot go on. The driver's threads end.
+    is_stopped: bool,
+}
+
+impl Driver {
+    /// Starts no thread: see [`Driver::start`].
+    pub fn new(
+        (member, tree): (Member, Tree),
+        membership: Option<Membership<RealDisk>>,
+        storage: Storage<RealDisk>,
+        reactors: usize,
+        clock: Clock,
+        audit: Option<Arc<AuditLog>>,
+    ) -> Driver {
+        assert!(reactors <= REACTORS_MAX, "{reactors} reactors, and wake-up bits for {REACTORS_MAX}");
+        let status = member.status();
+        let driver = Driver {
+            tree: TreeLock::new(tree),
+            mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
+            watches: WatchCensus::new(reactors),
+            clock,
+            stall: Stall::default(),
+            audit,
+            handshakes: AtomicUsize::new(0),
+            auth_failed: AtomicI64::new(0),
+            published: Published::default(),
+            storage,
+            membership: Mutex::new(membership),
+            log: OnceLock::new(),
+            state: Mutex::new(State {
+                member,
+                outputs: Vec::new(),
+                serving_since_ms: status.serving_since_ms,
+                log: LogQueue::default(),
+                links: HashMap::new(),
+                network: None,
+                jobs: None,
+                restore: None,
+                is_replacing_files: false,
+                timer_ms: i64::MIN,
+                waiters: 0,
+                is_stopped: false,
+            }),
+            log_work: Condvar::new(),
+            deadline_moved: Condvar::new(),
+            stepped: Condvar::new(),
+        };
+        driver.publish(&mut driver.lock(), status);
+        driver
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        locked(&self.state)
+    }
+
+    fn now(&self) -> Now {
+        self.stall.now(self.clock.now_us(), self.clock.wall_ms())
+    }
+
+    fn publish(&self, state: &mut State, status: Status) {
+        self.published.is_read_only.store(status.mode == Mode::ReadOnly, Ordering::Relaxed);
+        self.published.epoch_start.store(status.epoch_start.0, Ordering::Relaxed);
+        self.published.outstanding_divisor.store(status.outstanding_divisor, Ordering::Relaxed);
+        if std::mem::replace(&mut state.serving_since_ms, status.serving_since_ms) != status.serving_since_ms {
+            self.auth_failed.store(0, Ordering::Relaxed);
+            self.mailboxes.iter().for_each(|mailbox| mailbox.ask(Box::new(Reactor::begin_term)));
+        }
+    }
+
+    /// Tells a reactor the member's status. Takes no lock.
+    pub fn update(&self, reactor: &mut Reactor) {
+        reactor.set_read_only(self.published.is_read_only.load(Ordering::Relaxed));
+        reactor.set_begun(Zxid(self.published.epoch_start.load(Ordering::Relaxed)));
+        reactor.set_sharers(self.published.outstanding_divisor.load(Ordering::Relaxed));
+    }
+
+    /// Writes of this server's clients that have no reply yet. Takes no lock.
+    pub fn outstanding(&self) -> usize {
+        self.published.outstanding.load(Ordering::Relaxed)
+    }
+
+    /// Takes a reactor's batch. If `may_block`, the caller writes a single record to the log itself.
+    pub fn submit(&self, generation: u64, submissions: &mut Vec<Submission>, may_block: bool) {
+        let submissions = std::mem::replace(submissions, Vec::with_capacity(submissions.len()));
+        let input = Input::Requests { generation, since_us: self.clock.now_us(), submissions };
+        self.step_locked(self.lock(), input, usize::from(may_block));
+    }
+
+    /// Asks the core something. Writes wait meanwhile.
+    pub fn member<R>(&self, query: impl FnOnce(&Member) -> R) -> R {
+        query(&self.lock().member)
+    }
+
+    pub fn status(&self) -> Status {
+        self.member(Member::status)
+    }
+
+    /// Whether this server has a role in which it serves, and is not stopping.
+    pub fn is_serving(&self) -> bool {
+        let status = self.status();
+        status.mode.serves() && !status.is_stopping
+    }
+
+    /// Whether the client port is served: with `leaderServes=no`, a leader's is not.
+    pub fn serves_clients(&self) -> bool {
+        self.is_serving() && (self.storage.config().leader_serves || self.status().mode != Mode::Leading)
+    }
+
+    /// How long clients have been served in the current role.
+    pub fn uptime_ms(&self) -> i64 {
+        let since_ms = self.status().serving_since_ms;
+        self.clock.now_ms() - since_ms
+    }
+
+    /// The active configuration; `None` on a standalone server.
+    pub fn ensemble(&self) -> Option<Ensemble> {
+        self.member(Member::configuration).map(|configuration| configuration.active)
+    }
+
+    /// The observers that learn from this server.
+    pub fn observers(&self) -> Vec<(ServerId, Link)> {
+        let state = self.lock();
+        let observers = state.member.observers().into_iter();
+        observers.filter_map(|(link, id)| Some((id, state.links.get(&link)?.clone()))).collect()
+    }
+
+    /// Counts a rare event.
+    pub fn count(&self, counter: Counter) {
+        self.lock().member.readings().add(counter, 1);
+    }
+
+    /// Adds the metrics of the core and of the log's queue.
+    pub fn readings_into(&self, readings: &mut Readings) {
+        let mut state = self.lock();
+        state.member.readings_into(self.now(), self.tree.read(Tree::zxid), readings);
+        readings.set_own(metrics::QUEUE_LENGTH, "log", state.log.entries.len() as f64);
+    }
+
+    /// For `srst`.
+    pub fn reset_readings(&self) {
+        self.lock().member.reset_readings();
+    }
+}
+
+impl SharedTree for Driver {
+    fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R {
+        self.tree.read(visit)
+    }
+
+    fn read_timed(&self, visit: impl FnOnce(&Tree)) -> LockTimes {
+        let (held_us, waited_us) = self.tree.read_waited(|tree| self.time(|| visit(tree)));
+        LockTimes { waited_us, held_us }
+    }
+
+    fn write(&self, change: impl FnOnce(&mut Tree)) -> LockTimes {
+        let (held_us, waited_us) = self.tree.write_waited(|tree| self.time(|| change(tree)));
+        LockTimes { waited_us, held_us }
+    }
+
+    fn deliver(&self, reactor: u16, delivery: Delivery) {
+        self.mailboxes[usize::from(reactor)].deliver(delivery);
+    }
+
+    fn undelivered_bytes(&self, reactor: u16) -> usize {
+        self.mailboxes[usize::from(reactor)].undelivered()
+    }
+
+    fn is_watching(&self, reactor: u16) -> bool {
+        self.mailboxes[usize::from(reactor)].is_watching()
+    }
+
+    fn set_watching(&self, reactor: u16) {
+        self.mailboxes[usize::from(reactor)].set_watching(true);
+    }
+}
+
+impl Driver {
+    /// How long `work` takes, in microseconds.
+    fn time(&self, work: impl FnOnce()) -> u64 {
+        let began_us = self.clock.now_us();
+        work();
+        self.clock.now_us().abs_diff(began_us)
+    }
+}

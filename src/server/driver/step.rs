@@ -1,0 +1,136 @@
+//! One step of the core: outputs are queued under its lock; socket writes, wake-ups and disk work follow after it.
+//! Must not depend on why the core has put something out.
+
+use super::{Driver, State};
+use crate::member::{Fatal, Input, Job, Output};
+use crate::server::ServerError;
+use crate::server::disk::give_up::give_up;
+use crate::server::peers::Link;
+use crate::storage::LogEntry;
+use std::sync::atomic::Ordering;
+use std::sync::{MutexGuard, PoisonError};
+
+/// The capacity that the output vector keeps between steps.
+const OUTPUTS_KEPT: usize = 4096;
+
+/// What is left to do after the unlock. A thread that is woken earlier would only wait for the lock.
+#[derive(Default)]
+pub(super) struct Effects {
+    pub flush: Vec<Link>,
+    pub close: Vec<(Link, Option<String>)>,
+    /// One bit for each reactor.
+    reactors: u64,
+    barrier: Option<Job>,
+}
+
+impl Driver {
+    /// Gives the core one input, and carries out what follows from it.
+    pub fn step(&self, input: Input) {
+        self.step_locked(self.lock(), input, 0);
+    }
+
+    /// The same with the lock held. The caller writes up to `inline_max` records itself if the log thread sleeps and the
+    /// disk is quick. Returns whether peers may be read further.
+    pub(super) fn step_locked(&self, state: MutexGuard<'_, State>, input: Input, inline_max: usize) -> bool {
+        let (mut wants_packets, mut barrier) = self.step_once(state, input, inline_max);
+        while let Some(job) = barrier {
+            let done = Input::JobDone(self.run_barrier(job));
+            (wants_packets, barrier) = self.step_once(self.lock(), done, 0);
+        }
+        wants_packets
+    }
+
+    fn step_once(&self, mut guard: MutexGuard<'_, State>, input: Input, inline_max: usize) -> (bool, Option<Job>) {
+        let (state, now, mut effects) = (&mut *guard, self.now(), Effects::default());
+        let (mut outputs, has_requests) = (std::mem::take(&mut state.outputs), matches!(input, Input::Requests { .. }));
+        state.member.handle(now, input, self, &mut outputs);
+        outputs.drain(..).for_each(|output| self.queue(state, output, &mut effects));
+        outputs.shrink_to(OUTPUTS_KEPT);
+        state.outputs = outputs;
+        if has_requests {
+            state.member.record_proposal_time(self.clock.now_us() - now.us);
+        }
+        self.published.outstanding.store(state.member.outstanding(), Ordering::Relaxed);
+
+        let inline = self.take_for_inline_write(&mut state.log, if effects.barrier.is_some() { 0 } else { inline_max });
+        let wakes_log = !state.log.entries.is_empty() && std::mem::take(&mut state.log.is_asleep);
+        let wakes_timer = state.member.next_deadline().is_some_and(|deadline_ms| deadline_ms < state.timer_ms);
+        if wakes_timer {
+            state.timer_ms = i64::MIN;
+        }
+        let (wakes_waiters, wants_packets) = (state.waiters > 0, state.wants_packets());
+        drop(guard);
+
+        // Peers first: their answers take longest.
+        effects.flush.iter().for_each(Link::flush);
+        for (link, why) in effects.close {
+            link.flush();
+            link.close(why);
+        }
+        for (wakes, condvar) in
+            [(wakes_log, &self.log_work), (wakes_timer, &self.deadline_moved), (wakes_waiters, &self.stepped)]
+        {
+            if wakes {
+                condvar.notify_all();
+            }
+        }
+        (0..self.mailboxes.len())
+            .filter(|id| effects.reactors & (1 << id) != 0)
+            .for_each(|id| self.mailboxes[id].wake());
+        if let Some((log, held, entries)) = inline {
+            self.stalled(|| log.write_held(held, &entries));
+        }
+        (wants_packets, effects.barrier)
+    }
+
+    fn queue(&self, state: &mut State, output: Output, effects: &mut Effects) {
+        match output {
+            Output::Append { zxid, record, since_us } => state.log.entries.push(LogEntry { zxid, record, since_us }),
+            Output::Wake(reactor) => effects.reactors |= 1 << reactor,
+            Output::Job(job) if job.is_barrier() => effects.barrier = Some(job),
+            Output::Job(job) => state.queue_job(job),
+            Output::Status(status) => self.publish(state, status),
+            Output::Audit { session, ephemerals } => {
+                if let Some(audit) = &self.audit {
+                    audit.ephemerals(session, ephemerals.into_iter());
+                }
+            }
+            Output::Restored(zxid) => {
+                if let Some((waiting, zxid)) = state.restore.take().zip(zxid) {
+                    let _ = waiting.send(Ok(zxid));
+                }
+            }
+            Output::Stopped => self.set_stopped(state),
+            Output::Fatal(fatal) => self.exit(fatal),
+            output => state.queue_for_peers(output, effects),
+        }
+    }
+
+    fn exit(&self, Fatal::ForeignData { own_epoch, leader_epoch }: Fatal) -> ! {
+        let dirs = self.storage.dirs();
+        let error = ServerError::Unsupported(format!(
+            "the data in {dirs} has epoch {own_epoch}, but the ensemble is in epoch {leader_epoch}: either it is another \
+             ensemble's data, or the other members have lost theirs. If their data is right, move {dirs} away \
+             (keep myid) and restart this server; the leader then sends it a snapshot"
+        ));
+        tracing::error!(%error, "this server cannot continue as a member; stopping");
+        give_up(&error)
+    }
+
+    /// Runs work during which this thread reads no input, so that timeouts are suspended if it takes long.
+    pub(super) fn stalled(&self, work: impl FnOnce()) {
+        self.stall.begins(self.clock.now_ms());
+        work();
+        self.stall.ends(self.clock.now_ms());
+    }
+
+    /// Takes the lock once a step has made `condition` true, or the server has stopped.
+    pub(super) fn wait_until(&self, condition: impl Fn(&State) -> bool) -> MutexGuard<'_, State> {
+        let mut state = self.lock();
+        state.waiters += 1;
+        let waited = self.stepped.wait_while(state, |state| !condition(state) && !state.is_stopped);
+        state = waited.unwrap_or_else(PoisonError::into_inner);
+        state.waiters -= 1;
+        state
+    }
+}

@@ -1,0 +1,231 @@
+//! Resolves names, binds and connects. A name is looked up each time, because a member may come back with another
+//! address; while the name server does not answer, the last addresses are used. Must not depend on a protocol.
+
+use crate::server::net::log_limit::LogLimit;
+use crate::server::thread;
+use socket2::{Domain, Socket, Type};
+use std::collections::HashMap;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// How long a name server may take for a name whose addresses are remembered.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How much earlier an address is dialled than the next one.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// Names that are remembered.
+const NAMES_MAX: usize = 1024;
+
+/// What was said last of a name.
+#[derive(Default)]
+struct Cached {
+    /// Each with port 0.
+    addresses: Vec<SocketAddr>,
+    /// A name server has been asked and has not answered yet.
+    asked: bool,
+}
+
+static NAMES: LazyLock<Mutex<HashMap<String, Cached>>> = LazyLock::new(Mutex::default);
+static WARNINGS: LazyLock<LogLimit<String>> = LazyLock::new(LogLimit::default);
+
+fn names() -> MutexGuard<'static, HashMap<String, Cached>> {
+    NAMES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The addresses of a name, IPv4 before IPv6, as the original prefers them: of `localhost` both sides mean the same.
+pub(in crate::server) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
+    let mut addresses = match host.parse::<IpAddr>() {
+        Ok(address) => vec![SocketAddr::new(address, 0)],
+        Err(_) => resolve(host, |host| {
+            let mut found: Vec<SocketAddr> = (host, 0).to_socket_addrs().into_iter().flatten().collect();
+            found.sort_by_key(SocketAddr::is_ipv6);
+            found.dedup();
+            found
+        }),
+    };
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    addresses
+}
+
+/// Asks for a name on a thread of its own: an answer can take longer than an election. Who has an old one does not wait for it.
+fn resolve(host: &str, ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'static) -> Vec<SocketAddr> {
+    let remembered = {
+        let mut names = names();
+        if names.len() >= NAMES_MAX {
+            names.retain(|_, cached| cached.asked);
+        }
+        let cached = names.entry(host.to_owned()).or_default();
+        let asked = std::mem::replace(&mut cached.asked, true);
+        if asked && !cached.addresses.is_empty() {
+            return cached.addresses.clone();
+        }
+        cached.addresses.clone()
+    };
+    let (to, answer) = channel();
+    let name = host.to_owned();
+    let asking = thread("look-up".into(), move || {
+        let found = ask(&name);
+        if let Some(cached) = names().get_mut(&name) {
+            cached.asked = false;
+            if !found.is_empty() {
+                cached.addresses.clone_from(&found);
+            }
+        }
+        // Nobody may wait any more.
+        let _ = to.send(found);
+    });
+    if asking.is_err() {
+        names().entry(host.to_owned()).or_default().asked = false;
+        return remembered;
+    }
+    let found = match remembered.is_empty() {
+        true => answer.recv().map_err(|_| RecvTimeoutError::Disconnected),
+        false => answer.recv_timeout(LOOKUP_TIMEOUT),
+    };
+    match found {
+        Ok(found) if !found.is_empty() => found,
+        _ => {
+            if !remembered.is_empty() && WARNINGS.allows(host.to_owned()) {
+                tracing::warn!(host, addresses = ?remembered, "cannot resolve this host name; using its last known addresses");
+            }
+            remembered
+        }
+    }
+}
+
+/// All addresses of this machine: IPv6, which takes IPv4 too, or IPv4 where there is no other.
+pub(in crate::server) fn anywhere(port: u16) -> [SocketAddr; 2] {
+    [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
+}
+
+/// A socket that is to listen there. As in Java, `0.0.0.0` and `::` mean all addresses of this machine, of either kind.
+pub(in crate::server) fn socket_at(address: SocketAddr) -> io::Result<Socket> {
+    let open = |address: SocketAddr| {
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+        socket.set_reuse_address(true)?;
+        if address.is_ipv6() {
+            socket.set_only_v6(false)?;
+        }
+        socket.bind(&address.into())?;
+        Ok(socket)
+    };
+    if !address.ip().is_unspecified() {
+        return open(address);
+    }
+    let [all, of_ipv4] = anywhere(address.port());
+    match open(all) {
+        // A system without IPv6.
+        Err(error) if error.kind() != io::ErrorKind::AddrInUse => open(of_ipv4),
+        opened => opened,
+    }
+}
+
+/// Where a listener is, with its address as the operator wrote it.
+pub(in crate::server) fn place_of(listener: &TcpListener, written: IpAddr) -> io::Result<SocketAddr> {
+    listener.local_addr().map(|bound| SocketAddr::new(written, bound.port()))
+}
+
+/// Listens for other members, and for who asks for metrics.
+pub(in crate::server) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = socket_at(address)?;
+    socket.listen(128)?;
+    Ok(socket.into())
+}
+
+/// Connects to the first address that accepts. Each has a head start over the next.
+pub(in crate::server) fn connect_to_any(found: Vec<SocketAddr>, timeout: Duration) -> io::Result<TcpStream> {
+    if let [only] = found[..] {
+        return TcpStream::connect_timeout(&only, timeout);
+    }
+    let mut error = io::Error::new(io::ErrorKind::NotFound, "its host name cannot be resolved");
+    let (to, outcomes) = channel();
+    let mut tried = 0;
+    let mut waiting = found.into_iter();
+    loop {
+        match waiting.next() {
+            Some(address) => {
+                let to = to.clone();
+                let dialing = thread("dial".into(), move || {
+                    // Nobody waits any more: another was faster.
+                    let _ = to.send(TcpStream::connect_timeout(&address, timeout));
+                });
+                tried += usize::from(dialing.is_ok());
+            }
+            None if tried == 0 => return Err(error),
+            None => {}
+        }
+        let pause = if waiting.len() > 0 { HEAD_START } else { timeout + HEAD_START };
+        match outcomes.recv_timeout(pause) {
+            Ok(Ok(socket)) => return Ok(socket),
+            Ok(Err(refused)) => {
+                tried -= 1;
+                error = refused;
+            }
+            Err(_) if waiting.len() == 0 => return Err(io::ErrorKind::TimedOut.into()),
+            Err(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Instant;
+
+    const HOME: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+    #[test]
+    fn a_name_that_moves_is_found_and_one_without_an_answer_is_where_it_was() {
+        let (name, moved) = ("moves.invalid", SocketAddr::from(([127, 0, 0, 2], 0)));
+        assert!(resolve(name, |_| Vec::new()).is_empty());
+        assert_eq!(resolve(name, |_| vec![HOME]), [HOME]);
+        assert_eq!(resolve(name, move |_| vec![moved]), [moved]);
+        assert_eq!(resolve(name, |_| Vec::new()), [moved]);
+    }
+
+    #[test]
+    fn a_name_server_that_does_not_answer_keeps_nobody_who_has_an_old_one() {
+        let name = "slow.invalid";
+        assert_eq!(resolve(name, |_| vec![HOME]), [HOME]);
+        let (answer, waits) = channel();
+        let began = Instant::now();
+        let asked = move |_: &str| waits.recv().unwrap_or_default();
+        assert_eq!(resolve(name, asked), [HOME]);
+        // The one that is asked is not asked again, and this one does not wait at all.
+        assert_eq!(resolve(name, |_| panic!("asked twice")), [HOME]);
+        assert!(began.elapsed() < 20 * LOOKUP_TIMEOUT, "nobody waited for the answer");
+        answer.send(vec![HOME]).unwrap();
+    }
+
+    #[test]
+    fn numbers_are_no_names_and_localhost_is_ipv4_first() {
+        assert_eq!(look_up("::1", 7), ["[::1]:7".parse().unwrap()]);
+        assert_eq!(look_up("localhost", 7)[0], "127.0.0.1:7".parse().unwrap());
+    }
+
+    #[test]
+    fn of_several_addresses_one_that_answers_is_enough() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let there = listener.local_addr().unwrap();
+        // A listener whose accept queue is full never answers.
+        let full = TcpListener::bind("127.0.0.1:0").unwrap();
+        socket2::SockRef::from(&full).listen(0).unwrap();
+        let silent = full.local_addr().unwrap();
+        let _queued = TcpStream::connect(silent).unwrap();
+        for found in [vec![silent, free, there], vec![there, silent], vec![free, there], vec![there]] {
+            let socket = connect_to_any(found, Duration::from_secs(5)).unwrap();
+            assert_eq!(socket.peer_addr().unwrap(), there);
+        }
+        assert!(connect_to_any(vec![free, free], Duration::from_secs(5)).is_err());
+        assert!(connect_to_any(Vec::new(), Duration::from_secs(5)).is_err());
+    }
+
+    #[test]
+    fn all_addresses_are_those_of_ipv4_too() {
+        let listener = anywhere(0).into_iter().find_map(|address| bind(address).ok()).unwrap();
+        TcpStream::connect((HOME.ip(), listener.local_addr().unwrap().port())).unwrap();
+    }
+}

@@ -1,0 +1,298 @@
+//! The election connections, one for each peer, and the newest message for each. A new connection begins with the last
+//! message of the old one, which may never have arrived (`QuorumCnxManager.SendWorker`). Must not depend on their content.
+
+use super::HostPort;
+use crate::consensus::zab::ServerId;
+use crate::server::locked;
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::{IpAddr, Shutdown, TcpStream};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Servers that are not in the configuration and have a connection all the same: those that are about to join.
+const UNLISTED_MAX: usize = 32;
+/// How long a larger id, once greeted, has to dial back before it is greeted again: greeted twice it would drop the
+/// connection it has just made.
+pub(super) const DIAL_BACK: Duration = Duration::from_millis(400);
+/// This often in a minute the dialler's address must change before two servers are suspected to share an id.
+const MOVES_SUSPECT: u32 = 3;
+/// So often a larger id is greeted in vain before that is worth a line in the log.
+const GREETINGS_SUSPECT: u32 = 5;
+
+#[derive(Default)]
+struct Peer {
+    listed: bool,
+    since: Option<Instant>,
+    slot: Option<Vec<u8>>,
+    last: Option<Vec<u8>>,
+    socket: Option<Arc<TcpStream>>,
+    dialing: bool,
+    /// It asked to be dialled while it was being dialled already, and said where it is.
+    again: Option<Vec<HostPort>>,
+    greeted: Option<Instant>,
+    /// How often, since there was a connection.
+    greetings: u32,
+    dialler: Option<IpAddr>,
+    moves: u32,
+    moved_since: Option<Instant>,
+}
+
+#[derive(Default)]
+pub(super) struct Table {
+    peers: Mutex<BTreeMap<ServerId, Peer>>,
+    filled: Condvar,
+}
+
+impl Table {
+    /// The entry of a peer. If there are too many unlisted ones, the oldest goes: a server that is about to join
+    /// has connected a moment ago.
+    fn entry(peers: &mut BTreeMap<ServerId, Peer>, id: ServerId, listed: bool) -> &mut Peer {
+        if !listed && !peers.contains_key(&id) {
+            let unlisted = || peers.iter().filter(|(_, peer)| !peer.listed);
+            let oldest = unlisted().min_by_key(|(_, peer)| peer.since).map(|(id, _)| *id);
+            if let Some(oldest) = oldest.filter(|_| unlisted().count() >= UNLISTED_MAX)
+                && let Some(socket) = peers.remove(&oldest).and_then(|peer| peer.socket)
+            {
+                let _ = socket.shutdown(Shutdown::Both);
+            }
+        }
+        let peer = peers.entry(id).or_default();
+        peer.listed = listed;
+        peer.since.get_or_insert_with(Instant::now);
+        peer
+    }
+
+    /// Leaves a message for a peer. Returns whether it has to be dialled.
+    pub fn offer(&self, id: ServerId, message: Vec<u8>, listed: bool) -> bool {
+        let mut peers = locked(&self.peers);
+        let peer = Self::entry(&mut peers, id, listed);
+        peer.last = Some(message.clone());
+        peer.slot = Some(message);
+        let dial = peer.socket.is_none() && peer.greeted.is_none_or(|at| at.elapsed() >= DIAL_BACK);
+        drop(peers);
+        self.filled.notify_all();
+        dial
+    }
+
+    /// Members that were told something and have no connection now. Who was greeted a moment ago may be dialling back.
+    pub fn lost(&self, pause: Duration) -> Vec<ServerId> {
+        let is_lost = |peer: &Peer| {
+            let waits = peer.dialing || peer.greeted.is_some_and(|at| at.elapsed() < pause);
+            peer.listed && peer.last.is_some() && peer.socket.is_none() && !waits
+        };
+        locked(&self.peers).iter().filter(|(_, peer)| is_lost(peer)).map(|(id, _)| *id).collect()
+    }
+
+    /// Whether the caller is now the one who dials. `asked`: the peer itself wants to be dialled, and says where.
+    pub fn begin_dial(&self, id: ServerId, listed: bool, asked: Option<&[HostPort]>) -> bool {
+        let mut peers = locked(&self.peers);
+        let peer = Self::entry(&mut peers, id, listed);
+        if peer.dialing {
+            peer.again = asked.map(<[_]>::to_vec).or(peer.again.take());
+            return false;
+        }
+        if peer.socket.is_some() {
+            return false;
+        }
+        peer.dialing = true;
+        true
+    }
+
+    /// The dialling is over. If it is to be done again, returns where else the peer says it is.
+    pub fn end_dial(&self, id: ServerId, greeted: bool) -> Option<Vec<HostPort>> {
+        let mut peers = locked(&self.peers);
+        let peer = peers.get_mut(&id)?;
+        peer.dialing = false;
+        peer.greeted = greeted.then(Instant::now);
+        let again = peer.again.take().filter(|_| peer.socket.is_none());
+        if !peer.listed && peer.socket.is_none() && again.is_none() && !greeted {
+            peers.remove(&id);
+        }
+        again
+    }
+
+    /// A larger id was asked to dial back. Returns whether it has failed to do so too often; once, until it does.
+    pub fn asked_in_vain(&self, id: ServerId) -> bool {
+        let mut peers = locked(&self.peers);
+        let Some(peer) = peers.get_mut(&id).filter(|peer| peer.socket.is_none()) else { return false };
+        peer.greetings = peer.greetings.saturating_add(1);
+        peer.greetings == GREETINGS_SUSPECT
+    }
+
+    /// A smaller id has dialled: its old connection is worth nothing.
+    pub fn drop_old(&self, id: ServerId) {
+        if let Some(old) = locked(&self.peers).get_mut(&id).and_then(|peer| peer.socket.take()) {
+            let _ = old.shutdown(Shutdown::Both);
+        }
+        self.filled.notify_all();
+    }
+
+    /// Somebody dialled under this id. Returns whether the addresses it comes from change too often for one server.
+    pub fn dialled_from(&self, id: ServerId, from: IpAddr) -> bool {
+        let mut peers = locked(&self.peers);
+        let Some(peer) = peers.get_mut(&id) else { return false };
+        if peer.dialler.replace(from).is_none_or(|before| before == from) {
+            return false;
+        }
+        if peer.moved_since.is_none_or(|since| since.elapsed() > Duration::from_secs(60)) {
+            (peer.moved_since, peer.moves) = (Some(Instant::now()), 0);
+        }
+        peer.moves += 1;
+        peer.moves == MOVES_SUSPECT
+    }
+
+    /// A connection takes the place of the one before.
+    pub fn connect(&self, id: ServerId, socket: Arc<TcpStream>, listed: bool) {
+        let mut peers = locked(&self.peers);
+        let peer = Self::entry(&mut peers, id, listed);
+        (peer.greeted, peer.greetings) = (None, 0);
+        if let Some(old) = peer.socket.replace(socket) {
+            let _ = old.shutdown(Shutdown::Both);
+        }
+        if peer.slot.is_none() {
+            peer.slot = peer.last.clone();
+        }
+        drop(peers);
+        self.filled.notify_all();
+    }
+
+    /// A connection has ended; that of an unlisted server leaves nothing behind. Returns false if this server
+    /// had already replaced or closed it.
+    pub fn disconnect(&self, id: ServerId, socket: &Arc<TcpStream>, listed: bool) -> bool {
+        let mut peers = locked(&self.peers);
+        let mut was_current = false;
+        if let Some(peer) = peers.get_mut(&id)
+            && peer.socket.as_ref().is_some_and(|current| Arc::ptr_eq(current, socket))
+        {
+            (peer.socket, was_current) = (None, true);
+            if !listed && !peer.dialing {
+                peers.remove(&id);
+            }
+        }
+        drop(peers);
+        self.filled.notify_all();
+        was_current
+    }
+
+    pub fn is_connected(&self, id: ServerId) -> bool {
+        locked(&self.peers).get(&id).is_some_and(|peer| peer.socket.is_some())
+    }
+
+    /// Sends what there is until the connection ends or another takes its place.
+    pub fn write(&self, id: ServerId, socket: &Arc<TcpStream>) {
+        let mut peers = locked(&self.peers);
+        loop {
+            let Some(peer) = peers.get_mut(&id) else { return };
+            if !peer.socket.as_ref().is_some_and(|current| Arc::ptr_eq(current, socket)) {
+                return;
+            }
+            match peer.slot.take() {
+                Some(message) => {
+                    drop(peers);
+                    if (&**socket).write_all(&message).is_err() {
+                        let _ = socket.shutdown(Shutdown::Both);
+                        return;
+                    }
+                    peers = locked(&self.peers);
+                }
+                None => peers = self.filled.wait(peers).unwrap_or_else(PoisonError::into_inner),
+            }
+        }
+    }
+
+    pub fn close_all(&self) {
+        for peer in locked(&self.peers).values_mut() {
+            if let Some(socket) = peer.socket.take() {
+                let _ = socket.shutdown(Shutdown::Both);
+            }
+        }
+        self.filled.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Read;
+    use std::net::TcpListener;
+
+    fn pair() -> (Arc<TcpStream>, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        (Arc::new(near), listener.accept().unwrap().0)
+    }
+
+    #[test]
+    fn only_the_newest_message_waits_and_the_last_one_is_said_again() {
+        let peers = Arc::new(Table::default());
+        assert!(peers.offer(2, b"old.".to_vec(), true));
+        assert!(peers.offer(2, b"new.".to_vec(), true));
+        for _ in 0..2 {
+            let (near, mut far) = pair();
+            peers.connect(2, near.clone(), true);
+            let writer = {
+                let (peers, near) = (peers.clone(), near.clone());
+                std::thread::spawn(move || peers.write(2, &near))
+            };
+            let mut said = [0; 4];
+            far.read_exact(&mut said).unwrap();
+            assert_eq!(&said, b"new.");
+            peers.disconnect(2, &near, true);
+            writer.join().unwrap();
+        }
+    }
+
+    #[test]
+    fn one_dials_at_a_time_and_a_wish_meanwhile_is_kept() {
+        let peers = Table::default();
+        let moved = [("10.0.0.2".to_owned(), 3888)];
+        assert!(peers.begin_dial(2, true, None));
+        assert!(!peers.begin_dial(2, true, None));
+        assert_eq!(peers.end_dial(2, false), None);
+        assert!(peers.begin_dial(2, true, None));
+        assert!(!peers.begin_dial(2, true, Some(&moved)), "it is being dialled");
+        assert!(!peers.begin_dial(2, true, None));
+        assert_eq!(peers.end_dial(2, false).as_deref(), Some(&moved[..]), "and will be again, where it is now");
+        assert!(peers.begin_dial(2, true, None) && peers.end_dial(2, true).is_none());
+        assert!(!peers.offer(2, Vec::new(), true), "it was greeted, and has a moment to dial back");
+    }
+
+    #[test]
+    fn unlisted_servers_are_few_and_the_oldest_makes_room() {
+        let peers = Table::default();
+        let mut sockets = Vec::new();
+        peers.connect(7, pair().0, true);
+        for id in 100..=100 + UNLISTED_MAX as i64 {
+            sockets.push(pair());
+            peers.connect(id, sockets[sockets.len() - 1].0.clone(), false);
+        }
+        assert_eq!(sockets[0].1.read(&mut [0]).unwrap(), 0, "the first has lost its connection");
+        let there = || Vec::from_iter(locked(&peers.peers).keys().copied());
+        assert_eq!((there().len(), &there()[..2]), (UNLISTED_MAX + 1, &[7, 101][..]));
+        peers.disconnect(101, &sockets[1].0, false);
+        assert_eq!(there().len(), UNLISTED_MAX, "nothing is left of it");
+    }
+
+    #[test]
+    fn who_never_dials_back_is_spoken_of_once() {
+        let peers = Table::default();
+        peers.offer(2, Vec::new(), true);
+        for _ in 0..2 {
+            assert_eq!((0..3 * GREETINGS_SUSPECT).filter(|_| peers.asked_in_vain(2)).count(), 1);
+            let socket = pair().0;
+            peers.connect(2, socket.clone(), true);
+            assert!((0..3 * GREETINGS_SUSPECT).all(|_| !peers.asked_in_vain(2)), "it was quicker than the count");
+            peers.disconnect(2, &socket, true);
+        }
+    }
+
+    #[test]
+    fn an_id_that_comes_from_two_addresses_in_turns_is_suspect() {
+        let peers = Table::default();
+        peers.offer(2, Vec::new(), true);
+        let [one, two] = ["10.0.0.1", "10.0.0.2"].map(|ip| ip.parse().unwrap());
+        let said: Vec<bool> = [one, one, two, one, two, one].map(|from| peers.dialled_from(2, from)).to_vec();
+        assert_eq!(said, [false, false, false, false, true, false]);
+    }
+}

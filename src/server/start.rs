@@ -1,0 +1,180 @@
+//! Starts a server: loads the data, opens the ports, and connects the threads to the driver.
+//! Nothing but `Server` may depend on this module.
+
+use super::admin::http::{AdminServer, Running};
+use super::admin::monitor::Monitor;
+use super::admin::scrape;
+use super::admin::words::{TRACE_MASK, Words};
+use super::clients::{self, Ports};
+use super::disk::audit_log::AuditLog;
+use super::disk::log_thread::Log;
+use super::disk::measures::Measures;
+use super::disk::rescue::Rescue;
+use super::disk::snapshots::Snapshotter;
+use super::driver::{Driver, REACTORS_MAX};
+use super::{Server, ServerError, disk, net, provider_of, thread};
+use crate::config::Config;
+use crate::consensus::membership::Membership;
+use crate::consensus::membership::startup::{self, Refusal};
+use crate::member::{Member, Recovered, Settings};
+use crate::os::clock::Clock;
+use crate::policy::auth::{Algorithm, Policy};
+use crate::state::engine::{MemberRules, Rules};
+use crate::state::tree::Tree;
+use crate::storage::{LoadTimes, Storage};
+use crate::store::{FolderLock, RealDisk, StoreError};
+use crate::wire::proto::path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::time::Instant;
+
+/// A server whose data is loaded. None of its threads runs yet, except perhaps one that writes a snapshot.
+pub(super) struct Loaded {
+    /// With the membership that the data directory holds.
+    pub config: Config,
+    pub driver: Arc<Driver>,
+    pub log: Arc<Log>,
+    pub snapshotter: Arc<Snapshotter>,
+    pub measures: Arc<Measures>,
+    rescue: Arc<Rescue>,
+    times: LoadTimes,
+}
+
+pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>) -> Result<Server, ServerError> {
+    let config = &net::own_names::resolve(config);
+    let started = Instant::now();
+    let policy = Arc::new(policy_of(config)?);
+    let lock = disk::storage(config, clock).open(FolderLock::take)?;
+    // These two answer while the data loads.
+    let metrics_page = scrape::listen(config)?;
+    let trace_mask = Arc::new(AtomicI64::new(TRACE_MASK));
+    let admin = AdminServer::start(config, policy.clone(), trace_mask.clone())?;
+    let Loaded { config, driver, log, snapshotter, measures, rescue, times } = load(config, clock, &policy, audit)?;
+    let (config, storage, zxid) = (&config, snapshotter.storage(), driver.tree.read(Tree::zxid));
+
+    let ports = Ports::open(config)?;
+    let (address, secure_address) = (ports.address, ports.secure_address);
+    let monitor = Monitor::new(config, driver.clone(), measures.clone(), times);
+    let port = config.client_port.map_or(-1, |_| i32::from(address.port()));
+    let words = Arc::new(Words::new(config, port, storage.dirs().clone(), monitor.clone(), trace_mask));
+    let budget = clients::budgets::start(config, storage.dirs(), driver.clone())?;
+    let settings = clients::reactor_settings(config, storage.field_max(), policy, budget.clone(), &driver)?;
+
+    let (writing, (client_addresses, moves)) = (log.clone(), std::sync::mpsc::channel());
+    let log_thread = thread("log".into(), move || writing.run())?;
+    let timer_thread = driver.start(log, snapshotter.clone(), measures.clone(), client_addresses)?;
+    ports.serve(config, settings, &driver, &words, moves)?;
+    let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
+    disk::autopurge::start(config, snapshotter.clone(), budget)?;
+    rescue.start()?;
+    if let Some(admin) = &admin {
+        let (owners, digest, ensemble) = (storage.owner_rules(), config.digest_enabled, config.is_quorum());
+        let (driver, snapshotter) = (driver.clone(), snapshotter.clone());
+        admin.set_running(Running { words, driver, snapshotter, monitor, measures, owners, digest, ensemble });
+    }
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        address = (address.port() > 0).then(|| tracing::field::display(address)),
+        secure = secure_address.map(tracing::field::display),
+        data_dir = %config.data_dir.display(),
+        %zxid,
+        ms = started.elapsed().as_millis() as u64,
+        "ready"
+    );
+    Ok(Server { driver, address, log_thread, timer_thread, admin, metrics, lock, rescue })
+}
+
+/// Reads the data directories, which the caller has locked, and builds the core on what they hold.
+pub(super) fn load(
+    config: &Config,
+    clock: Clock,
+    policy: &Arc<Policy>,
+    audit: Option<Arc<AuditLog>>,
+) -> Result<Loaded, ServerError> {
+    let storage = disk::storage(config, clock);
+    let mut data = storage.load()?;
+    let config_node = data.tree.get(path::CONFIG).and_then(|node| node.data());
+    let config =
+        startup::effective_config(&RealDisk, config, storage.dirs(), config_node).map_err(|refusal| match refusal {
+            Refusal::Store(error) => error.into(),
+            refusal => ServerError::Unsupported(refusal.to_string()),
+        })?;
+    let (storage, membership) = (disk::storage(&config, clock), open_membership(&config)?);
+    let start = storage.finish_start(&mut data)?;
+
+    // One core is left to the log and the other threads.
+    let reactors = std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).clamp(1, REACTORS_MAX);
+    let recovered = Recovered {
+        tree: &mut data.tree,
+        rules: rules(&config, &storage, policy),
+        membership: membership.as_ref().map(Membership::without_files),
+        is_partial: data.is_partial,
+    };
+    let now = crate::member::Stall::default().now(clock.now_us(), clock.wall_ms());
+    let member =
+        Member::new(Settings::new(&config, reactors as u16, provider_of(&config)), recovered, rand::random(), now);
+    let driver = Arc::new(Driver::new((member, data.tree), membership, storage.clone(), reactors, clock, audit));
+
+    let measures = Arc::new(Measures::new(provider_of(&config)));
+    let snapshotter = Snapshotter::new(driver.clone(), storage, measures.clone());
+    let rescue = Rescue::new(&config, driver.clone(), snapshotter.clone())?;
+    start.snapshot.iter().for_each(|snapshot| snapshotter.record(snapshot));
+    if start.wants_snapshot {
+        snapshotter.start();
+    }
+    let member_clock = config.is_quorum().then_some(clock);
+    let log = Arc::new(Log::new(driver.clone(), measures.clone(), snapshotter.clone(), member_clock, start.unsaved));
+    Ok(Loaded { config, driver, log, snapshotter, measures, rescue, times: data.times })
+}
+
+/// `None` on a standalone server.
+fn open_membership(config: &Config) -> Result<Option<Membership<RealDisk>>, StoreError> {
+    let Some(me) = config.more.my_id.filter(|_| config.is_quorum()) else { return Ok(None) };
+    let membership = Membership::new(RealDisk, config, me);
+    if config.dynamic_config_file.is_none() {
+        membership.back_up()?;
+    }
+    membership.start().map(|()| Some(membership))
+}
+
+fn rules(config: &Config, storage: &Storage<RealDisk>, policy: &Arc<Policy>) -> Rules {
+    Rules {
+        policy: policy.clone(),
+        owners: storage.owner_rules(),
+        enforce_quota: config.enforce_quota,
+        digest: config.digest_enabled,
+        close_session_paths: config.close_session_txn_enabled,
+        reconfig: config.reconfig_enabled,
+        member: config.more.my_id.filter(|_| config.is_quorum()).map(|me| MemberRules {
+            me: me as u8,
+            local_sessions: config.local_sessions_enabled,
+            upgrading: config.local_sessions_upgrading_enabled,
+        }),
+    }
+}
+
+fn policy_of(config: &Config) -> Result<Policy, ServerError> {
+    let schemes = config.auth_schemes();
+    let enforced = if config.session_require_sasl {
+        Some(vec!["sasl".to_owned()])
+    } else {
+        config.enforce_auth_enabled.then(|| config.enforce_auth_schemes.clone())
+    };
+    let policy = Policy {
+        skip_acl: config.skip_acl,
+        digest_enabled: config.digest_auth_enabled,
+        digest_algorithm: Algorithm::parse(&config.digest_auth_algorithm)
+            .map_err(|error| ServerError::Unsupported(error.to_string()))?,
+        super_digest: config.super_digest.as_ref().map(|digest| digest.expose().to_owned()),
+        sasl: schemes.contains("sasl"),
+        let_any_sasl_user: config.let_any_sasl_user_do_x.clone(),
+        sasl_super_users: config.more.super_users.values().cloned().collect(),
+        x509: schemes.contains("x509"),
+        x509_super_user: config.x509_super_user.clone(),
+        ensemble: schemes.contains("ensemble"),
+        ensemble_names: (!config.ensemble_auth_names.is_empty()).then(|| config.ensemble_auth_names.clone()),
+        enforced_schemes: enforced,
+    };
+    policy.validate().map_err(|error| ServerError::Unsupported(error.to_string()))?;
+    Ok(policy)
+}
