@@ -79,7 +79,8 @@ impl<S: SharedTree> Step<'_, S> {
         let sessions = self.member.engine.table_of(session);
         // A leader refuses such a request by a transaction. An observer master must do it for the leader.
         let is_at_an_observer = forwards && sessions.has_left(session, THIS_SERVER);
-        is_resuming || is_at_an_observer || sessions.connection(session).is_some_and(|other| other != connection)
+        // The later connection may have ended already.
+        is_resuming || is_at_an_observer || sessions.last_connection(session).is_some_and(|last| last != connection)
     }
 
     /// The connections of this server that wait for the leader to revalidate a session.

@@ -42,7 +42,9 @@ impl Touch {
 struct Session {
     timeout_ms: i32,
     due_ms: i64,
+    /// The connection that has it, or had it last.
     connection: Option<ConnectionKey>,
+    is_connected: bool,
     /// On a leader: through which member the client talks, 0 for this one; `None` until it does. On a follower the same of its
     /// observers, once the client has come back by one of them or to this server.
     owner: Option<u64>,
@@ -119,8 +121,15 @@ impl SessionTable {
         }
         let touch = Arc::new(Touch { last_ms: AtomicI64::new(now_ms), closing: AtomicBool::new(false) });
         let due_ms = self.due_after(now_ms, timeout_ms);
-        let session =
-            Session { timeout_ms, due_ms, connection: None, owner: None, touch: touch.clone(), told_ms: None };
+        let session = Session {
+            timeout_ms,
+            due_ms,
+            connection: None,
+            is_connected: false,
+            owner: None,
+            touch: touch.clone(),
+            told_ms: None,
+        };
         self.sessions.insert(id, session);
         self.due.entry(due_ms).or_default().insert(id);
         touch
@@ -134,7 +143,7 @@ impl SessionTable {
     /// Binds a session to its connection.
     pub fn bind(&mut self, id: SessionId, connection: ConnectionKey) {
         if let Some(session) = self.sessions.get_mut(&id) {
-            session.connection = Some(connection);
+            (session.connection, session.is_connected) = (Some(connection), true);
             self.here.insert(id);
         }
     }
@@ -181,7 +190,7 @@ impl SessionTable {
             if std::mem::replace(&mut session.told_ms, last_ms) != last_ms {
                 heard.push((*id, session.timeout_ms));
             }
-            session.connection.is_some()
+            session.is_connected
         });
         heard
     }
@@ -191,7 +200,7 @@ impl SessionTable {
         if let Some(session) = self.sessions.get_mut(&id)
             && session.connection == Some(connection)
         {
-            session.connection = None;
+            session.is_connected = false;
         }
     }
 
@@ -211,7 +220,12 @@ impl SessionTable {
 
     /// The connection that has a session now.
     pub fn connection(&self, id: SessionId) -> Option<ConnectionKey> {
-        self.sessions.get(&id).and_then(|session| session.connection)
+        self.sessions.get(&id).filter(|session| session.is_connected)?.connection
+    }
+
+    /// The connection that has a session now, or had it last.
+    pub(crate) fn last_connection(&self, id: SessionId) -> Option<ConnectionKey> {
+        self.sessions.get(&id)?.connection
     }
 
     /// A client wants its session back. The caller has closed the old connection already, as the original does even
@@ -229,7 +243,7 @@ impl SessionTable {
         }
         let session = self.sessions.get_mut(&id).filter(|session| !session.touch.is_closing())?;
         session.timeout_ms = timeout_ms;
-        session.connection = Some(connection);
+        (session.connection, session.is_connected) = (Some(connection), true);
         session.touch.touch(now_ms);
         let touch = session.touch.clone();
         self.here.insert(id);
@@ -261,7 +275,7 @@ impl SessionTable {
         let session = self.sessions.remove(&id)?;
         session.touch.closing.store(true, Ordering::Relaxed);
         self.leave_bucket(id, session.due_ms);
-        session.connection
+        session.connection.filter(|_| session.is_connected)
     }
 
     /// Sessions that were not heard in time, marked as closing, in the order of their buckets.
