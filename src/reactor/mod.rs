@@ -433,6 +433,12 @@ impl Reactor {
                         self.evict(number, "the replies to its pipelined reads are too large", now_ms, turn);
                     }
                 }
+                // Read-only mode has begun or ended since the handshake was checked.
+                Item::SessionOpened { number, .. }
+                    if self.connections.get(&number).is_some_and(|it| it.read_only != self.read_only) =>
+                {
+                    self.hang_up(number, turn);
+                }
                 Item::SessionOpened { number, session, timeout_ms, touch, behind } => {
                     if self.session_opened(number, session, timeout_ms, touch, behind, now_ms) {
                         turn.flush.push(number);
