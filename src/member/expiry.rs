@@ -218,7 +218,8 @@ impl<S: SharedTree> Step<'_, S> {
             pause_ms = 60_000 / u64::from(rules.max_per_minute);
         }
         cleanup.reap_ms = self.now.ms().saturating_add_unsigned(pause_ms);
-        let Some(path) = found else { return };
+        // The tree shows the node before the pending transactions. They may replace it with one that was never used.
+        let Some(path) = found.filter(|path| !self.member.engine.is_changing(path)) else { return };
         tracing::debug!(path, "deleting an empty container or expired TTL node");
         let body = PathRequest { path: Some(path.into()) }.to_bytes();
         let mut batch = Batch::new([body.len()].into_iter(), self.now.us);

@@ -162,6 +162,11 @@ impl Engine {
         &self.rules
     }
 
+    /// Whether a transaction that is not applied yet changes this node.
+    pub(crate) fn is_changing(&self, path: &str) -> bool {
+        self.outstanding.changes(path)
+    }
+
     /// The transaction was applied to the tree: what was remembered for it can go.
     pub fn applied(&mut self, zxid: Zxid) {
         self.outstanding.applied(zxid);

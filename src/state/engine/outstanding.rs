@@ -74,6 +74,10 @@ impl Outstanding {
         })
     }
 
+    pub(super) fn changes(&self, path: &str) -> bool {
+        self.by_path.contains_key(path)
+    }
+
     pub(super) fn put(&mut self, zxid: Zxid, path: &str, node: Option<NodeView>) {
         let path = if path == "/" { "" } else { path };
         let owner = node.as_ref().map_or(0, |node| node.stat.ephemeral_owner);
