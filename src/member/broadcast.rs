@@ -4,10 +4,23 @@
 use super::dial::is_dialled;
 use super::pending::Pending;
 use super::role::{Role, Stage};
-use super::{Disconnect, Fatal, Job, Output, Process, SharedTree, Step};
+use super::{Disconnect, Fatal, Job, Member, Output, Process, SharedTree, Step};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, kind};
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
+
+impl Member {
+    fn note_rejection(&mut self, _link: LinkId, _rejection: zab::Rejection) {
+        #[cfg(any(test, feature = "simulation"))]
+        self.rejection.get_or_insert((_link, _rejection));
+    }
+
+    /// The first packet that Zab has rejected since the last call. Correct servers send none that violates the protocol.
+    #[cfg(any(test, feature = "simulation"))]
+    pub fn take_rejection(&mut self) -> Option<(LinkId, zab::Rejection)> {
+        self.rejection.take()
+    }
+}
 
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn peer_opened(&mut self, link: LinkId) {
@@ -69,7 +82,12 @@ impl<S: SharedTree> Step<'_, S> {
             }
             let (now_ms, mut out) = (self.now.ms(), Vec::new());
             match (&mut self.member.role, &self.member.quorum) {
-                (Role::Leading(leading), _) => leading.leader.receive(link, packet, now_ms, &mut out),
+                (Role::Leading(leading), _) => {
+                    // Zab closes the link itself.
+                    if let Err(rejection) = leading.leader.try_receive(link, packet, now_ms, &mut out) {
+                        self.member.note_rejection(link, rejection);
+                    }
+                }
                 (Role::Learning(learning), Some(quorum)) => {
                     learning.learner.receive_of(link, packet, quorum.membership.active().version, now_ms, &mut out);
                 }
@@ -93,8 +111,10 @@ impl<S: SharedTree> Step<'_, S> {
             if learning.stage == Stage::Greeting {
                 learning.stage = Stage::Syncing;
             }
-            if let Err(violation) = learning.learner.receive(packet, self.now.ms(), &mut out) {
-                self.end_role(violation.0);
+            if let Err(rejection) = learning.learner.try_receive(packet, self.now.ms(), &mut out) {
+                let link = learning.link;
+                self.end_role(rejection.to_string());
+                self.member.note_rejection(link, rejection);
             }
             // Proposals and commits are performed together. An answer takes its place after what is committed by now.
             if !matches!(what, kind::PROPOSAL | kind::COMMIT) {

@@ -86,6 +86,8 @@ pub struct Member {
     digests: digests::Digests,
     metrics: metrics::Metrics,
     random: SmallRng,
+    #[cfg(any(test, feature = "simulation"))]
+    rejection: Option<(crate::consensus::zab::LinkId, crate::consensus::zab::Rejection)>,
 }
 
 /// How far a shutdown has come.
@@ -163,6 +165,8 @@ impl Member {
             deferred: VecDeque::new(),
             digests: Default::default(),
             random: SmallRng::seed_from_u64(seed),
+            #[cfg(any(test, feature = "simulation"))]
+            rejection: None,
         };
         member.status.mode = member.mode();
         member

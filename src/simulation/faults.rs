@@ -1,169 +1,201 @@
-//! The faults: who suffers, what, and for how long.
+//! Chooses and injects faults, and the actions of an operator.
 
-use super::process::{Death, Role};
-use super::world::{Event, Fault, World};
+use super::coverage::Fault;
+use super::driver::{Death, Task};
+use super::world::{Event, World};
+use crate::member::Mode;
 use crate::store::sim_disk::Faults as DiskFaults;
-use rand::Rng;
 
-/// How many kinds of faults [`World::strike`] knows.
-pub const KINDS: u32 = 18;
+/// A kind of fault. Each run has a random subset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Kill,
+    PowerCut,
+    DeathBetweenOutputs,
+    PowerCutInDiskCall,
+    BrokenConnection,
+    Isolation,
+    OneWayPartition,
+    Split,
+    FailingSync,
+    FullDisk,
+    SlowDisk,
+    /// A leader's disk lags behind those of its followers, which come and go.
+    SlowDiskAndBrokenConnections,
+    Pause,
+    ReactorPause,
+    Clock,
+    PowerCutOfAll,
+    ClientsMove,
+    ClientsAway,
+    Shutdown,
+}
+
+impl Kind {
+    /// A kind that is listed twice happens twice as often.
+    pub const ALL: &[Kind] = &[
+        Kind::Kill,
+        Kind::PowerCut,
+        Kind::DeathBetweenOutputs,
+        Kind::DeathBetweenOutputs,
+        Kind::PowerCutInDiskCall,
+        Kind::BrokenConnection,
+        Kind::BrokenConnection,
+        Kind::Isolation,
+        Kind::OneWayPartition,
+        Kind::Split,
+        Kind::FailingSync,
+        Kind::FullDisk,
+        Kind::SlowDisk,
+        Kind::SlowDiskAndBrokenConnections,
+        Kind::SlowDiskAndBrokenConnections,
+        Kind::Pause,
+        Kind::ReactorPause,
+        Kind::Clock,
+        Kind::PowerCutOfAll,
+        Kind::ClientsMove,
+        Kind::ClientsAway,
+        Kind::Shutdown,
+    ];
+}
 
 impl World {
-    /// A server to suffer: often the one that leads.
+    /// Any server, but often the leader.
     fn victim(&mut self) -> usize {
-        let leader = self
-            .nodes
-            .iter()
-            .position(|node| node.process.as_ref().is_some_and(|p| matches!(p.role, Role::Leading(_))));
+        let leader = self.nodes.iter().position(|node| node.process.as_ref().is_some_and(|p| p.role.is_leader));
         match leader {
             Some(leader) if self.chance(0.4) => leader,
-            _ => self.range(0, self.nodes.len() as i64) as usize,
+            _ => self.index(self.nodes.len()),
         }
     }
 
-    fn part(&mut self, from: usize, to: usize, until: i64) {
-        if from != to && self.cut.insert((from, to)) {
-            self.at(until, Event::Heal(from, to));
-        }
-    }
-
-    pub fn strike(&mut self) {
-        let kind = self.range(0, self.plan.kinds.len() as i64) as usize;
+    pub fn inject_fault(&mut self) {
+        let (kind, n) = (self.index(self.plan.kinds.len()), self.victim());
+        let until = self.now + self.range(100, 2_500);
         let kind = self.plan.kinds[kind];
-        let n = self.victim();
-        let count = self.nodes.len();
-        let until = self.now + self.range(100, 2500);
         match kind {
-            0 => self.kill(n, Death::Kill),
-            1 => self.kill(n, Death::Power),
-            2 | 3 => {
-                let death = if self.chance(0.5) { Death::Kill } else { Death::Power };
-                let left = self.range(0, 40) as u32;
-                self.nodes[n].dies_in = Some((left, death));
+            Kind::Kill => self.kill(n, Death::Kill),
+            Kind::PowerCut => self.kill(n, Death::PowerCut),
+            Kind::PowerCutOfAll if self.chance(0.3) => {
+                (0..self.nodes.len()).for_each(|n| self.kill(n, Death::PowerCut));
             }
-            4 => {
-                let calls = self.range(0, 30) as u64;
-                self.nodes[n].disk.burn_fuse(calls);
-                self.count(Fault::PowerInDiskCall);
+            Kind::PowerCutOfAll => {}
+            Kind::DeathBetweenOutputs => {
+                let death = if self.chance(0.5) { Death::Kill } else { Death::PowerCut };
+                self.nodes[n].dies_after = Some((self.index(40), death));
             }
-            5 | 6 => {
-                let ids: Vec<u64> = self.wires.keys().copied().collect();
-                if !ids.is_empty() {
-                    let id = ids[self.range(0, ids.len() as i64) as usize];
-                    self.break_wire(id);
-                }
+            Kind::PowerCutInDiskCall => self.burn_fuse(n, 30),
+            // A standalone server has no peers. Its operator restores backups instead.
+            Kind::BrokenConnection | Kind::Isolation if self.plan.is_standalone => self.back_up_or_restore(),
+            Kind::BrokenConnection => self.break_a_wire(None),
+            Kind::Isolation | Kind::OneWayPartition | Kind::Split => self.cut_network(kind, n, until),
+            Kind::FailingSync => self.damage_disk(n, DiskFaults { sync_error: 0.05, ..DiskFaults::default() }, until),
+            Kind::FullDisk => {
+                let capacity = self.nodes[n].disk.used() + self.index(6_000) as u64;
+                self.damage_disk(n, DiskFaults { capacity, short_write: 0.2, ..DiskFaults::default() }, until);
             }
-            7 => {
-                // One server against the rest.
-                self.count(Fault::PartitionTwoWay);
-                for other in 0..count {
-                    self.part(n, other, until);
-                    self.part(other, n, until);
-                }
-            }
-            8 => {
-                self.count(Fault::PartitionOneWay);
-                let both = self.chance(0.5);
-                for other in 0..count {
-                    if both || self.chance(0.5) {
-                        if both { self.part(n, other, until) } else { self.part(other, n, until) }
-                    }
-                }
-            }
-            9 => {
-                // Two halves.
-                self.count(Fault::PartitionTwoWay);
-                let mask = self.random.random_range(1..(1u32 << count) - 1);
-                for a in 0..count {
-                    for b in 0..count {
-                        if (mask >> a & 1) != (mask >> b & 1) {
-                            self.part(a, b, until);
-                        }
-                    }
-                }
-            }
-            10 => {
-                let faults = DiskFaults { sync_error: 0.05, ..DiskFaults::default() };
-                self.nodes[n].disk.set_faults(faults);
-                self.at(until, Event::Calm(n));
-            }
-            11 => {
-                let room = self.range(0, 6000) as u64;
-                let capacity = self.nodes[n].disk.used() + room;
-                self.nodes[n].disk.set_faults(DiskFaults { capacity, short_write: 0.2, ..DiskFaults::default() });
-                self.at(until, Event::Calm(n));
-            }
-            12 => self.nodes[n].slow_until = until,
-            13 => {
-                let paused = self.now + self.range(10, 1800);
-                if let Some(p) = &mut self.nodes[n].process {
-                    p.blocked_until = p.blocked_until.max(paused);
-                    let incarnation = self.nodes[n].incarnation;
-                    self.at(paused, Event::Pump(n, incarnation));
-                    self.count(Fault::Pause);
-                }
-            }
-            14 => {
-                if self.chance(0.5) {
-                    let by = self.range(50, 3000);
-                    self.nodes[n].jump_ms += by;
-                    self.count(Fault::ClockJump);
-                } else {
-                    self.nodes[n].wall_ms = self.range(-5000, 5000);
-                    self.count(Fault::WallClockJump);
-                }
-            }
-            15 | 16 => {
-                // A leader whose disk lags behind those of its followers, who come and go.
+            Kind::SlowDisk => self.nodes[n].slow_until = until,
+            Kind::SlowDiskAndBrokenConnections => {
                 self.nodes[n].slow_until = until;
-                for _ in 0..self.range(1, 4) {
-                    let at = self.now + self.range(0, 300);
-                    self.at(at, Event::BreakOneOf(n));
-                }
+                (0..self.range(1, 4)).for_each(|_| self.within(0, 300, Event::BreakOneOf(n)));
             }
-            _ => {
-                if self.chance(0.3) {
-                    // Everybody at once.
-                    for n in 0..count {
-                        self.kill(n, Death::Power);
-                    }
-                } else {
-                    for c in 0..self.clients.len() {
-                        self.count(Fault::ClientMoved);
-                        self.leave(c);
-                    }
-                }
+            Kind::Pause => self.pause(n, until),
+            Kind::ReactorPause => self.pause_reactor(n, until - self.now),
+            Kind::Clock if self.chance(0.5) => {
+                self.nodes[n].clock_offset_ms += self.range(50, 3_000);
+                self.count(Fault::ClockJump);
+            }
+            Kind::Clock => {
+                self.nodes[n].wall_offset_ms = self.range(-5_000, 5_000);
+                self.count(Fault::WallClockJump);
+            }
+            Kind::ClientsMove => self.disconnect_clients(Fault::ClientMoved, 0),
+            Kind::ClientsAway if self.chance(0.4) => {
+                self.disconnect_clients(Fault::ClientAway, self.plan.session_timeout_ms.into());
+            }
+            Kind::ClientsAway => {}
+            Kind::Shutdown => {
+                let task = if self.chance(0.8) { Task::Shutdown } else { Task::Abort };
+                self.run_task(n, task);
             }
         }
     }
 
-    fn kill(&mut self, n: usize, death: Death) {
-        if let Some(p) = self.nodes[n].process.take() {
-            self.died(n, p, death);
+    /// The power goes, or the process is killed, within the next `calls` that change the disk.
+    pub fn burn_fuse(&mut self, n: usize, calls: usize) {
+        let calls = self.index(calls) as u64;
+        self.nodes[n].disk.burn_fuse(calls);
+        self.count(Fault::PowerInDiskCall);
+    }
+
+    fn damage_disk(&mut self, n: usize, faults: DiskFaults, until: i64) {
+        self.nodes[n].disk.set_faults(faults);
+        self.at(until, Event::RepairDisk(n));
+    }
+
+    fn cut_network(&mut self, kind: Kind, n: usize, until: i64) {
+        let count = self.nodes.len();
+        self.count(if kind == Kind::OneWayPartition { Fault::PartitionOneWay } else { Fault::PartitionTwoWay });
+        let (mask, is_mute) = (self.index(1 << count), self.chance(0.5));
+        let is_chosen = |server: usize| mask >> server & 1 == 1;
+        for (from, to) in (0..count).flat_map(|from| (0..count).map(move |to| (from, to))) {
+            let is_cut = match kind {
+                Kind::Isolation => from == n || to == n,
+                Kind::OneWayPartition if is_mute => from == n,
+                Kind::OneWayPartition => to == n && is_chosen(from),
+                _ => is_chosen(from) != is_chosen(to),
+            };
+            if is_cut {
+                self.partition(from, to, until);
+            }
         }
     }
 
-    /// Whether there are no more faults.
-    pub fn is_calm(&self) -> bool {
-        self.calm
+    /// No thread of the process runs.
+    fn pause(&mut self, n: usize, until: i64) {
+        if let Some(p) = &mut self.nodes[n].process {
+            p.paused_until = p.paused_until.max(until);
+            self.count(Fault::Pause);
+        }
     }
 
-    /// No more faults.
-    pub fn heal(&mut self) {
-        self.calm = true;
-        for (from, to) in self.cut.clone() {
-            self.free(from, to);
+    /// The next reactor that has gathered a batch stops before it submits it. Often the role changes meanwhile.
+    fn pause_reactor(&mut self, n: usize, length_ms: i64) {
+        if let Some(p) = &mut self.nodes[n].process {
+            p.next_reactor_pause_ms = Some(length_ms);
+            self.within(20, 200, Event::BreakOneOf(n));
         }
-        for n in 0..self.nodes.len() {
-            let node = &mut self.nodes[n];
+    }
+
+    fn disconnect_clients(&mut self, fault: Fault, away_ms: i64) {
+        for c in 0..self.clients.len() {
+            self.count(fault);
+            self.leave(c);
+            self.clients[c].away_until = self.now + away_ms + self.range(0, away_ms.min(400));
+        }
+    }
+
+    fn back_up_or_restore(&mut self) {
+        let serves = self.nodes[0].process.as_ref().is_some_and(|p| p.status.mode == Mode::Standalone);
+        match self.backup.take() {
+            Some(backup) if serves => self.run_task(0, Task::Restore(backup)),
+            _ => self.backup = Some(self.history.backup()),
+        }
+    }
+
+    /// Ends all faults.
+    pub fn calm_down(&mut self) {
+        self.is_calm = true;
+        self.cut.clone().into_iter().for_each(|(from, to)| self.heal(from, to));
+        for node in &mut self.nodes {
             let counts = node.disk.counts();
-            self.counts[Fault::SyncError as usize] += counts.sync_errors;
-            self.counts[Fault::ShortWrite as usize] += counts.short_writes;
-            self.counts[Fault::DiskFull as usize] += counts.disk_full;
+            self.report.faults[Fault::SyncError as usize] += counts.sync_errors;
+            self.report.faults[Fault::ShortWrite as usize] += counts.short_writes;
+            self.report.faults[Fault::DiskFull as usize] += counts.disk_full;
             node.disk.set_faults(DiskFaults::default());
             node.disk.burn_fuse(u64::MAX);
-            node.dies_in = None;
-            node.slow_until = 0;
+            (node.dies_after, node.slow_until) = (None, 0);
+            node.process.iter_mut().for_each(|p| p.next_reactor_pause_ms = None);
         }
     }
 }

@@ -1,26 +1,28 @@
-//! Whole ensembles in one thread, from one seed: the real elections, leaders, learners, engines, trees and stores, on simulated
-//! disks, networks and clocks, with faults of every kind, and checks of everything that is promised. Compiled for tests and
-//! with the feature `simulation` only; `scripts/simulate` runs it for long.
+//! The simulator: whole ensembles in one thread, from one seed. It is the second driver of the shipped core
+//! ([`crate::member`]), reactors and file procedures ([`crate::storage`]), with simulated disks, networks and clocks.
+//! It makes no protocol decision of its own, and must not depend on `server`.
+//!
+//! `plan` draws a run from the seed and `phases` runs it. `driver` does what the server's threads do, `clients` and
+//! `faults` supply the input, and `check` watches. Compiled for tests and with the feature `simulation` only;
+//! `scripts/simulate` makes long runs.
 
 mod check;
 mod clients;
+mod coverage;
+mod driver;
+mod ensemble;
 mod faults;
-mod files;
-mod judge;
-mod model;
 mod network;
-mod outputs;
-mod packets;
-mod process;
-mod reconfigurations;
-mod requests;
+mod phases;
+mod plan;
+#[cfg(test)]
+mod regressions;
 #[cfg(test)]
 mod tests;
-mod watches;
 mod world;
 
-pub use model::{Step, Summary, evaluate};
-pub use world::FAULTS;
+pub use check::{Step, Summary, evaluate};
+pub use coverage::{FAULTS, SITUATIONS};
 
 use crate::mutant::{self, Mutant};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,13 +31,13 @@ use world::World;
 /// How to run.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
-    /// A bug to put back.
+    /// A bug to reintroduce.
     pub mutant: Option<Mutant>,
-    /// Tell everything on standard error.
+    /// Print every event to standard error.
     pub verbose: bool,
-    /// Evaluate the trace by the invariants of the protocol's model as well.
+    /// Also check the trace against the invariants of Zab's model.
     pub traced: bool,
-    /// Without the checks of single promises (D2 to D4): only what comes of a broken one counts.
+    /// Do not check the single rules D1 to D4 and D9, but only the consequences of breaking one.
     pub consequences_only: bool,
 }
 
@@ -44,106 +46,86 @@ pub struct Options {
 pub struct Report {
     /// Faults by kind, in the order of [`FAULTS`].
     pub faults: Vec<u64>,
-    /// Events, committed transactions, terms, snapshots, copies, truncations, DIFFs from files.
+    /// Situations that were reached, in the order of [`SITUATIONS`].
+    pub situations: Vec<u64>,
+    /// Events.
     pub events: u64,
     /// Committed transactions.
     pub committed: u64,
-    /// Answers to clients.
+    /// Replies to clients.
     pub answers: u64,
-    /// Terms established.
+    /// Epochs that were established.
     pub terms: u64,
     /// Snapshots written.
     pub snapshots: u64,
-    /// Learners that got a copy of everything.
+    /// SNAP syncs.
     pub copies: u64,
-    /// Learners that had to take something back.
+    /// TRUNC syncs.
     pub truncations: u64,
-    /// Learners that got transactions from log files.
+    /// DIFF syncs from log files.
     pub from_files: u64,
-    /// Portions that learners got before they joined.
+    /// Parts of DIFF syncs that were sent before the learner joined the broadcast.
     pub portions: u64,
-    /// Learners that got transactions from log files behind something else: others had written more than is remembered.
+    /// Syncs that had to continue from log files, because the leader no longer retained the transactions.
     pub overtaken: u64,
-    /// Learners that could not take back what they had to.
+    /// TRUNC syncs that were impossible.
     pub stuck: u64,
-    /// Comparisons of memory with disk, of digests, of reads.
+    /// Comparisons of memory with disk, of digests and of reads.
     pub comparisons: u64,
     /// Sessions that expired.
     pub expiries: u64,
     /// Reconfigurations that were committed.
     pub reconfigurations: u64,
-    /// Members that were told that another leads on.
+    /// Members that were told of another designated leader.
     pub handovers: u64,
-    /// Watch events that clients got.
+    /// Watch events that clients received.
     pub watched: u64,
-    /// 1 when the ensemble came to wait for members that had not heard of a proposed configuration.
+    /// 1 if the ensemble ended up waiting for members that had not heard of a proposed configuration.
     pub unheard: u64,
-    /// Steps of the trace that was evaluated.
+    /// Steps of the trace that the model evaluated.
     pub model_steps: u64,
-    /// The same for every run of a seed.
+    /// A hash of all events and committed transactions: the same for every run of a seed.
     pub fingerprint: u64,
 }
 
-/// A run that has found something.
+/// A run that has found a violation.
 #[derive(Debug, Clone)]
 pub struct Failure {
     /// Its seed.
     pub seed: u64,
     /// What is wrong.
     pub what: String,
-    /// What happened last.
+    /// The latest events.
     pub story: Vec<String>,
 }
 
 /// Runs one seed.
 pub fn run(seed: u64, options: Options) -> Result<Report, Failure> {
+    let mut world = World::new(seed);
+    world.verbose = options.verbose;
+    world.checks_rules = !options.consequences_only;
+    // The model describes Zab. A standalone server reuses the zxids that a crash has lost.
+    world.trace = (options.traced && !world.plan.is_standalone).then(Vec::new);
+    if options.verbose {
+        eprintln!("{:?}", world.plan);
+    }
     mutant::choose(options.mutant);
-    let mut world = World::new(seed, options.verbose, options.traced);
-    world.promises_checked = !options.consequences_only;
     let ran = catch_unwind(AssertUnwindSafe(|| world.run()));
     mutant::choose(None);
-    let mut steps = 0;
-    let what = match ran {
-        Ok(true) => {
-            let trace = world.take_trace();
-            match options.traced.then(|| evaluate(&trace)) {
-                Some(Err(why)) => Some(format!("model: {why}")),
-                Some(Ok(summary)) => {
-                    steps = summary.steps as u64;
-                    None
-                }
-                None => None,
-            }
-        }
-        Ok(false) => Some(world.check.violation.clone().unwrap_or_else(|| "it did not settle".into())),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            Some(format!("panic: {}", text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("?")))
-        }
-    };
-    if let Some(what) = what {
+    if let Err(panic) = ran {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        world.history.fail(format!("panic: {}", text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("?")));
+    }
+    match evaluate(world.trace.as_deref().unwrap_or_default()) {
+        Ok(summary) => world.report.model_steps = summary.steps as u64,
+        Err(why) => world.history.fail(format!("model: {why}")),
+    }
+    if let Some(what) = world.history.violation.take() {
         return Err(Failure { seed, what, story: world.story() });
     }
-    Ok(Report {
-        events: world.events,
-        committed: world.check.committed.len() as u64,
-        answers: world.clients.iter().map(|client| client.done).sum(),
-        terms: world.terms,
-        snapshots: world.snapshots,
-        copies: world.copies,
-        truncations: world.truncations,
-        from_files: world.from_files,
-        portions: world.portions,
-        overtaken: world.overtaken,
-        stuck: world.stuck,
-        comparisons: world.compared + world.check.digest_checks + world.check.reads_checked,
-        expiries: world.expiries,
-        reconfigurations: world.check.reconfigurations(),
-        handovers: world.handovers,
-        watched: world.watched,
-        unheard: world.unheard,
-        model_steps: steps,
-        fingerprint: world.fingerprint(),
-        faults: std::mem::take(&mut world.counts),
-    })
+    world.fingerprint(world.history.tree.digest());
+    let World { mut report, history, .. } = world;
+    history.reached.iter().for_each(|situation| report.situations[*situation as usize] += 1);
+    (report.committed, report.reconfigurations) = (history.committed.len() as u64, history.reconfigurations());
+    Ok(report)
 }

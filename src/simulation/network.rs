@@ -1,60 +1,197 @@
-//! Connections that keep their order and break as a whole; messages of elections, of which the newest counts.
+//! The network between servers: quorum connections, which keep their order and break as a whole, and election
+//! notifications, of which the newest counts. It knows nothing of the protocol.
 
-use crate::consensus::zab::LinkId;
+use super::check::Transactions;
+use super::coverage::Fault;
+use super::driver::Task;
+use super::world::{Event, World};
+use crate::consensus::quorum::Notification;
+use crate::consensus::zab::{LinkId, Packet};
+use crate::member::Port;
 use crate::wire::proto::Zxid;
-use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// What travels on a connection between a learner and its leader.
-#[derive(Debug, Clone)]
+/// The side of a [`Wire`] that has dialled.
+pub const LEARNER: usize = 0;
+/// The side that has accepted.
+pub const MASTER: usize = 1;
+
+/// What travels on a quorum connection.
+#[derive(Debug)]
 pub enum Message {
-    Packet(Bytes),
-    /// A part of a copy; the last says up to where its tree may have run ahead, and which transactions are in it.
-    Copy {
-        bytes: Bytes,
-        last: Option<CopyEnd>,
+    /// The connection waits to be accepted on this port.
+    Syn(Port),
+    Packet(Packet),
+    /// A part of the snapshot that follows a SNAP packet.
+    Snapshot {
+        bytes: Vec<u8>,
+        end: Option<SnapshotEnd>,
     },
-    /// The other side is gone.
     Fin,
 }
 
-/// What the simulator knows of a copy.
+/// What the checkers know about a snapshot that was sent.
 #[derive(Debug, Clone)]
-pub struct CopyEnd {
+pub struct SnapshotEnd {
+    /// It may hold parts of the transactions up to this one.
     pub fuzzy_until: Zxid,
-    pub history: Vec<(Zxid, Bytes)>,
+    /// The sender's transactions.
+    pub transactions: Transactions,
 }
 
 /// One side of a connection.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Default)]
 pub struct End {
     pub node: usize,
-    pub incarnation: u64,
-    pub link: LinkId,
-    pub open: bool,
+    /// Its name in the process, once it is accepted.
+    pub link: Option<LinkId>,
+    pub is_closed: bool,
+    /// The messages for this side, with their times of arrival.
+    pub incoming: VecDeque<(i64, Message)>,
 }
 
-/// One direction of a connection.
-#[derive(Debug, Default)]
-pub struct Direction {
-    pub queue: VecDeque<Message>,
-    /// When the last message in it arrives.
-    pub last_at: i64,
-    /// Messages whose time came while the way was cut.
-    pub stalled: u32,
-}
-
-/// A connection: the learner is side 0, the leader side 1.
+/// A quorum connection.
 #[derive(Debug)]
 pub struct Wire {
     pub ends: [End; 2],
-    /// Towards side 0, towards side 1.
-    pub to: [Direction; 2],
-    pub broken: bool,
+    is_broken: bool,
 }
 
-impl Wire {
-    pub fn is_over(&self) -> bool {
-        self.to.iter().all(|direction| direction.queue.is_empty()) && self.ends.iter().all(|end| !end.open)
+impl World {
+    /// Makes a connection, which `to` has yet to accept.
+    pub fn connect_wire(&mut self, from: usize, link: LinkId, to: usize, port: Port) -> u64 {
+        let wire = self.next_number();
+        let ends = [End { node: from, link: Some(link), ..End::default() }, End { node: to, ..End::default() }];
+        self.wires.insert(wire, Wire { ends, is_broken: false });
+        self.transmit(wire, LEARNER, Message::Syn(port));
+        wire
+    }
+
+    /// Sends a message from one side.
+    pub fn transmit(&mut self, wire: u64, side: usize, message: Message) {
+        if self.wires.get(&wire).is_none_or(|wire| wire.is_broken || wire.ends[side].is_closed) {
+            return;
+        }
+        let mut latency = self.range(1, 5);
+        if !self.is_calm && self.chance(self.plan.delay) {
+            self.count(Fault::Delay);
+            latency = self.range(10, 400);
+        }
+        self.enqueue(wire, 1 - side, latency, message);
+    }
+
+    fn enqueue(&mut self, wire: u64, side: usize, latency: i64, message: Message) {
+        let Some(end) = self.wires.get_mut(&wire).map(|wire| &mut wire.ends[side]) else { return };
+        let before = end.incoming.back().map_or(0, |(at, _)| *at);
+        let at = before.max(self.now + latency);
+        end.incoming.push_back((at, message));
+        if at > before {
+            self.at(at, Event::Wire { wire, side });
+        }
+    }
+
+    /// Closes one side. The other one learns of it after what was sent, unless the machine goes silent.
+    pub fn close_wire(&mut self, wire: u64, side: usize, is_silent: bool) {
+        if !is_silent {
+            self.transmit(wire, side, Message::Fin);
+        }
+        let Some(Wire { ends, .. }) = self.wires.get_mut(&wire) else { return };
+        ends[side].is_closed = true;
+        if ends.iter().all(|end| end.is_closed) {
+            self.wires.remove(&wire);
+        }
+    }
+
+    /// The open sides of connections that belong to server `n`.
+    pub fn wires_of(&self, n: usize) -> Vec<(u64, usize)> {
+        let side = |wire: &Wire| wire.ends.iter().position(|end| end.node == n && !end.is_closed);
+        self.wires.iter().filter_map(|(id, wire)| Some((*id, side(wire)?))).collect()
+    }
+
+    /// The next message that has arrived at one side.
+    pub fn peek_message(&self, wire: u64, side: usize) -> Option<&Message> {
+        let ends = &self.wires.get(&wire)?.ends;
+        let (at, message) = ends[side].incoming.front()?;
+        let is_readable = !ends[side].is_closed && !self.cut.contains(&(ends[1 - side].node, ends[side].node));
+        (*at <= self.now && is_readable).then_some(message)
+    }
+
+    /// Takes the message that [`World::peek_message`] has shown.
+    pub fn take_message(&mut self, wire: u64, side: usize) -> Option<Message> {
+        self.wires.get_mut(&wire)?.ends[side].incoming.pop_front().map(|(_, message)| message)
+    }
+
+    pub fn messages_arrive(&mut self, id: u64, side: usize) {
+        let Some(wire) = self.wires.get_mut(&id) else { return };
+        let (from, to) = (wire.ends[1 - side].node, wire.ends[side].node);
+        if self.cut.contains(&(from, to)) {
+            return self.count(Fault::MessageStalled);
+        }
+        if !wire.ends[side].is_closed {
+            return self.run_task(to, Task::Read { wire: id, side });
+        }
+        wire.ends[side].incoming.clear();
+        // A machine that is up resets the connection.
+        if self.nodes[to].process.is_some() && !std::mem::replace(&mut wire.is_broken, true) {
+            wire.ends[1 - side].incoming.clear();
+            self.enqueue(id, 1 - side, 2, Message::Fin);
+        }
+    }
+
+    /// Breaks a connection, of server `of` or of any. A part of what is on its way still arrives.
+    pub fn break_a_wire(&mut self, of: Option<usize>) {
+        let fits = |wire: &Wire| !wire.is_broken && wire.ends.iter().any(|end| of.is_none_or(|n| end.node == n));
+        let ids: Vec<u64> = self.wires.iter().filter(|(_, wire)| fits(wire)).map(|(id, _)| *id).collect();
+        if ids.is_empty() || self.is_calm {
+            return;
+        }
+        self.count(Fault::ConnectionBroken);
+        let id = ids[self.index(ids.len())];
+        for side in [LEARNER, MASTER] {
+            let queued = self.wires[&id].ends[side].incoming.len();
+            let kept = self.index(queued + 1);
+            self.report.faults[Fault::MessageLost as usize] += (queued - kept) as u64;
+            let wire = self.wires.get_mut(&id).expect("just listed");
+            wire.is_broken = true;
+            wire.ends[side].incoming.truncate(kept);
+            self.enqueue(id, side, 1, Message::Fin);
+        }
+    }
+
+    pub fn partition(&mut self, from: usize, to: usize, until: i64) {
+        if from != to && self.cut.insert((from, to)) {
+            self.at(until, Event::Heal { from, to });
+        }
+    }
+
+    pub fn heal(&mut self, from: usize, to: usize) {
+        if !self.cut.remove(&(from, to)) {
+            return;
+        }
+        let side = |wire: &Wire| (0..2).find(|side| (wire.ends[1 - side].node, wire.ends[*side].node) == (from, to));
+        let stalled: Vec<_> = self.wires.iter().filter_map(|(id, wire)| Some((*id, side(wire)?))).collect();
+        stalled.into_iter().for_each(|(wire, side)| self.at(self.now + 1, Event::Wire { wire, side }));
+        // The election connection is made again, and the newest notification is sent on it.
+        if let Some(notification) = self.nodes[from].process.as_ref().and_then(|p| p.sent_votes.get(&to)) {
+            self.at(self.now + 2, Event::Vote { from, to, notification: Box::new(notification.clone()) });
+        }
+    }
+
+    pub fn send_vote(&mut self, from: usize, to: usize, notification: Notification) {
+        if !self.is_calm && self.chance(self.plan.delay) {
+            return self.count(Fault::VoteLost);
+        }
+        // The same latency for all keeps their order.
+        self.at(self.now + 2, Event::Vote { from, to, notification: Box::new(notification) });
+    }
+
+    pub fn vote_arrives(&mut self, from: usize, to: usize, notification: Notification) {
+        if self.cut.contains(&(from, to)) {
+            return self.count(Fault::VoteLost);
+        }
+        if let Some(p) = self.nodes.get_mut(to).and_then(|node| node.process.as_mut()) {
+            p.received_votes.push_back((from, notification));
+            self.run_task(to, Task::ReadVotes);
+        }
     }
 }

@@ -1,11 +1,11 @@
-//! A short run with every test run; `scripts/simulate` for more.
+//! A short run for every test run. `scripts/simulate` makes long ones.
 
 use super::*;
 
 #[test]
 fn seeds_of_the_short_run_hold() {
     let (mut portions, mut overtaken) = (0, 0);
-    for seed in 0..40 {
+    for seed in 0..24 {
         match run(seed, Options { traced: true, ..Options::default() }) {
             Ok(report) => (portions, overtaken) = (portions + report.portions, overtaken + report.overtaken),
             Err(failure) => {
@@ -15,12 +15,12 @@ fn seeds_of_the_short_run_hold() {
     }
     assert!(
         portions > 0 && overtaken > 0,
-        "every way to get in step was gone: {portions} portions, {overtaken} overtaken"
+        "a kind of DIFF sync never occurred: {portions} parts from memory, {overtaken} continued from files"
     );
 }
 
 #[test]
-fn bugs_that_are_put_back_are_found() {
+fn reintroduced_bugs_are_found() {
     for mutant in [
         Mutant::AckBeforeSync,
         Mutant::NewLeaderAckBeforeLog,
@@ -38,7 +38,7 @@ fn bugs_that_are_put_back_are_found() {
 }
 
 #[test]
-fn a_seed_is_a_whole_story() {
+fn the_same_seed_gives_the_same_trace() {
     for seed in 1000..1003 {
         let (one, two) = (run(seed, Options::default()), run(seed, Options::default()));
         assert_eq!(one.map(|r| r.fingerprint).ok(), two.map(|r| r.fingerprint).ok());

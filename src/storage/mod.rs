@@ -112,6 +112,13 @@ impl<D: Disk> Storage<D> {
         is_short(&self.dirs.snapshots) || is_short(&self.dirs.logs)
     }
 
+    /// Whether a snapshot of `zxid` or later may be on disk. If so, a restore that failed cannot be taken back: the next
+    /// start would load its snapshot and ignore what is logged from now on.
+    pub(crate) fn may_have_snapshot_since(&self, zxid: Zxid) -> bool {
+        let newest = self.dirs.list_snapshots(&self.disk).ok().and_then(|snapshots| snapshots.into_iter().next());
+        newest.is_none_or(|newest| newest.zxid >= zxid)
+    }
+
     fn newest_snapshot_bytes(&self) -> u64 {
         let newest = self.dirs.list_snapshots(&self.disk).ok().and_then(|snapshots| snapshots.into_iter().next());
         newest.map_or(0, |snapshot| self.file_bytes(&self.dirs.snapshots.join(snapshot.name)))

@@ -2,13 +2,13 @@
 
 use clap::Parser;
 use oxkeeper::mutant::Mutant;
-use oxkeeper::simulation::{FAULTS, Failure, Options, Report, run};
+use oxkeeper::simulation::{FAULTS, Failure, Options, Report, SITUATIONS, run};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Of so many seeds, each kind of fault has befallen some.
-const SEEDS_WITH_EVERY_FAULT: u64 = 1000;
+/// In a run of this many seeds, every fault and every situation must occur.
+const SEEDS_WITH_EVERYTHING: u64 = 1000;
 
 /// Simulates whole ensembles, one for each seed.
 #[derive(Parser)]
@@ -62,6 +62,8 @@ fn main() {
         verbose: arguments.seed.is_some(),
     };
     if let Some(seed) = arguments.seed {
+        // The servers' own log lines appear between the simulator's.
+        tracing_subscriber::fmt().without_time().with_target(false).with_writer(std::io::stderr).init();
         match run(seed, options) {
             Ok(report) => println!("seed {seed} holds: {report:?}"),
             Err(failure) => tell(&failure, mutant, 0),
@@ -120,12 +122,15 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
     let started = Instant::now();
     let mut sums = Sums::default();
     sums.report.faults = vec![0; FAULTS.len()];
+    sums.report.situations = vec![0; SITUATIONS.len()];
     let (mut done, mut told) = (0u64, Instant::now());
     search(arguments, options, None, |_, result| {
         done += 1;
         match result {
             Ok(report) => {
                 sums.report.faults.iter_mut().zip(&report.faults).for_each(|(sum, count)| *sum += count);
+                sums.report.situations.iter_mut().zip(&report.situations).for_each(|(sum, count)| *sum += count);
+                sums.report.fingerprint ^= report.fingerprint;
                 sums.report.events += report.events;
                 sums.report.committed += report.committed;
                 sums.report.answers += report.answers;
@@ -162,21 +167,19 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
     let Report { events, committed, answers, terms, snapshots, copies, truncations, from_files, stuck, .. } =
         sums.report;
     let took = started.elapsed().as_secs_f64();
-    for (name, count) in FAULTS.iter().zip(&sums.report.faults) {
-        println!("{count:>12}  {name}");
-    }
+    let counted = FAULTS.iter().zip(&sums.report.faults).chain(SITUATIONS.iter().zip(&sums.report.situations));
+    counted.clone().for_each(|(name, count)| println!("{count:>12}  {name}"));
     println!("{:>12}  faults in all", sums.report.faults.iter().sum::<u64>());
-    let counted = FAULTS.iter().zip(&sums.report.faults);
     let absent: Vec<&str> = counted.filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect();
-    // What never went wrong was not tested: somebody has changed the chances, or the world.
-    let blind = done >= SEEDS_WITH_EVERY_FAULT && !absent.is_empty();
+    // What never happened was not tested.
+    let blind = done >= SEEDS_WITH_EVERYTHING && !absent.is_empty();
     if blind {
-        println!("in {done} seeds these faults never happened: {}", absent.join("; "));
+        println!("in {done} seeds these never occurred: {}", absent.join("; "));
     }
     println!(
-        "{done} seeds in {took:.0} s ({:.0} an hour), {events} events, {terms} terms, {committed} transactions, {answers} \
-         answers, {snapshots} snapshots, {copies} copies, {truncations} truncations ({stuck} impossible), {from_files} from \
-         files ({} behind something else), {} portions, {} sessions expired, {} reconfigurations, {} words that another leads on, {} watch events, {} \
+        "{done} seeds in {took:.0} s ({:.0} an hour), {events} events, {terms} epochs, {committed} transactions, {answers} \
+         replies, {snapshots} snapshots, {copies} SNAP syncs, {truncations} TRUNC syncs ({stuck} impossible), {from_files} DIFFs from \
+         files ({} in the middle of a sync), {} parts of DIFFs, {} sessions expired, {} reconfigurations, {} hand-overs, {} watch events, {} \
          ensembles waited for members that had not heard of a reconfiguration, {} comparisons",
         done as f64 / took * 3600.0,
         sums.report.overtaken,
@@ -188,6 +191,7 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
         sums.report.unheard,
         sums.report.comparisons,
     );
+    println!("fingerprint of all traces: {:016x}", sums.report.fingerprint);
     if options.traced {
         println!("{} traces conform to the model, {} steps", done - sums.failures, sums.report.model_steps);
     }

@@ -136,10 +136,7 @@ impl Snapshotter {
     /// Writes the tree that a restore has put in place; the caller holds the lock. After an error the files are unchanged.
     pub fn write_restored(&self) -> Result<(), StoreError> {
         self.take().map(drop).inspect_err(|error| {
-            let zxid = self.host.tree().read(Tree::zxid);
-            let newest = self.storage.dirs().list_snapshots(&RealDisk).ok().and_then(|all| all.into_iter().next());
-            // The next start would load it, and ignore what is written from here on.
-            if newest.is_none_or(|newest| newest.zxid >= zxid) {
+            if self.storage.may_have_snapshot_since(self.host.tree().read(Tree::zxid)) {
                 tracing::error!(%error, "the restore failed after its snapshot was renamed; exiting so that a restart loads what is on disk");
                 std::process::exit(1);
             }

@@ -1,5 +1,5 @@
 //! The invariants of the protocol over a trace, as the TLA+ specification of ZooKeeper states them (`Zab.tla`, I1 to I9),
-//! evaluated from nothing but the steps: independent of what [`super::check`] thinks during a run.
+//! evaluated from nothing but the steps: independent of the other checkers.
 
 use crate::wire::proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};

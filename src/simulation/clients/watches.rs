@@ -1,11 +1,11 @@
-//! What is promised to who watches (WATCH-1 to WATCH-4): events come in the order of the changes, none is left out, none is
-//! told that was not waited for, and each comes before anything that shows its change; who comes back to another server is told
-//! what it missed. Seen from the client, against the order of everything that was committed.
+//! Checks watches from the client's side, against the committed history (WATCH-1 to WATCH-4): events come in the order of
+//! the changes, none is missing or unexpected, each precedes any reply that shows its change, and a client that
+//! reconnects is told what it has missed.
 
-use super::check::Seen;
-use super::clients::Client;
-use super::world::World;
+use super::Client;
 use crate::reactor::event;
+use crate::simulation::check::Seen;
+use crate::simulation::world::World;
 use crate::wire::proto::Zxid;
 pub use crate::wire::proto::records::WatchKind as Kind;
 use crate::wire::proto::records::{SetPersistentWatches, SetWatches};
@@ -76,7 +76,7 @@ pub fn set_watches(client: &Client) -> (SetWatches<'_>, SetPersistentWatches<'_>
 impl World {
     /// A read of a server at `zxid` has left a watch.
     pub fn watches_from(&mut self, c: usize, path: &str, kind: Kind, zxid: Zxid) {
-        let from = self.check.seen_until(zxid);
+        let from = self.history.seen_until(zxid);
         let watches = &mut self.clients[c].watches;
         if !watches.iter().any(|watch| watch.path == path && watch.kind == kind) {
             watches.push(Watch { path: path.to_owned(), kind, from });
@@ -86,27 +86,29 @@ impl World {
     /// An answer shows a server at `zxid`: whoever waits for a change up to there has heard of it.
     pub fn shows(&mut self, c: usize, zxid: Zxid) {
         for watch in &mut self.clients[c].watches {
-            if let Some(next) = watch.next(&self.check.seen)
+            if let Some(next) = watch.next(&self.history.seen)
                 && next.zxid <= zxid
             {
                 let why = format!("WATCH-1: client {c} sees {zxid} before its {watch} tells of {next:?}");
-                return self.check.fail(why);
+                return self.history.fail(why);
             }
         }
     }
 
     /// An event comes.
     pub fn event(&mut self, c: usize, zxid: Zxid, event: i32, path: &str, resumes: bool) {
-        self.watched += 1;
+        self.report.watched += 1;
         if zxid == Zxid(-1) {
             return self.missed_event(c, event, path, resumes);
         }
         let client = &mut self.clients[c];
         if zxid <= client.last_seen {
             let last = client.last_seen;
-            return self.check.fail(format!("WATCH-1: client {c} hears of {path} at {zxid} after an answer at {last}"));
+            return self
+                .history
+                .fail(format!("WATCH-1: client {c} hears of {path} at {zxid} after an answer at {last}"));
         }
-        let (seen, mut heard) = (&self.check.seen, None);
+        let (seen, mut heard) = (&self.history.seen, None);
         client.watches.retain_mut(|watch| {
             let is_it =
                 watch.next(seen).is_some_and(|next| next.zxid == zxid && next.event == event && next.path == path);
@@ -118,10 +120,11 @@ impl World {
         });
         match heard {
             None => {
-                self.check.fail(format!("WATCH-3: client {c} hears of {event} {path} at {zxid}, and waits for none"))
+                self.history.fail(format!("WATCH-3: client {c} hears of {event} {path} at {zxid}, and waits for none"))
             }
             Some(at) if at < client.heard => {
-                self.check.fail(format!("WATCH-2: client {c} hears of {event} {path} at {zxid} behind a later change"));
+                self.history
+                    .fail(format!("WATCH-2: client {c} hears of {event} {path} at {zxid} behind a later change"));
             }
             Some(at) => client.heard = at,
         }
@@ -138,11 +141,13 @@ impl World {
         };
         let at = client.watches.iter().position(|watch| watch.path == path && tells(watch.kind));
         match at.filter(|_| resumes) {
-            None => self.check.fail(format!("WATCH-4: client {c} is told that it missed {event} {path}, and did not")),
+            None => {
+                self.history.fail(format!("WATCH-4: client {c} is told that it missed {event} {path}, and did not"))
+            }
             Some(at) => {
                 let mut watch = client.watches.remove(at);
-                if watch.next(&self.check.seen).is_none() {
-                    self.check
+                if watch.next(&self.history.seen).is_none() {
+                    self.history
                         .fail(format!("WATCH-4: client {c} is told that its {watch} missed {event}: nothing was"));
                 }
             }
@@ -151,10 +156,10 @@ impl World {
 
     /// The watches are set again on a server at `zxid`, and what was missed has been told.
     pub fn resumed(&mut self, c: usize, zxid: Zxid) {
-        let until = self.check.seen_until(zxid);
+        let until = self.history.seen_until(zxid);
         for watch in &mut self.clients[c].watches {
-            if watch.kind == Kind::Exist && self.check.value(&watch.path, zxid).is_some() {
-                return self.check.fail(format!("WATCH-4: client {c} was not told that {} is there", watch.path));
+            if watch.kind == Kind::Exist && self.history.value(&watch.path, zxid).is_some() {
+                return self.history.fail(format!("WATCH-4: client {c} was not told that {} is there", watch.path));
             }
             // Persistent watches are not told what they missed, nor are those who wait for a node that came and went.
             // They hear again what another server, which was ahead, had told them: a client remembers the zxids of answers only.

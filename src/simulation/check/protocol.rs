@@ -1,0 +1,384 @@
+//! Watches one server: what it sends must be on its disk, what it applies must be committed, and its roles must follow
+//! each other as Zab says. The driver calls these functions as things happen.
+
+use super::Step;
+use super::sessions::Heard;
+use crate::consensus::quorum::{Notification, PeerState};
+use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, kind};
+use crate::member::{Fatal, Job, MembershipChange, Mode, Port, Status};
+use crate::simulation::coverage::Situation;
+use crate::simulation::driver::{Death, Process};
+use crate::simulation::network::LEARNER;
+use crate::simulation::world::World;
+use crate::state::engine::unfit;
+use crate::store::{EpochFile, Epochs, StoreError};
+use crate::wire::jute::Reader;
+use crate::wire::proto::{JUTE_MAX_BUFFER, OpCode, Zxid};
+use bytes::Bytes;
+
+/// What is known about a server from the end of one role to the end of the next.
+#[derive(Debug, Default)]
+pub struct RoleView {
+    /// Unique in a run.
+    number: u64,
+    pub is_leader: bool,
+    /// The epoch that it has chosen as leader.
+    epoch: Option<i64>,
+    /// The highest accepted epoch that followers reported before that.
+    reported_epoch: i64,
+    is_established: bool,
+    /// The end of the log when the election began, and whether the first vote is still to come.
+    last: Zxid,
+    pub awaits_vote: bool,
+    /// How many of its transactions it has applied as committed.
+    applied: Option<usize>,
+    stop: Option<Stop>,
+    pub(super) heard: Heard,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Stop {
+    since_ms: i64,
+    aborts: bool,
+}
+
+impl RoleView {
+    pub fn new(number: u64) -> Self {
+        RoleView { number, ..RoleView::default() }
+    }
+
+    pub fn is_aborted(&self) -> bool {
+        self.stop.is_some_and(|stop| stop.aborts)
+    }
+}
+
+/// What has come over one quorum connection.
+#[derive(Debug, Default)]
+pub struct LinkView {
+    /// The epoch of LEADERINFO.
+    epoch: i64,
+    /// The last transaction that was committed before NEWLEADER.
+    history: Zxid,
+    has_new_leader: bool,
+    is_observer: bool,
+    /// No SNAP sync was free when it was ready for one.
+    had_to_wait: bool,
+}
+
+impl World {
+    fn check_rule(&mut self, n: usize, holds: bool, what: std::fmt::Arguments<'_>) {
+        if !holds && self.checks_rules {
+            self.fail(n, what);
+        }
+    }
+
+    /// After each step of the core, before its outputs are performed.
+    pub fn check_step(&mut self, p: &mut Process) {
+        match p.member.take_rejection() {
+            // Correct servers meet deposed leaders, and a leader meets learners that do not fit it.
+            None | Some((_, Rejection::StaleLeader { .. })) => {}
+            Some((link, Rejection::Other(_))) if p.links.get(&link).is_none_or(|link| link.side != LEARNER) => {}
+            Some((_, rejection)) => self.fail(p.n, format_args!("C2 to C5: rejects a packet: {rejection}")),
+        }
+        if p.commits() && !p.role.is_aborted() {
+            self.check_applied(p);
+        }
+    }
+
+    /// What a serving member has applied is committed, and on its own disk and those of a quorum (D1, D11).
+    fn check_applied(&mut self, p: &mut Process) {
+        let (n, count) = (p.n, self.nodes[p.n].files.count_until(p.tree().zxid()));
+        let Some(before) = p.role.applied.replace(count).filter(|before| *before < count) else { return };
+        for at in before..count {
+            let (zxid, record) = self.nodes[n].files.transactions[at].clone();
+            self.say(n, format_args!("applies {zxid}"));
+            self.model(|_| Step::Deliver { node: n, zxid });
+            self.history.commit(at, zxid, &record, n, Some(p.epoch()));
+            let durable = self.nodes[n].files.durable;
+            self.check_rule(n, zxid <= durable, format_args!("D1: applies {zxid}, and its disk ends at {durable}"));
+            let has = |id: ServerId| self.nodes[id as usize - 1].files.durable >= zxid;
+            if !self.history.has_quorum(zxid, has) {
+                let by_oracle = self.plan.oracle.is_some_and(|granted| has(granted as ServerId + 1));
+                self.check_rule(n, by_oracle, format_args!("D1: commits {zxid}, which no quorum has on disk"));
+                self.reach(Situation::OracleCommit);
+            }
+            if self.plan.is_standalone {
+                self.reach(Situation::Standalone);
+            }
+        }
+        self.check_digest(p, count);
+    }
+
+    fn check_digest(&mut self, p: &Process, count: usize) {
+        if self.nodes[p.n].files.is_whole_at(p.tree().zxid()) {
+            self.report.comparisons += 1;
+            self.history.check_digest(p.n, count, p.tree().digest());
+        }
+    }
+
+    /// A snapshot from a SNAP sync shows parts of later transactions. No client may read it before they have come.
+    pub fn check_tree_is_whole(&mut self, p: &Process) {
+        let zxid = p.tree().zxid();
+        if p.status.mode.serves() && !self.nodes[p.n].files.is_whole_at(zxid) {
+            self.fail(p.n, format_args!("ATOMIC: serves a fuzzy snapshot at {zxid}"));
+        }
+    }
+
+    pub fn check_status(&mut self, p: &mut Process, before: Status) {
+        let (n, mode) = (p.n, p.status.mode);
+        if mode == Mode::ReadOnly && before.mode != mode {
+            self.note(n, "serves read-only", 0, 0);
+            if self.plan.settings.read_only_after_ms.is_none() {
+                self.fail(n, "serves read-only, which is not enabled");
+            }
+        }
+        if !p.commits() {
+            p.role.applied = None;
+        } else if p.role.applied.is_none() && !p.role.is_aborted() {
+            self.check_begins_to_serve(p);
+        }
+    }
+
+    /// Everything that a member has applied when it begins to serve is committed.
+    pub fn check_begins_to_serve(&mut self, p: &mut Process) {
+        let (n, epoch, zxid) = (p.n, p.epoch(), p.tree().zxid());
+        self.note(n, "serves epoch", epoch, zxid.0);
+        let count = self.nodes[n].files.count_until(zxid);
+        match p.status.mode {
+            Mode::Standalone => self.commit_log(n),
+            Mode::Leading => self.check_established(p),
+            _ => {
+                let transactions = &self.nodes[n].files.transactions[..count];
+                for (at, (zxid, record)) in transactions.iter().enumerate() {
+                    self.history.commit(at, *zxid, record, n, Some(epoch));
+                }
+                self.model(|world| Step::Joined { node: n, epoch, history: world.nodes[n].files.zxids(count) });
+            }
+        }
+        p.role.applied = Some(count);
+        self.check_digest(p, count);
+        if self.nodes[n].files.is_whole_at(zxid) {
+            self.history.check_ephemerals(n, &p.tree());
+        }
+    }
+
+    /// A leader acts as if a quorum had its history.
+    fn check_established(&mut self, p: &mut Process) {
+        let (n, epoch) = (p.n, p.role.epoch.unwrap_or(0));
+        if std::mem::replace(&mut p.role.is_established, true) {
+            return;
+        }
+        self.note(n, "establishes epoch", epoch, 0);
+        self.report.terms += 1;
+        let count = self.nodes[n].files.transactions.len();
+        self.model(|world| Step::Established { node: n, epoch, history: world.nodes[n].files.zxids(count) });
+        self.history.established(epoch, (n, p.role.number), &self.nodes[n].files.transactions);
+        p.active().into_iter().for_each(|active| self.history.activated(epoch, active));
+    }
+
+    pub fn check_append(&mut self, p: &mut Process, zxid: Zxid, record: &Bytes) {
+        if p.role.is_leader || self.plan.is_standalone {
+            self.check_proposal(p, zxid, record);
+        }
+        let transactions = &mut self.nodes[p.n].files.transactions;
+        let before = transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        transactions.push((zxid, record.clone()));
+        if zxid <= before || p.status.mode == Mode::ReadOnly {
+            self.fail(p.n, format_args!("D7: appends {zxid} after {before}, as {:?}", p.status.mode));
+        }
+    }
+
+    /// A proposal shows first in the leader's log or in a packet, depending on the order of the outputs.
+    fn check_proposal(&mut self, p: &mut Process, zxid: Zxid, record: &Bytes) {
+        if !self.history.proposed(zxid, record, p.role.number) {
+            return;
+        }
+        let node = p.n;
+        self.model(|_| Step::Propose { node, epoch: p.role.epoch.unwrap_or(0), zxid });
+        self.check_expiry(p, zxid, record);
+        if p.status.is_stopping {
+            self.fail(node, format_args!("proposes {zxid} while it shuts down"));
+        }
+    }
+
+    pub fn check_job(&mut self, p: &mut Process, job: &Job) {
+        match job {
+            Job::FlushLog { .. } => {
+                self.note(p.n, "ends its role", 0, 0);
+                p.role = RoleView { stop: p.role.stop, ..RoleView::new(self.next_number()) };
+            }
+            Job::WriteEpoch(EpochFile::Accepted, epoch) if p.role.is_leader => p.role.epoch = Some(*epoch),
+            Job::SaveMembership(change) => {
+                let MembershipChange::Activate(next) = &**change else { return };
+                self.note(p.n, "activates configuration", next.version, 0);
+                if let Some(epoch) = p.role.epoch {
+                    self.history.activated(epoch, next);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub fn check_epoch_written(&mut self, p: &Process, file: EpochFile, epoch: i64) {
+        let (n, files) = (p.n, &mut self.nodes[p.n].files);
+        let (known, what) = match file {
+            EpochFile::Accepted => (&mut files.accepted_epoch, "accepts epoch"),
+            EpochFile::Current => (&mut files.current_epoch, "enters epoch"),
+        };
+        let before = std::mem::replace(known, epoch);
+        self.note(n, what, epoch, 0);
+        if epoch < before {
+            self.fail(n, format_args!("D6: writes {file:?} epoch {epoch} after {before}"));
+        }
+        if file == EpochFile::Current && p.role.is_leader {
+            self.history.leads(epoch, (n, p.role.number));
+            self.model(|_| Step::Leads { node: n, epoch });
+        }
+    }
+
+    /// The log is written out for an election, and the epochs are read (D5, D6, D9).
+    pub fn check_flushed(
+        &mut self,
+        p: &mut Process,
+        last: Zxid,
+        epochs: Result<Option<Epochs>, StoreError>,
+    ) -> Result<Option<Epochs>, Death> {
+        let n = p.n;
+        let Some(epochs) = epochs.map_err(|error| self.check_disk_error(n, "D5", error))? else { return Ok(None) };
+        self.note(n, "looks with", last.0, epochs.current);
+        let files = &mut self.nodes[n].files;
+        let (accepted, current, durable) = (files.accepted_epoch, files.current_epoch, files.durable);
+        (files.accepted_epoch, files.current_epoch) = (epochs.accepted, epochs.current);
+        if epochs.accepted < accepted || epochs.current < current {
+            self.fail(n, format_args!("D6: had epochs {accepted} and {current}, and has {epochs:?}"));
+        }
+        // The start of an epoch is not a transaction.
+        if last.counter() != 0 && last != durable {
+            self.fail(n, format_args!("D9: takes {last} for the end of its log, and its disk ends at {durable}"));
+        }
+        (p.role.last, p.role.awaits_vote) = (last, true);
+        Ok(Some(epochs))
+    }
+
+    /// A voter's first vote is for itself and describes its log (D9).
+    pub fn check_vote(&mut self, p: &mut Process, to: ServerId, notification: &Notification) {
+        let (state, vote) = (notification.state, notification.vote);
+        self.say(p.n, format_args!("votes to {to}: {state:?} {vote:x?}"));
+        let is_first = state == PeerState::Looking && std::mem::take(&mut p.role.awaits_vote);
+        if is_first && vote.leader == p.id() && p.active().is_some_and(|all| all.voters().any(|it| it.id == p.id())) {
+            let last = p.role.last;
+            self.check_rule(p.n, vote.zxid == last, format_args!("D9: votes with {}, and has {last}", vote.zxid));
+        }
+    }
+
+    /// A packet is about to be given to the core.
+    pub fn check_received(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
+        self.say(p.n, format_args!("receives on {id:x}: type {} {}", packet.kind, packet.zxid));
+        let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p) } else { 0 };
+        let Some(link) = p.links.get_mut(&id) else { return };
+        let view = &mut link.view;
+        match packet.kind {
+            kind::FOLLOWERINFO if p.role.epoch.is_none() => {
+                p.role.reported_epoch = p.role.reported_epoch.max(packet.zxid.epoch().into());
+            }
+            kind::OBSERVERINFO => view.is_observer = true,
+            kind::ACKEPOCH => view.had_to_wait = snap_syncs >= self.plan.settings.snap_syncs_max,
+            kind::LEADERINFO => view.epoch = packet.zxid.epoch().into(),
+            kind::NEWLEADER => view.has_new_leader = true,
+            kind::COMMIT | kind::INFORM | kind::TRUNC | kind::SNAP if !view.has_new_leader => {
+                view.history = packet.zxid;
+            }
+            kind::UPTODATE if link.port == Port::ObserverMaster => self.reach(Situation::ObserverMaster),
+            kind::COMMITANDACTIVATE => {
+                let designated = packet.data.as_deref().and_then(|data| Reader::unlimited(data).long().ok());
+                self.report.handovers += u64::from(designated != p.member.elected());
+            }
+            _ => {}
+        }
+        if link.side == LEARNER && p.disk.unlogged_bytes > self.plan.settings.unlogged_bytes_max {
+            self.fail(p.n, format_args!("BOUNDED: reads on with {} bytes unlogged", p.disk.unlogged_bytes));
+        }
+    }
+
+    /// What a packet promises must be on disk before it leaves (D2 to D4).
+    pub fn check_sent(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
+        let (n, zxid, epoch) = (p.n, packet.zxid, i64::from(packet.zxid.epoch()));
+        self.say(n, format_args!("sends on {id:x}: type {} {zxid}", packet.kind));
+        let (view, files) = (&p.links[&id].view, &self.nodes[n].files);
+        let (accepted, current, durable) = (files.accepted_epoch, files.current_epoch, files.durable);
+        match packet.kind {
+            // It is sent again at UPTODATE, when newer proposals may be on their way to the log.
+            kind::ACK if zxid.counter() == 0 => {
+                let history = view.history;
+                let holds = current == epoch && (history.counter() == 0 || history <= durable);
+                let what = format_args!("D3: ACK of NEWLEADER {zxid} with epoch {current}, {durable} of {history}");
+                self.check_rule(n, holds, what);
+            }
+            kind::ACK => self.check_rule(n, zxid <= durable, format_args!("D2: ACK of {zxid}, on disk is {durable}")),
+            kind::ACKEPOCH => {
+                self.check_rule(n, accepted == view.epoch, format_args!("D4: ACKEPOCH with epoch {accepted} on disk"));
+            }
+            kind::LEADERINFO if p.role.is_leader => {
+                let reported = p.role.reported_epoch;
+                self.check_rule(n, epoch > reported, format_args!("I1: leads {epoch}, a follower has {reported}"));
+                self.check_rule(n, epoch == accepted, format_args!("D4: LEADERINFO {epoch}, on disk is {accepted}"));
+            }
+            kind::UPTODATE if p.role.is_leader => self.check_established(p),
+            kind::PROPOSAL if p.role.epoch == Some(epoch) => {
+                self.check_proposal(p, zxid, packet.data.as_ref().expect("a proposal has a record"));
+            }
+            kind::REQUEST => self.check_forwarded(n, packet.data.as_deref().unwrap_or_default()),
+            _ => {}
+        }
+    }
+
+    /// A Java leader would stop on a request that it cannot decode.
+    fn check_forwarded(&mut self, n: usize, data: &[u8]) {
+        let mut reader = Reader::unlimited(data);
+        let op = reader.long().and_then(|_| reader.int()).and_then(|_| reader.int()).expect("the core has encoded it");
+        if let Some(error) = unfit(OpCode(op), reader.rest(), JUTE_MAX_BUFFER) {
+            self.fail(n, format_args!("forwards a request of type {op} that is unfit: {error:?}"));
+        }
+    }
+
+    /// An observer waits while `leader.maxConcurrentSnapSyncs` are running.
+    pub fn check_snap_sync(&mut self, p: &Process, id: LinkId) {
+        let Some(view) = p.links.get(&id).map(|link| &link.view).filter(|view| view.is_observer) else { return };
+        if snap_syncs(p) >= self.plan.settings.snap_syncs_max {
+            self.fail(p.n, format_args!("BOUNDED: starts an observer's SNAP sync beside {} others", snap_syncs(p)));
+        } else if view.had_to_wait {
+            self.reach(Situation::SyncLimited);
+        }
+    }
+
+    pub fn check_shutdown_begins(&mut self, p: &mut Process, aborts: bool) {
+        p.role.stop = Some(Stop { since_ms: self.clock(p.n), aborts });
+        if !aborts && p.commits() && !p.status.mode.forwards() && p.member.outstanding() > 0 {
+            self.reach(Situation::ShutdownWithWrites);
+        }
+    }
+
+    /// A leader that stops before its timeout has committed all that it proposed. An abort has applied all of the log.
+    pub fn check_stopped(&mut self, p: &Process) {
+        let Some(Stop { since_ms, aborts }) = p.role.stop else { return self.fail(p.n, "stops unasked") };
+        let files = &self.nodes[p.n].files;
+        let (zxid, last) = (p.tree().zxid(), files.transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
+        let is_early = self.clock(p.n) - since_ms < self.plan.settings.times.tick_ms;
+        let leads = p.role.is_established || self.plan.is_standalone;
+        let expected = if aborts { p.disk.logged } else { last };
+        if zxid < expected && (aborts || leads && is_early && p.commits()) {
+            self.fail(p.n, format_args!("stops at {zxid}, and its log goes on to {expected}"));
+        }
+    }
+
+    pub fn check_fatal(&mut self, p: &Process, fatal: Fatal) {
+        match std::mem::take(&mut self.nodes[p.n].has_foreign_data) {
+            true => self.reach(Situation::ForeignData),
+            false => self.fail(p.n, format_args!("exits with data of this ensemble: {fatal:?}")),
+        }
+    }
+}
+
+fn snap_syncs(p: &Process) -> usize {
+    p.links.values().filter(|link| link.sends_snapshot()).count()
+}

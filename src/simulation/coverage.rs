@@ -1,0 +1,76 @@
+//! What a run counts: the faults that it injected, and the situations that it reached. A long run fails if a counter
+//! stays at zero, because the checkers then had nothing to check.
+
+macro_rules! counters {
+    ($(#[$doc:meta])* $kind:ident, $names:ident: $($name:ident = $text:literal,)*) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum $kind { $($name,)* }
+
+        /// The names of the counters, in their order.
+        pub const $names: &[&str] = &[$($text),*];
+    };
+}
+
+counters! {
+    /// A fault that was injected.
+    Fault, FAULTS:
+    Kill = "process killed",
+    PowerCut = "power cut",
+    PowerDuringStart = "power cut during start",
+    DiesBetweenOutputs = "death between two outputs",
+    PowerInDiskCall = "power cut or kill inside a disk operation",
+    DiskFailure = "process ended by its disk",
+    SyncError = "fsync failed",
+    ShortWrite = "short write",
+    DiskFull = "write refused, disk full",
+    SlowSync = "slow fsync",
+    Leftovers = "SNAP sync as by a Java server: the old files stay",
+    ConnectionBroken = "connection broken",
+    MessageLost = "message lost with its connection",
+    VoteLost = "vote lost",
+    Delay = "message delayed",
+    PartitionTwoWay = "partition, both ways",
+    PartitionOneWay = "partition, one way",
+    MessageStalled = "message stalled by a partition",
+    Pause = "process paused",
+    ReactorPause = "reactor paused with a batch in hand",
+    ClockJump = "clock jump",
+    WallClockJump = "wall clock set",
+    ClientMoved = "client moved",
+    ClientAway = "client away for about its session timeout",
+    FalseElection = "election decided by chance",
+}
+
+counters! {
+    /// A situation that a checker or the core has special rules for.
+    Situation, SITUATIONS:
+    Standalone = "commit on a standalone server",
+    Restore = "restore from a backup",
+    SecondReactor = "batch of a second reactor",
+    StaleBatch = "batch submitted in a later role than it was gathered in",
+    PacketBatch = "several packets in one batch",
+    ResumedBehindWrites = "session resumed behind its earlier writes",
+    SessionMoved = "write refused, session moved",
+    LocalSession = "write of a local session",
+    SessionUpgrade = "local session upgraded",
+    LocalEphemeralRefused = "ephemeral node refused to a local session",
+    ReadOnlyRead = "read in read-only mode",
+    ReadOnlyWrite = "write refused in read-only mode",
+    ObserverMaster = "observer synchronized by a follower",
+    RelayRefused = "follower refuses to relay a moved session's write",
+    OracleCommit = "commit by one of two voters and the oracle",
+    ContainerDeleted = "empty container deleted",
+    TtlExpired = "TTL node expired",
+    OrphanDeleted = "orphaned ephemeral node deleted",
+    Stall = "timeouts suspended by a stall or pause",
+    InlineWrite = "log written inline",
+    Shutdown = "graceful shutdown",
+    ShutdownWithWrites = "graceful shutdown with writes in flight",
+    Abort = "abort",
+    NoAuth = "write refused by an ACL",
+    UnfitRequest = "undecodable write answered",
+    SyncLimited = "observer waited for its SNAP sync",
+    Backpressure = "learner stopped reading for its log",
+    ForeignData = "exit on another ensemble's data",
+}

@@ -1,0 +1,383 @@
+//! Stands in for the server's log, snapshot and job threads. All file access goes through [`crate::storage`], after a
+//! random delay, on a disk that may fail or lose power in any call.
+
+use super::{Death, Process, Task};
+use crate::consensus::zab::LinkId;
+use crate::member::{Done, Input, Job, MembershipChange};
+use crate::simulation::check::read_backup;
+use crate::simulation::coverage::{Fault, Situation};
+use crate::simulation::network::SnapshotEnd;
+use crate::simulation::plan::{INIT_MS, empty_tree};
+use crate::simulation::world::World;
+use crate::storage::{Loaded, LogEntry, Receive, SnapshotJob, TxnLog};
+use crate::store::{SimDisk, StoreError};
+use crate::wire::proto::Zxid;
+use bytes::Bytes;
+use std::time::Duration;
+
+/// The result of a job, on its way to the core.
+pub struct Finished(Box<Done>);
+
+impl std::fmt::Debug for Finished {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Finished")
+    }
+}
+
+/// A [`Job::ReceiveSnapshot`] that waits for more bytes.
+pub struct Incoming {
+    pub link: LinkId,
+    zxid: Zxid,
+    bytes: Vec<u8>,
+    progress_at: i64,
+}
+
+pub struct DiskThreads {
+    log: TxnLog<SimDisk>,
+    queued: Vec<LogEntry>,
+    /// How many of the queued entries the log thread is writing.
+    taken: usize,
+    /// The log thread has taken entries and has not reported them yet.
+    is_writing: bool,
+    is_flushing: bool,
+    /// The bytes of the records that the core has appended and not seen logged.
+    pub unlogged_bytes: usize,
+    /// The last transaction that the core has seen logged in its current role.
+    pub logged: Zxid,
+    /// A thread that reads input is writing the log, until about then.
+    pub inline_until: Option<i64>,
+    snapshot: Option<SnapshotJob<SimDisk>>,
+    /// A TRUNC or SNAP sync is changing the files, so no snapshot may begin.
+    is_syncing: bool,
+    pub incoming: Option<Incoming>,
+    received: Option<SnapshotEnd>,
+    /// The backup that is being restored. No snapshot may begin.
+    pub restoring: Option<Vec<u8>>,
+}
+
+impl DiskThreads {
+    pub fn new(log: TxnLog<SimDisk>) -> Self {
+        DiskThreads {
+            log,
+            queued: Vec::new(),
+            taken: 0,
+            is_writing: false,
+            is_flushing: false,
+            unlogged_bytes: 0,
+            logged: Zxid::ZERO,
+            inline_until: None,
+            snapshot: None,
+            is_syncing: false,
+            incoming: None,
+            received: None,
+            restoring: None,
+        }
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.queued.is_empty() && !self.is_writing
+    }
+
+    pub fn is_syncing(&self) -> bool {
+        self.is_syncing
+    }
+}
+
+fn reloaded(loaded: Loaded, failure: Option<String>) -> Done {
+    Done::Reloaded { tree: Box::new(loaded.tree), is_partial: loaded.is_partial, failure }
+}
+
+impl World {
+    /// How long a disk operation of server `n` takes.
+    fn disk_delay(&mut self, n: usize) -> i64 {
+        if self.nodes[n].slow_until <= self.now {
+            return self.range(0, 3);
+        }
+        self.count(Fault::SlowSync);
+        if self.chance(0.03) { self.range(250, 2_000) } else { self.range(5, 250) }
+    }
+
+    pub(super) fn append(&mut self, p: &mut Process, zxid: Zxid, record: Bytes, since_us: i64) {
+        self.check_append(p, zxid, &record);
+        p.disk.unlogged_bytes += record.len();
+        p.disk.queued.push(LogEntry { zxid, record, since_us });
+    }
+
+    pub(super) fn start_log_write(&mut self, p: &mut Process) {
+        let disk = &mut p.disk;
+        if disk.is_writing || disk.is_flushing || disk.queued.is_empty() {
+            return;
+        }
+        (disk.is_writing, disk.taken) = (true, disk.queued.len());
+        let delay = self.disk_delay(p.n);
+        if self.plan.writes_inline && disk.taken == 1 && !p.has_backpressure && disk.log.is_quick(Duration::MAX) {
+            self.reach(Situation::InlineWrite);
+            p.stall.begins(self.clock(p.n));
+            disk.inline_until = Some(self.now + delay);
+        }
+        self.later(p.n, delay, 0, Task::WriteLog);
+    }
+
+    pub(super) fn write_log(&mut self, p: &mut Process) -> Result<(), Death> {
+        let (disk, durable) = (&mut p.disk, &mut self.nodes[p.n].files.durable);
+        let taken = std::mem::take(&mut disk.taken);
+        disk.log.write(&disk.queued[..taken], |group| *durable = group.last)?;
+        let Some(last) = disk.queued.drain(..taken).next_back().map(|entry| entry.zxid) else { return Ok(()) };
+        if disk.inline_until.take().is_some() {
+            p.stall.ends(self.clock(p.n));
+            return self.report_logged(p, last);
+        }
+        if disk.log.roll_for_snapshot(|| p.status.mode.serves())? {
+            self.start_snapshot(p);
+        }
+        let delay = self.disk_delay(p.n) / 2;
+        self.later(p.n, delay, 0, Task::Logged(last));
+        Ok(())
+    }
+
+    pub(super) fn report_logged(&mut self, p: &mut Process, zxid: Zxid) -> Result<(), Death> {
+        (p.disk.is_writing, p.disk.logged) = (false, zxid);
+        p.disk.unlogged_bytes = p.disk.queued.iter().map(|entry| entry.record.len()).sum();
+        self.say(p.n, format_args!("has logged {zxid}"));
+        self.step(p, Input::Logged(zxid))
+    }
+
+    /// Writes all that is queued, and returns the last transaction of it.
+    pub(super) fn flush_log(&mut self, p: &mut Process) -> Result<Option<Zxid>, Death> {
+        let (queued, durable) = (std::mem::take(&mut p.disk.queued), &mut self.nodes[p.n].files.durable);
+        p.disk.log.flush(&queued, |group| *durable = group.last)?;
+        Ok(queued.last().map(|entry| entry.zxid))
+    }
+
+    pub(super) fn start_snapshot(&mut self, p: &mut Process) {
+        if p.disk.snapshot.is_none() && !p.disk.is_syncing && p.disk.restoring.is_none() {
+            p.disk.snapshot = Some(self.nodes[p.n].storage.begin_snapshot(false));
+            self.later(p.n, 0, 10, Task::SnapshotStep);
+        }
+    }
+
+    pub(super) fn step_snapshot(&mut self, p: &mut Process) -> Result<(), Death> {
+        let nodes = 1 + self.index(8);
+        if self.advance_snapshot(p, nodes) {
+            self.later(p.n, 1, 40, Task::SnapshotStep);
+        }
+        Ok(())
+    }
+
+    /// Returns whether a snapshot is still running. A failed one does no harm: the logs hold everything.
+    fn advance_snapshot(&mut self, p: &mut Process, nodes: usize) -> bool {
+        let Some(mut job) = p.disk.snapshot.take() else { return false };
+        let stepped = job.step(&*p.tree(), nodes);
+        match stepped {
+            Ok(None) => p.disk.snapshot = Some(job),
+            Ok(Some(snapshot)) => {
+                self.say(p.n, format_args!("has written snapshot {}", snapshot.zxid));
+                self.report.snapshots += 1;
+                if self.chance(0.3) {
+                    self.nodes[p.n].storage.purge();
+                }
+            }
+            Err(_) => {}
+        }
+        p.disk.snapshot.is_some()
+    }
+
+    fn finish_snapshot(&mut self, p: &mut Process) {
+        while self.advance_snapshot(p, usize::MAX) {}
+    }
+
+    pub(super) fn start_job(&mut self, p: &mut Process, job: Job) {
+        self.check_job(p, &job);
+        match job {
+            Job::FlushLog { .. } => p.disk.is_flushing = true,
+            Job::Truncate(_) => p.disk.is_syncing = true,
+            Job::ReceiveSnapshot { link, zxid } => {
+                p.disk.is_syncing = true;
+                self.finish_snapshot(p);
+                p.shared.tree.replace(empty_tree());
+                p.disk.incoming = Some(Incoming { link, zxid, bytes: Vec::new(), progress_at: self.now });
+                return self.later(p.n, INIT_MS, 0, Task::SnapshotTimeout(self.now));
+            }
+            _ => {}
+        }
+        let delay = if matches!(job, Job::ReadOracle) { self.range(0, 2) } else { self.disk_delay(p.n) };
+        self.later(p.n, delay, 0, Task::RunJob(Box::new(job)));
+    }
+
+    pub(super) fn run_job(&mut self, p: &mut Process, job: Job) -> Result<(), Death> {
+        let storage = self.nodes[p.n].storage.clone();
+        let done = match job {
+            Job::WriteEpoch(file, epoch) => {
+                storage.write_epoch(file, epoch)?;
+                self.check_epoch_written(p, file, epoch);
+                Done::Saved
+            }
+            Job::SaveMembership(change) => {
+                let membership = p.membership.as_mut().expect("a standalone server has no membership");
+                match *change {
+                    MembershipChange::Propose(next) => membership.propose(next)?,
+                    MembershipChange::Activate(next) => drop(membership.activate(next, None)?),
+                }
+                Done::Saved
+            }
+            Job::CompleteSync => {
+                storage.complete_sync();
+                Done::Saved
+            }
+            Job::ReadOracle => Done::Oracle(self.plan.oracle == Some(p.n)),
+            Job::FlushLog { .. } if p.disk.is_writing => {
+                self.later(p.n, 2, 10, Task::RunJob(Box::new(job)));
+                return Ok(());
+            }
+            Job::FlushLog { last } => {
+                p.disk.is_flushing = false;
+                self.flush_log(p)?.into_iter().try_for_each(|zxid| self.report_logged(p, zxid))?;
+                let epochs = (!self.plan.is_standalone).then(|| storage.epochs(last)).transpose();
+                Done::Flushed(self.check_flushed(p, last, epochs)?)
+            }
+            Job::Truncate(zxid) => self.truncate(p, zxid)?,
+            Job::ReceiveSnapshot { .. } => unreachable!("it runs when its bytes have arrived"),
+            Job::InstallSnapshot(zxid) => self.install_snapshot(p, zxid)?,
+            Job::SaveRestored => self.save_restored(p)?,
+        };
+        self.later(p.n, 0, 2, Task::JobDone(Finished(Box::new(done))));
+        Ok(())
+    }
+
+    pub(super) fn finish_job(&mut self, p: &mut Process, Finished(done): Finished) -> Result<(), Death> {
+        let is_flush = matches!(*done, Done::Flushed(_));
+        if is_flush {
+            p.disk.logged = Zxid::ZERO;
+        }
+        p.disk.is_syncing &= !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed);
+        self.step(p, Input::JobDone(*done))?;
+        if is_flush && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {
+            self.compare_with_disk(p);
+        }
+        if is_flush {
+            self.plan_false_election(p);
+        }
+        Ok(())
+    }
+
+    fn truncate(&mut self, p: &mut Process, zxid: Zxid) -> Result<Done, Death> {
+        self.note(p.n, "truncates to", zxid.0, 0);
+        self.report.truncations += 1;
+        self.finish_snapshot(p);
+        if !self.is_calm && self.chance(0.1) {
+            self.burn_fuse(p.n, 12);
+        }
+        let node = &mut self.nodes[p.n];
+        // What was durable may be gone from here on, also if the truncation is not finished.
+        let durable = node.files.durable;
+        node.files.durable = durable.min(zxid);
+        match node.storage.truncate(zxid, |empty| p.shared.tree.replace(empty)) {
+            Ok(loaded) => {
+                node.files.fuzzy_until = node.files.fuzzy_until.min(zxid);
+                self.check_loaded(p.n, &loaded);
+                Ok(reloaded(loaded, None))
+            }
+            Err(error @ StoreError::CannotTruncate { .. }) => {
+                node.files.durable = durable;
+                self.report.stuck += 1;
+                Ok(Done::CannotTruncate(error.to_string()))
+            }
+            Err(error) => Err(self.check_disk_error(p.n, "D10: TRUNC sync", error)),
+        }
+    }
+
+    /// A part of the leader's snapshot has arrived.
+    pub(super) fn receive_part(&mut self, p: &mut Process, part: &[u8], end: Option<SnapshotEnd>) -> Result<(), Death> {
+        let incoming = p.disk.incoming.as_mut().expect("the caller has looked");
+        incoming.bytes.extend_from_slice(part);
+        incoming.progress_at = self.now;
+        p.disk.received = end;
+        if p.disk.received.is_some() { self.end_of_snapshot(p) } else { Ok(()) }
+    }
+
+    pub(super) fn time_out_snapshot(&mut self, p: &mut Process, since: i64) -> Result<(), Death> {
+        let Some(incoming) = &p.disk.incoming else { return Ok(()) };
+        if incoming.progress_at == since || !p.links.contains_key(&incoming.link) {
+            return self.end_of_snapshot(p);
+        }
+        let progress_at = incoming.progress_at;
+        self.later(p.n, progress_at + INIT_MS - self.now, 0, Task::SnapshotTimeout(progress_at));
+        Ok(())
+    }
+
+    /// No more bytes of the leader's snapshot come, whether it is complete or not.
+    pub(super) fn end_of_snapshot(&mut self, p: &mut Process) -> Result<(), Death> {
+        let Some(Incoming { zxid, bytes, .. }) = p.disk.incoming.take() else { return Ok(()) };
+        let storage = &self.nodes[p.n].storage;
+        let done = match storage.receive_snapshot(zxid, &bytes[..], |empty| p.shared.tree.replace(empty)) {
+            Ok(Receive::Done { tree, .. }) => Done::Received(tree),
+            Ok(Receive::Interrupted { reloaded: loaded, why }) => {
+                if p.disk.received.take().is_some() {
+                    self.fail(p.n, format_args!("cannot read the leader's snapshot: {why}"));
+                }
+                self.check_loaded(p.n, &loaded);
+                reloaded(*loaded, Some(why.to_string()))
+            }
+            Err(error) => return Err(self.check_disk_error(p.n, "D7: reload after a SNAP sync", error)),
+        };
+        self.later(p.n, 0, 2, Task::JobDone(Finished(Box::new(done))));
+        Ok(())
+    }
+
+    fn install_snapshot(&mut self, p: &mut Process, zxid: Zxid) -> Result<Done, Death> {
+        let end = p.disk.received.take().expect("the snapshot was received whole");
+        self.note(p.n, "installs snapshot", zxid.0, end.fuzzy_until.0);
+        self.report.copies += 1;
+        // A Java server that had this member's place leaves the old files. If they go beyond the snapshot, its own next
+        // start is wrong (ZOOKEEPER-4837), so that case is left out.
+        let as_java = !self.is_calm && self.nodes[p.n].files.durable < zxid && self.chance(0.1);
+        if !self.is_calm && self.chance(0.3) {
+            self.burn_fuse(p.n, 30);
+        }
+        let node = &mut self.nodes[p.n];
+        node.files.begin_install(zxid, end, as_java);
+        if as_java {
+            node.storage.write_snapshot(&*p.tree(), true)?;
+            node.storage.epochs(zxid)?;
+            self.count(Fault::Leftovers);
+        } else {
+            node.storage.install_snapshot(zxid, &*p.tree())?;
+        }
+        self.nodes[p.n].files.finish_install(zxid, as_java);
+        Ok(Done::Installed)
+    }
+
+    pub(super) fn restore(&mut self, p: &mut Process, backup: Vec<u8>) -> Result<(), Death> {
+        if p.disk.restoring.is_some() || p.status.is_stopping {
+            return Ok(());
+        }
+        self.finish_snapshot(p);
+        let tree = Box::new(read_backup(&backup));
+        p.disk.restoring = Some(backup);
+        self.step(p, Input::Restore(tree))
+    }
+
+    fn save_restored(&mut self, p: &mut Process) -> Result<Done, Death> {
+        let zxid = p.tree().zxid();
+        self.note(p.n, "saves the restored tree as", zxid.0, 0);
+        self.commit_log(p.n);
+        self.nodes[p.n].files.restoring = p.disk.restoring.clone().map(|backup| (zxid, backup));
+        if !self.is_calm && self.chance(0.2) {
+            self.burn_fuse(p.n, 8);
+        }
+        let storage = &self.nodes[p.n].storage;
+        let is_saved = match storage.write_snapshot(&*p.tree(), false) {
+            Err(error) if storage.may_have_snapshot_since(zxid) => return Err(error.into()),
+            written => written.is_ok(),
+        };
+        self.finish_restore(p.n, is_saved.then_some(zxid));
+        Ok(Done::RestoreSaved(is_saved))
+    }
+
+    pub(super) fn restored(&mut self, p: &mut Process, zxid: Option<Zxid>) {
+        p.disk.restoring = None;
+        if zxid.is_some_and(|zxid| zxid != self.history.last()) {
+            self.fail(p.n, format_args!("reports a restore at {zxid:?}, which it has not saved"));
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Starts and ends the process of a simulated server.
+
+use super::disk::DiskThreads;
+use super::reactors::{ReactorThread, Shared};
+use super::{Process, Task};
+use crate::consensus::membership::Membership;
+use crate::consensus::membership::startup::{Refusal, effective_config};
+use crate::consensus::zab::ServerId;
+use crate::member::{Input, Member, Recovered, Stall};
+use crate::simulation::check::{Files, RoleView, first_tree};
+use crate::simulation::coverage::{Fault, Situation};
+use crate::simulation::ensemble::{first, read_config};
+use crate::simulation::plan::{CONFIG_FILE, Plan};
+use crate::simulation::world::{Event, World};
+use crate::storage::Storage;
+use crate::store::{SimDisk, StoreError};
+use crate::wire::proto::path::CONFIG;
+use rand::Rng;
+use std::path::Path;
+
+/// How a process ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Death {
+    /// What it wrote stays in the page cache.
+    Kill,
+    PowerCut,
+    /// It stops because its disk has failed.
+    DiskFailure,
+    /// It stops on purpose.
+    Exit,
+}
+
+impl From<StoreError> for Death {
+    fn from(_: StoreError) -> Self {
+        Death::DiskFailure
+    }
+}
+
+/// A machine, across the lives of its server process.
+pub struct Node {
+    pub disk: SimDisk,
+    pub storage: Storage<SimDisk>,
+    pub incarnation: u64,
+    pub process: Option<Box<Process>>,
+    /// What the checkers expect on its disk.
+    pub files: Files,
+    /// Its epochs are those of another ensemble.
+    pub has_foreign_data: bool,
+    pub clock_offset_ms: i64,
+    pub wall_offset_ms: i64,
+    /// It dies after so many more outputs.
+    pub dies_after: Option<(usize, Death)>,
+    /// Its disk is slow until then.
+    pub slow_until: i64,
+}
+
+impl Node {
+    /// A machine whose operator has configured these server lines.
+    pub fn new(plan: &Plan, n: usize, lines: &str, seed: u64) -> Self {
+        let disk = SimDisk::new(seed);
+        disk.install(Path::new(CONFIG_FILE), lines.into());
+        let storage = Storage::new(disk.clone(), &plan.config(n as ServerId + 1, first(lines)), || 0);
+        if plan.has_orphan {
+            let written = storage.open(|_| Ok(())).and_then(|()| storage.write_snapshot(&first_tree(plan), false));
+            written.expect("a disk without faults");
+        }
+        Node {
+            disk,
+            storage,
+            incarnation: 0,
+            process: None,
+            files: Files::default(),
+            has_foreign_data: false,
+            clock_offset_ms: 0,
+            wall_offset_ms: 0,
+            dies_after: None,
+            slow_until: 0,
+        }
+    }
+}
+
+impl World {
+    pub fn boot(&mut self, n: usize) {
+        self.nodes[n].incarnation += 1;
+        // The monotonic clock begins with the process.
+        self.nodes[n].clock_offset_ms = 1 - self.now;
+        match self.start_process(n) {
+            Ok(process) => {
+                self.nodes[n].process = Some(process);
+                return self.run_task(n, Task::Start);
+            }
+            Err(_) if self.nodes[n].disk.is_dead() => {
+                self.nodes[n].disk.power_cut();
+                self.count(Fault::PowerDuringStart);
+            }
+            Err(Refusal::Store(StoreError::Io { .. } | StoreError::DiskFull { .. } | StoreError::Poisoned { .. })) => {}
+            Err(error) => self.fail(n, format_args!("D5/D7: does not start: {error}")),
+        }
+        self.within(100, 1_500, Event::Boot(n));
+    }
+
+    /// The same steps as `Server::start`.
+    fn start_process(&mut self, n: usize) -> Result<Box<Process>, Refusal> {
+        let (disk, storage, me) = (self.nodes[n].disk.clone(), self.nodes[n].storage.clone(), n as ServerId + 1);
+        let config = read_config(&self.plan, &disk, me)?;
+        storage.open(|_| Ok(()))?;
+        let mut loaded = storage.load()?;
+        self.check_loaded(n, &loaded);
+        let mut membership = None;
+        if !self.plan.is_standalone {
+            let config_node = loaded.tree.get(CONFIG).and_then(|node| node.data());
+            let config = effective_config(&disk, &config, storage.dirs(), config_node)?;
+            let membership = membership.insert(Membership::new(disk, &config, me));
+            if config.dynamic_config_file.is_none() {
+                membership.back_up()?;
+            }
+            membership.start()?;
+            self.check_configuration(n, membership.active());
+        }
+        let started = storage.finish_start(&mut loaded)?;
+        self.note(n, "starts at", loaded.tree.zxid().0, loaded.is_partial.into());
+        let recovered = Recovered {
+            tree: &mut loaded.tree,
+            rules: self.plan.rules(me),
+            membership: membership.as_ref().map(Membership::without_files),
+            is_partial: loaded.is_partial,
+        };
+        let stall = Stall::default();
+        let now = stall.now(self.clock(n) * 1_000, self.wall_clock(n));
+        let member = Member::new(self.plan.settings.clone(), recovered, self.random.random(), now);
+        let (reactors, settings) = (self.plan.settings.reactors, self.plan.reactor_settings());
+        let mut p = Box::new(Process {
+            n,
+            status: member.status(),
+            member,
+            membership,
+            shared: Shared::new(loaded.tree, reactors),
+            reactors: (0..reactors).map(|id| ReactorThread::new(id, settings.clone())).collect(),
+            disk: DiskThreads::new(storage.open_log(self.plan.log, self.random.random(), started.unsaved)),
+            outputs: Vec::new(),
+            stall,
+            timer: None,
+            paused_until: 0,
+            next_reactor_pause_ms: None,
+            listening: None,
+            dials: Vec::new(),
+            links: Default::default(),
+            has_waiting_readers: false,
+            has_backpressure: false,
+            sent_votes: Default::default(),
+            received_votes: Default::default(),
+            role: RoleView::new(self.next_number()),
+        });
+        if p.commits() {
+            self.check_begins_to_serve(&mut p);
+        }
+        if started.wants_snapshot {
+            self.start_snapshot(&mut p);
+        }
+        Ok(p)
+    }
+
+    /// Ends the process of server `n`, if it has one. Its connections break, and it restarts after a while.
+    pub fn kill(&mut self, n: usize, death: Death) {
+        let Some(p) = self.nodes[n].process.take() else { return };
+        // A burnt fuse also stands for a kill between two system calls.
+        let death = match self.nodes[n].disk.is_dead() {
+            true if self.chance(0.4) => Death::Kill,
+            true => Death::PowerCut,
+            false => death,
+        };
+        let (what, fault) = match death {
+            Death::Kill => ("is killed", Some(Fault::Kill)),
+            Death::PowerCut => ("loses power", Some(Fault::PowerCut)),
+            Death::DiskFailure => ("stops for its disk", Some(Fault::DiskFailure)),
+            Death::Exit => ("exits", None),
+        };
+        self.note(n, what, 0, 0);
+        fault.into_iter().for_each(|fault| self.count(fault));
+        self.nodes[n].dies_after = None;
+        match death {
+            Death::PowerCut => self.nodes[n].disk.power_cut(),
+            _ => self.nodes[n].disk.orphan_files(),
+        }
+        let is_silent = death == Death::PowerCut && self.chance(0.5);
+        self.wires_of(n).into_iter().for_each(|(wire, side)| self.close_wire(wire, side, is_silent));
+        self.close_client_connections(n);
+        drop(p);
+        let (min_ms, max_ms) = if self.chance(0.3) { (1_000, 4_000) } else { (20, 600) };
+        self.within(min_ms, max_ms, Event::Boot(n));
+    }
+
+    pub(super) fn shut_down(&mut self, p: &mut Process, aborts: bool) -> Result<(), Death> {
+        if p.status.is_stopping || p.member.is_blocked() || p.disk.restoring.is_some() {
+            return Ok(());
+        }
+        self.note(p.n, if aborts { "aborts" } else { "shuts down" }, 0, 0);
+        self.check_shutdown_begins(p, aborts);
+        self.step(p, if aborts { Input::Abort } else { Input::Shutdown })
+    }
+
+    pub(super) fn stopped(&mut self, p: &mut Process) {
+        self.check_stopped(p);
+        self.later(p.n, 0, 10, Task::Exit);
+    }
+
+    /// What follows [`crate::member::Output::Stopped`].
+    pub(super) fn exit(&mut self, p: &mut Process) -> Result<(), Death> {
+        self.flush_log(p)?;
+        for reactor in 0..self.plan.settings.reactors {
+            self.run_reactor(p, reactor, None);
+        }
+        self.reach(if p.role.is_aborted() { Situation::Abort } else { Situation::Shutdown });
+        Err(Death::Exit)
+    }
+}

@@ -1,0 +1,288 @@
+//! Drives the core as the server does, with tasks in place of threads. It decides when something happens, never what:
+//! a decision here would be one that the simulator does not test.
+//!
+//! This file has the process, its timer and the outputs. `lifecycle` starts and ends a process, and `disk`, `peers` and
+//! `reactors` stand in for the server's threads of those names.
+
+mod disk;
+mod lifecycle;
+mod peers;
+mod reactors;
+
+pub use lifecycle::{Death, Node};
+pub use peers::Link;
+pub use reactors::Shared;
+
+use super::check::RoleView;
+use super::coverage::{Fault, Situation};
+use super::world::{Event, World};
+use crate::config::Ensemble;
+use crate::consensus::membership::Membership;
+use crate::consensus::quorum::Notification;
+use crate::consensus::zab::{LinkId, ServerId};
+use crate::member::{Input, Job, Member, Mode, Output, Port, Stall, Status};
+use crate::state::tree::Tree;
+use crate::store::SimDisk;
+use crate::wire::proto::Zxid;
+use disk::{DiskThreads, Finished};
+use peers::Dial;
+use reactors::ReactorThread;
+use std::cell::Ref;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The wall clock at the beginning of a run.
+const WALL_START_MS: i64 = 1_700_000_000_000;
+
+/// A piece of work that one of the server's threads would do without interruption.
+#[derive(Debug)]
+pub enum Task {
+    Start,
+    /// The timer that was set for this time.
+    Timer(i64),
+    ReadVotes,
+    FalseElection(ServerId),
+    /// The attempt with this number succeeds or fails.
+    Dial(u64),
+    Read {
+        wire: u64,
+        side: usize,
+    },
+    /// The next part of the transfer on this wire.
+    Transfer(u64),
+    /// Reads from a client connection.
+    Receive(u64),
+    /// A reactor was woken.
+    Turn(u16),
+    /// A reactor submits what it has gathered.
+    Submit(u16),
+    WriteLog,
+    Logged(Zxid),
+    RunJob(Box<Job>),
+    JobDone(Finished),
+    SnapshotStep,
+    /// A SNAP sync that has made no progress since this time fails.
+    SnapshotTimeout(i64),
+    Restore(Vec<u8>),
+    Shutdown,
+    Abort,
+    Exit,
+}
+
+/// A running server.
+pub struct Process {
+    /// Its index in `World::nodes`; its server id is one more.
+    pub n: usize,
+    pub member: Member,
+    /// The configurations with their files; `None` on a standalone server.
+    pub membership: Option<Membership<SimDisk>>,
+    /// The last [`Output::Status`].
+    pub status: Status,
+    shared: Shared,
+    reactors: Vec<ReactorThread>,
+    pub disk: DiskThreads,
+    outputs: Vec<Output>,
+    stall: Stall,
+    /// When the timer began to sleep and when it is to wake, on the process's clock.
+    timer: Option<(i64, i64)>,
+    pub paused_until: i64,
+    pub next_reactor_pause_ms: Option<i64>,
+    listening: Option<Port>,
+    dials: Vec<Dial>,
+    pub links: BTreeMap<LinkId, Link>,
+    /// Some readers wait for `Member::wants_packets`.
+    has_waiting_readers: bool,
+    /// They wait for the log.
+    has_backpressure: bool,
+    /// The newest notification for each server.
+    pub sent_votes: BTreeMap<usize, Notification>,
+    pub received_votes: VecDeque<(usize, Notification)>,
+    /// What the checkers remember about the current role.
+    pub role: RoleView,
+}
+
+impl Process {
+    pub fn id(&self) -> ServerId {
+        self.n as ServerId + 1
+    }
+
+    pub fn tree(&self) -> Ref<'_, Tree> {
+        self.shared.tree.borrow()
+    }
+
+    /// The epoch in which clients are served.
+    pub fn epoch(&self) -> i64 {
+        self.status.epoch_start.epoch().into()
+    }
+
+    /// Whether everything that it applies is committed.
+    pub fn commits(&self) -> bool {
+        self.status.mode.serves() && self.status.mode != Mode::ReadOnly
+    }
+
+    pub fn active(&self) -> Option<&Ensemble> {
+        self.membership.as_ref().map(Membership::active)
+    }
+
+    /// Until when the thread of this task cannot run.
+    fn busy_until(&self, task: &Task, world: &World) -> i64 {
+        let reactor = match task {
+            Task::Turn(reactor) | Task::Submit(reactor) => Some(*reactor),
+            Task::Receive(connection) => world.connections.get(connection).map(|connection| connection.reactor),
+            _ => None,
+        };
+        let reads_input = reactor.is_some() || matches!(task, Task::Read { .. });
+        let inline_until = self.disk.inline_until.filter(|_| reads_input).map_or(0, |until| until.max(world.now + 1));
+        let reactor_until = reactor.map_or(0, |reactor| self.reactors[usize::from(reactor)].paused_until);
+        self.paused_until.max(inline_until).max(reactor_until)
+    }
+}
+
+impl World {
+    /// The monotonic clock of server `n`.
+    pub fn clock(&self, n: usize) -> i64 {
+        self.now + self.nodes[n].clock_offset_ms
+    }
+
+    fn wall_clock(&self, n: usize) -> i64 {
+        WALL_START_MS + self.now + self.nodes[n].wall_offset_ms
+    }
+
+    /// Schedules a task for the current process of server `n`, after a random delay.
+    pub fn later(&mut self, n: usize, min_ms: i64, max_ms: i64, task: Task) {
+        self.within(min_ms, max_ms, Event::Task { node: n, incarnation: self.nodes[n].incarnation, task });
+    }
+
+    /// Runs a task, or postpones it if its thread cannot run. Postponed tasks run in a random order.
+    pub fn run_task(&mut self, n: usize, task: Task) {
+        let Some(mut p) = self.nodes[n].process.take() else { return };
+        let busy_ms = p.busy_until(&task, self) - self.now;
+        let ran = if busy_ms > 0 {
+            self.later(n, busy_ms, busy_ms + 3, task);
+            Ok(())
+        } else {
+            self.perform_task(&mut p, task)
+        };
+        self.nodes[n].process = Some(p);
+        if let Err(death) = ran.and_then(|()| self.has_power(n)) {
+            self.kill(n, death);
+        }
+    }
+
+    fn has_power(&self, n: usize) -> Result<(), Death> {
+        if self.nodes[n].disk.is_dead() { Err(Death::PowerCut) } else { Ok(()) }
+    }
+
+    fn perform_task(&mut self, p: &mut Process, task: Task) -> Result<(), Death> {
+        match task {
+            Task::Start => self.step(p, Input::Start),
+            Task::Timer(planned_ms) => self.fire_timer(p, planned_ms),
+            Task::ReadVotes => self.read_votes(p),
+            Task::FalseElection(leader) => self.elect_falsely(p, leader),
+            Task::Dial(number) => self.finish_dial(p, number),
+            Task::Read { wire, side } => self.read_wire(p, wire, side),
+            Task::Transfer(wire) => self.continue_transfer(p, wire),
+            Task::Receive(connection) => self.receive_from_client(p, connection),
+            Task::Turn(reactor) => self.turn(p, reactor, None),
+            Task::Submit(reactor) => self.submit(p, reactor),
+            Task::WriteLog => self.write_log(p),
+            Task::Logged(zxid) => self.report_logged(p, zxid),
+            Task::RunJob(job) => self.run_job(p, *job),
+            Task::JobDone(finished) => self.finish_job(p, finished),
+            Task::SnapshotStep => self.step_snapshot(p),
+            Task::SnapshotTimeout(since) => self.time_out_snapshot(p, since),
+            Task::Restore(backup) => self.restore(p, backup),
+            Task::Shutdown => self.shut_down(p, false),
+            Task::Abort => self.shut_down(p, true),
+            Task::Exit => self.exit(p),
+        }
+    }
+
+    /// One step of the core. The process may die between any two of its outputs.
+    fn step(&mut self, p: &mut Process, input: Input) -> Result<(), Death> {
+        let n = p.n;
+        self.has_power(n)?;
+        let mut outputs = std::mem::take(&mut p.outputs);
+        p.member.handle(p.stall.now(self.clock(n) * 1_000, self.wall_clock(n)), input, &p.shared, &mut outputs);
+        self.check_step(p);
+        for output in outputs.drain(..) {
+            if let Some((left, death)) = &mut self.nodes[n].dies_after {
+                let death = *death;
+                if *left == 0 {
+                    self.count(Fault::DiesBetweenOutputs);
+                    return Err(death);
+                }
+                *left -= 1;
+            }
+            self.perform(p, output)?;
+        }
+        p.outputs = outputs;
+        self.check_wakes(p);
+        self.start_log_write(p);
+        self.resume_readers(p);
+        self.set_timer(p);
+        Ok(())
+    }
+
+    fn perform(&mut self, p: &mut Process, output: Output) -> Result<(), Death> {
+        if !matches!(output, Output::Send { .. } | Output::Append { .. } | Output::SendVote { .. } | Output::Wake(_)) {
+            self.say(p.n, format_args!("outputs {output:x?}"));
+        }
+        match output {
+            Output::SendVote { to, notification } => {
+                self.check_vote(p, to, &notification);
+                p.sent_votes.insert(to as usize - 1, notification.clone());
+                self.send_vote(p.n, to as usize - 1, notification);
+            }
+            Output::Configuration(configuration) => {
+                self.check_configuration(p.n, &configuration.active);
+                p.sent_votes.clear();
+            }
+            Output::Dial { link, to, port, timeout_ms } => self.dial(p, link, to, port, timeout_ms),
+            Output::Listen(port) => {
+                p.listening = port;
+                p.role.is_leader |= port == Some(Port::Quorum);
+            }
+            Output::Send { link, packet } => self.send(p, link, &packet),
+            Output::Transfer { link, what } => self.start_transfer(p, link, what),
+            Output::Close { link, .. } => self.close_link(p, link),
+            Output::Append { zxid, record, since_us } => self.append(p, zxid, record, since_us),
+            Output::Job(job) => self.start_job(p, job),
+            Output::Wake(reactor) => self.wake(p, reactor),
+            Output::Status(status) => {
+                let before = std::mem::replace(&mut p.status, status);
+                self.check_status(p, before);
+            }
+            Output::Restored(zxid) => self.restored(p, zxid),
+            Output::Stopped => self.stopped(p),
+            Output::Fatal(fatal) => {
+                self.check_fatal(p, fatal);
+                return Err(Death::Exit);
+            }
+            Output::NoQuorum { .. } => drop(p.member.explain_election(|_| true)),
+            // Election connections are not simulated, and neither is the audit log.
+            Output::RedialVoters { .. } | Output::Audit { .. } => {}
+        }
+        Ok(())
+    }
+
+    fn set_timer(&mut self, p: &mut Process) {
+        let now_ms = self.clock(p.n);
+        let Some(deadline) = p.member.next_deadline().map(|deadline| deadline.max(now_ms + 1)) else { return };
+        if p.timer.is_none_or(|(_, planned_ms)| deadline < planned_ms) {
+            p.timer = Some((now_ms, deadline));
+            self.later(p.n, deadline - now_ms, 0, Task::Timer(deadline));
+        }
+    }
+
+    fn fire_timer(&mut self, p: &mut Process, planned_ms: i64) -> Result<(), Death> {
+        let Some((slept_ms, _)) = p.timer.take_if(|timer| timer.1 == planned_ms) else { return Ok(()) };
+        let now_ms = self.clock(p.n);
+        p.stall.wakes(slept_ms, planned_ms, now_ms);
+        if p.stall.read_until(now_ms) < now_ms {
+            self.reach(Situation::Stall);
+        }
+        self.step(p, Input::Timeout)?;
+        self.check_closing_sessions(p);
+        Ok(())
+    }
+}

@@ -1,0 +1,231 @@
+//! Stands in for the server's reactor threads, their mailboxes and the tree's lock. A reactor may gather requests over
+//! several turns and submit them much later.
+
+use super::{Death, Process, Task};
+use crate::member::{Input, LockTimes, Mode, SharedTree};
+use crate::reactor::{self, Delivery, Item, Number, Reactor, Turn};
+use crate::simulation::clients::{ToClient, ToServer, address};
+use crate::simulation::coverage::{Fault, Situation};
+use crate::simulation::world::World;
+use crate::state::tree::Tree;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Default)]
+struct Mailbox {
+    deliveries: RefCell<Vec<Delivery>>,
+    is_watching: Cell<bool>,
+}
+
+impl Mailbox {
+    fn has(&self, is_it: impl Fn(&Item) -> bool) -> bool {
+        self.deliveries.borrow().iter().flat_map(|delivery| &delivery.items).any(is_it)
+    }
+}
+
+/// What the core shares with the reactors.
+pub struct Shared {
+    pub tree: RefCell<Tree>,
+    mailboxes: Vec<Mailbox>,
+}
+
+impl Shared {
+    pub fn new(tree: Tree, reactors: u16) -> Self {
+        Shared { tree: RefCell::new(tree), mailboxes: (0..reactors).map(|_| Mailbox::default()).collect() }
+    }
+
+    fn mailbox(&self, reactor: u16) -> &Mailbox {
+        &self.mailboxes[usize::from(reactor)]
+    }
+}
+
+impl SharedTree for Shared {
+    fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R {
+        visit(&self.tree.borrow())
+    }
+
+    fn read_timed(&self, visit: impl FnOnce(&Tree)) -> LockTimes {
+        self.read(visit);
+        LockTimes::default()
+    }
+
+    fn write(&self, change: impl FnOnce(&mut Tree)) -> LockTimes {
+        change(&mut self.tree.borrow_mut());
+        LockTimes::default()
+    }
+
+    fn deliver(&self, reactor: u16, delivery: Delivery) {
+        self.mailbox(reactor).deliveries.borrow_mut().push(delivery);
+    }
+
+    fn undelivered_bytes(&self, reactor: u16) -> usize {
+        self.mailbox(reactor).deliveries.borrow().iter().map(|delivery| delivery.bytes.len()).sum()
+    }
+
+    fn is_watching(&self, reactor: u16) -> bool {
+        self.mailbox(reactor).is_watching.get()
+    }
+
+    fn set_watching(&self, reactor: u16) {
+        self.mailbox(reactor).is_watching.set(true);
+    }
+}
+
+pub struct ReactorThread {
+    reactor: Reactor,
+    /// Its submissions stay until they are submitted.
+    turn: Turn,
+    /// The keys of its connections in `World::connections`.
+    connections: BTreeMap<Number, u64>,
+    is_woken: bool,
+    will_submit: bool,
+    pub paused_until: i64,
+}
+
+impl ReactorThread {
+    pub fn new(id: u16, settings: Arc<reactor::Settings>) -> Self {
+        ReactorThread {
+            reactor: Reactor::new(id, settings),
+            turn: Turn::default(),
+            connections: BTreeMap::new(),
+            is_woken: false,
+            will_submit: false,
+            paused_until: 0,
+        }
+    }
+}
+
+impl Process {
+    /// When the last pause of any reactor ends or has ended.
+    pub fn reactors_paused_until(&self) -> i64 {
+        self.reactors.iter().map(|thread| thread.paused_until).max().unwrap_or(0)
+    }
+}
+
+impl World {
+    pub(super) fn wake(&mut self, p: &mut Process, reactor: u16) {
+        if !std::mem::replace(&mut p.reactors[usize::from(reactor)].is_woken, true) {
+            self.later(p.n, 0, 4, Task::Turn(reactor));
+        }
+    }
+
+    /// A delivery without a wake-up would wait for unrelated input.
+    pub(super) fn check_wakes(&mut self, p: &Process) {
+        let sleeps = |(thread, mailbox): (&ReactorThread, &Mailbox)| !thread.is_woken && mailbox.has(|_| true);
+        if !p.member.is_blocked() && p.reactors.iter().zip(&p.shared.mailboxes).any(sleeps) {
+            self.fail(p.n, "delivers to a reactor and does not wake it");
+        }
+    }
+
+    /// Reads what has arrived on a client connection.
+    pub(super) fn receive_from_client(&mut self, p: &mut Process, id: u64) -> Result<(), Death> {
+        let now_ms = self.clock(p.n);
+        while let Some(connection) = self.connections.get_mut(&id).filter(|connection| !connection.is_closed)
+            && let Some((_, message)) = connection.to_server.pop_front_if(|(at, _)| *at <= self.now)
+        {
+            let (reactor, thread) = (connection.reactor, &mut p.reactors[usize::from(connection.reactor)]);
+            let number = *connection.number.get_or_insert_with(|| {
+                let number = thread.reactor.open(address(connection.client), now_ms);
+                thread.connections.insert(number, id);
+                number
+            });
+            match message {
+                ToServer::Bytes(bytes) => {
+                    let session = thread.reactor.connection(number).and_then(reactor::Connection::session);
+                    self.check_client_input(p, session);
+                    self.turn(p, reactor, Some((number, &bytes)))?;
+                }
+                ToServer::Fin => self.close_connection(p, reactor, number)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// One turn of a reactor's event loop.
+    pub(super) fn turn(&mut self, p: &mut Process, reactor: u16, input: Option<(Number, &[u8])>) -> Result<(), Death> {
+        for number in self.run_reactor(p, reactor, input) {
+            self.close_connection(p, reactor, number)?;
+        }
+        let thread = &mut p.reactors[usize::from(reactor)];
+        if thread.turn.submissions.is_empty() || thread.will_submit {
+            return Ok(());
+        }
+        if let Some(pause_ms) = p.next_reactor_pause_ms.take() {
+            self.count(Fault::ReactorPause);
+            thread.paused_until = self.now + pause_ms;
+            thread.will_submit = true;
+            // Before anything else that waits for the end of the pause.
+            self.later(p.n, pause_ms, 0, Task::Submit(reactor));
+        } else if self.chance(0.3) {
+            thread.will_submit = true;
+            self.later(p.n, 0, 6, Task::Submit(reactor));
+        } else {
+            self.submit(p, reactor)?;
+        }
+        Ok(())
+    }
+
+    /// Gives a reactor its deliveries and input, and sends its output. Returns the connections to close.
+    pub(super) fn run_reactor(&mut self, p: &mut Process, id: u16, input: Option<(Number, &[u8])>) -> Vec<Number> {
+        if input.is_some() {
+            self.check_tree_is_whole(p);
+        }
+        let (now_ms, epoch, mailbox) = (self.clock(p.n), p.epoch(), p.shared.mailbox(id));
+        let ReactorThread { reactor, turn, connections, is_woken, .. } = &mut p.reactors[usize::from(id)];
+        if mailbox.has(|item| matches!(item, Item::SessionOpened { behind: true, .. })) {
+            self.reach(Situation::ResumedBehindWrites);
+        }
+        *is_woken = false;
+        reactor.set_read_only(p.status.mode == Mode::ReadOnly);
+        reactor.set_begun(p.status.epoch_start);
+        reactor.set_sharers(p.status.outstanding_divisor);
+        reactor.run(&p.shared.tree.borrow(), mailbox.deliveries.take(), input, p.member.outstanding(), now_ms, turn);
+        mailbox.is_watching.set(!reactor.watches().is_empty());
+        turn.flush.sort_unstable();
+        for number in turn.flush.drain(..) {
+            let bytes = reactor.output(number).map(|output| output.waiting().to_vec()).unwrap_or_default();
+            if !bytes.is_empty() {
+                reactor.sent(number, bytes.len(), || now_ms);
+                let connection = connections[&number];
+                self.connections.entry(connection).and_modify(|connection| {
+                    connection.served_in.get_or_insert((p.status.mode, epoch));
+                });
+                self.send_to_client(connection, ToClient::Bytes(bytes));
+            }
+        }
+        turn.close.sort_unstable();
+        std::mem::take(&mut turn.close)
+    }
+
+    fn close_connection(&mut self, p: &mut Process, id: u16, number: Number) -> Result<(), Death> {
+        let thread = &mut p.reactors[usize::from(id)];
+        let Some(connection) = thread.connections.remove(&number) else { return Ok(()) };
+        self.send_to_client(connection, ToClient::Fin);
+        let Some(session) = thread.reactor.closed(number) else { return Ok(()) };
+        let connection = thread.reactor.key(number);
+        self.step(p, Input::ClientClosed { session, connection })
+    }
+
+    pub(super) fn submit(&mut self, p: &mut Process, id: u16) -> Result<(), Death> {
+        let thread = &mut p.reactors[usize::from(id)];
+        thread.will_submit = false;
+        let (submissions, generation) = (std::mem::take(&mut thread.turn.submissions), thread.reactor.generation());
+        if submissions.is_empty() {
+            return Ok(());
+        }
+        if id > 0 {
+            self.reach(Situation::SecondReactor);
+        }
+        if p.shared.mailbox(id).has(|item| matches!(item, Item::CloseAll)) {
+            for submission in &submissions {
+                let connection = thread.connections.get(&submission.connection.number);
+                self.history.void(connection.copied(), &submission.what);
+            }
+            if p.commits() {
+                self.reach(Situation::StaleBatch);
+            }
+        }
+        self.step(p, Input::Requests { generation, since_us: self.clock(p.n) * 1_000, submissions })
+    }
+}

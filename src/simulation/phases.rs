@@ -1,0 +1,125 @@
+//! The course of a run: faults, recovery, quiet, and the final comparison. The liveness checks are here.
+
+use super::driver::{Death, Process};
+use super::world::World;
+use crate::consensus::zab::{ServerId, Voters};
+use crate::member::Mode;
+use crate::store::EpochFile;
+
+/// How long an ensemble may take to serve again after the last fault.
+const RECOVERY_MS: i64 = 30_000;
+/// How long each of the later phases may take.
+const PHASE_MS: i64 = 10_000;
+
+impl World {
+    /// Runs to the end or to the first violation.
+    pub fn run(&mut self) {
+        self.run_until(self.plan.faults_until, |_| false);
+        self.calm_down();
+        self.run_until(self.now + 1_500, |_| false);
+        match self.settle() {
+            Ok(()) => self.compare_all(),
+            Err(_) if self.has_failed() => {}
+            Err(_) if self.waits_for_operator() => self.report.unheard += 1,
+            Err(what) => self.history.fail(format!("liveness: the faults have ended, but {what}")),
+        }
+        if self.plan.foreign_data && !self.has_failed() && self.report.unheard == 0 {
+            self.start_on_foreign_data();
+        }
+        if self.verbose && self.has_failed() {
+            self.print_memberships();
+        }
+    }
+
+    fn settle(&mut self) -> Result<(), &'static str> {
+        let phase = |world: &mut World, limit_ms, goal: fn(&World) -> bool, what| {
+            world.run_until(world.now + limit_ms, goal).then_some(()).ok_or(what)
+        };
+        phase(self, RECOVERY_MS, World::commits, "the ensemble does not serve and commit")?;
+        self.clients.iter_mut().for_each(|client| client.is_stopped = true);
+        let is_answered = |world: &World| world.clients.iter().all(|client| !client.waits());
+        phase(self, PHASE_MS, is_answered, "a client's request is neither answered nor dropped with its connection")?;
+        (0..self.clients.len()).for_each(|c| self.leave(c));
+        phase(self, RECOVERY_MS, World::serves, "the ensemble does not serve")?;
+        phase(self, PHASE_MS, World::has_cleaned_up, "a session, ephemeral node, empty container or TTL node stays")?;
+        let is_settled = |world: &World| world.has_cleaned_up() && world.is_settled();
+        phase(self, PHASE_MS, is_settled, "a server does not apply all that is committed")
+    }
+
+    fn all_processes(&self, holds: impl Fn(&Process) -> bool) -> bool {
+        self.nodes.iter().all(|node| node.process.as_deref().is_some_and(&holds))
+    }
+
+    /// All servers serve in the newest epoch.
+    fn serves(&self) -> bool {
+        let epoch = self.history.newest_epoch();
+        self.all_processes(|p| p.commits() && !p.status.is_stopping && p.epoch() == epoch)
+    }
+
+    /// And a transaction of that epoch is committed.
+    fn commits(&self) -> bool {
+        self.serves() && i64::from(self.history.last().epoch()) == self.history.newest_epoch()
+    }
+
+    /// Everything that expires without clients has expired.
+    fn has_cleaned_up(&self) -> bool {
+        self.history.is_cleaned_up() && self.all_processes(|p| p.member.engine().local_sessions.is_empty())
+    }
+
+    fn is_settled(&self) -> bool {
+        let (count, last) = (self.history.committed.len(), self.history.last());
+        self.serves()
+            && self.nodes.iter().all(|node| node.files.transactions.len() == count)
+            && self.all_processes(|p| p.disk.is_idle() && p.tree().zxid() >= last && p.member.outstanding() == 0)
+    }
+
+    /// A member that restarts with the epochs of another ensemble must exit, and must not disturb the others.
+    fn start_on_foreign_data(&mut self) {
+        let voters = Voters::of(self.history.configuration());
+        let is_dispensable = |n: &usize| {
+            self.nodes[*n].process.as_ref().is_some_and(|p| p.status.mode != Mode::Leading)
+                && voters.is_quorum(|id| id != *n as ServerId + 1)
+        };
+        let Some(n) = (0..self.nodes.len()).rev().find(is_dispensable) else { return };
+        let epoch = self.history.newest_epoch();
+        self.kill(n, Death::Kill);
+        for file in [EpochFile::Accepted, EpochFile::Current] {
+            self.nodes[n].storage.write_epoch(file, epoch + 100).expect("a disk without faults");
+        }
+        self.nodes[n].has_foreign_data = true;
+        if !self.run_until(self.now + RECOVERY_MS, |world| !world.nodes[n].has_foreign_data) {
+            self.fail(n, "does not exit, although its data is that of another ensemble");
+        } else if self.history.newest_epoch() != epoch {
+            self.fail(n, "has caused an election with the data of another ensemble");
+        }
+    }
+
+    /// The longest log is that of a server that votes only in a proposed configuration, and members that are needed have
+    /// not heard of that configuration, so they cannot follow it. As in Apache ZooKeeper, an operator has to act.
+    fn waits_for_operator(&self) -> bool {
+        let members = || {
+            let nodes = self.nodes.iter().zip(1..);
+            nodes.filter_map(|(node, id)| Some((id, node, node.process.as_ref()?.membership.as_ref()?)))
+        };
+        let pending = members().map(|(.., membership)| membership).filter(|membership| membership.is_pending());
+        let Some(newest) = pending.max_by_key(|membership| membership.last_seen().version) else { return false };
+        let (active, next) = (Voters::of(newest.active()), Voters::of(newest.last_seen()));
+        let longest = |votes_now| {
+            let voters = members().filter(|(id, ..)| active.contains(*id) || next.contains(*id));
+            let voters = voters.filter(|(id, ..)| active.contains(*id) == votes_now);
+            voters.map(|(_, node, _)| (node.files.current_epoch, node.files.durable)).max()
+        };
+        let version = newest.last_seen().version;
+        let has_heard = |id| members().any(|(of, _, membership)| of == id && membership.last_seen().version >= version);
+        longest(false) > longest(true) && !(active.is_quorum(has_heard) && next.is_quorum(has_heard))
+    }
+
+    fn print_memberships(&self) {
+        let line = |text: String| text.replace('\n', " ").replace(":2888:3888", "");
+        eprintln!("committed: {}", line(self.history.configuration().to_string()));
+        for p in self.nodes.iter().filter_map(|node| node.process.as_ref()) {
+            let known = p.membership.iter().map(|known| format!("{}; proposed: {}", known.active(), known.last_seen()));
+            self.say(p.n, format_args!("{:?} at {}: {}", p.status.mode, p.tree().zxid(), line(known.collect())));
+        }
+    }
+}

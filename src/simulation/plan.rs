@@ -1,0 +1,246 @@
+//! What a seed decides once: the ensemble, its configuration, the workload and the kinds of faults. Limits are small, so
+//! that a run of a few hundred transactions reaches them.
+
+use super::clients::SUPER_USER;
+use super::faults::Kind;
+use crate::config::{Config, Ensemble};
+use crate::consensus::zab::ServerId;
+use crate::member::Settings;
+use crate::policy::auth::Policy;
+use crate::policy::throttle::{LargeRequests, RequestThrottle};
+use crate::reactor;
+use crate::state::engine::{MemberRules, Rules};
+use crate::state::tree::{OwnerRules, Tree};
+use crate::store::{Filling, LogOptions};
+use crate::telemetry::metrics::Provider;
+use crate::wire::proto::JUTE_MAX_BUFFER;
+use rand::Rng;
+use rand::rngs::StdRng;
+use std::sync::Arc;
+
+pub const TICK_MS: i64 = 200;
+/// `initLimit`.
+pub const INIT_MS: i64 = 2_000;
+/// The longest time between two parts of a SNAP sync, as a rule.
+pub const STREAM_PAUSE_MS: i64 = 25;
+pub const CONFIG_FILE: &str = "/conf/zoo.cfg";
+const OWNER_RULES: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
+
+pub fn empty_tree() -> Tree {
+    Tree::new(OWNER_RULES, true)
+}
+
+/// How sessions are made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sessions {
+    Global,
+    /// `localSessionsEnabled`.
+    Local,
+    /// Also `localSessionsUpgradingEnabled`.
+    Upgrading,
+}
+
+#[derive(Debug, Clone)]
+pub struct Plan {
+    pub is_standalone: bool,
+    pub voters: usize,
+    /// Quorums are those of groups and weights.
+    pub grouped: bool,
+    pub observers: usize,
+    /// Servers that are not members yet.
+    pub joiners: usize,
+    /// The one of two voters that the oracle lets go on alone.
+    pub oracle: Option<usize>,
+    /// Clients change who votes, who observes and who is a member.
+    pub reconfigures: bool,
+    pub sessions: Sessions,
+    /// The first snapshot has an ephemeral node without a session.
+    pub has_orphan: bool,
+    /// In the end, one member restarts with the epochs of another ensemble.
+    pub foreign_data: bool,
+    /// The driver writes a single record on the thread that reads input.
+    pub writes_inline: bool,
+    /// Closed ports accept a connection and then close it, as behind a proxy.
+    pub has_proxy: bool,
+    pub settings: Settings,
+    pub log: LogOptions,
+    config: Config,
+    policy: Arc<Policy>,
+
+    pub clients: usize,
+    /// How many of the clients do nothing but move between servers with writes in flight.
+    pub movers: usize,
+    pub client_pause_ms: i64,
+    pub session_timeout_ms: i32,
+    /// Clients never give up on a request, so one that is not answered shows at the end.
+    pub clients_wait: bool,
+
+    pub kinds: Vec<Kind>,
+    pub fault_pause_ms: i64,
+    pub faults_until: i64,
+    /// The probability that a message is delayed or a vote is lost.
+    pub delay: f64,
+    /// Servers now and then follow or become a leader that was not elected.
+    pub false_elections: bool,
+    pub stream_pause_ms: i64,
+}
+
+fn one_of<T: Copy, const N: usize>(random: &mut StdRng, choices: [T; N]) -> T {
+    choices[random.random_range(0..N)]
+}
+
+impl Plan {
+    pub fn draw(seed: u64, random: &mut StdRng) -> Self {
+        let mut kinds: Vec<Kind> = Kind::ALL.iter().copied().filter(|_| random.random_bool(0.6)).collect();
+        if kinds.is_empty() {
+            kinds = Kind::ALL.to_vec();
+        }
+        let (is_standalone, has_oracle, grouped) = (seed % 16 == 3, seed % 16 == 11, seed % 8 == 7);
+        let voters = match () {
+            () if is_standalone => 1,
+            () if has_oracle => 2,
+            () if grouped => 5,
+            () => one_of(random, [3, 3, 3, 5]),
+        };
+        let reconfigures = voters > 2 && random.random_bool(0.35);
+        let observers = if is_standalone { 0 } else { one_of(random, [0, 0, 0, 0, 1, 2]) };
+        let sessions = match is_standalone || random.random_bool(0.75) {
+            true => Sessions::Global,
+            false => one_of(random, [Sessions::Local, Sessions::Upgrading, Sessions::Upgrading]),
+        };
+        let config = draw_config(random, reconfigures, sessions);
+        let mut settings = draw_settings(random, &config);
+        settings.oracle = has_oracle;
+        settings.observer_masters = (observers > 0 || reconfigures) && random.random_bool(0.5);
+        let policy = Policy::default();
+        let super_digest = Some(policy.digest_algorithm.identity(SUPER_USER));
+        Plan {
+            is_standalone,
+            voters,
+            grouped,
+            observers,
+            joiners: usize::from(reconfigures && voters + observers < 7 && random.random_bool(0.5)),
+            oracle: has_oracle.then(|| random.random_range(0..2)),
+            reconfigures,
+            sessions,
+            has_orphan: random.random_bool(0.1),
+            foreign_data: voters > 2 && random.random_bool(0.05),
+            writes_inline: random.random_bool(0.4),
+            has_proxy: random.random_bool(0.15),
+            settings,
+            log: LogOptions {
+                preallocate: one_of(random, [0, 4096]),
+                size_limit: random.random_bool(0.3).then_some(2000),
+                filling: Filling::Inline,
+                ..LogOptions::default()
+            },
+            config,
+            policy: Arc::new(Policy { super_digest, ..policy }),
+            clients: random.random_range(2..=4),
+            movers: one_of(random, [0, 0, 0, 1, 2]),
+            client_pause_ms: random.random_range(20..100),
+            session_timeout_ms: one_of(random, [1_000, 3_000, 3_000]),
+            clients_wait: random.random_bool(0.3),
+            kinds,
+            fault_pause_ms: one_of(random, [150, 300, 600, 1_200]),
+            faults_until: random.random_range(6_000..14_000),
+            delay: one_of(random, [0.0, 0.01, 0.05]),
+            false_elections: voters > 2 && random.random_bool(0.3),
+            // Now and then a SNAP sync takes longer than `initLimit`.
+            stream_pause_ms: if random.random_bool(0.1) { 900 } else { STREAM_PAUSE_MS },
+        }
+    }
+
+    pub fn servers(&self) -> usize {
+        self.voters + self.observers + self.joiners
+    }
+
+    /// The configuration of a server whose files list this ensemble.
+    pub fn config(&self, me: ServerId, ensemble: Ensemble) -> Config {
+        let mut config = self.config.clone();
+        config.data_dir = "/data".into();
+        config.data_log_dir = if me % 2 == 0 { "/datalog".into() } else { "/data".into() };
+        config.more.file = Some(CONFIG_FILE.into());
+        if !self.is_standalone {
+            (config.more.my_id, config.more.ensemble) = (Some(me), ensemble);
+        }
+        config
+    }
+
+    pub fn rules(&self, me: ServerId) -> Rules {
+        let (local_sessions, upgrading) = (self.sessions != Sessions::Global, self.sessions == Sessions::Upgrading);
+        Rules {
+            policy: self.policy.clone(),
+            owners: OWNER_RULES,
+            enforce_quota: false,
+            digest: true,
+            close_session_paths: true,
+            reconfig: self.reconfigures,
+            member: (!self.is_standalone).then_some(MemberRules { me: me as u8, local_sessions, upgrading }),
+        }
+    }
+
+    pub fn reactor_settings(&self) -> Arc<reactor::Settings> {
+        Arc::new(reactor::Settings {
+            policy: self.policy.clone(),
+            frame_max: JUTE_MAX_BUFFER,
+            field_max: JUTE_MAX_BUFFER,
+            eager_acl_check: false,
+            min_session_timeout_ms: 400,
+            max_session_timeout_ms: 40_000,
+            sessionless_timeout_ms: 10_000,
+            ensemble: !self.is_standalone,
+            outstanding_max: 1000,
+            throttle: RequestThrottle::default(),
+            large: Arc::new(LargeRequests::new(-1, -1)),
+            provider: Provider::default(),
+            sasl: None,
+            talkers: None,
+            audit: false,
+            budget: Arc::default(),
+            rates: None,
+            prefix_rates: Arc::default(),
+            slow_request_ms: 0,
+            is_word: |_| false,
+        })
+    }
+}
+
+fn draw_config(random: &mut StdRng, reconfigures: bool, sessions: Sessions) -> Config {
+    thread_local!(static DEFAULT: Config = Config::default());
+    Config {
+        tick_time_ms: TICK_MS as i32,
+        init_limit_ticks: (INIT_MS / TICK_MS) as i32,
+        sync_limit_ticks: 5,
+        reconfig_enabled: reconfigures,
+        standalone_enabled: false,
+        extended_types_enabled: true,
+        read_only_mode: random.random_bool(if sessions == Sessions::Global { 0.1 } else { 0.6 }),
+        snap_count: one_of(random, [10, 50, 200]),
+        autopurge_purge_interval_hours: 1,
+        snapshot_size_factor: one_of(random, [-1.0, -1.0, 0.0, 0.0, 0.33]),
+        ..DEFAULT.with(Config::clone)
+    }
+}
+
+fn draw_settings(random: &mut StdRng, config: &Config) -> Settings {
+    let mut settings = Settings::new(config, one_of(random, [1, 2, 3]), Provider::default());
+    settings.read_only_after_ms = settings.read_only_after_ms.map(|_| one_of(random, [100, 400]));
+    settings.observer_reconnect_delay_ms = one_of(random, [0, 100]);
+    settings.observer_election_delay_ms = one_of(random, [0, 200]);
+    settings.epoch_timeout_ms = random.random_bool(0.2).then_some(600);
+    settings.audit = random.random_bool(0.2);
+    settings.force_snapshot_sync = random.random_bool(0.05);
+    settings.diff_syncs_max = one_of(random, [1, 100]);
+    settings.snap_syncs_max = one_of(random, [1, 1, 10]);
+    settings.history_max = one_of(random, [0, 2, 5, 20, 500]);
+    settings.history_bytes_max = one_of(random, [0, 1_000, usize::MAX]);
+    settings.diff_bytes_max = one_of(random, [100, 1_000, 4 << 20]);
+    settings.unlogged_bytes_max = one_of(random, [500, 64 << 20, 64 << 20]);
+    settings.expiry_batch_max = one_of(random, [1, 2, 1_000]);
+    settings.apply_batch_max = one_of(random, [1, 3, 64]);
+    settings.reaper.interval_ms = one_of(random, [100, 700]);
+    settings.reaper.max_per_minute = one_of(random, [1_000, 100_000]);
+    settings.reaper.never_used_ms = one_of(random, [0, 500]);
+    settings
+}
