@@ -329,8 +329,10 @@ impl World {
         self.note(p.n, "installs snapshot", zxid.0, end.fuzzy_until.0);
         self.report.copies += 1;
         // A Java server that had this member's place leaves the old files. If they go beyond the snapshot, its own next
-        // start is wrong (ZOOKEEPER-4837), so that case is left out.
-        let as_java = !self.is_calm && self.nodes[p.n].files.durable < zxid && self.chance(0.1);
+        // start is wrong (ZOOKEEPER-4837), so that case is left out. It also leaves no marker of an incomplete sync,
+        // without which read-only mode cannot know that the snapshot is fuzzy.
+        let may_be_java = !self.is_calm && self.plan.settings.read_only_after_ms.is_none();
+        let as_java = may_be_java && self.nodes[p.n].files.durable < zxid && self.chance(0.1);
         if !self.is_calm && self.chance(0.3) {
             self.burn_fuse(p.n, 30);
         }
