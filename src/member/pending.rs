@@ -126,7 +126,8 @@ impl PendingQueue {
         self.requesters += usize::from(pending.requester().is_some());
         self.barriers += usize::from(pending.is_barrier());
         if pending.record().is_some() {
-            assert!(pending.zxid > self.last_zxid(), "{} is pending after {}", pending.zxid, self.last_zxid());
+            let is_last = self.queue.is_empty() || pending.zxid > self.last_zxid();
+            assert!(is_last, "{} is pending after {}", pending.zxid, self.last_zxid());
             self.last.insert(pending.session, pending.zxid);
             self.queue.push_back(pending);
         } else {
