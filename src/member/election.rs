@@ -173,6 +173,7 @@ impl<S: SharedTree> Step<'_, S> {
             let mut out = Vec::new();
             leading.leader.hear_oracle(grants && !self.member.is_partial, self.now.ms(), &mut out);
             self.perform(out);
+            self.check_role();
         }
     }
 }

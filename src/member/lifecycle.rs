@@ -28,6 +28,15 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Runs the periodic checks of an ensemble's member.
     pub(super) fn check_timeouts(&mut self) {
+        // A leader forgets the oracle's answer whenever a link closes, so it checks its quorum right after the next one.
+        if !self.member.settings.oracle || self.member.role.leading().is_none() {
+            self.check_role();
+        }
+        self.schedule_check();
+        self.read_oracle();
+    }
+
+    pub(super) fn check_role(&mut self) {
         let (now_ms, read_until_ms) = (self.now.ms(), self.now.read_until_ms);
         let mut out = Vec::new();
         match &mut self.member.role {
@@ -58,8 +67,6 @@ impl<S: SharedTree> Step<'_, S> {
             _ => {}
         }
         self.perform(out);
-        self.schedule_check();
-        self.read_oracle();
     }
 
     fn schedule_check(&mut self) {
