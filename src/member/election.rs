@@ -100,6 +100,10 @@ impl<S: SharedTree> Step<'_, S> {
     fn step_election(&mut self, step: impl FnOnce(&mut Election, &mut Vec<quorum::Output>)) {
         let mut out = Vec::new();
         step(&mut self.member.quorum().election, &mut out);
+        // A newer configuration restarts the election. The votes from before must not replace those of the restart.
+        if out.iter().any(|output| matches!(output, quorum::Output::Newer(..))) {
+            out.sort_by_key(|output| !matches!(output, quorum::Output::Send(..)));
+        }
         for output in out {
             match output {
                 quorum::Output::Send(to, notification) => self.emit(Output::SendVote { to, notification }),
