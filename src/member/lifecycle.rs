@@ -260,7 +260,9 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn restore_saved(&mut self, is_saved: bool) {
         let Role::Restoring(_, mut previous) = self.member.role.take() else { unreachable!("no restore is running") };
-        if !is_saved {
+        if is_saved {
+            self.member.is_partial = false;
+        } else {
             self.shared.write(|current| std::mem::swap(current, &mut previous));
         }
         let leading = self.shared.read(|tree| Leading::standalone(tree, &self.member.settings, self.now));
