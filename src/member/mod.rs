@@ -30,6 +30,8 @@ mod sessions;
 mod settings;
 mod stall;
 mod sync;
+#[cfg(test)]
+mod tests;
 
 pub use io::*;
 pub use metrics::{ms, record_age};

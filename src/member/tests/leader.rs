@@ -1,0 +1,127 @@
+//! A leader and its learners: forwarded requests, sync permits, lost voters and the oracle.
+
+use super::*;
+use crate::consensus::quorum::{Notification, PeerState, Vote};
+
+/// A Java follower forwards whatever its client sends. The client gets an error, and the follower stays connected.
+#[test]
+fn an_invalid_forwarded_request_is_refused_by_a_transaction() {
+    let mut world = World::leader();
+    for (op, body, counter) in [(OpCode::DELETE_CONTAINER, &b"\0\0\0\x02/a"[..], 1), (OpCode::CREATE_SESSION, b"", 2)] {
+        world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 1, op, &Raw(body.to_vec())));
+        let proposal = world.peer_reads(2, kind::PROPOSAL).unwrap();
+        let op = TxnRecord::decode(&proposal.data.unwrap()).unwrap().header.op;
+        assert_eq!((proposal.zxid, op), (z(counter), OpCode::ERROR.0));
+    }
+}
+
+#[test]
+fn bounded_the_record_of_a_refused_write_does_not_keep_the_memory_of_its_request() {
+    let mut world = World::leader();
+    let data = forwarded(SESSION, 1, OpCode::DELETE_CONTAINER, &Raw(vec![0; 1 << 20]));
+    world.peer_sends(2, kind::REQUEST, Zxid(-1), &data);
+    let (_, record) = world.unlogged.pop().unwrap();
+    drop(world);
+    assert!(record.try_into_mut().unwrap().capacity() < 1_000);
+}
+
+#[test]
+fn an_observer_waits_for_a_sync_permit_and_a_voter_does_not() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.member.snap_syncs_max = 1).lead();
+    world.join(2, kind::FOLLOWERINFO);
+    let gets_snapshot = |world: &World, to| {
+        world.has_output(|output| matches!(output, Output::Transfer { link, what: Transfer::Snapshot } if *link == to))
+    };
+    [7, 8, 9].into_iter().for_each(|link| world.begin_join(link, kind::OBSERVERINFO, Zxid(-1)));
+    world.begin_join(3, kind::FOLLOWERINFO, Zxid(-1));
+    assert_eq!([7, 8, 9, 3].map(|link| gets_snapshot(&world, link)), [true, false, false, true]);
+    // A DIFF has its own limit.
+    world.join(10, kind::OBSERVERINFO);
+    world.peer_closes(8);
+    world.input(Input::Transferred(7));
+    world.peer_closes(3);
+    world.advance(100);
+    assert_eq!([8, 9].map(|link| gets_snapshot(&world, link)), [false, true]);
+    let counts = world.member.leader_counts();
+    assert_eq!((counts.snaps, counts.diffs), (1, 2));
+}
+
+#[test]
+fn a_learner_gets_a_snapshot_if_the_log_files_cannot_serve_its_diff() {
+    let mut world = Setup::ensemble(&[1], &[]).with(|setup| setup.tree.set_zxid(Zxid(9))).lead();
+    world.begin_join(7, kind::OBSERVERINFO, Zxid(4));
+    let is_diff = |what: &Transfer| matches!(what, Transfer::Log { head: Some(_), from: Zxid(4), to: Zxid(9), .. });
+    assert!(world.has_output(|output| matches!(output, Output::Transfer { what, .. } if is_diff(what))));
+    world.input(Input::TransferRefused(7));
+    assert!(world.peer_reads(7, kind::SNAP).is_some());
+}
+
+fn last_vote(world: &World) -> Notification {
+    let vote = |output: &Output| match output {
+        Output::SendVote { to: 2, notification } => Some(notification.clone()),
+        _ => None,
+    };
+    world.outputs.iter().rev().find_map(vote).unwrap()
+}
+
+#[test]
+fn a_new_leader_steps_down_when_its_elector_is_looking_again() {
+    // With `leader.maxTimeToWaitForEpoch`, and without.
+    for (epoch_timeout_ms, waits_ms) in [(Some(70), 0), (None, 1_000)] {
+        let setup = Setup::ensemble(&[1, 2, 3], &[]);
+        let mut world = setup.with(|setup| setup.member.epoch_timeout_ms = epoch_timeout_ms).start();
+        let mut notification = last_vote(&world);
+        world.input(Input::Vote { from: 2, notification: notification.clone() });
+        world.advance(300);
+        assert_eq!(world.member.elected(), Some(1));
+        notification.vote = Vote { leader: 2, round: notification.vote.round + 1, ..notification.vote };
+        world.input(Input::Vote { from: 2, notification });
+        assert_eq!(world.member.elected().is_some(), waits_ms > 0);
+        world.advance(waits_ms);
+        assert_eq!((world.member.elected(), world.counter(metrics::QUIT_LEADING_DUE_TO_DISLOYAL_VOTER)), (None, 1));
+    }
+}
+
+/// A vote replaces the one that is queued, so the vote of the restarted election must be the last.
+#[test]
+fn a_newer_configuration_in_a_vote_restarts_the_election() {
+    let mut world = Setup { reconfig: true, ..Setup::ensemble(&[1, 2, 3], &[]) }.start();
+    let vote = Vote { leader: 2, ..last_vote(&world).vote };
+    let notification = Notification::new(PeerState::Looking, vote, &servers(&[1, 2, 4], &[], 7));
+    world.input(Input::Vote { from: 2, notification });
+    let last = last_vote(&world);
+    assert!(last.config.ends_with(b"version=7") && last.vote.round == vote.round + 1, "{last:?}");
+}
+
+/// One of two voters, which the oracle lets lead alone.
+fn alone_with_oracle() -> World {
+    let mut world = Setup::ensemble(&[1, 2], &[]).with(|setup| setup.member.oracle = true).start();
+    world.oracle_grants = true;
+    world.advance(1_000);
+    assert_eq!(world.status.mode, Mode::Leading);
+    world
+}
+
+#[test]
+fn a_leader_that_is_alone_asks_the_oracle_before_each_commit() {
+    let mut world = alone_with_oracle();
+    let client = world.connect(0);
+    world.oracle_grants = false;
+    world.create(client, 1, "/a", 0);
+    world.settle();
+    assert_eq!(world.results(client), []);
+    world.advance(1_500);
+    assert_eq!(world.status.mode, Mode::Looking);
+}
+
+/// Each closed link makes the leader forget the oracle's last answer.
+#[test]
+fn connections_that_come_and_go_do_not_depose_a_leader_that_is_alone() {
+    let mut world = alone_with_oracle();
+    for link in 10..40 {
+        world.input(Input::PeerOpened(link));
+        world.peer_closes(link);
+        world.advance(100);
+        assert_eq!(world.status.mode, Mode::Leading, "after {} ms", world.now_ms);
+    }
+}

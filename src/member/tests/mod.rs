@@ -1,0 +1,36 @@
+//! Scripted tests of the core with real reactors. They use no socket, file, thread or clock. A test's name begins with
+//! the id of the guarantee that it checks, if there is one.
+
+mod clients;
+mod harness;
+mod peers;
+
+mod backlog;
+mod connecting;
+mod expiry;
+mod follower;
+mod heavy;
+mod leader;
+mod lifecycle;
+mod limits;
+mod local_sessions;
+mod ordering;
+mod sessions;
+mod statistics;
+mod watches;
+
+use super::*;
+use crate::consensus::zab::{LinkId, Packet, Times, kind};
+use crate::reactor::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Submission, Turn, Wanted};
+use crate::store::{EpochFile, Epochs};
+use crate::telemetry::metrics::{self, Provider, Readings};
+use crate::wire::jute::{Decode, Encode, Reader};
+use crate::wire::proto::acl::AclEntry;
+use crate::wire::proto::records::*;
+use crate::wire::proto::session::{self, SessionId};
+use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader, TxnRecord};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
+use clients::*;
+use harness::*;
+use peers::*;
+use std::sync::Arc;

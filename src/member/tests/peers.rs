@@ -1,0 +1,201 @@
+//! Scripted peers: a leader, followers and observers whose packets come from the test.
+
+use super::*;
+use crate::consensus::zab::PROTOCOL;
+use crate::wire::proto::acl::Acl;
+
+/// The session for which scripted peers act.
+pub const SESSION: SessionId = 5;
+
+/// A zxid of epoch 1.
+pub fn z(counter: u32) -> Zxid {
+    Zxid::new(1, counter)
+}
+
+/// The data of a REQUEST packet.
+pub fn forwarded(session: SessionId, xid: i32, op: OpCode, record: &impl Encode) -> Vec<u8> {
+    [session.to_bytes(), xid.to_bytes(), op.0.to_bytes(), record.to_bytes()].concat()
+}
+
+/// The data of a REVALIDATE request, and one entry of a PING reply.
+pub fn touch(session: SessionId) -> Vec<u8> {
+    [session.to_bytes(), TIMEOUT_MS.to_bytes()].concat()
+}
+
+pub fn create_txn(path: &str, kind: CreateKind) -> Txn<'_> {
+    let (path, acl) = (Some(path.into()), Some(Acl::open_unsafe()));
+    Txn::Create(CreateTxn { path, data: Some(b"0"), acl, kind, parent_cversion: -1 })
+}
+
+impl Setup {
+    /// Starts as the leader of an ensemble of one, or as a leader that waits for its followers.
+    pub fn lead(self) -> World {
+        let mut world = self.start();
+        world.elect(1);
+        world
+    }
+
+    /// Starts as a follower or an observer of server 2, and serves clients in epoch 1.
+    pub fn follow(self) -> World {
+        let mut world = self.start();
+        world.connect_to_leader();
+        world.leader_sends(kind::LEADERINFO, z(0), &[]);
+        world.leader_sends(kind::DIFF, Zxid::ZERO, &[]);
+        world.finish_sync();
+        world
+    }
+}
+
+impl World {
+    /// The leader of an ensemble of one, in epoch 1.
+    pub fn sole_leader() -> World {
+        Setup::ensemble(&[1], &[]).lead()
+    }
+
+    /// The leader of three voters, in epoch 1. Server 2 follows it on link 2.
+    pub fn leader() -> World {
+        let mut world = Setup::ensemble(&[1, 2, 3], &[]).lead();
+        world.join(2, kind::FOLLOWERINFO);
+        world
+    }
+
+    pub fn follower() -> World {
+        Setup::ensemble(&[1, 2, 3], &[]).follow()
+    }
+
+    pub fn observer() -> World {
+        Setup::ensemble(&[2, 3], &[1]).follow()
+    }
+
+    /// Ends the running election.
+    pub fn elect(&mut self, leader: ServerId) {
+        self.input(Input::FalseElection(leader));
+        assert_eq!(self.member.elected(), Some(leader));
+    }
+
+    /// The last attempt to connect.
+    pub fn last_dial(&self) -> (LinkId, ServerId, Port) {
+        let dial = |output: &Output| match *output {
+            Output::Dial { link, to, port, .. } => Some((link, to, port)),
+            _ => None,
+        };
+        self.outputs.iter().rev().find_map(dial).expect("nothing was dialled")
+    }
+
+    /// Elects server 2 and accepts the connection to it.
+    pub fn connect_to_leader(&mut self) {
+        self.elect(2);
+        self.input(Input::PeerOpened(self.last_dial().0));
+    }
+
+    /// Ends a sync in epoch 1 with NEWLEADER and UPTODATE.
+    pub fn finish_sync(&mut self) {
+        self.leader_sends(kind::NEWLEADER, z(0), &[]);
+        self.fsync();
+        self.leader_sends(kind::UPTODATE, Zxid(-1), &[]);
+        assert!(self.status.mode.forwards(), "{:?}", self.status);
+    }
+
+    pub fn leader_link(&self) -> LinkId {
+        self.member.role.learning().expect("this server has no leader").link
+    }
+
+    pub fn peer_sends(&mut self, link: LinkId, kind: i32, zxid: Zxid, data: &[u8]) {
+        self.input(Input::Packets { link, packets: vec![Packet::with(kind, zxid, data.to_vec())] });
+    }
+
+    pub fn leader_sends(&mut self, kind: i32, zxid: Zxid, data: &[u8]) {
+        self.peer_sends(self.leader_link(), kind, zxid, data);
+    }
+
+    pub fn peer_closes(&mut self, link: LinkId) {
+        self.input(Input::PeerClosed { link, reason: Disconnect::ClosedByPeer });
+    }
+
+    /// Reads a link up to the next packet of this kind.
+    pub fn peer_reads(&mut self, link: LinkId, kind: i32) -> Option<Packet> {
+        std::iter::from_fn(|| self.sent.get_mut(&link)?.pop_front()).find(|packet| packet.kind == kind)
+    }
+
+    /// The data of the next packet of this kind that the leader gets.
+    pub fn leader_reads(&mut self, kind: i32) -> Vec<u8> {
+        self.peer_reads(self.leader_link(), kind).expect("no such packet was sent").data.unwrap_or_default().to_vec()
+    }
+
+    /// The leader sends a transaction of [`SESSION`], as a PROPOSAL or an INFORM.
+    pub fn leader_sends_txn(&mut self, kind: i32, counter: u32, xid: i32, op: OpCode, txn: Txn<'_>) {
+        let header = TxnHeader { client_id: SESSION, cxid: xid, zxid: z(counter).0, time_ms: 0, op: op.0 };
+        let mut record = Vec::new();
+        TxnRecord { header, txn, digest: None }.encode(&mut record);
+        self.leader_sends(kind, z(counter), &record);
+    }
+
+    pub fn leader_sends_create(&mut self, kind: i32, counter: u32, xid: i32, path: &str) {
+        self.leader_sends_txn(kind, counter, xid, OpCode::CREATE, create_txn(path, CreateKind::Persistent));
+    }
+
+    /// The log is fsynced, the leader commits a transaction, and the reactors wake up.
+    pub fn leader_commits(&mut self, counter: u32) {
+        self.fsync();
+        self.leader_sends(kind::COMMIT, z(counter), &[]);
+        self.wake();
+    }
+
+    /// A client of this learner begins to resume [`SESSION`], and the leader is asked.
+    pub fn begin_resume(&mut self, last_zxid_seen: Zxid) -> Client {
+        let client = self.begin_handshake(0, SESSION, last_zxid_seen.0);
+        assert_eq!(self.leader_reads(kind::REVALIDATE), touch(SESSION));
+        client
+    }
+
+    /// The leader, which has proposed `counter` transactions, answers that [`SESSION`] is valid.
+    pub fn leader_revalidates(&mut self, counter: u32) {
+        self.leader_sends(kind::REVALIDATE, z(counter), &[SESSION.to_bytes(), true.to_bytes()].concat());
+        self.wake();
+    }
+
+    /// Both of these.
+    pub fn resume(&mut self, counter: u32) -> Client {
+        let client = self.begin_resume(Zxid::ZERO);
+        self.leader_revalidates(counter);
+        assert_eq!(self.raw(client).len(), 40, "the handshake waits for no write");
+        client
+    }
+
+    /// A learner connects and sends `info`: FOLLOWERINFO or OBSERVERINFO. Its server id is the number of its link.
+    pub fn greet(&mut self, link: LinkId, info: i32) {
+        self.input(Input::PeerOpened(link));
+        let data = [(link as i64).to_bytes(), PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
+        self.peer_sends(link, info, Zxid::ZERO, &data);
+    }
+
+    /// A learner whose log ends at `last` connects and accepts the epoch, and its sync begins.
+    pub fn begin_join(&mut self, link: LinkId, info: i32, last: Zxid) {
+        self.greet(link, info);
+        self.peer_reads(link, kind::LEADERINFO).expect("no LEADERINFO");
+        self.peer_sends(link, kind::ACKEPOCH, last, &0i32.to_bytes());
+        self.advance(0);
+    }
+
+    /// A learner that lacks nothing connects and synchronizes.
+    pub fn join(&mut self, link: LinkId, info: i32) {
+        self.begin_join(link, info, self.member.role.history().newest());
+        let new_leader = self.peer_reads(link, kind::NEWLEADER).expect("no NEWLEADER");
+        self.peer_sends(link, kind::ACK, new_leader.zxid, &[]);
+        self.peer_reads(link, kind::UPTODATE).expect("no UPTODATE");
+    }
+
+    /// A follower acknowledges every proposal so far.
+    pub fn acknowledge(&mut self, link: LinkId) {
+        self.peer_sends(link, kind::ACK, self.member.role.history().last(), &[]);
+    }
+
+    /// A client with a new session on a [`World::leader`].
+    pub fn connect_with_quorum(&mut self) -> Client {
+        let client = self.begin_handshake(0, 0, 0);
+        self.acknowledge(2);
+        self.settle();
+        assert_eq!(self.raw(client).len(), 40);
+        client
+    }
+}
