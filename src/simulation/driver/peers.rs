@@ -219,7 +219,7 @@ impl World {
     pub(super) fn start_transfer(&mut self, p: &mut Process, id: LinkId, what: Transfer) {
         let sending = match what {
             Transfer::Queued => Sending::Queued,
-            Transfer::Log { head, from, to } => Sending::Log { head, range: (from, to) },
+            Transfer::Log { head, from, to, .. } => Sending::Log { head, range: (from, to) },
             Transfer::Snapshot => {
                 self.check_snap_sync(p, id);
                 Sending::Snapshot(SnapshotStream::default())
