@@ -149,7 +149,7 @@ impl Member {
         };
         let mut member = Member {
             engine: sessions::new_engine(rules, tree, settings.times.tick_ms, now),
-            throttle: ConnectionThrottle::new(settings.throttle.clone(), now.ms()),
+            throttle: ConnectionThrottle::new(settings.throttle, now.ms()),
             metrics: metrics::Metrics::new(settings.provider),
             settings,
             role,
