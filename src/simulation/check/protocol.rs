@@ -295,7 +295,9 @@ impl World {
             }
             _ => {}
         }
-        if link.side == LEARNER && p.disk.unlogged_bytes > self.plan.settings.unlogged_bytes_max {
+        // A learner that has stopped discards what it reads.
+        let appends = link.side == LEARNER && !p.status.is_stopping;
+        if appends && p.disk.unlogged_bytes > self.plan.settings.unlogged_bytes_max {
             self.fail(p.n, format_args!("BOUNDED: reads on with {} bytes unlogged", p.disk.unlogged_bytes));
         }
     }
