@@ -159,6 +159,8 @@ impl World {
             match message {
                 Message::Packet(_) => self.read_batch(p, link, wire, side)?,
                 Message::Fin => self.lose_link(p, link, Disconnect::ClosedByPeer)?,
+                // A core that has stopped ignores the SNAP packet.
+                _ if p.status.is_stopping => break,
                 _ => self.fail(p.n, "wants packets, and a snapshot follows"),
             }
         }
