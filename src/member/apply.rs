@@ -143,7 +143,7 @@ impl<S: SharedTree> Step<'_, S> {
                 self.member.engine.sessions.track(session, *timeout_ms, self.now.ms());
             }
             Txn::CloseSession { paths } if mutant::is(Mutant::EphemeralsSurvive) && forwards => {
-                *paths = Some(Vec::new())
+                (*paths, record.header.client_id) = (Some(Vec::new()), 0);
             }
             Txn::CloseSession { paths } if self.member.settings.audit => {
                 self.emit(Output::Audit { session, ephemerals: ephemerals_of(tree, session, paths.as_deref()) });
