@@ -19,17 +19,21 @@ fn seeds_of_the_short_run_hold() {
     );
 }
 
+/// Only bugs that a few seeds find. `scripts/simulate --mutants` looks for all.
 #[test]
 fn reintroduced_bugs_are_found() {
     for mutant in [
         Mutant::AckBeforeSync,
         Mutant::NewLeaderAckBeforeLog,
         Mutant::ForwardingLate,
-        Mutant::TruncKeepsSnapshots,
         Mutant::LogsBeforeCopyStay,
         Mutant::CutOffCopyStays,
         Mutant::LogNameNotSynced,
         Mutant::UncommittedTreeKept,
+        Mutant::SnapshotNamedLate,
+        Mutant::EphemeralsSurvive,
+        Mutant::RequestSurvivesRoleChange,
+        Mutant::ExpiredBeforeClose,
     ] {
         let mut seeds = 0..100;
         let found = seeds.any(|seed| run(seed, Options { mutant: Some(mutant), ..Options::default() }).is_err());
