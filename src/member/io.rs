@@ -81,7 +81,7 @@ pub enum Input {
     Shutdown,
     /// Stops at once and applies everything that is logged, as a restart would, so that the tree can be saved.
     Abort,
-    /// Ends the current election with an arbitrary leader. Zab must be safe whoever is elected.
+    /// Ends the current election with an arbitrary leader. Zab must be safe with any leader.
     #[cfg(any(test, feature = "simulation"))]
     FalseElection(ServerId),
 }

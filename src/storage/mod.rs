@@ -112,7 +112,7 @@ impl<D: Disk> Storage<D> {
         is_short(&self.dirs.snapshots) || is_short(&self.dirs.logs)
     }
 
-    /// Whether a snapshot of `zxid` or later may be on disk. If so, a restore that failed cannot be taken back: the next
+    /// Whether a snapshot of `zxid` or later may be on disk. If so, a failed restore cannot be rolled back: the next
     /// start would load its snapshot and ignore what is logged from now on.
     pub(crate) fn may_have_snapshot_since(&self, zxid: Zxid) -> bool {
         let newest = self.dirs.list_snapshots(&self.disk).ok().and_then(|snapshots| snapshots.into_iter().next());

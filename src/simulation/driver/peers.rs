@@ -65,7 +65,7 @@ impl World {
         Ok(())
     }
 
-    /// What is committed must be safe whoever is elected, and by whom.
+    /// Committed transactions must survive any result of an election.
     pub(super) fn plan_false_election(&mut self, p: &Process) {
         let Some(active) = p.active().filter(|_| self.plan.false_elections && self.chance(0.4)) else { return };
         let voters: Vec<ServerId> = active.voters().map(|member| member.id).collect();

@@ -1,4 +1,4 @@
-//! Reconfigurations as an ensemble of the original answered them (`compat-tests/ensemble/reconfig/record.py`): error codes, and the
+//! Reconfigurations as a Java ensemble answered them (`compat-tests/ensemble/reconfig/record.py`): error codes, and the
 //! text and version of what was made.
 
 use super::{Configurations, Prepared, Request};
