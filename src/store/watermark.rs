@@ -8,7 +8,7 @@
 //! Each fact is one line of fixed length with a checksum of its own, so that different threads can update different lines in
 //! place. A line that is missing or invalid states nothing.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::dirs::Dirs;
@@ -51,9 +51,11 @@ impl Line {
     fn encode(self, values: Option<(i64, i64)>) -> [u8; LINE] {
         let mut line = [b' '; LINE];
         if let Some((first, second)) = values {
-            let (text, mut sum) = line.split_at_mut(LINE - 9);
-            write!(&mut text[..], "{} {first:016x} {second:016x} ", self.tag()).expect("the text has a fixed length");
-            write!(sum, "{:08x}", crc32fast::hash(text)).expect("the checksum has a fixed length");
+            let (text, sum) = line.split_at_mut(LINE - 9);
+            text[..4].copy_from_slice(self.tag().as_bytes());
+            put_hex(&mut text[5..21], first.cast_unsigned());
+            put_hex(&mut text[22..38], second.cast_unsigned());
+            put_hex(&mut sum[..8], crc32fast::hash(text).into());
         }
         line[LINE - 1] = b'\n';
         line
@@ -68,6 +70,14 @@ impl Line {
 
     fn write(self, file: &impl DiskFile, values: Option<(i64, i64)>) -> io::Result<()> {
         file.write_all_at(&self.encode(values), self.offset())
+    }
+}
+
+/// Fills `digits` with `value`. This runs for each commit, so it avoids the formatting machinery.
+fn put_hex(digits: &mut [u8], mut value: u64) {
+    for digit in digits.iter_mut().rev() {
+        *digit = b"0123456789abcdef"[value as usize % 16];
+        value /= 16;
     }
 }
 
@@ -298,7 +308,8 @@ mod tests {
     fn a_line_with_any_flipped_bit_states_nothing() {
         let values = Some((0x5_0000_0012, NO_EPOCH));
         let line = Line::Last.encode(values);
-        assert!(line.starts_with(b"last 0000000500000012 8000000000000000 "));
+        let text = "last 0000000500000012 8000000000000000 ";
+        assert_eq!(line, format!("{text}{:08x}\n", crc32fast::hash(text.as_bytes())).as_bytes());
         assert_eq!((Line::Last.decode(&line), Line::Link.decode(&line)), (values, None));
         assert_eq!(Line::Last.decode(&Line::Last.encode(None)), None);
         for bit in 0..LINE * 8 {
