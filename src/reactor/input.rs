@@ -62,8 +62,10 @@ impl Reactor {
         if !is_late {
             self.deliver(tree, std::mem::take(&mut deliveries), load, now_ms, turn);
         }
-        if let Some((number, bytes)) = input {
-            self.receive(tree, number, bytes, load, now_ms, turn);
+        match input {
+            Some((number, bytes)) => self.receive(tree, number, bytes, load, now_ms, turn),
+            // Only here: the steps of many ready connections would each wait for a batch.
+            None => self.watches.remove_closed(TURN_WORK),
         }
         if is_late {
             self.deliver(tree, deliveries, load, now_ms, turn);

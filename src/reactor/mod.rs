@@ -26,6 +26,7 @@ mod send_queue;
 mod set_watches;
 mod slow;
 mod talking;
+mod watched_paths;
 mod watchers;
 mod watches;
 mod work;
@@ -42,7 +43,7 @@ pub use watches::{Number, WatchKind, WatcherType, Watches};
 
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, STALL_MS, WRITE_WORK_MAX};
-pub(crate) use watches::{WATCH_SHARDS, watch_shard};
+pub(crate) use watched_paths::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::TURN_WORK;
 
 use crate::policy::auth::sasl::Logins;
@@ -73,7 +74,7 @@ use send_queue::SendQueue;
 use slow::Slow;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use work::{REQUEST_WORK, WATCH_WORK};
+use work::{HEAVY_WORK, REQUEST_WORK, WATCH_WORK};
 
 /// Requests of one connection that may wait in its lane.
 pub const LANE_MAX: usize = 4096;
@@ -271,7 +272,7 @@ impl Reactor {
     /// A connection is gone. Returns its session, which stays.
     pub fn closed(&mut self, number: Number) -> Option<SessionId> {
         self.watches.close(number);
-        self.watches.remove_closed();
+        self.watches.remove_closed(HEAVY_WORK);
         let mut connection = self.connections.remove(&number)?;
         (connection.write_work, connection.carried_bytes) = (0, 0);
         self.limits.release(&mut connection);
@@ -342,7 +343,7 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) {
-        self.watches.remove_closed();
+        self.watches.remove_closed(if self.is_scheduled { 0 } else { TURN_WORK });
         deliveries.into_iter().for_each(|delivery| self.hears(tree, delivery, now_ms, turn));
         self.verdicts = Verdicts::default();
         self.flush_events(turn);
@@ -565,7 +566,7 @@ impl Reactor {
                 turn.submissions.push(Submission { connection: ConnectionKey { reactor: self.id, number }, what });
             }
             (Some(_), None) if !connection.lane.is_empty() && !connection.left => {
-                self.work += connection.put_off(tree, xid, op, body, None, now_ms).min(work::HEAVY_WORK / 4);
+                self.work += connection.put_off(tree, xid, op, body, None, now_ms).min(HEAVY_WORK / 4);
                 if self.settings.ensemble {
                     self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64);
                 }

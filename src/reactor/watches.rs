@@ -6,11 +6,11 @@
 //! No operation visits all watches at once: counts are kept incrementally, a listing takes one shard at a time, and the watches
 //! of a closed connection are removed in batches.
 
+use super::watched_paths::{IntoPaths, WATCH_SHARDS, WatchedPaths, shrink, watch_shard};
 use super::watchers::Watchers;
-use super::work::{TURN_WORK, WATCH_WORK};
+use super::work::WATCH_WORK;
 use foldhash::SharedSeed;
 use foldhash::quality::FoldHasher;
-use hashbrown::hash_table::{self, Entry};
 use hashbrown::{HashMap, HashTable};
 use std::hash::Hasher;
 use std::sync::Arc;
@@ -24,8 +24,6 @@ const PERSISTENT: u8 = 2;
 const RECURSIVE: u8 = 4;
 const ANY: u8 = STANDARD | PERSISTENT | RECURSIVE;
 
-/// The table of paths is split, so that growing or listing one shard is a short pause.
-pub(crate) const WATCH_SHARDS: usize = 256;
 /// Memory that a connection's watches on one path take in addition to the path, about.
 const WATCH_BYTES: usize = 200;
 
@@ -89,11 +87,6 @@ fn hash_of(path: &str) -> u64 {
     prefixes(path).last().map_or(0, |(_, hash)| hash)
 }
 
-/// The shard of a path's hash. A hash table uses the lowest and the highest bits itself.
-pub(crate) fn watch_shard(hash: u64) -> usize {
-    (hash >> 32) as usize % WATCH_SHARDS
-}
-
 /// The watchers of one path.
 #[derive(Debug)]
 struct Watched {
@@ -108,14 +101,11 @@ struct Watched {
 /// The watches of one connection.
 #[derive(Debug, Default)]
 struct Owned {
-    paths: HashTable<(u64, Arc<str>)>,
+    paths: WatchedPaths,
     bytes: usize,
     /// Paths with a persistent watch, recursive or not.
     persistent: usize,
 }
-
-/// The hashes and paths of a closed connection that are still to be removed.
-type Remaining = hash_table::IntoIter<(u64, Arc<str>)>;
 
 /// All watches of a reactor.
 #[derive(Debug)]
@@ -126,7 +116,9 @@ pub struct Watches {
     /// with 0, until it closes; one that removed its last watch does not.
     data_paths: HashMap<Number, usize>,
     /// Watches of closed connections that are still in the shards.
-    closed: Vec<(Number, Remaining)>,
+    closed: Vec<(Number, IntoPaths)>,
+    /// Work of the watches that were added since the last batch of those was removed.
+    added_work: usize,
     data_count: usize,
     child_count: usize,
     recursive_count: usize,
@@ -145,6 +137,7 @@ impl Default for Watches {
             by_connection: HashMap::new(),
             data_paths: HashMap::new(),
             closed: Vec::new(),
+            added_work: 0,
             data_count: 0,
             child_count: 0,
             recursive_count: 0,
@@ -164,6 +157,9 @@ impl Watches {
             WatchKind::Persistent => (PERSISTENT, PERSISTENT),
             WatchKind::PersistentRecursive => (RECURSIVE, 0),
         };
+        if self.has_closed() {
+            self.added_work += WATCH_WORK + path.len();
+        }
         self.update(number, path, hash_of(path), |modes| (modes.0 | data, modes.1 | child));
     }
 
@@ -190,9 +186,7 @@ impl Watches {
     /// Forgets a connection.
     pub fn remove_connection(&mut self, number: Number) {
         self.close(number);
-        while self.has_closed() {
-            self.remove_closed();
-        }
+        self.remove_closed(usize::MAX);
     }
 
     /// Forgets a connection, and leaves its watches to [`Watches::remove_closed`].
@@ -201,7 +195,7 @@ impl Watches {
         if let Some(owned) = self.by_connection.remove(&number) {
             self.bytes -= owned.bytes;
             self.subscribers -= usize::from(owned.persistent > 0);
-            self.closed.push((number, owned.paths.into_iter()));
+            self.closed.push((number, owned.paths.into_paths()));
         }
     }
 
@@ -210,10 +204,10 @@ impl Watches {
         !self.closed.is_empty()
     }
 
-    /// Removes a batch of them. It is larger than what a turn can add, so they cannot pile up.
-    pub(super) fn remove_closed(&mut self) {
-        let mut work = 0;
-        while work < 4 * TURN_WORK
+    /// Removes a batch of them: `work_max`, and twice what was added since the last batch, so they cannot pile up.
+    pub(super) fn remove_closed(&mut self, work_max: usize) {
+        let (mut work, work_max) = (0, work_max.saturating_add(2 * std::mem::take(&mut self.added_work)));
+        while work < work_max
             && let Some((number, paths)) = self.closed.last_mut()
         {
             match (*number, paths.next()) {
@@ -324,7 +318,7 @@ impl Watches {
             self.bytes -= owned.bytes;
             owned.list(hash, &watched.path, after != (0, 0));
             self.bytes += owned.bytes;
-            if owned.paths.is_empty() {
+            if owned.paths.len() == 0 {
                 self.by_connection.remove(&number);
             }
         }
@@ -416,25 +410,10 @@ impl WatcherType {
 impl Owned {
     /// Adds or removes a path of the shards.
     fn list(&mut self, hash: u64, path: &Arc<str>, is_watched: bool) {
-        match self.paths.entry(hash, |(_, other)| Arc::ptr_eq(other, path), |(hash, _)| *hash) {
-            Entry::Vacant(entry) if is_watched => {
-                entry.insert((hash, path.clone()));
-                self.bytes += WATCH_BYTES + path.len();
-            }
-            Entry::Occupied(entry) if !is_watched => {
-                entry.remove();
-                self.bytes -= WATCH_BYTES + path.len();
-                shrink(&mut self.paths, |(hash, _)| *hash);
-            }
-            _ => {}
+        if self.paths.set(hash, path, is_watched) {
+            let bytes = WATCH_BYTES + path.len();
+            self.bytes = if is_watched { self.bytes + bytes } else { self.bytes - bytes };
         }
-    }
-}
-
-/// Frees the memory of a table that is nearly empty: the limits count watches, not capacity.
-fn shrink<T>(table: &mut HashTable<T>, hash: impl Fn(&T) -> u64) {
-    if table.capacity() > 64 + 8 * table.len() {
-        table.shrink_to(2 * table.len(), hash);
     }
 }
 
@@ -548,12 +527,24 @@ mod tests {
         assert_eq!(data(&mut watches, "/8"), [1], "the reactor skips a connection that is gone");
         while watches.has_closed() {
             let before = watches.count();
-            watches.remove_closed();
-            assert!(before - watches.count() <= 4 * TURN_WORK / WATCH_WORK);
+            watches.remove_closed(100 * WATCH_WORK);
+            assert!(before - watches.count() <= 100);
         }
         assert_eq!((watches.count(), watches.data_connections().count()), (1, 1));
         assert_eq!(data(&mut watches, "/7"), [2]);
         assert!(watches.is_empty() && watches.shards.iter().all(HashTable::is_empty));
+    }
+
+    #[test]
+    fn bounded_the_watches_of_closed_connections_are_removed_faster_than_others_are_added() {
+        let mut watches = Watches::default();
+        (100..200).for_each(|n| watches.add(1, &format!("/{n}"), WatchKind::Data));
+        watches.close(1);
+        watches.remove_closed(0);
+        assert_eq!(watches.count(), 100);
+        (100..110).for_each(|n| watches.add(2, &format!("/{n}"), WatchKind::Data));
+        watches.remove_closed(0);
+        assert_eq!(watches.count(), 90);
     }
 
     #[test]
