@@ -5,7 +5,8 @@ use crate::commands::client::{Client, CreateMode, Options};
 use crate::config::SystemProperties;
 use crate::member::{Member, Mode};
 use crate::wire::proto::acl::Acl;
-use std::net::TcpListener;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -63,6 +64,37 @@ fn a_stopped_leader_frees_its_ports_and_rejoins_by_snapshot() {
     await_that("it serves again", || rejoined.driver.is_serving());
     assert!(create(&rejoined, "/meanwhile/child") && create(&rejoined, "/before/child"));
     servers.into_iter().chain([rejoined]).for_each(|server| server.stop().unwrap());
+}
+
+#[test]
+fn every_request_of_a_crowd_of_pipelining_connections_is_answered_in_order() {
+    const REQUESTS: i32 = 200;
+    let directory = tempfile::tempdir().unwrap();
+    let server = start(directory.path(), "maxClientCnxns=0\nforceSync=no");
+    let frame = |body: &[u8]| [&(body.len() as i32).to_be_bytes(), body].concat();
+    let reply = |mut socket: &TcpStream| {
+        let mut length = [0; 4];
+        socket.read_exact(&mut length).unwrap();
+        let mut body = vec![0; i32::from_be_bytes(length) as usize];
+        socket.read_exact(&mut body).unwrap();
+        body
+    };
+    let connect = frame(&[&[0; 12][..], &40_000_i32.to_be_bytes(), &[0; 8], &frame(&[0; 16]), &[0]].concat());
+    let sockets = [(); 100].map(|()| {
+        let mut socket = TcpStream::connect(server.address()).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        socket.write_all(&connect).unwrap();
+        socket
+    });
+    sockets.iter().for_each(|socket| drop(reply(socket)));
+    let exists = |xid: i32| frame(&[&xid.to_be_bytes()[..], &3_i32.to_be_bytes(), &frame(b"/"), &[0]].concat());
+    let requests = Vec::from_iter((1..=REQUESTS).flat_map(exists));
+    // The reactors wait for the tree, so the connections become readable together.
+    server.driver.tree.write_waited(|_| sockets.iter().for_each(|mut socket| socket.write_all(&requests).unwrap()));
+    for socket in &sockets {
+        (1..=REQUESTS).for_each(|xid| assert_eq!(reply(socket)[..4], xid.to_be_bytes()));
+    }
+    server.stop().unwrap();
 }
 
 #[test]

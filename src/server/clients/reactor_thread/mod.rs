@@ -29,8 +29,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::runtime::LocalOptions;
 use tokio::sync::Notify;
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::spawn_local;
 
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
@@ -40,6 +41,8 @@ const LOG_INTERVAL_MS: i64 = 10_000;
 const LINGER: Duration = Duration::from_secs(5);
 /// Work of heavy connections after which the thread polls its sockets again.
 const SLICE_WORK: usize = 2 * TURN_WORK;
+/// After this many connections have turned out to be heavy, others with much input queue for their first step.
+const NEWLY_HEAVY_MAX: usize = 16;
 /// Unsent bytes that the kernel keeps for a connection (`TCP_NOTSENT_LOWAT`). By default it takes megabytes for each client that does
 /// not read, outside the reactor's limits. Bytes in flight do not count, so this does not limit throughput.
 #[cfg(target_os = "linux")]
@@ -139,6 +142,10 @@ struct EventLoop {
     heavy: tokio::sync::Mutex<()>,
     /// The reactor's work when the current slice began.
     slice_began: Cell<usize>,
+    /// Connections that may belong to a crowd of heavy ones queue here for their first step. They do not wait for `heavy`.
+    suspects: tokio::sync::Mutex<()>,
+    /// Connections that have turned out to be heavy since `suspects` last yielded, or since the last sweep.
+    newly_heavy: Cell<usize>,
     policy: Arc<Policy>,
     /// Four-letter words that the tasks of their connections have not picked up yet.
     words: RefCell<HashMap<Number, Word>>,
@@ -154,7 +161,7 @@ pub fn run(
     settings: Arc<Settings>,
     listeners: Option<Listeners>,
 ) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     let (throttle, policy) = (settings.throttle, settings.policy.clone());
     let mut reactor = Reactor::new(id as u16, settings);
     reactor.share_limits(shared.driver.mailboxes.len(), Memory::of_this_process().limit);
@@ -167,10 +174,12 @@ pub fn run(
         submissions_pending: Notify::new(),
         heavy: Default::default(),
         slice_began: Cell::new(0),
+        suspects: Default::default(),
+        newly_heavy: Cell::new(0),
         policy,
         words: RefCell::default(),
     });
-    LocalSet::new().block_on(&runtime, async move {
+    runtime.block_on(async move {
         spawn_local(event_loop.clone().sweep());
         spawn_local(event_loop.clone().submit_pending());
         if let Some(listeners) = listeners {
@@ -180,9 +189,10 @@ pub fn run(
             let stall = Duration::from_millis(u64::try_from(throttle.stall_time_ms).unwrap_or(1).max(1));
             spawn_local(event_loop.clone().unstall(stall));
         }
-        event_loop.serve_mailbox().await;
-    });
-    Ok(())
+        // In a task of its own: the runtime polls the sockets before it resumes this future, which would delay the reply to an
+        // inline write by a system call.
+        spawn_local(event_loop.serve_mailbox()).await.map_err(io::Error::other)
+    })
 }
 
 /// Sets the options of a client socket. That fails only on a socket that is closing, which the first read detects.
@@ -219,9 +229,8 @@ impl EventLoop {
     /// Runs a step for a connection. All heavy connections together get one slice between two polls of the sockets, so the wait of
     /// the others does not grow with their number.
     async fn run_fairly<R>(self: &Rc<Self>, number: Number, steps: impl FnOnce(&mut Sockets) -> R) -> R {
-        let is_heavy = self.sockets().reactor.is_heavy(number, || self.shared.driver.clock.now_ms());
-        if !is_heavy {
-            return self.run(steps);
+        if !self.is_heavy(number) {
+            return self.run_probe(number, steps).await;
         }
         let _head_of_queue = self.heavy.lock().await;
         let work_done = self.sockets().reactor.work_done();
@@ -230,6 +239,26 @@ impl EventLoop {
             self.slice_began.set(self.sockets().reactor.work_done());
         }
         self.run(steps)
+    }
+
+    /// Runs a short step for a connection that is not known to be heavy. A crowd of heavy ones may become readable at once, and even
+    /// their short steps would add up. So once it shows, only connections with little input are served immediately.
+    async fn run_probe<R>(self: &Rc<Self>, number: Number, steps: impl FnOnce(&mut Sockets) -> R) -> R {
+        let is_crowd = || self.newly_heavy.get() >= NEWLY_HEAVY_MAX;
+        if is_crowd() && self.sockets().has_much_input(number) {
+            let _head_of_queue = self.suspects.lock().await;
+            if is_crowd() {
+                tokio::task::yield_now().await;
+                self.newly_heavy.set(0);
+            }
+        }
+        let result = self.run(steps);
+        self.newly_heavy.set(self.newly_heavy.get() + usize::from(self.is_heavy(number)));
+        result
+    }
+
+    fn is_heavy(&self, number: Number) -> bool {
+        self.sockets().reactor.is_heavy(number, || self.shared.driver.clock.now_ms())
     }
 
     async fn serve_mailbox(self: Rc<Self>) {
@@ -327,6 +356,7 @@ impl EventLoop {
         let mut silent = Vec::new();
         loop {
             interval.tick().await;
+            self.newly_heavy.set(0);
             let now_ms = self.shared.driver.clock.now_ms();
             let mut sockets = self.sockets();
             let reactor = &mut sockets.reactor;

@@ -8,6 +8,7 @@ use crate::telemetry::metrics;
 use hashbrown::HashMap;
 use socket2::SockRef;
 use std::io::{self, Read};
+use std::mem::MaybeUninit;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::io::Interest;
@@ -15,6 +16,8 @@ use tokio::net::TcpStream;
 
 /// Bytes read from a socket at once.
 const READ_MAX: usize = 64 << 10;
+/// This much input may hold enough requests to make a connection heavy.
+const MUCH_INPUT: usize = 1 << 10;
 /// Write requests are collected across sockets, and submitted at once when there are this many.
 const SUBMISSIONS_MAX: usize = 256;
 /// When only one connection has sent anything for this long, the reactor thread may fsync the log itself.
@@ -106,12 +109,9 @@ impl Sockets {
     fn process(&mut self, input: Option<(Number, &[u8])>) {
         let Sockets { driver, reactor, effects, .. } = self;
         let mailbox = &driver.mailboxes[self.id];
-        let (now_ms, load) = (driver.clock.now_ms(), driver.outstanding());
-        if let Some((number, _)) = input.filter(|(number, _)| *number != self.last_sender.0) {
-            self.last_sender = (number, now_ms);
-        }
+        let load = driver.outstanding();
         driver.update(reactor);
-        let ((), waited_us) = driver.tree.read_waited(|tree| {
+        let (began_us, waited_us) = driver.tree.read_waited(|tree| {
             let began_us = driver.clock.now_us();
             let now_ms = began_us / 1_000;
             reactor.run(tree, mailbox.deliveries(), input, load, now_ms, effects);
@@ -120,7 +120,12 @@ impl Sockets {
                 let spent_us = u64::try_from(driver.clock.now_us() - began_us).unwrap_or(0);
                 reactor.settle(spent_us, now_ms);
             }
+            began_us
         });
+        let now_ms = began_us.saturating_sub_unsigned(waited_us) / 1_000;
+        if let Some((number, _)) = input.filter(|(number, _)| *number != self.last_sender.0) {
+            self.last_sender = (number, now_ms);
+        }
         driver.watches.update(self.id, reactor);
         reactor.readings.observe(metrics::GATE_WAIT_SECONDS, "readers", waited_us, 1);
         reactor.count_reads(|| driver.clock.now_ms() - now_ms);
@@ -254,6 +259,12 @@ impl Sockets {
             Some(slot) => slot.stream.poll_write_ready(context).map(|ready| ready.is_ok()),
             None => Poll::Ready(false),
         }
+    }
+
+    /// Whether at least [`MUCH_INPUT`] bytes wait in the connection's socket.
+    pub fn has_much_input(&self, number: Number) -> bool {
+        let peek = |slot: &Slot| SockRef::from(&slot.stream).peek(&mut [MaybeUninit::uninit(); MUCH_INPUT]).ok();
+        self.slots.get(&number).and_then(peek) == Some(MUCH_INPUT)
     }
 
     /// Reads the socket and runs a step. Returns whether the client is still connected.
