@@ -31,6 +31,19 @@ groups:
         annotations:
           summary: "Leader {{ $labels.instance }} has only {{ $value }} synced followers"
           description: "At least one voting member is down or not synced. The ensemble is available, but another failure may cause a loss of quorum."
+      - alert: OxkeeperGuard
+        expr: oxkeeper_guard == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses to serve, to protect committed writes: {{ $labels.reason }}"
+          description: "The member's log, its /readyz and its web page give the details, and the command that overrides the guard."
+      - alert: OxkeeperRepaired
+        expr: oxkeeper_repairs_total > 0 unless oxkeeper_repairs_total == oxkeeper_repairs_total offset 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} replaced damaged or diverged data with the leader's"
+          description: "The member is healthy again. Its log names the cause; check its disk and memory."
       - alert: ZooKeeperElections
         expr: increase(looking_count[15m]) > 3
         labels: { severity: warning }

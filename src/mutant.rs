@@ -67,6 +67,12 @@ mutants! {
     RequestSurvivesRoleChange = "a request that a reactor gathered in one role is taken in the next",
     MovedRequestRelayed = "an observer master relays a request of a session that has moved",
     ExpiredBeforeClose = "a session is reported as expired before its close is proposed",
+    EmptyVoterCounts = "a voter that has lost its data counts towards the quorum of a new leader",
+    DamagedMemberVotes = "a member whose files are damaged votes as a new one",
+    CommittedDiscarded = "a member gives up committed transactions for a leader that lacks them",
+    StandaloneRunIgnored = "a member rejoins with what a standalone server wrote to its directory",
+    DivergenceServed = "a member goes on serving after a digest mismatch",
+    EarlierVotersIgnored = "a leader with a changed server list needs no majority of the earlier one",
 }
 
 #[cfg(any(test, feature = "simulation"))]

@@ -524,6 +524,11 @@ methods {
     quorum_cnxn_threads_size: i32 = Key::cfg("quorum.cnxn.threads.size", Int, "20", JvmOnly),
         "Threads that open connections to other members.";
 }
+methods {
+    self_healing_enabled: bool = Key::prop("selfHealing.enabled", Truth, "true", Now),
+        "Let a member replace damaged or diverged data with the leader's, and guard elections against lost data and \
+         changed server lists. With false, it behaves as Apache ZooKeeper does.";
+}
 "Ensemble, fine tuning" {
     tcp_keep_alive: bool = Key::prop("tcpKeepAlive", Truth, "false", Now),
         "Enable TCP keepalive on election connections.";

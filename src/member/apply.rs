@@ -76,6 +76,7 @@ impl<S: SharedTree> Step<'_, S> {
             });
             counts.record(&mut self.member.metrics.readings, times);
         }
+        self.note_committed(false);
     }
 
     fn finish(&mut self, tree: &mut Tree, pending: Pending, replies: &mut Replies) {
@@ -184,8 +185,14 @@ impl<S: SharedTree> Step<'_, S> {
             }
         }
         if tree.digest_enabled() {
-            let expected = record.digest.filter(|_| forwards);
-            self.member.digests.applied(zxid, tree.digest(), expected, &mut self.member.metrics.readings);
+            self.member.digests.sample(zxid, tree.digest());
+            if self.member.role.learning().is_some() && !self.member.is_partial {
+                self.member.digests.compare(&record, tree, &mut self.member.metrics.readings);
+                // During a sync only its end counts.
+                if forwards {
+                    self.leave_if_diverged();
+                }
+            }
         }
     }
 

@@ -6,6 +6,7 @@ use super::pending::Pending;
 use super::role::{Role, Stage};
 use super::{Disconnect, Fatal, Job, Member, Output, Process, SharedTree, Step};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, kind};
+use crate::store::EpochFile;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 
@@ -132,7 +133,10 @@ impl<S: SharedTree> Step<'_, S> {
         let quorum = self.member.quorum();
         quorum.wants_snapshot = false;
         if epoch < epochs.current {
-            if now_ms - *quorum.stale_leaders_since_ms.get_or_insert(now_ms) >= sync_ms {
+            let has_lasted = now_ms - *quorum.stale_leaders_since_ms.get_or_insert(now_ms) >= sync_ms;
+            if has_lasted && self.member.settings.self_healing {
+                self.refuse_older_epoch(epochs.current, epoch);
+            } else if has_lasted {
                 self.emit(Output::Fatal(Fatal::ForeignData { own_epoch: epochs.current, leader_epoch: epoch }));
             }
             let why =
@@ -146,6 +150,7 @@ impl<S: SharedTree> Step<'_, S> {
             );
         } else {
             quorum.stale_leaders_since_ms = None;
+            self.epoch_offered(epoch);
         }
         self.member.ending.is_none()
     }
@@ -195,7 +200,10 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Apply(zxid) => return Some(zxid),
             zab::Output::Send { link, packet } => self.send(link, packet),
             zab::Output::Close { link, why } => self.close_link(link, Some(why)),
-            zab::Output::WriteEpoch(file, epoch) => self.emit(Output::Job(Job::WriteEpoch(file, epoch))),
+            zab::Output::WriteEpoch(file, epoch) => {
+                self.save_member_state((file == EpochFile::Accepted).then_some(epoch));
+                self.emit(Output::Job(Job::WriteEpoch(file, epoch)));
+            }
             zab::Output::Append { zxid, record } => self.append_proposal(zxid, record),
             // The driver syncs every group of appended records without being asked.
             zab::Output::Flush => {}
@@ -218,7 +226,10 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Pong(zxid) => self.report_sessions(zxid),
             zab::Output::Synced => self.sync_answered(),
             zab::Output::Revalidated(data) => self.revalidated(&data),
-            zab::Output::Seen(text) => self.configuration_proposed(&text),
+            zab::Output::Seen(text) => {
+                self.server_list_seen(&text);
+                self.configuration_proposed(&text);
+            }
             zab::Output::Activate { text: Some(text), leader } => self.configuration_committed(&text, leader),
             zab::Output::Activate { text: None, .. } => {}
             zab::Output::AskOracle => self.read_oracle(),

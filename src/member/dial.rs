@@ -197,6 +197,8 @@ impl<S: SharedTree> Step<'_, S> {
         if self.member.quorum().wants_snapshot {
             learner.want_copy();
         }
+        self.restrict(&mut learner, epochs, dial.leader);
+        self.member.digests.begin_role();
         if matches!(dial.target, Target::ObserverMasters { .. }) {
             tracing::info!(master, "connected to a follower's observerMasterPort");
         }

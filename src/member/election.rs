@@ -66,20 +66,26 @@ impl<S: SharedTree> Step<'_, S> {
     fn begin_voting(&mut self) {
         let now_ms = self.now.ms();
         self.forget_lost_configuration();
+        let may_be_read = !self.member.is_partial && self.member.quorum().healing.trusts_data();
         let Role::Looking(leaderless, looking) = &mut self.member.role else { unreachable!("the caller has checked") };
         let (redial_ms, report_ms) = (now_ms + EARLY_REDIAL_MS, now_ms + ORDINARY_ELECTION_MS);
         *looking = Looking::Voting { since_ms: now_ms, redial_ms, report_ms };
-        if let Some(after_ms) = self.member.settings.read_only_after_ms.filter(|_| !self.member.is_partial) {
+        if let Some(after_ms) = self.member.settings.read_only_after_ms.filter(|_| may_be_read) {
             leaderless.read_only = ReadOnly::DueAt(now_ms + after_ms);
         }
         let (last, epoch) = (leaderless.history.last(), leaderless.epochs.current);
         assert!(leaderless.history.logged() >= last, "D9: the vote names {last}, which is not on disk");
+        let (last, epoch) = self.member.own_vote(last, epoch);
         self.step_election(|election, out| election.look(last, epoch, now_ms, out));
         self.read_oracle();
     }
 
     pub(super) fn vote_received(&mut self, from: ServerId, notification: &Notification) {
         let now_ms = self.now.ms();
+        self.voter_heard(from, notification);
+        if self.member.quorum().healing.shuns(notification) {
+            return;
+        }
         // An operator who sets `leader.maxTimeToWaitForEpoch` has chosen how long a leader waits.
         if self.member.quorum().election.is_abandoned_by(from, notification)
             && self.member.settings.epoch_timeout_ms.is_none()
@@ -94,6 +100,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn restart_election(&mut self, voters: quorum::Membership) {
         let (last, now_ms) = (self.member.role.history().last(), self.now.ms());
         let epoch = if let Role::Looking(leaderless, _) = &self.member.role { leaderless.epochs.current } else { 0 };
+        let (last, epoch) = self.member.own_vote(last, epoch);
         self.step_election(|election, out| election.install(voters, last, epoch, now_ms, out));
     }
 
@@ -155,7 +162,13 @@ impl<S: SharedTree> Step<'_, S> {
         if !self.member.quorum().membership.observes() {
             self.member.metrics.readings.record(metrics::ELECTION_TIME, took_ms);
         }
-        if leader == self.member.quorum().me {
+        self.note_elected(leaderless.epochs);
+        let quorum = self.member.quorum();
+        if leader == quorum.me && (quorum.healing.is_damaged() || quorum.commitment.stays_out) {
+            // Followers that have not noticed this server's restart still name it.
+            quorum.election.rest();
+            self.look(leaderless, self.now.ms() + self.member.settings.check_interval_ms);
+        } else if leader == quorum.me {
             tracing::info!("LEADING - LEADER ELECTION TOOK - {took_ms} MS");
             self.lead(leaderless);
         } else {

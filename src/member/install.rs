@@ -8,12 +8,16 @@ use crate::wire::proto::{Zxid, path};
 
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn truncate(&mut self, zxid: Zxid) {
-        self.begin_file_job(Job::Truncate(zxid));
+        if self.accepts_sync_to(zxid) {
+            self.begin_file_job(Job::Truncate(zxid));
+        }
     }
 
     pub(super) fn receive_snapshot(&mut self, zxid: Zxid) {
         let link = self.member.role.as_learner().link;
-        self.begin_file_job(Job::ReceiveSnapshot { link, zxid });
+        if self.accepts_sync_to(zxid) {
+            self.begin_file_job(Job::ReceiveSnapshot { link, zxid });
+        }
     }
 
     fn begin_file_job(&mut self, job: Job) {
@@ -33,17 +37,24 @@ impl<S: SharedTree> Step<'_, S> {
         self.end_role(format!("{why}; requesting a SNAP sync instead"));
     }
 
-    /// The files were loaded again: after a truncation, or because the leader's snapshot could not be read.
-    pub(super) fn reloaded(&mut self, mut tree: Tree, is_partial: bool, failure: Option<String>) {
+    /// The files were loaded again: after a truncation, or because the leader's snapshot was unreadable or refused.
+    pub(super) fn reloaded(&mut self, mut tree: Tree, is_partial: bool, loss: Option<String>, failure: Option<String>) {
         put_configuration(&self.member.quorum().membership, &mut tree, self.now.wall_ms);
         self.replace_tree(tree, is_partial);
         self.files_replaced();
         if let Some(why) = failure {
             self.end_role(why);
         }
+        if let Some(why) = loss {
+            self.data_lost(why);
+        }
     }
 
     pub(super) fn snapshot_received(&mut self, mut tree: Tree) {
+        if !self.accepts_snapshot(&tree) {
+            return self.emit(Output::Job(Job::Reload));
+        }
+        self.set_distrusted_data_aside();
         if !self.member.engine.rules().reconfig {
             put_configuration(&self.member.quorum().membership, &mut tree, self.now.wall_ms);
         }

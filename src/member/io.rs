@@ -15,6 +15,7 @@ use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::reactor::{Delivery, Submission};
 use crate::state::engine::ConnectionKey;
 use crate::state::tree::Tree;
+use crate::store::markers::{Committed, MemberState};
 use crate::store::{EpochFile, Epochs};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::session::SessionId;
@@ -123,6 +124,8 @@ pub enum Output {
     Append { zxid: Zxid, record: Bytes, since_us: i64 },
     /// Runs a disk job; answered by [`Input::JobDone`].
     Job(Job),
+    /// Records what is committed, in order with the jobs. Nothing waits for it, and a later one may replace it.
+    SaveCommitted(Committed),
     /// This reactor has deliveries.
     Wake(u16),
     /// The status has changed.
@@ -168,7 +171,7 @@ pub enum Transfer {
     Snapshot,
 }
 
-/// Work on files. The first four are barriers: until one is done, the core holds back its later outputs and defers
+/// Work on files. The first six are barriers: until one is done, the core holds back its later outputs and defers
 /// other inputs, so the driver may run it on any thread, outside its lock.
 #[derive(Debug)]
 pub enum Job {
@@ -176,7 +179,11 @@ pub enum Job {
     WriteEpoch(EpochFile, i64),
     /// Passes the change to the driver's `Membership`, which saves it. Answer: [`Done::Saved`].
     SaveMembership(Box<MembershipChange>),
-    /// Removes the marker of an incomplete SNAP sync, if any. A failure is only logged. Answer: [`Done::Saved`].
+    /// Saves the state of self-healing. Answer: [`Done::Saved`].
+    SaveMemberState(MemberState),
+    /// Sets all snapshots and logs aside for this reason, before a [`Job::InstallSnapshot`]. Answer: [`Done::Saved`].
+    SetDataAside(String),
+    /// Removes the markers of an incomplete SNAP sync and of a forced election. A failure is only logged. Answer: [`Done::Saved`].
     CompleteSync,
     /// Reads `oraclePath`. Answer: [`Done::Oracle`].
     ReadOracle,
@@ -188,10 +195,12 @@ pub enum Job {
     Truncate(Zxid),
     /// SNAP sync: waits for a running snapshot, drops the tree and reads a snapshot from the link.
     /// Answer: [`Done::Received`], or [`Done::Reloaded`] with a failure. After `Received`, no snapshot may begin
-    /// until the [`Job::InstallSnapshot`] that always follows is done.
+    /// until the [`Job::InstallSnapshot`] or [`Job::Reload`] that follows is done.
     ReceiveSnapshot { link: LinkId, zxid: Zxid },
     /// Writes the received tree, which is now the shared one, and supersedes the older files. Answer: [`Done::Installed`].
     InstallSnapshot(Zxid),
+    /// Loads the files again, because the received tree is refused. Answer: [`Done::Reloaded`].
+    Reload,
     /// Writes the restored tree, which is now the shared one. Answer: [`Done::RestoreSaved`].
     SaveRestored,
 }
@@ -199,7 +208,11 @@ pub enum Job {
 impl Job {
     /// Whether the core waits for this job before it does anything else.
     pub fn is_barrier(&self) -> bool {
-        matches!(self, Job::WriteEpoch(..) | Job::SaveMembership(_) | Job::CompleteSync | Job::ReadOracle)
+        use Job::{CompleteSync, ReadOracle, SaveMemberState, SaveMembership, SetDataAside, WriteEpoch};
+        matches!(
+            self,
+            WriteEpoch(..) | SaveMembership(_) | SaveMemberState(_) | SetDataAside(_) | CompleteSync | ReadOracle
+        )
     }
 }
 
@@ -219,11 +232,12 @@ pub enum Done {
     Oracle(bool),
     /// The epochs on disk; `None` on a standalone server.
     Flushed(Option<Epochs>),
-    /// The tree as the files hold it. `is_partial`: they hold an incomplete SNAP sync. `failure`: why the leader's
-    /// snapshot could not be read.
+    /// The tree as the files hold it. `is_partial`: they hold an incomplete SNAP sync. `loss`: why they
+    /// cannot be used. `failure`: why the leader's snapshot could not be read.
     Reloaded {
         tree: Box<Tree>,
         is_partial: bool,
+        loss: Option<String>,
         failure: Option<String>,
     },
     /// No snapshot is old enough for this truncation. Neither the files nor the tree have changed.
@@ -238,7 +252,7 @@ pub enum Done {
 /// Why a member cannot continue.
 #[derive(Debug, Clone, Copy)]
 pub enum Fatal {
-    /// For `syncLimit`, every leader has had an older epoch than this server's data.
+    /// For `syncLimit`, every leader has had an older epoch than this server's data, and self-healing is off.
     ForeignData { own_epoch: i64, leader_epoch: i64 },
 }
 

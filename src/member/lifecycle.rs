@@ -32,6 +32,8 @@ impl<S: SharedTree> Step<'_, S> {
         if !self.member.settings.oracle || self.member.role.leading().is_none() {
             self.check_role();
         }
+        self.check_guard();
+        self.note_committed(false);
         self.schedule_check();
         self.read_oracle();
     }
@@ -81,11 +83,13 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn lead(&mut self, leaderless: Leaderless) {
         self.leave_read_only(leaderless.read_only);
         let (now_ms, times) = (self.now.ms(), self.member.settings.times);
-        let quorum = self.member.quorum();
-        quorum.stale_leaders_since_ms = None;
-        let ((active, pending), mut out) = (quorum.membership.term(), Vec::new());
         let Leaderless { history, epochs, .. } = leaderless;
-        let leader = Leader::new(quorum.me, active, pending, history, epochs, times, now_ms, &mut out);
+        let safeguards = self.member.safeguards(epochs);
+        self.member.digests.begin_role();
+        let (quorum, mut out) = (self.member.quorum(), Vec::new());
+        quorum.stale_leaders_since_ms = None;
+        let term = quorum.membership.term();
+        let leader = Leader::with_safeguards(quorum.me, term, (history, epochs), safeguards, times, now_ms, &mut out);
         let (phase, warn_ms) = (Phase::Establishing, now_ms + times.sync_ms);
         self.member.role = Role::Leading(Box::new(Leading { leader, phase, learners: Default::default(), warn_ms }));
         self.emit(Output::Listen(Some(Port::Quorum)));
@@ -97,7 +101,13 @@ impl<S: SharedTree> Step<'_, S> {
     /// A quorum has this server's history: clients are served.
     pub(super) fn serve(&mut self, epoch: i64) {
         let epoch_start = Zxid(epoch << 32);
-        self.member.is_partial = false;
+        if self.leave_if_diverged() {
+            return;
+        }
+        if std::mem::take(&mut self.member.is_partial) {
+            self.member.digests.snapshot_completed(self.member.pending.last_zxid());
+        }
+        self.healed();
         if let Role::Leading(leading) = &mut self.member.role {
             assert!(self.member.pending.is_empty(), "epoch {epoch} begins with unapplied transactions");
             self.shared.write(|tree| tree.set_zxid(epoch_start));
@@ -110,7 +120,6 @@ impl<S: SharedTree> Step<'_, S> {
             self.reset_sessions();
         }
         let mode = self.member.mode();
-        self.member.digests.begin_epoch(self.member.pending.last_zxid());
         self.member.metrics.available(mode, self.now);
         self.member.quorum().election.set_epoch(epoch);
         self.emit(Output::Job(Job::CompleteSync));
@@ -119,6 +128,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
         (self.member.status.epoch_start, self.member.status.serving_since_ms) = (epoch_start, self.now.ms());
         self.publish_status();
+        self.note_committed(false);
         tracing::info!(epoch, role = ?mode, "serving clients");
     }
 
@@ -191,6 +201,7 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     fn leave_role(&mut self) -> History {
+        self.note_committed(true);
         self.member.pending.abandon();
         self.member.metrics.unavailable(self.now);
         self.member.status.epoch_start = Zxid::ZERO;
@@ -214,6 +225,7 @@ impl<S: SharedTree> Step<'_, S> {
                     history.reset(committed);
                 }
                 let epochs = epochs.expect("a member of an ensemble reads its epochs");
+                self.epochs_read(epochs);
                 self.look(Leaderless { history, epochs, read_only: ReadOnly::Off }, not_before_ms);
             }
             Next::Restore(tree) => self.replace_data(history, tree),

@@ -6,15 +6,19 @@
 //!
 //! Reads never enter the core. A write passes through [`requests`], then [`propose`] on a leader or [`forward`] on a
 //! learner, then [`broadcast`], and ends in [`apply`]. A change of role passes through [`lifecycle`], [`election`] and
-//! [`dial`], and then [`sync`] on the leader and [`install`] on the learner.
+//! [`dial`], and then [`sync`] on the leader and [`install`] on the learner. [`healing`] and [`committed`] protect the
+//! ensemble from members that have lost data.
 
 mod apply;
 mod broadcast;
+mod committed;
 mod dial;
 mod digests;
 mod election;
 mod expiry;
 mod forward;
+mod guard;
+mod healing;
 mod install;
 mod io;
 mod lifecycle;
@@ -33,6 +37,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 
+pub use guard::Guard;
 pub use io::*;
 pub use metrics::{ms, record_age};
 pub use settings::Settings;
@@ -45,6 +50,7 @@ use crate::policy::throttle::ConnectionThrottle;
 use crate::reactor::{Delivery, Item};
 use crate::state::engine::{ConnectionKey, Engine, Rules};
 use crate::state::tree::Tree;
+use crate::store::markers::Markers;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use role::{Ending, Flushing, Leading, Next, Role};
@@ -59,6 +65,9 @@ pub struct Recovered<'a> {
     pub membership: Option<Membership<()>>,
     /// The files hold an incomplete SNAP sync.
     pub is_partial: bool,
+    /// Why the files cannot be used; the tree is then empty.
+    pub loss: Option<String>,
+    pub markers: Markers,
 }
 
 /// One server: standalone, or a member of an ensemble.
@@ -106,6 +115,8 @@ struct Quorum {
     me: ServerId,
     election: Election,
     membership: Membership<()>,
+    healing: healing::Healing,
+    commitment: committed::Commitment,
     /// The leader of the next role, if it is known without an election.
     successor: Option<ServerId>,
     /// The last TRUNC was impossible, so the leader is asked for a snapshot.
@@ -119,26 +130,40 @@ struct Quorum {
     dials: u64,
 }
 
+impl Quorum {
+    fn new(
+        membership: Membership<()>,
+        settings: &Settings,
+        tree: &Tree,
+        loss: Option<String>,
+        markers: Markers,
+    ) -> Self {
+        let mut election = Election::new(membership.me(), reconfig::voters(&membership), settings.notification_pauses);
+        election.rest();
+        Quorum {
+            me: membership.me(),
+            election,
+            healing: healing::Healing::new(&markers, loss, tree.zxid(), &membership),
+            commitment: committed::Commitment::new(markers.committed, tree),
+            membership,
+            successor: None,
+            wants_snapshot: false,
+            skips_observer_masters: false,
+            stale_leaders_since_ms: None,
+            learner_master: -1,
+            dials: 0,
+        }
+    }
+}
+
 impl Member {
     /// A member that waits for [`Input::Start`].
     pub fn new(settings: Settings, recovered: Recovered<'_>, seed: u64, now: Now) -> Member {
-        let Recovered { tree, rules, membership, is_partial } = recovered;
+        let Recovered { tree, rules, membership, is_partial, loss, markers } = recovered;
         let quorum = membership.map(|membership| {
             reconfig::put_configuration(&membership, tree, now.wall_ms);
-            let mut election =
-                Election::new(membership.me(), reconfig::voters(&membership), settings.notification_pauses);
-            election.rest();
-            Quorum {
-                me: membership.me(),
-                election,
-                membership,
-                successor: None,
-                wants_snapshot: false,
-                skips_observer_masters: false,
-                stale_leaders_since_ms: None,
-                learner_master: -1,
-                dials: 0,
-            }
+            let markers = if settings.self_healing { markers } else { Markers::default() };
+            Quorum::new(membership, &settings, tree, loss, markers)
         });
         let role = if quorum.is_some() {
             let mut history = History::new(tree.zxid(), settings.history_max);
@@ -283,7 +308,7 @@ impl<S: SharedTree> Step<'_, S> {
             Done::Saved => {}
             Done::Oracle(grants) => self.oracle_read(grants),
             Done::Flushed(epochs) => self.flushed(epochs),
-            Done::Reloaded { tree, is_partial, failure } => self.reloaded(*tree, is_partial, failure),
+            Done::Reloaded { tree, is_partial, loss, failure } => self.reloaded(*tree, is_partial, loss, failure),
             Done::CannotTruncate(why) => self.cannot_truncate(&why),
             Done::Received(tree) => self.snapshot_received(*tree),
             Done::Installed => self.files_replaced(),

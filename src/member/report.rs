@@ -2,7 +2,7 @@
 
 use super::metrics::{LeaderCounts, ms};
 use super::role::Role;
-use super::{Member, Mode, Now, Status};
+use super::{Guard, Member, Mode, Now, Status};
 use crate::consensus::zab::{Learners, LinkId, ServerId};
 use crate::state::engine::Engine;
 use crate::telemetry::metrics::{self, Provider, Readings};
@@ -101,6 +101,13 @@ impl Member {
         self.engine.count_into(readings);
         if self.mode().serves() {
             readings.set(metrics::CONNECTION_DROP_PROBABILITY, self.throttle.drop_chance());
+        }
+        if let Some(quorum) = &self.quorum {
+            let active = self.guard().map(Guard::label);
+            for label in Guard::LABELS {
+                readings.set_own(metrics::GUARD, label, f64::from(active == Some(label)));
+            }
+            readings.set_own(metrics::REPAIRS_TOTAL, "", f64::from(quorum.healing.repairs));
         }
         readings.set_own(metrics::QUEUE_LENGTH, "commit", self.pending.len() as f64);
         let last = self.role.leading().map_or(tree_zxid.max(self.status.epoch_start), |_| self.engine.zxid());

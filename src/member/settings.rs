@@ -42,6 +42,8 @@ pub struct Settings {
     pub oracle: bool,
     /// Whether the audit log is on.
     pub audit: bool,
+    /// `selfHealing.enabled`.
+    pub self_healing: bool,
     /// `leaderServes`.
     pub leader_serves: bool,
     /// `standaloneEnabled`.
@@ -102,6 +104,7 @@ impl Settings {
             observer_masters: config.observer_master_port > 0,
             oracle: config.oracle_path.is_some(),
             audit: config.audit_enable,
+            self_healing: config.self_healing_enabled(),
             leader_serves: config.leader_serves,
             standalone_enabled: config.standalone_enabled,
             multi_address: config.multi_address_enabled,

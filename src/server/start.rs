@@ -109,6 +109,8 @@ pub(super) fn load(
         rules: rules(&config, &storage, policy),
         membership: membership.as_ref().map(Membership::without_files),
         is_partial: data.is_partial,
+        loss: data.loss,
+        markers: storage.markers(),
     };
     let now = crate::member::Stall::default().now(clock.now_us(), clock.wall_ms());
     let member =

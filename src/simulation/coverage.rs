@@ -72,5 +72,5 @@ counters! {
     UnfitRequest = "undecodable write answered",
     SyncLimited = "observer waited for its SNAP sync",
     Backpressure = "learner stopped reading for its log",
-    ForeignData = "exit on another ensemble's data",
+    ForeignData = "stay out with another ensemble's data",
 }

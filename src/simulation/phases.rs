@@ -1,9 +1,10 @@
 //! The course of a run: faults, recovery, quiet, and the final comparison. The liveness checks are here.
 
+use super::coverage::Situation;
 use super::driver::{Death, Process};
 use super::world::World;
 use crate::consensus::zab::{ServerId, Voters};
-use crate::member::Mode;
+use crate::member::{Guard, Mode};
 use crate::store::EpochFile;
 
 /// How long an ensemble may take to serve again after the last fault.
@@ -73,7 +74,7 @@ impl World {
             && self.all_processes(|p| p.disk.is_idle() && p.tree().zxid() >= last && p.member.outstanding() == 0)
     }
 
-    /// A member that restarts with the epochs of another ensemble must exit, and must not disturb the others.
+    /// A member that restarts with the epochs of another ensemble must stay out, and must not disturb the others.
     fn start_on_foreign_data(&mut self) {
         let voters = Voters::of(self.history.configuration());
         let is_dispensable = |n: &usize| {
@@ -86,12 +87,15 @@ impl World {
         for file in [EpochFile::Accepted, EpochFile::Current] {
             self.nodes[n].storage.write_epoch(file, epoch + 100).expect("a disk without faults");
         }
-        self.nodes[n].has_foreign_data = true;
-        if !self.run_until(self.now + RECOVERY_MS, |world| !world.nodes[n].has_foreign_data) {
-            self.fail(n, "does not exit, although its data is that of another ensemble");
+        let stays_out = |p: &Process| matches!(p.member.guard(), Some(Guard::ForeignHistory { .. }));
+        if !self
+            .run_until(self.now + RECOVERY_MS, |world| world.nodes[n].process.as_ref().is_some_and(|p| stays_out(p)))
+        {
+            self.fail(n, "does not stay out, although its data is that of another ensemble");
         } else if self.history.newest_epoch() != epoch {
             self.fail(n, "has caused an election with the data of another ensemble");
         }
+        self.reach(Situation::ForeignData);
     }
 
     /// The longest log is that of a server that votes only in a proposed configuration, and members that are needed have

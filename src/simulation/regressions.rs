@@ -44,7 +44,14 @@ impl Server {
         let config = plan.config(1, first(&members(&[Part::Votes; 3], false)));
         let membership = (!plan.is_standalone).then(|| Membership::new(SimDisk::new(0), &config, 1).without_files());
         let (mut tree, settings) = (empty_tree(), Settings::new(&Config::default(), 1, Provider::default()));
-        let recovered = Recovered { tree: &mut tree, rules: plan.rules(1), membership, is_partial: false };
+        let recovered = Recovered {
+            tree: &mut tree,
+            rules: plan.rules(1),
+            membership,
+            is_partial: false,
+            loss: None,
+            markers: Default::default(),
+        };
         let member = Member::new(settings, recovered, 0, Stall::default().now(0, WALL_MS));
         let session = first_id(1, WALL_MS as u64);
         let mut server = Server { member, shared: Shared::new(tree, 1), now_ms: 0, session };

@@ -15,6 +15,8 @@ pub(crate) struct Loaded {
     pub(crate) tree: Tree,
     /// The tree comes from an interrupted SNAP sync. It must not be served before the member has synchronized again.
     pub(crate) is_partial: bool,
+    /// Why the files cannot be used. The tree is then empty, with zxid -1.
+    pub(crate) loss: Option<String>,
     /// Which files were read.
     pub(crate) recovered: Recovered,
     pub(crate) times: LoadTimes,
@@ -55,7 +57,10 @@ impl<D: Disk> Storage<D> {
             dirs.check(disk, config.datadir_autocreate)?;
             // Once the log directory exists again, no later start could notice the loss.
             let _lock = lock(&Dirs::new(&config.data_dir, None))?;
-            store::forget_logs(disk, dirs)?;
+            match self.heals() {
+                true => store::markers::mark_data_lost(disk, dirs, "the transaction log directory was missing")?,
+                false => store::forget_logs(disk, dirs)?,
+            }
         }
         dirs.open(disk, config.datadir_autocreate)?;
         let lock = lock(dirs)?;
@@ -63,8 +68,8 @@ impl<D: Disk> Storage<D> {
         Ok(lock)
     }
 
-    /// The second step of a start, and the last of a TRUNC sync: reads the files into a new tree.
-    pub(crate) fn load(&self) -> Result<Loaded, StoreError> {
+    /// Reads the snapshot and the logs into a new tree.
+    pub(super) fn load_files(&self) -> Result<Loaded, StoreError> {
         let mut replay = Replay::new(self.empty_tree());
         let recovered = store::recover(&self.disk, &self.dirs, &self.recover_options(), &mut replay)?;
         report_recovery(&recovered);
@@ -90,7 +95,8 @@ impl<D: Disk> Storage<D> {
             replay: (recovered.snapshot.is_some() || replayed > 0).then_some((replay_ms, replayed as i64)),
             digest_mismatches: replay.digest_mismatches as i64,
         };
-        Ok(Loaded { tree, is_partial, recovered, times })
+        self.note_start(tree.zxid())?;
+        Ok(Loaded { tree, is_partial, loss: None, recovered, times })
     }
 
     /// The last step of a start, with the effective configuration and after the config node is set: initializes a new
@@ -171,7 +177,11 @@ impl<D: Disk> Storage<D> {
             store::MEMBER_REMEDY,
             store::ACCEPT_DAMAGE
         );
-        Err(StoreError::Folder { path: self.dirs.logs.clone(), why })
+        let path = self.dirs.logs.clone();
+        Err(match self.heals() {
+            true => StoreError::Damaged { path, offset: 0, what, remedy: String::new() },
+            false => StoreError::Folder { path, why },
+        })
     }
 
     /// Refuses a tree that is not the one that the log was written for. A member may accept it too: all members can have the same
@@ -210,7 +220,7 @@ impl<D: Disk> Storage<D> {
                 epoch,
                 "this server is standalone, because zoo.cfg lists no other servers, but its data belongs to a member of \
                  an ensemble. If the ensemble still exists, stop this server now: the other members never receive its \
-                 writes. Then start it with the member's zoo.cfg"
+                 writes. Then start it with the member's zoo.cfg: it sets these writes aside and takes the leader's data"
             );
         }
     }

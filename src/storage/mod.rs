@@ -6,6 +6,7 @@
 
 mod load;
 mod log;
+mod repair;
 mod snapshot;
 mod sync;
 #[cfg(test)]

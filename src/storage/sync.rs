@@ -31,7 +31,7 @@ impl<D: Disk> Storage<D> {
         store::truncate(&self.disk, &self.dirs, zxid, self.sync_read_options())?;
         let kept = mutant::is(Mutant::UncommittedTreeKept).then_some(swap_tree(self.empty_tree()));
         let mut loaded = self.load()?;
-        if loaded.tree.zxid() != zxid {
+        if loaded.tree.zxid() != zxid && loaded.loss.is_none() {
             let why = format!("the data ends at {} after TRUNC to {zxid}", loaded.tree.zxid());
             return Err(StoreError::Folder { path: self.dirs.logs.clone(), why });
         }
@@ -83,12 +83,16 @@ impl<D: Disk> Storage<D> {
         self.epochs(zxid)?;
         // What the leader's history does not contain was never committed.
         store::supersede(&self.disk, &self.dirs, zxid)?;
+        store::markers::end_data_loss(&self.disk, &self.dirs)?;
         Ok(snapshot)
     }
 
     /// Records that the log has every transaction of which an installed snapshot holds parts. A member calls this
     /// whenever it begins to serve.
     pub(crate) fn complete_sync(&self) {
+        if let Err(error) = store::markers::end_forced_election(&self.disk, &self.dirs) {
+            tracing::error!(%error, "cannot remove the marker of `oxkeeper recover`; remove it before the next start");
+        }
         if let Err(error) = store::end_copy(&self.disk, &self.dirs) {
             tracing::warn!(%error, "cannot record that the SNAP sync is complete; after a restart this server serves no clients until \
                  it has synchronized with a leader");

@@ -121,7 +121,7 @@ fn a_member_that_is_refused_keeps_its_epoch() {
     assert_eq!(epoch(), Some(5));
     config.datadir_autocreate = true;
     storage_of(&config, &dirs).open(FolderLock::take).unwrap();
-    assert_eq!(epoch(), Some(4), "the logs are lost");
+    assert_eq!(epoch(), Some(0), "the logs are lost, so the member must not vote with this epoch");
 }
 
 #[test]
@@ -138,7 +138,8 @@ fn a_digest_mismatch_is_refused_until_it_is_accepted() {
     log.roll().unwrap();
     let mut config = Config { snapshot_trust_empty: true, ..Config::default() };
     config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
-    let loads = |config: &Config| storage_of(config, &dirs).load().map(drop);
+    let loads = |config: &Config| storage_of(config, &dirs).load_files().map(drop);
+    assert!(storage_of(&config, &dirs).load().unwrap().loss.unwrap().contains("digest mismatch"));
     let error = loads(&config).unwrap_err().to_string();
     assert!(error.contains("log.1: offset 16: digest mismatch") && error.contains(store::ACCEPT_DAMAGE), "{error}");
     loads(&Config { accept_damage: true, ..config.clone() }).unwrap();
@@ -176,7 +177,7 @@ fn a_member_gives_up_nothing_that_its_log_has_lost() {
     }
     log.commit().unwrap();
     let mut config = Config { snapshot_trust_empty: true, accept_damage: true, ..Config::default() };
-    let loads = |config: &Config| storage_of(config, &dirs).load().is_ok();
+    let loads = |config: &Config| storage_of(config, &dirs).load().is_ok_and(|loaded| loaded.loss.is_none());
     assert!(loads(&config), "alone");
     config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
     assert!(config.is_quorum() && !loads(&config));

@@ -173,6 +173,26 @@ impl StoreError {
         StoreError::Damaged { path, offset, what, remedy }
     }
 
+    /// Whether data was lost or changed on disk, as opposed to a directory or a disk that cannot be used.
+    pub(crate) fn is_damage(&self) -> bool {
+        use StoreError::{Damaged, Epoch, Hole, Io, LogWithoutSnapshot, NoValidSnapshot};
+        match self {
+            Damaged { .. } | Hole { .. } | NoValidSnapshot { .. } | LogWithoutSnapshot { .. } | Epoch { .. } => true,
+            Io { doing, source, .. } => doing.starts_with("read") && source.raw_os_error() == Some(libc::EIO),
+            _ => false,
+        }
+    }
+
+    /// The message without its advice.
+    pub(crate) fn cause(&self) -> String {
+        let message = self.to_string();
+        let advice = match self {
+            StoreError::Damaged { remedy, .. } | StoreError::Hole { remedy, .. } => message.len() - remedy.len(),
+            _ => message.find(MEMBER_REMEDY).or(message.to_lowercase().find("restore the")).unwrap_or(message.len()),
+        };
+        message.get(..advice).unwrap_or(&message).trim_end_matches([' ', '.', ';']).to_owned()
+    }
+
     /// The exit code with which the original ends when it meets this at start.
     pub fn exit_code(&self) -> i32 {
         match self {

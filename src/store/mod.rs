@@ -23,6 +23,7 @@ mod log_reader;
 mod log_scan;
 #[cfg(test)]
 mod log_tests;
+pub(crate) mod markers;
 #[cfg(test)]
 pub(crate) mod naive_tree;
 mod policy;

@@ -83,6 +83,25 @@ pub struct Recovered {
     pub replay_time: Duration,
 }
 
+impl Recovered {
+    /// No file was read.
+    pub(crate) fn nothing() -> Self {
+        Recovered {
+            snapshot: None,
+            skipped: Vec::new(),
+            superseded: Vec::new(),
+            first_zxid: None,
+            last_zxid: Zxid(-1),
+            fresh: Fresh::Uninitialized,
+            replayed: 0,
+            backwards: 0,
+            ends: Vec::new(),
+            snapshot_time: Duration::ZERO,
+            replay_time: Duration::ZERO,
+        }
+    }
+}
+
 /// Opens the folders and fills `restore` from them.
 pub fn recover<D: Disk>(
     disk: &D,
@@ -162,19 +181,9 @@ fn read_all<D: Disk>(
 
     let from = zxid.map_or(Zxid::ZERO, Zxid::next);
     let mut reader = LogReader::open(disk, dirs, from, zxid, options.read)?;
-    let mut recovered = Recovered {
-        snapshot,
-        skipped,
-        superseded: Vec::new(),
-        first_zxid: None,
-        last_zxid: zxid.unwrap_or(Zxid::ZERO),
-        fresh: Fresh::No,
-        replayed: 0,
-        backwards: 0,
-        ends: Vec::new(),
-        snapshot_time,
-        replay_time: Duration::ZERO,
-    };
+    let last_zxid = zxid.unwrap_or(Zxid::ZERO);
+    let mut recovered =
+        Recovered { snapshot, skipped, last_zxid, fresh: Fresh::No, snapshot_time, ..Recovered::nothing() };
     let mut unseen = passed_over(disk, dirs, &recovered);
     replay(&mut reader, dirs, options.trust_empty, restore, &mut recovered, &mut unseen)?;
     if let Some((name, why)) = unseen.pop().filter(|_| !options.read.accept_damage) {

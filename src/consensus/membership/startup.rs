@@ -89,7 +89,7 @@ pub(crate) fn effective_config<D: Disk + Clone>(
 }
 
 /// A version with counter 0 comes from no reconfig transaction: a leader gave it to a list from the files.
-fn is_from_reconfig(ensemble: &Ensemble) -> bool {
+pub(crate) fn is_from_reconfig(ensemble: &Ensemble) -> bool {
     ensemble.version as u32 > 0
 }
 

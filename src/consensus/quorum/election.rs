@@ -101,6 +101,8 @@ pub struct Election {
     remarks: Vec<(ServerId, String)>,
     /// What the oracle says, where there is one: whether this server may go on alone.
     oracle: Option<bool>,
+    /// Whether all voters took part in the last election and chose its leader.
+    was_unanimous: bool,
 }
 
 impl Election {
@@ -123,6 +125,7 @@ impl Election {
             epochs: BTreeMap::new(),
             remarks: Vec::new(),
             oracle: None,
+            was_unanimous: false,
         }
     }
 
@@ -234,6 +237,11 @@ impl Election {
     /// The epoch of a voter's data, as far as it has told it.
     pub fn epoch_of(&self, voter: ServerId) -> Option<i64> {
         self.epochs.get(&voter).copied()
+    }
+
+    /// Whether all voters took part in the last election and chose its leader, which so has the longest history.
+    pub(crate) fn was_unanimous(&self) -> bool {
+        self.was_unanimous
     }
 
     /// Whether this notification shows that a voter which elected this server is in another election now. A repetition of
@@ -468,6 +476,10 @@ impl Election {
 
     fn decide(&mut self, vote: Vote, out: &mut Vec<Output>) {
         let Some(search) = self.search.take() else { return };
+        let chose =
+            |id| search.ballots.of(id).is_some_and(|ballot| ballot.state == PeerState::Looking && ballot.vote == vote);
+        self.was_unanimous =
+            self.membership.voters().into_iter().all(|id| id == self.me || id == vote.leader || chose(id));
         self.current = vote;
         self.state = self.state_under(vote.leader);
         if self.state == PeerState::Leading {

@@ -4,6 +4,7 @@
 mod broadcast;
 mod discovery;
 mod doubts;
+mod safeguards;
 mod shortfall;
 
 use super::packet::put_history;
@@ -14,9 +15,10 @@ use crate::wire::jute::Reader;
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use doubts::Doubts;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use doubts::Client;
+pub(crate) use safeguards::{Safeguards, Shortfall};
 
 /// So many numbers of an epoch are left unused: a term ends before it runs out of them.
 const ZXIDS_LEFT: u32 = 1 << 24;
@@ -177,6 +179,9 @@ pub struct Leader {
     told: BTreeMap<ServerId, bool>,
     /// Voters that accepted the epoch.
     accepted: BTreeMap<ServerId, bool>,
+    safeguards: Safeguards,
+    /// Members that have no data of this ensemble.
+    empty: BTreeSet<ServerId>,
     /// Where each voter's disk is, as far as it said so in this term by its present connection.
     logged: BTreeMap<ServerId, Zxid>,
     links: BTreeMap<LinkId, Link>,
@@ -211,7 +216,22 @@ impl Leader {
         now_ms: i64,
         out: &mut Vec<Output>,
     ) -> Self {
+        Leader::with_safeguards(me, (active, pending), (history, epochs), Safeguards::default(), times, now_ms, out)
+    }
+
+    /// [`Leader::new`] with further conditions for the new epoch.
+    pub(crate) fn with_safeguards(
+        me: ServerId,
+        (active, pending): (Membership, Pending),
+        (history, epochs): (History, Epochs),
+        safeguards: Safeguards,
+        times: Times,
+        now_ms: i64,
+        out: &mut Vec<Output>,
+    ) -> Self {
         let mut leader = Leader {
+            safeguards,
+            empty: BTreeSet::from_iter((epochs.current <= 0).then_some(me)),
             initial: (epochs.current, history.last()),
             epoch: epochs.accepted + 1,
             believed_max: epochs.accepted + EPOCHS_AHEAD_MAX,
@@ -253,6 +273,8 @@ impl Leader {
             believed_max: 0,
             told: BTreeMap::new(),
             accepted: BTreeMap::new(),
+            safeguards: Safeguards::default(),
+            empty: BTreeSet::new(),
             logged: BTreeMap::new(),
             links: BTreeMap::new(),
             syncs: VecDeque::new(),
@@ -527,7 +549,7 @@ impl Leader {
         let alone = self.granted_alone();
         let next = self.next.as_ref().is_none_or(|(_, next)| next.voters.decide(alone, in_step));
         let quorum = self.active.voters.decide(alone, in_step) || mutant::is(Mutant::ServesBeforeQuorum);
-        if self.phase != Phase::Synchronization || !quorum || !next {
+        if self.phase != Phase::Synchronization || !quorum || !next || !self.earlier_voters_agree(in_step) {
             return;
         }
         self.phase = Phase::Broadcast;

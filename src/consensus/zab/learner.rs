@@ -91,6 +91,8 @@ pub struct Learner {
     observers: Option<Observers>,
     /// In this epoch the leader is asked for a copy of everything.
     copy_in: Option<i64>,
+    /// The highest current epoch that ACKEPOCH reports, if this server's history must not count.
+    abstains: Option<i32>,
     deadline_ms: i64,
 }
 
@@ -133,6 +135,7 @@ impl Learner {
             activations: VecDeque::new(),
             observers: None,
             copy_in: None,
+            abstains: None,
             deadline_ms: now_ms + times.init_ms,
         };
         learner.send(&Packet::with(what, Zxid(epochs.accepted << 32), info), out);
@@ -144,6 +147,17 @@ impl Learner {
     /// server's history is a part, and it says what it has.
     pub fn want_copy(&mut self) {
         self.copy_in = Some(self.epochs.accepted);
+    }
+
+    /// Reports no history, so that the leader sends a snapshot and does not count this server for its epoch. With a
+    /// `current` epoch of 0, a leader's safeguards may count it as an empty voter; with -1, none does.
+    pub(crate) fn abstain(&mut self, current: i32) {
+        self.abstains = Some(current);
+    }
+
+    /// The epoch of the leader, once it has told it.
+    pub(crate) fn epoch(&self) -> i64 {
+        self.epoch
     }
 
     /// The history, once the role is over.
@@ -227,6 +241,8 @@ impl Learner {
                 self.epochs.current as i32
             }
         };
+        let current = self.abstains.map_or(current, |highest| highest.min(current));
+        self.copy_in = self.abstains.map(|_| self.epoch).or(self.copy_in);
         let last = if self.copy_in.is_some() { Zxid(-1) } else { self.history.last() };
         self.send(&Packet::with(kind::ACKEPOCH, last, current.to_bytes()), out);
         if late {

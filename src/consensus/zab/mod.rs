@@ -20,6 +20,7 @@ mod voters;
 
 pub use history::{History, Lacks, Plan};
 pub use leader::{Client, Leader, Learners, Membership, Pending};
+pub(crate) use leader::{Safeguards, Shortfall};
 pub use learner::{LEADER, Learner};
 pub use packet::{PROTOCOL, Packet, kind};
 pub(crate) use rejection::Rejection;

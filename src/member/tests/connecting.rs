@@ -116,11 +116,14 @@ fn a_follower_listens_for_observers_only_while_it_serves() {
 }
 
 #[test]
-fn leaders_with_an_older_epoch_are_rejected_and_fatal_after_sync_limit() {
-    for (current, is_fatal) in [(3, true), (1, false)] {
-        let mut world = Setup { epochs: Epochs { accepted: 3, current }, ..Setup::ensemble(&[1, 2, 3], &[]) }.start();
+fn leaders_with_an_older_epoch_are_rejected_and_foreign_after_sync_limit() {
+    for (current, heals, is_fatal, stays_out) in
+        [(3, false, true, false), (3, true, false, true), (1, true, false, false)]
+    {
+        let setup = Setup { epochs: Epochs { accepted: 3, current }, ..Setup::ensemble(&[1, 2, 3], &[]) };
+        let mut world = setup.with(|setup| setup.member.self_healing = heals).start();
         while world.now_ms <= TIMES.sync_ms {
-            assert!(!world.has_output(|output| matches!(output, Output::Fatal(_))));
+            assert!(!world.has_output(|output| matches!(output, Output::Fatal(_))) && world.member.guard().is_none());
             world.connect_to_leader();
             let link = world.leader_link();
             world.leader_sends(kind::LEADERINFO, z(0), &[]);
@@ -130,12 +133,16 @@ fn leaders_with_an_older_epoch_are_rejected_and_fatal_after_sync_limit() {
         let fatal =
             |output: &Output| matches!(output, Output::Fatal(Fatal::ForeignData { own_epoch: 3, leader_epoch: 1 }));
         assert_eq!(world.has_output(fatal), is_fatal);
+        assert_eq!(matches!(world.member.guard(), Some(Guard::ForeignHistory { .. })), stays_out);
     }
 }
 
 /// A follower whose leader has begun a sync with a TRUNC or SNAP packet.
 pub fn replacing_files(kind: i32, zxid: Zxid) -> World {
-    let mut world = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.tree.set_zxid(Zxid(9))).start();
+    let mut setup = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.tree.set_zxid(Zxid(9)));
+    // All data of epoch 0 would count as committed.
+    setup.member.self_healing = false;
+    let mut world = setup.start();
     world.connect_to_leader();
     world.leader_sends(kind::LEADERINFO, z(0), &[]);
     world.leader_sends(kind, zxid, &[]);
@@ -169,7 +176,7 @@ fn a_role_ends_only_after_its_file_job() {
     world.peer_closes(world.leader_link());
     world.advance(60_000);
     assert_eq!(world.status.mode, Mode::Syncing);
-    world.finish_job(Done::Reloaded { tree: tree_at(Zxid(5)), is_partial: false, failure: None });
+    world.finish_job(Done::Reloaded { tree: tree_at(Zxid(5)), is_partial: false, loss: None, failure: None });
     assert_eq!((world.status.mode, world.member.role.history().newest()), (Mode::Looking, Zxid(5)));
 }
 

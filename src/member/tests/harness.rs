@@ -45,6 +45,8 @@ pub struct Setup {
     pub tree: Tree,
     pub epochs: Epochs,
     pub is_partial: bool,
+    pub loss: Option<String>,
+    pub markers: Markers,
 }
 
 impl Setup {
@@ -83,6 +85,8 @@ impl Setup {
             tree: empty_tree(),
             epochs: Epochs { accepted: 0, current: 0 },
             is_partial: false,
+            loss: None,
+            markers: Markers::default(),
         }
     }
 
@@ -112,7 +116,14 @@ impl Setup {
             reconfig: self.reconfig,
             member: membership.is_some().then_some(member),
         };
-        let recovered = Recovered { tree: &mut self.tree, rules, membership, is_partial: self.is_partial };
+        let recovered = Recovered {
+            tree: &mut self.tree,
+            rules,
+            membership,
+            is_partial: self.is_partial,
+            loss: self.loss,
+            markers: self.markers,
+        };
         let member = Member::new(self.member, recovered, 0, Stall::default().now(0, WALL_MS));
         let settings = Arc::new(self.reactor);
         let mut world = World {
@@ -276,7 +287,7 @@ impl World {
         match *job {
             Job::WriteEpoch(EpochFile::Accepted, epoch) => self.epochs.accepted = epoch,
             Job::WriteEpoch(EpochFile::Current, epoch) => self.epochs.current = epoch,
-            Job::SaveMembership(_) | Job::CompleteSync => {}
+            Job::SaveMembership(_) | Job::SaveMemberState(_) | Job::SetDataAside(_) | Job::CompleteSync => {}
             Job::ReadOracle => return Some(Done::Oracle(self.oracle_grants)),
             Job::FlushLog { .. } => return Some(Done::Flushed(self.member.quorum.is_some().then_some(self.epochs))),
             _ => return None,

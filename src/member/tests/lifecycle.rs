@@ -10,7 +10,7 @@ fn has_stopped(world: &World) -> bool {
 
 #[test]
 fn a_barrier_holds_back_outputs_and_defers_inputs() {
-    let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.member.self_healing = false).start();
     world.connect_to_leader();
     world.holds_jobs = true;
     world.outputs.clear();
@@ -29,7 +29,7 @@ fn a_barrier_holds_back_outputs_and_defers_inputs() {
 
 #[test]
 fn barriers_of_one_step_run_one_after_the_other() {
-    let mut world = Setup::ensemble(&[1], &[]).start();
+    let mut world = Setup::ensemble(&[1], &[]).with(|setup| setup.member.self_healing = false).start();
     world.holds_jobs = true;
     world.elect(1);
     for expected in ["WriteEpoch(Accepted, 1)", "WriteEpoch(Current, 1)", "CompleteSync"] {
@@ -115,7 +115,7 @@ fn a_member_that_does_not_serve_stops_at_once_and_ignores_late_inputs() {
 
 #[test]
 fn a_file_job_may_finish_after_the_shutdown() {
-    let reloaded = |failure| Done::Reloaded { tree: tree_at(Zxid(5)), is_partial: false, failure };
+    let reloaded = |failure| Done::Reloaded { tree: tree_at(Zxid(5)), is_partial: false, loss: None, failure };
     for (kind, results) in [
         (kind::TRUNC, vec![reloaded(None)]),
         (kind::TRUNC, vec![Done::CannotTruncate(String::new())]),

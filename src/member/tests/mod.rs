@@ -9,6 +9,7 @@ mod backlog;
 mod connecting;
 mod expiry;
 mod follower;
+mod healing;
 mod heavy;
 mod leader;
 mod lifecycle;

@@ -160,16 +160,19 @@ fn each_written_node_counts_for_its_namespace() {
 #[test]
 fn digest_mismatches_are_counted_after_the_sync() {
     let (mut digests, mut readings) = (Digests::default(), Readings::new(Provider::default()));
-    digests.begin_epoch(Zxid(3));
+    digests.snapshot_completed(Zxid(3));
+    let tree = empty_tree();
     let mut mismatches = |zxid, expected: Option<(i64, i32)>| {
-        let expected = expected.map(|(tree_digest, version)| TxnDigest { version, tree_digest });
-        digests.applied(Zxid(zxid), 7, expected, &mut readings);
+        let expected =
+            expected.map(|(offset, version)| TxnDigest { version, tree_digest: tree.digest() as i64 + offset });
+        let header = TxnHeader { client_id: SESSION, cxid: 0, zxid, time_ms: 0, op: OpCode::ERROR.0 };
+        digests.compare(&TxnRecord { header, txn: Txn::Error { err: -1 }, digest: expected }, &tree, &mut readings);
         readings.counters().find(|(counter, ..)| *counter == metrics::DIGEST_MISMATCHES_COUNT).map_or(0, |(.., n)| n)
     };
-    assert_eq!(mismatches(3, Some((8, DIGEST_VERSION))), 0);
-    assert_eq!(mismatches(4, Some((7, DIGEST_VERSION))), 0);
-    assert_eq!(mismatches(4, Some((8, DIGEST_VERSION + 1))), 0);
+    assert_eq!(mismatches(3, Some((1, DIGEST_VERSION))), 0);
+    assert_eq!(mismatches(4, Some((0, DIGEST_VERSION))), 0);
+    assert_eq!(mismatches(4, Some((1, DIGEST_VERSION + 1))), 0);
     assert_eq!(mismatches(4, None), 0);
-    assert_eq!(mismatches(4, Some((8, DIGEST_VERSION))), 1);
-    assert_eq!(mismatches(5, Some((8, DIGEST_VERSION))), 2);
+    assert_eq!(mismatches(4, Some((1, DIGEST_VERSION))), 1);
+    assert_eq!(mismatches(5, Some((1, DIGEST_VERSION))), 2);
 }

@@ -9,17 +9,37 @@ use crate::server::locked;
 use crate::server::peers::Link;
 use crate::storage::{Loaded, Receive};
 use crate::store::StoreError;
+use crate::store::markers::Committed;
 use crate::wire::proto::Zxid;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::mpsc::Receiver;
 
+/// What the job thread does, in order.
+pub(super) enum Task {
+    /// With the link that the job reads.
+    Job(Job, Option<Link>),
+    /// Writes [`State::committed`].
+    SaveCommitted,
+}
+
 impl State {
     pub(super) fn queue_job(&self, job: Job) {
         let link = if let Job::ReceiveSnapshot { link, .. } = &job { self.links.get(link).cloned() } else { None };
+        self.queue_task(Task::Job(job, link));
+    }
+
+    /// Only the newest value waits for a slow disk.
+    pub(super) fn queue_committed(&mut self, committed: Committed) {
+        if self.committed.replace(committed).is_none() {
+            self.queue_task(Task::SaveCommitted);
+        }
+    }
+
+    fn queue_task(&self, task: Task) {
         if let Some(jobs) = &self.jobs {
             // The thread has ended only if the server is stopping.
-            let _ = jobs.send((job, link));
+            let _ = jobs.send(task);
         }
     }
 }
@@ -30,6 +50,8 @@ impl Driver {
         let (saved, what) = match job {
             Job::WriteEpoch(file, epoch) => (self.storage.write_epoch(file, epoch), "write the epoch file"),
             Job::SaveMembership(change) => (self.save_membership(*change), "save the membership"),
+            Job::SaveMemberState(state) => (self.storage.save_member_state(&state), "save the member's state"),
+            Job::SetDataAside(reason) => (self.storage.set_data_aside(&reason), "set the data files aside"),
             Job::CompleteSync => {
                 self.storage.complete_sync();
                 return Done::Saved;
@@ -54,9 +76,14 @@ impl Driver {
     }
 
     /// The job thread. Ends with the server.
-    pub(super) fn run_jobs(&self, jobs: Receiver<(Job, Option<Link>)>, snapshotter: &Snapshotter) {
+    pub(super) fn run_jobs(&self, jobs: Receiver<Task>, snapshotter: &Snapshotter) {
         let mut sync_lock = None;
-        for (job, link) in jobs {
+        for task in jobs {
+            let Task::Job(job, link) = task else {
+                let committed = self.lock().committed.take();
+                committed.iter().for_each(|committed| self.storage.save_committed(committed));
+                continue;
+            };
             if matches!(job, Job::Truncate(_) | Job::ReceiveSnapshot { .. }) {
                 self.lock().is_replacing_files = true;
                 sync_lock = Some(snapshotter.lock_for_sync());
@@ -99,6 +126,7 @@ impl Driver {
                 snapshotter.record(&self.storage.install_snapshot(zxid, &self.tree)?);
                 Done::Installed
             }
+            Job::Reload => reloaded(self.storage.load()?, None),
             Job::SaveRestored => {
                 let saved = snapshotter.write_restored();
                 if let (Err(error), Some(waiting)) = (&saved, &self.lock().restore) {
@@ -124,7 +152,7 @@ impl Driver {
 }
 
 fn reloaded(loaded: Loaded, failure: Option<String>) -> Done {
-    Done::Reloaded { tree: Box::new(loaded.tree), is_partial: loaded.is_partial, failure }
+    Done::Reloaded { tree: Box::new(loaded.tree), is_partial: loaded.is_partial, loss: loaded.loss, failure }
 }
 
 /// An oracle file that begins with `1` lets this server decide alone. Any other, and one that cannot be read, does not.

@@ -26,12 +26,13 @@ use super::tree_lock::TreeLock;
 use crate::config::Ensemble;
 use crate::consensus::membership::Membership;
 use crate::consensus::zab::{LinkId, ServerId};
-use crate::member::{Input, Job, LockTimes, Member, Mode, Now, Output, SharedTree, Stall, Status};
+use crate::member::{Input, LockTimes, Member, Mode, Now, Output, SharedTree, Stall, Status};
 use crate::os::clock::Clock;
 use crate::reactor::{Delivery, Reactor, Submission};
 use crate::state::tree::Tree;
 use crate::storage::Storage;
 use crate::store::RealDisk;
+use crate::store::markers::Committed;
 use crate::telemetry::metrics::{self, Counter, Readings};
 use crate::wire::proto::Zxid;
 use census::WatchCensus;
@@ -93,8 +94,10 @@ struct State {
     links: HashMap<LinkId, Link>,
     /// Set while a member of an ensemble runs.
     network: Option<Network>,
-    /// To the job thread, with the link that a job reads.
-    jobs: Option<Sender<(Job, Option<Link>)>>,
+    /// To the job thread.
+    jobs: Option<Sender<jobs::Task>>,
+    /// What the job thread has yet to record.
+    committed: Option<Committed>,
     /// To the thread that waits for a restore.
     restore: Option<Sender<Result<Zxid, String>>>,
     /// The job thread has the lock of a TRUNC or SNAP sync. Nothing may be logged meanwhile.
@@ -140,6 +143,7 @@ impl Driver {
                 links: HashMap::new(),
                 network: None,
                 jobs: None,
+                committed: None,
                 restore: None,
                 is_replacing_files: false,
                 timer_ms: i64::MIN,

@@ -89,6 +89,7 @@ impl Driver {
             Output::Wake(reactor) => effects.reactors |= 1 << reactor,
             Output::Job(job) if job.is_barrier() => effects.barrier = Some(job),
             Output::Job(job) => state.queue_job(job),
+            Output::SaveCommitted(committed) => state.queue_committed(committed),
             Output::Status(status) => self.publish(state, status),
             Output::Audit { session, ephemerals } => {
                 if let Some(audit) = &self.audit {

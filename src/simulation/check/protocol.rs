@@ -374,10 +374,7 @@ impl World {
     }
 
     pub fn check_fatal(&mut self, p: &Process, fatal: Fatal) {
-        match std::mem::take(&mut self.nodes[p.n].has_foreign_data) {
-            true => self.reach(Situation::ForeignData),
-            false => self.fail(p.n, format_args!("exits with data of this ensemble: {fatal:?}")),
-        }
+        self.fail(p.n, format_args!("exits, although self-healing is on: {fatal:?}"));
     }
 }
 

@@ -84,7 +84,7 @@ impl DiskThreads {
 }
 
 fn reloaded(loaded: Loaded, failure: Option<String>) -> Done {
-    Done::Reloaded { tree: Box::new(loaded.tree), is_partial: loaded.is_partial, failure }
+    Done::Reloaded { tree: Box::new(loaded.tree), is_partial: loaded.is_partial, loss: loaded.loss, failure }
 }
 
 impl World {
@@ -220,6 +220,9 @@ impl World {
                 }
                 Done::Saved
             }
+            Job::SaveMemberState(state) => storage.save_member_state(&state).map(|()| Done::Saved)?,
+            Job::SetDataAside(reason) => storage.set_data_aside(&reason).map(|()| Done::Saved)?,
+            Job::Reload => reloaded(storage.load()?, None),
             Job::CompleteSync => {
                 storage.complete_sync();
                 Done::Saved

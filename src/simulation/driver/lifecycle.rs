@@ -44,8 +44,6 @@ pub struct Node {
     pub process: Option<Box<Process>>,
     /// What the checkers expect on its disk.
     pub files: Files,
-    /// Its epochs are those of another ensemble.
-    pub has_foreign_data: bool,
     pub clock_offset_ms: i64,
     pub wall_offset_ms: i64,
     /// It dies after so many more outputs.
@@ -70,7 +68,6 @@ impl Node {
             incarnation: 0,
             process: None,
             files: Files::default(),
-            has_foreign_data: false,
             clock_offset_ms: 0,
             wall_offset_ms: 0,
             dies_after: None,
@@ -124,6 +121,8 @@ impl World {
             rules: self.plan.rules(me),
             membership: membership.as_ref().map(Membership::without_files),
             is_partial: loaded.is_partial,
+            loss: loaded.loss,
+            markers: storage.markers(),
         };
         let stall = Stall::default();
         let now = stall.now(self.clock(n) * 1_000, self.wall_clock(n));

@@ -247,6 +247,7 @@ impl World {
             Output::Close { link, .. } => self.close_link(p, link),
             Output::Append { zxid, record, since_us } => self.append(p, zxid, record, since_us),
             Output::Job(job) => self.start_job(p, job),
+            Output::SaveCommitted(committed) => self.nodes[p.n].storage.save_committed(&committed),
             Output::Wake(reactor) => self.wake(p, reactor),
             Output::Status(status) => {
                 let before = std::mem::replace(&mut p.status, status);

@@ -17,6 +17,7 @@ mod sessions;
 pub use prepare::{Configurations, Prepared, Request};
 pub(crate) use prepare::{is_multi_of_writes, unfit};
 pub use reaper::{Reaper, ReaperRules};
+pub(crate) use replay::Divergence;
 pub use replay::Replay;
 pub use sessions::{Attached, ConnectionKey, SessionTable, Standing, Touch};
 

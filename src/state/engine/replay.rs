@@ -9,7 +9,7 @@ use crate::store::{NodeRefused, Restore, SnapshotNode};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
-use divergence::Divergence;
+pub(crate) use divergence::Divergence;
 
 /// A tree being restored, and how well its digests agree with those of the files.
 #[derive(Debug)]

@@ -44,6 +44,8 @@ own! {
         "Failed client authentications: digest, SASL, or a wrong ensemble name";
     ZXIDS_LEFT = "oxkeeper_zxids_left", Gauge, "",
         "Zxids left in this epoch; at 0 the leader steps down, and an election starts a new epoch";
+    GUARD = "oxkeeper_guard", Gauge, "reason", "1 while self-healing keeps this member from serving; /readyz explains it";
+    REPAIRS_TOTAL = "oxkeeper_repairs_total", Counter, "", "Times that damaged or diverged data was replaced with the leader's";
     SCRAPE_SECONDS = "oxkeeper_scrape_seconds", Gauge, "", "Time taken to collect these metrics";
     HEAP_BYTES = "oxkeeper_heap_bytes", Gauge, "state", "Heap memory: allocated bytes, and bytes in the allocator's active pages";
     THREADS = "oxkeeper_threads", Gauge, "", "Number of threads in this process";

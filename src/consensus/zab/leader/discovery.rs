@@ -61,6 +61,7 @@ impl Leader {
                 self.epoch = self.epoch.max(accepted.min(self.believed_max) + 1);
             }
             self.told.insert(member, !observer);
+            self.empty.extend((accepted <= 0).then_some(member));
             self.settle_epoch(now_ms, out);
         } else if accepted > self.epoch && is_near && !observer && self.active.voters.contains(member) {
             out.push(Output::Outrun { link: id, member, accepted });
@@ -140,8 +141,10 @@ impl Leader {
             _ => self.next.as_ref().map(|(_, next)| next),
         };
         let alone = self.granted_alone();
-        self.active.voters.decide(alone, |id| members.get(&id) == Some(&true))
-            && next.is_none_or(|next| next.voters.decide(alone, |id| members.contains_key(&id)))
+        let counts = |id| members.contains_key(&id) && self.counts(id, members);
+        self.active.voters.decide(alone, |id| members.get(&id) == Some(&true) && counts(id))
+            && next.is_none_or(|next| next.voters.decide(alone, counts))
+            && self.earlier_voters_agree(counts)
     }
 
     fn tell_epoch(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
@@ -162,6 +165,7 @@ impl Leader {
         let current = Reader::unlimited(packet.data.as_deref().unwrap_or_default()).int();
         let current = i64::from(current.map_err(|_| Violation::new("ACKEPOCH packet lacks the current epoch"))?);
         let (peer, link) = (packet.zxid, self.links.get_mut(&id).expect("the caller has it"));
+        let (member, votes) = (link.member, !link.observer);
         link.step = Step::Accepted(peer);
         link.deadline_ms = now_ms + self.times.init_ms;
         if self.phase != Phase::Accepting {
@@ -173,13 +177,17 @@ impl Leader {
         // It had accepted this epoch before: it is served, and does not count.
         if current != -1 || mutant::is(Mutant::AnyAckEpochCounts) {
             if (current, peer) > self.initial && !mutant::is(Mutant::LongerHistoryIgnored) {
-                return Err(Violation(format!(
-                    "it is ahead of the leader (current epoch {current}, last zxid {peer})"
-                )));
+                let why = format!("it is ahead of the leader (current epoch {current}, last zxid {peer})");
+                // It may be the voter that a safeguard waits for, and it wins the next election.
+                if votes && self.is_guarded() {
+                    self.end(format!("server.{member} has connected, and {why}"), out);
+                }
+                return Err(Violation(why));
             }
-            // A server that lost its disk must not help to decide what history is.
-            if peer.0 != -1 {
-                self.accepted.insert(link.member, !link.observer);
+            self.empty.extend((current == 0).then_some(member));
+            // A server that lost its disk must not help to decide what history is, unless a safeguard allows it.
+            if peer.0 != -1 || current == 0 && self.safeguards.newcomers.is_some() {
+                self.accepted.insert(member, votes);
             }
         }
         self.settle_leader(now_ms, out);

@@ -36,7 +36,7 @@ impl Leader {
     }
 
     /// The voters of the active configuration, and of a proposed one.
-    fn voter_sets(&self) -> impl Iterator<Item = &Voters> {
+    pub(super) fn voter_sets(&self) -> impl Iterator<Item = &Voters> {
         let next = match &self.pending {
             Pending::Proposed(next) => Some(next),
             _ => self.next.as_ref().map(|(_, next)| next),

@@ -124,6 +124,11 @@ impl Shared {
         self.running.get().filter(|running| running.words.is_serving())
     }
 
+    /// Why self-healing keeps this member from serving.
+    fn guard(&self) -> Option<String> {
+        self.running.get()?.driver.member(|member| member.guard().map(ToString::to_string))
+    }
+
     /// What there is to see of a server that is not loaded yet.
     fn unloaded(&self) -> View {
         View {

@@ -115,12 +115,14 @@ async fn overview(State(shared): State<Arc<Shared>>, request: Request) -> Respon
     let since = query::parameters(request.uri().query()).get("since").and_then(|since| since.parse().ok());
     let parts = vec![Part::Statistics, Part::Sizes, Part::Settings, Part::Ensemble, Part::Snapshot];
     let server = shared.clone();
-    report(&shared, request, parts, move |view| overview_of(&view, server.history.since(since.unwrap_or(0)))).await
+    let render = move |view| overview_of(&view, server.history.since(since.unwrap_or(0)), server.guard());
+    report(&shared, request, parts, render).await
 }
 
-fn overview_of(view: &View, history: Value) -> Value {
+fn overview_of(view: &View, history: Value, guard: Option<String>) -> Value {
     let mut out = Map::new();
     out.insert("serving".into(), view.serving.into());
+    out.insert("guard".into(), guard.into());
     out.insert("zxid".into(), format!("0x{:x}", view.statistics.zxid.0).into());
     out.insert("peer_state".into(), view.statistics.peer_state.clone().into());
     for name in ["server_stats", "voting_view", "observers", "leader", "last_snapshot", "configuration"] {

@@ -60,7 +60,8 @@ async fn ready(State(shared): State<Arc<Shared>>) -> Response {
     match (shared.serving(), shared.running.get()) {
         (Some(_), _) => text(StatusCode::OK, "ok\n"),
         (None, Some(_)) => {
-            text(StatusCode::SERVICE_UNAVAILABLE, "not serving: there is no leader, or the server is shutting down\n")
+            let why = shared.guard().unwrap_or_else(|| "there is no leader, or the server is shutting down".into());
+            text(StatusCode::SERVICE_UNAVAILABLE, format!("not serving: {why}\n"))
         }
         (None, None) => text(StatusCode::SERVICE_UNAVAILABLE, "not serving: the server is loading its data\n"),
     }
@@ -85,7 +86,7 @@ pub(super) fn body(output: io::Result<Output>) -> Response {
 }
 
 /// A short plain answer.
-pub(super) fn text(status: StatusCode, text: &'static str) -> Response {
+pub(super) fn text(status: StatusCode, text: impl IntoResponse) -> Response {
     (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::CACHE_CONTROL, "no-store")], text)
         .into_response()
 }

@@ -1,4 +1,4 @@
-//! Decides whether digest mismatches during replay mean that the tree is not the one that the log was written for.
+//! Decides whether digest mismatches mean that the tree is not the one that the log was written for.
 //!
 //! The tree digest is a sum over nodes, so the difference between the logged digest and ours stays constant until a transaction
 //! touches a node on which the two disagree. A change of the difference is harmless if it has one of the causes known from
@@ -16,7 +16,7 @@ use crate::wire::proto::txn::Txn;
 
 /// The state of the comparison.
 #[derive(Debug, Default)]
-pub(super) struct Divergence {
+pub(crate) struct Divergence {
     /// The tree has, or has had, a path that is not ASCII.
     has_non_ascii: bool,
     /// The data or the ACL of the root has been set.
@@ -41,6 +41,15 @@ impl Divergence {
     pub fn node(&mut self, path: &str, stat: &StatPersisted) {
         self.has_non_ascii |= !path.is_ascii();
         self.root_is_set |= path.is_empty() && (stat.mzxid != 0 || stat.aversion != 0);
+    }
+
+    /// Takes note of all nodes of a tree that is loaded already.
+    pub fn tree(&mut self, tree: &Tree) {
+        let mut nodes = Vec::from_iter(tree.get("/"));
+        while let Some(node) = nodes.pop() {
+            self.node(node.name(), &node.stat);
+            nodes.extend(node.children().iter().map(|id| tree.node(*id)));
+        }
     }
 
     /// Takes note of a transaction, whether it is compared or not.

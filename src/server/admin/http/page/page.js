@@ -64,9 +64,10 @@ function drawLoad() {
 
 // ---- who this is ------------------------------------------------------------------------------
 
-function drawHead({ serving, zxid, server_stats: srvr, peer_state: peer }) {
+function drawHead({ serving, guard, zxid, server_stats: srvr, peer_state: peer }) {
   const stats = srvr.server_stats;
   const mode = $("mode");
+  Object.assign(document.getElementById("guard"), { hidden: !guard, textContent: guard ? `Not serving: ${guard}.` : "" });
   mode.textContent = serving ? stats.server_state : "not serving";
   mode.className = "badge " + (serving ? (stats.server_state === "leader" ? "leader" : "serving") : "down");
   $("peer").textContent = peer ?? "";
