@@ -14,13 +14,19 @@ use std::time::{Duration, Instant};
 
 /// A server that cannot write ends, and one that was given space serves again, within this.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How long another mount namespace may keep an unmounted file system alive.
+const RELEASE_PATIENCE: Duration = Duration::from_secs(300);
 /// What the log says of a full disk.
 const FULL: &str = "the server starts again by itself";
 
 fn run(program: &str, words: &[&str]) -> Result<(), String> {
+    output_of(program, words).map(drop)
+}
+
+fn output_of(program: &str, words: &[&str]) -> Result<Vec<u8>, String> {
     let done = Command::new(program).args(words).output().map_err(|error| format!("{program}: {error}"))?;
     if done.status.success() {
-        return Ok(());
+        return Ok(done.stdout);
     }
     Err(format!("{program} {}: {}", words.join(" "), String::from_utf8_lossy(&done.stderr).trim()))
 }
@@ -47,7 +53,16 @@ impl Image {
     }
 
     fn mount(&self) -> Result<(), String> {
-        run("mount", &["-o", "loop", &self.file.to_string_lossy(), &self.mount.to_string_lossy()])
+        // A mount namespace created meanwhile, for example for a container, has a copy of the last mount. Until that is
+        // gone, `mount` attaches to the file system that was shut down, and the next server fails with EIO.
+        let (file, started) = (self.file.to_string_lossy(), Instant::now());
+        while !output_of("losetup", &["--associated", &file])?.is_empty() {
+            if started.elapsed() > RELEASE_PATIENCE {
+                return Err(format!("{file} is still mounted in another mount namespace"));
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        run("mount", &["-o", "loop", &file, &self.mount.to_string_lossy()])
     }
 
     fn unmount(&self) -> Result<(), String> {
