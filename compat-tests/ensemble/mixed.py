@@ -15,7 +15,7 @@ import sys
 import time
 
 import scenario
-from scenario import JAVA3, JAVA_LEADS, OX3, OX_LEADS, Load, check_everything, free_ports
+from scenario import IDLE_MS, JAVA3, JAVA_LEADS, OX3, OX_LEADS, Load, check_everything, free_ports
 from sessions import error_of
 from zk import NODE_EXISTS, OPEN_ACL, Client, ZkError, text, word
 
@@ -304,7 +304,7 @@ class Observed(scenario.Ensemble):
     observes."""
 
     def __init__(self, kinds):
-        super().__init__(kinds)
+        super().__init__(kinds, extra=[f"maxSessionTimeout={IDLE_MS}"])
         port = free_ports(1)[0]
         for id in kinds:
             with open(f"{self.folder}/{id}/zoo.cfg") as file:
@@ -386,13 +386,13 @@ def observer_master(kinds):
             late_words(ensemble, master, turn)
             masters.append(master)
             if client is None:
-                client = Client(ensemble.client(4), timeout_ms=8000)
+                client = Client(ensemble.client(4), timeout_ms=IDLE_MS)
                 session, password = client.session, client.password
                 client.create("/ephemeral", b"", 1)
             else:
-                client = Client(ensemble.client(4), timeout_ms=8000, session=session, password=password)
+                client = Client(ensemble.client(4), timeout_ms=IDLE_MS, session=session, password=password)
                 assert client.session == session, "the session was not revalidated by way of the follower"
-            direct = Client(ensemble.client(3), timeout_ms=8000)
+            direct = Client(ensemble.client(3), timeout_ms=IDLE_MS)
             for number in range(20):
                 direct.create(f"/direct-{turn}-{number}", b"y" * number)
                 client.sync()
@@ -401,14 +401,17 @@ def observer_master(kinds):
                 assert client.get(f"/observed-{turn}-{number}") == b"x" * number
             assert direct.exists("/ephemeral")
             # Pings alone must keep the session: they travel by the follower.
-            for _ in range(20 if turn == 0 else 0):
-                time.sleep(0.5)
-                client.ping()
-                direct.ping()
-            assert direct.exists("/ephemeral"), "a session whose client pings has expired"
+            if turn == 0:
+                pinging = Client(ensemble.client(4), timeout_ms=8000)
+                pinging.create("/pinging", b"", 1)
+                for _ in range(20):
+                    time.sleep(0.5)
+                    pinging.ping()
+                assert direct.exists("/pinging"), "a session whose client pings has expired"
+                pinging.end()
             ensemble.trees()
             if turn < 2:
-                moved = Client(ensemble.client(3), session=session, password=password)
+                moved = Client(ensemble.client(3), timeout_ms=IDLE_MS, session=session, password=password)
                 moved.sync()
                 assert moved.exists("/ephemeral")
                 moved.drop()

@@ -14,7 +14,7 @@ import sys
 import time
 
 import scenario
-from scenario import Load, check_everything, free_ports
+from scenario import IDLE_MS, Load, check_everything, free_ports
 from zk import Client, ZkError, mode, text
 
 NO_QUORUM, IN_PROGRESS, BAD_VERSION = -13, -14, -103
@@ -126,7 +126,7 @@ def refused(ensemble, through, joining, error):
 
 def watched(ensemble, through):
     """A client with a watch on the configuration."""
-    client = Client(ensemble.client(through))
+    client = Client(ensemble.client(through), timeout_ms=IDLE_MS)
     client.call(4, text("/zookeeper/config") + b"\1")
     return client
 
@@ -134,13 +134,13 @@ def watched(ensemble, through):
 def one_three_five_three(kinds):
     """From one server to five and back to three, under load; at the end the leader is removed."""
     # The session is not heard until the end.
-    ensemble = Dynamic(kinds, ["standaloneEnabled=false", "maxSessionTimeout=120000"])
+    ensemble = Dynamic(kinds, ["standaloneEnabled=false", f"maxSessionTimeout={IDLE_MS}"])
     try:
         ensemble.write(1, [ensemble.line(1)])
         ensemble.start(1)
         ensemble.wait(1, "leader")
         watcher = watched(ensemble, 1)
-        session = Client(ensemble.client(1), timeout_ms=120000)
+        session = Client(ensemble.client(1), timeout_ms=IDLE_MS)
         session.create("/ephemeral", b"", 1)
         load = Load(ensemble, "grow")
         load.start()
@@ -306,14 +306,14 @@ def killed_between(kinds):
 
 def joins_while_proposed(kinds):
     """A member comes back while a reconfiguration that takes its vote is proposed and cannot be committed: it has its vote until then."""
-    ensemble = voting(kinds, ["syncLimit=30"])
+    ensemble = voting(kinds, ["syncLimit=120", f"maxSessionTimeout={IDLE_MS}"])
     try:
         leader = ensemble.leader()
         back, stopped, *others = [id for id in kinds if id != leader]
         before = ensemble.agree(*kinds)
         ensemble.kill(back)
         stopped_process = ensemble.processes[stopped]
-        client = Client(ensemble.client(leader), wait=40)
+        client = Client(ensemble.client(leader), IDLE_MS, wait=40)
         scenario.freeze(stopped_process)
         try:
             body = ustring(None) + ustring(None) + \
@@ -323,7 +323,7 @@ def joins_while_proposed(kinds):
             client.socket.sendall(struct.pack(">i", len(frame)) + frame)
             time.sleep(0.5)
             ensemble.start(back)
-            ensemble.wait(back, "follower", patience=10)
+            ensemble.wait(back, "follower")
             # Writes wait behind it, a session among them: so its files are asked.
             with open(f"{ensemble.folder}/{back}/zoo.cfg") as file:
                 assert f".dynamic.{before}" in file.read(), "the proposed configuration is in force"

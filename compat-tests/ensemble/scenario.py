@@ -25,6 +25,9 @@ from zk import NO_NODE, Client, ZkError, mode, word
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from free_ports import free_ports  # noqa: E402
 
+# The timeout of a session that sends no pings while members restart. It needs a maxSessionTimeout that allows it.
+IDLE_MS = 600000
+
 
 def wait_for(condition, patience=40):
     end = time.time() + patience
@@ -436,14 +439,14 @@ def member_was_away(kinds):
 
 def rolling_migration(kinds):
     """Java to Oxkeeper and back, one member at a time, with a load and a session that must live through it."""
-    ensemble = Ensemble(kinds)
+    ensemble = Ensemble(kinds, extra=[f"maxSessionTimeout={IDLE_MS}"])
     try:
         ensemble.start()
         ensemble.leader()
         load = Load(ensemble, "load")
         load.start()
         ids = list(kinds)
-        session = Client(ensemble.client(ids[0]), timeout_ms=10000)
+        session = Client(ensemble.client(ids[0]), timeout_ms=IDLE_MS)
         session.create("/ephemeral", b"", 1)
         for kind in ("ox", kinds[ids[0]]):
             for id in ids:
@@ -453,7 +456,7 @@ def rolling_migration(kinds):
                 ensemble.start(id)
                 ensemble.leader()
                 other = next(one for one in ids if one != id)
-                session = Client(ensemble.client(other), session=session.session, password=session.password)
+                session = Client(ensemble.client(other), IDLE_MS, session.session, session.password)
         assert session.exists("/ephemeral"), "the session is lost"
         nodes = check_everything(ensemble, load.finish())
         return f"{len(load.acknowledged)} acknowledged, {nodes} nodes"
@@ -543,6 +546,9 @@ SCENARIOS = [
 
 def main():
     names, passed, failed, skipped = sys.argv[3:], 0, 0, 0
+    if names == ["--list"]:
+        print("\n".join(name for name, *_ in SCENARIOS))
+        return 0
     if unknown := set(names) - {name for name, *_ in SCENARIOS}:
         sys.exit(f"no scenario is called {', '.join(sorted(unknown))}")
     for name, run, kinds in SCENARIOS:

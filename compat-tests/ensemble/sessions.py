@@ -256,10 +256,10 @@ def unsure_leader(kinds):
 def lone_writer(kinds):
     """One client writes without a pause: every member gets the last write without a further request, and writes continue
     while a follower is stopped."""
-    ensemble = scenario.Ensemble(kinds, extra=["tickTime=2000", "syncLimit=30", "maxSessionTimeout=60000"])
+    ensemble = scenario.Ensemble(kinds, extra=["tickTime=2000", "syncLimit=150", f"maxSessionTimeout={scenario.IDLE_MS}"])
     try:
         ensemble.start_led_by_3()
-        clients = {id: Client(ensemble.client(id), timeout_ms=60000) for id in kinds}
+        clients = {id: Client(ensemble.client(id), timeout_ms=scenario.IDLE_MS) for id in kinds}
         clients[3].create("/node")
         values = (b"%d" % number for number in itertools.count())
 

@@ -1,10 +1,13 @@
 """free_ports.py N: prints the first of N consecutive ports of 127.0.0.1 that are free now."""
+import os
 import random
 import socket
 import sys
 
 # A server may open its port long after it was told of it, and a member leaves its own when it is killed.
 GIVEN = set()
+# Tests that run at the same time set TEST_PORT_LANE to different numbers below this, and get disjoint ranges of ports.
+LANES = 8
 
 
 def free(port):
@@ -25,6 +28,10 @@ def free_ports(count):
     except OSError:
         end = 32768
     start = 10000 if end > 12000 else 1024
+    if lane := os.environ.get("TEST_PORT_LANE"):
+        width = (end - start) // LANES
+        start += int(lane) * width
+        end = start + width
     for _ in range(1000):
         first = random.randrange(start, max(end, start + 2 * count) - count)
         ports = list(range(first, first + count))
