@@ -73,6 +73,10 @@ mutants! {
     StandaloneRunIgnored = "a member rejoins with what a standalone server wrote to its directory",
     DivergenceServed = "a member goes on serving after a digest mismatch",
     EarlierVotersIgnored = "a leader with a changed server list needs no majority of the earlier one",
+    SyncUnconfirmed = "a leader answers a sync without asking a quorum whether it still leads",
+    HeldWriteRepeated = "a held write is submitted again although the new history has it",
+    HeldPastExpiry = "a connection is held beyond the time at which its session may expire",
+    UncommittedResultsDelivered = "held clients get replies and watch events before they are known to be committed",
 }
 
 #[cfg(any(test, feature = "simulation"))]

@@ -175,6 +175,11 @@ impl Config {
                     .ok_or_else(|| self.blame(key, format!("{entry:?} is not of the form name=requestsPerSecond")))?;
             }
         }
+        let is_path = |prefix: &&String| prefix.starts_with('/') && !prefix.contains("//");
+        if let Some(prefix) = self.linearizable_reads_prefixes().iter().find(|prefix| !is_path(prefix)) {
+            return Err(self
+                .blame(name::linearizable_reads_prefixes, format!("{prefix:?} is not a znode path, such as /locks")));
+        }
         match self.request_rate_prefixes.iter().find(|entry| !entry.starts_with('/')) {
             Some(entry) => {
                 Err(self.blame(name::request_rate_prefixes, format!("{entry:?} does not begin with a path")))

@@ -528,6 +528,11 @@ methods {
     self_healing_enabled: bool = Key::prop("selfHealing.enabled", Truth, "true", Now),
         "Let a member replace damaged or diverged data with the leader's, and guard elections against lost data and \
          changed server lists. With false, it behaves as Apache ZooKeeper does.";
+    hold_clients_enabled: bool = Key::prop("holdClients.enabled", Truth, "true", Now),
+        "Keep clients connected while a new leader is elected, for up to a third of their session timeout. With false, \
+         every election disconnects them, as in Apache ZooKeeper.";
+    linearizable_reads_prefixes: Vec<String> = Key::prop("linearizableReads.prefixes", List, "", Now).otherwise("none"),
+        "Subtrees whose reads always see the latest write, such as /locks. Each such read waits for a sync.";
 }
 "Ensemble, fine tuning" {
     tcp_keep_alive: bool = Key::prop("tcpKeepAlive", Truth, "false", Now),

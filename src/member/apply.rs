@@ -1,6 +1,7 @@
 //! The end of a write: applies committed transactions to the tree, and delivers replies and watch events to the
 //! reactors before any reader can see the new state (`FinalRequestProcessor`).
 
+use super::hold::Request;
 use super::metrics::{ApplyCounts, count_written};
 use super::pending::{Pending, Requester, Work};
 use super::role::Role;
@@ -28,6 +29,10 @@ struct Replies {
 }
 
 impl Replies {
+    fn new(reactors: u16) -> Replies {
+        Replies { deliveries: (0..reactors).map(|_| Delivery::default()).collect(), frame: Vec::new() }
+    }
+
     fn push(&mut self, reactor: u16, item: Item) {
         self.deliveries[usize::from(reactor)].items.push(item);
     }
@@ -52,14 +57,19 @@ impl<S: SharedTree> Step<'_, S> {
     /// Finishes all pending work up to `committed`, in bounded holds of the write lock.
     pub(super) fn apply(&mut self, committed: Zxid) {
         let (shared, reactors, mode) = (self.shared, self.member.settings.reactors, self.member.mode());
-        while self.member.pending.is_due(committed) {
-            let mut replies =
-                Replies { deliveries: (0..reactors).map(|_| Delivery::default()).collect(), frame: Vec::new() };
+        let round = self.member.role.leading().map_or(0, |leading| leading.leader.confirmed_round());
+        while self.member.hold.is_some()
+            && let Some(pending) = self.member.pending.pop(committed, round)
+        {
+            self.apply_held(pending);
+        }
+        while self.member.pending.is_due(committed, round) {
+            let mut replies = Replies::new(reactors);
             let mut counts = ApplyCounts::new(mode, self.member.pending.len());
             let times = shared.write(|tree| {
                 let mut bytes = 0;
                 for _ in 0..self.member.settings.apply_batch_max {
-                    let Some(mut pending) = self.member.pending.pop(committed) else { break };
+                    let Some(mut pending) = self.member.pending.pop(committed, round) else { break };
                     if let Role::Learning(learning) = &mut self.member.role {
                         learning.forwarding.match_requester(&mut pending, &mut self.member.pending);
                     }
@@ -79,23 +89,47 @@ impl<S: SharedTree> Step<'_, S> {
         self.note_committed(false);
     }
 
+    /// Applies a transaction that answers the last of these requests; the others are syncs. Returns the deliveries.
+    pub(super) fn apply_for(
+        &mut self,
+        tree: &mut Tree,
+        zxid: Zxid,
+        session: SessionId,
+        record: &[u8],
+        requests: &[Request],
+    ) -> Vec<Delivery> {
+        let mut replies = Replies::new(self.member.settings.reactors);
+        for Request { requester, .. } in requests {
+            self.answer_earlier_reads(tree, session, requester, &mut replies);
+            if requester.op == OpCode::SYNC {
+                self.answer_sync(tree, session, requester, &mut replies);
+            }
+        }
+        self.apply_txn(tree, zxid, record, requests.last().map(|request| &request.requester), &mut replies);
+        replies.deliveries
+    }
+
+    fn answer_sync(&self, tree: &Tree, session: SessionId, requester: &Requester, replies: &mut Replies) {
+        let Requester { xid, op, ref body, ref identities, .. } = *requester;
+        let (field_max, policy) = (self.member.settings.field_max, &self.member.engine.rules().policy);
+        let request = ReadRequest { xid, op, body, session, identities, field_max, refused: None };
+        execute(tree, policy, &request, &mut Listings::default(), &mut replies.frame, &mut Vec::new());
+        replies.send(requester, tree.zxid());
+    }
+
     fn finish(&mut self, tree: &mut Tree, pending: Pending, replies: &mut Replies) {
         if let Some(requester) = pending.requester() {
             self.answer_earlier_reads(tree, pending.session, requester, replies);
         }
         let Pending { zxid, session, work } = pending;
         let (requester, outcome) = match work {
-            Work::Txn { record, requester, .. } => return self.apply_txn(tree, zxid, &record, requester, replies),
+            Work::Txn { record, requester, .. } => {
+                return self.apply_txn(tree, zxid, &record, requester.as_ref(), replies);
+            }
             Work::Barrier(connection) => {
                 return replies.push(connection.reactor, Item::CaughtUp { number: connection.number });
             }
-            Work::Sync(requester, body) => {
-                let (xid, op, identities) = (requester.xid, requester.op, &requester.identities);
-                let (field_max, policy) = (self.member.settings.field_max, &self.member.engine.rules().policy);
-                let request = ReadRequest { xid, op, body: &body, session, identities, field_max, refused: None };
-                execute(tree, policy, &request, &mut Listings::default(), &mut replies.frame, &mut Vec::new());
-                return replies.send(&requester, tree.zxid());
-            }
+            Work::Sync(requester, _) => return self.answer_sync(tree, session, &requester, replies),
             Work::LocalClose(requester) => {
                 let connection = self.member.engine.local_sessions.remove(session);
                 if let Some(other) = connection.filter(|other| *other != requester.connection) {
@@ -131,7 +165,7 @@ impl<S: SharedTree> Step<'_, S> {
         tree: &mut Tree,
         zxid: Zxid,
         record: &[u8],
-        requester: Option<Requester>,
+        requester: Option<&Requester>,
         replies: &mut Replies,
     ) {
         let mut record = TxnRecord::decode(record).expect("the record was prepared or decoded before");
@@ -151,12 +185,12 @@ impl<S: SharedTree> Step<'_, S> {
             }
             _ => {}
         }
-        let mut changes = (0..self.member.settings.reactors).any(|id| self.shared.is_watching(id)).then(Vec::new);
+        let mut changes = (0..self.member.settings.reactors).any(|id| self.is_watching(id)).then(Vec::new);
         let mut outcome = tree.apply(&record.header, &record.txn, changes.as_mut());
         let has_moved = outcome.says(ErrorCode::SESSION_MOVED);
         let closes = matches!(record.txn, Txn::CloseSession { .. }) && !matches!(outcome, Outcome::Failed(_));
         count_written(&mut self.member.metrics.readings, &record.txn, &outcome);
-        if let Some(requester) = requester.as_ref().filter(|requester| requester.opens.is_none()) {
+        if let Some(requester) = requester.filter(|requester| requester.opens.is_none()) {
             if let (Outcome::Failed(error), Some(known)) = (&mut outcome, requester.error) {
                 *error = known;
             }
@@ -167,38 +201,50 @@ impl<S: SharedTree> Step<'_, S> {
         self.deliver_changes(changes.unwrap_or_default(), replies);
         // The session may have moved to another connection, or have expired while it was connected.
         let last_connection = if closes { self.member.engine.sessions.remove(session) } else { None };
-        if let Some(other) =
-            last_connection.filter(|other| requester.as_ref().is_none_or(|own| own.connection != *other))
-        {
+        if let Some(other) = last_connection.filter(|other| requester.is_none_or(|own| own.connection != *other)) {
             replies.push(other.reactor, Item::Close { number: other.number });
         }
-        if let Some(mut requester) = requester {
+        if let Some(requester) = requester {
             let (reactor, number) = (requester.connection.reactor, requester.connection.number);
-            if let Some((timeout_ms, touch)) = requester.opens.take() {
+            if let Some((timeout_ms, touch)) = requester.opens.clone() {
                 replies.push(reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
             } else {
                 // The leader believes that the client is elsewhere. It reconnects, and then they agree (ZOOKEEPER-710).
                 if has_moved {
                     replies.deliveries[usize::from(reactor)].moved(number);
                 }
-                replies.send(&requester, tree.zxid());
+                replies.send(requester, tree.zxid());
             }
         }
+        // Its own write was refused, or the session has written through another member since it was resumed here.
+        let is_foreign = || !has_moved && !matches!(record.txn, Txn::Error { .. } | Txn::CreateSession { .. });
+        if requester.map_or_else(|| is_foreign() && self.member.pending.barrier_of(session).is_none(), |_| has_moved) {
+            self.member.engine.sessions.set_moved(session);
+        }
         if tree.digest_enabled() {
-            self.member.digests.sample(zxid, tree.digest());
-            if self.member.role.learning().is_some() && !self.member.is_partial {
-                self.member.digests.compare(&record, tree, &mut self.member.metrics.readings);
-                // During a sync only its end counts.
-                if forwards {
-                    self.leave_if_diverged();
-                }
+            self.check_digest(tree, &record);
+        }
+    }
+
+    fn check_digest(&mut self, tree: &Tree, record: &TxnRecord<'_>) {
+        self.member.digests.sample(record.header.zxid(), tree.digest());
+        if self.member.role.learning().is_some() && !self.member.is_partial {
+            self.member.digests.compare(record, tree, &mut self.member.metrics.readings);
+            // During a sync only its end counts.
+            if self.member.mode().forwards() {
+                self.leave_if_diverged();
             }
         }
     }
 
+    /// Whether a reactor needs every change. The results that are kept for held clients may register watches.
+    fn is_watching(&self, reactor: u16) -> bool {
+        self.member.hold.is_some() || self.shared.is_watching(reactor)
+    }
+
     fn deliver_changes(&self, changes: Vec<Change>, replies: &mut Replies) {
         for change in changes.into_iter().map(Arc::new) {
-            for reactor in (0..self.member.settings.reactors).filter(|reactor| self.shared.is_watching(*reactor)) {
+            for reactor in (0..self.member.settings.reactors).filter(|reactor| self.is_watching(*reactor)) {
                 replies.push(reactor, Item::Change(change.clone()));
             }
         }

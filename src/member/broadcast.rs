@@ -2,8 +2,9 @@
 //! outputs.
 
 use super::dial::is_dialled;
+use super::moves::moved_session;
 use super::pending::Pending;
-use super::role::{Role, Stage};
+use super::role::{Leading, Phase, Role, Stage};
 use super::{Disconnect, Fatal, Job, Member, Output, Process, SharedTree, Step};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, kind};
 use crate::store::EpochFile;
@@ -73,11 +74,14 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     fn packets_from_learner(&mut self, link: LinkId, packets: Vec<Packet>) {
-        let mut packets = packets.into_iter().peekable();
+        let (mut packets, arrival_ms) = (packets.into_iter().peekable(), self.arrival_ms());
         while let Some(packet) = packets.next() {
             self.member.count_ack(link, &packet, self.now);
-            // A stopping leader takes no writes, and a sync that was answered after a dropped write would seem to confirm it.
-            let is_refused = self.member.process == Process::Draining && packet.kind == kind::REQUEST;
+            // A server that stops or hands over takes no writes. A sync that was answered after a dropped write would seem to
+            // confirm it.
+            let yields = |leading: &Leading| matches!(leading.phase, Phase::Yielding { .. });
+            let is_refused = packet.kind == kind::REQUEST
+                && (self.member.process == Process::Draining || self.member.role.leading().is_some_and(yields));
             if is_refused || packets.peek().is_some_and(|next| is_implied_by(&packet, next)) {
                 continue;
             }
@@ -97,11 +101,23 @@ impl<S: SharedTree> Step<'_, S> {
             // At once, so that the transaction of a request precedes a sync that follows the request.
             self.perform(out);
         }
+        if let Role::Leading(leading) = &mut self.member.role {
+            leading
+                .heard
+                .extend(leading.leader.member(link).filter(|_| leading.leader.votes(link)).map(|id| (id, arrival_ms)));
+            // A reply to a ping may have confirmed a sync.
+            self.apply_due();
+        }
     }
 
     fn packets_from_leader(&mut self, packets: Vec<Packet>) {
         let mut out = Vec::new();
+        self.member.role.as_learner().heard_ms = self.arrival_ms();
         for packet in packets {
+            if let Some(session) = moved_session(&packet) {
+                self.move_announced(session);
+                continue;
+            }
             let what = packet.kind;
             // Nothing is logged after the end of the role, or this log could be ahead of the designated leader's.
             if self.member.ending.is_some() || what == kind::LEADERINFO && !self.accepts_epoch(packet.zxid.0 >> 32) {

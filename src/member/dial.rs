@@ -209,6 +209,8 @@ impl<S: SharedTree> Step<'_, S> {
             epochs,
             stage: Stage::Greeting,
             forwarding: Default::default(),
+            heard_ms: self.now.ms(),
+            drain_until_ms: 0,
             learners: Default::default(),
             unlogged: VecDeque::new(),
             unlogged_bytes: 0,

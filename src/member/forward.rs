@@ -1,6 +1,7 @@
 //! On a follower or an observer: forwards writes to the leader, and matches the committed transactions with the
 //! clients that wait for them (`FollowerRequestProcessor`, `CommitProcessor`).
 
+use super::hold::Request;
 use super::pending::{Pending, PendingQueue, Requester, Work};
 use super::requests::Write;
 use super::role::Role;
@@ -72,7 +73,7 @@ enum Awaited {
 }
 
 enum AwaitedSync {
-    Client(SessionId, Requester, Box<[u8]>),
+    Client(SessionId, Requester),
     Observer(LinkId),
 }
 
@@ -109,7 +110,7 @@ impl Forwarding {
         // A client may restart its xids with each connection, so an older request through another member can look the same.
         let is_its_request = |first: &mut Awaited| {
             matches!(first, Awaited::Write { after, requester }
-                if requester.xid == *xid && (requester.op == *op || *op == OpCode::ERROR) && zxid > *after)
+                if requester.is_answered_by(*xid, *op) && zxid > *after)
         };
         if let Some(Awaited::Write { requester: found, .. }) = awaited.pop_front_if(is_its_request) {
             *requester = Some(found);
@@ -127,6 +128,32 @@ impl Forwarding {
         }
     }
 
+    /// Takes out the requests of this server's clients, and the connections that wait for something else.
+    pub fn take_requests(
+        &mut self,
+        requests: &mut Vec<(SessionId, Request)>,
+        unfinished: &mut Vec<(SessionId, ConnectionKey)>,
+    ) {
+        let Forwarding { awaited, syncs, local_closes, revalidations, .. } = std::mem::take(self);
+        for (session, awaited) in awaited.into_iter().flat_map(|(id, all)| all.into_iter().map(move |it| (id, it))) {
+            match awaited {
+                Awaited::Write { after, requester } => {
+                    requests.push((session, Request { after: Some(after), requester }))
+                }
+                Awaited::Barrier { connection, .. } => unfinished.push((session, connection)),
+            }
+        }
+        for sync in syncs {
+            if let AwaitedSync::Client(session, requester) = sync {
+                requests.push((session, Request { after: None, requester }));
+            }
+        }
+        unfinished.extend(local_closes.into_iter().map(|(session, requester)| (session, requester.connection)));
+        for (session, waiting) in revalidations {
+            unfinished.extend(waiting.iter().filter_map(Revalidator::client).map(|connection| (session, connection)));
+        }
+    }
+
     fn is_busy(&self, session: SessionId) -> bool {
         self.awaits(session)
             || self.syncs.iter().any(|sync| matches!(sync, AwaitedSync::Client(of, ..) if *of == session))
@@ -134,13 +161,13 @@ impl Forwarding {
 }
 
 impl<S: SharedTree> Step<'_, S> {
-    pub(super) fn forward(&mut self, Write { session, body, mut requester }: Write) {
+    pub(super) fn forward(&mut self, Write { session, mut requester }: Write) {
         let (xid, op, field_max) = (requester.xid, requester.op, self.member.settings.field_max);
         // The close of a local session waits for earlier requests only. A later one would overtake it.
         if self.member.engine.local_sessions.standing(session) == Standing::Closing {
             return;
         }
-        match self.member.engine.before(session, op, &body, field_max) {
+        match self.member.engine.before(session, op, &requester.body, field_max) {
             Before::Nothing => {}
             // The leader refuses the request, because it does not know the session.
             Before::Refuse => requester.error = Some(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION),
@@ -156,8 +183,8 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.engine.local_sessions.set_closing(session);
             return self.member.role.as_learner().forwarding.local_closes.push((session, requester));
         }
-        let packet = match if requester.opens.is_some() { None } else { unfit(op, &body, field_max) } {
-            None => ForwardedRequest { session, xid, op, body: &body }.packet(&requester.identities),
+        let packet = match if requester.opens.is_some() { None } else { unfit(op, &requester.body, field_max) } {
+            None => ForwardedRequest { session, xid, op, body: &requester.body }.packet(&requester.identities),
             Some(error) => {
                 requester.error = Some(error);
                 ForwardedRequest::placeholder(session, xid).packet(&[])
@@ -166,7 +193,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.send(LEADER, packet.encode());
         let learning = self.member.role.as_learner();
         if op == OpCode::SYNC {
-            learning.forwarding.syncs.push_back(AwaitedSync::Client(session, requester, body));
+            learning.forwarding.syncs.push_back(AwaitedSync::Client(session, requester));
         } else {
             learning.forwarding.push(session, Awaited::Write { after: learning.learner.last_made(), requester });
         }
@@ -181,10 +208,10 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn sync_answered(&mut self) {
         let learning = self.member.role.as_learner();
         match learning.forwarding.syncs.pop_front() {
-            Some(AwaitedSync::Client(session, requester, body)) => {
+            Some(AwaitedSync::Client(session, requester)) => {
                 let zxid =
                     learning.learner.committed().max(self.member.pending.barrier_of(session).unwrap_or(Zxid::ZERO));
-                self.member.pending.push(Pending { zxid, session, work: Work::Sync(requester, body) });
+                self.member.pending.push(Pending { zxid, session, work: Work::Sync(requester, 0) });
                 self.apply_due();
             }
             Some(AwaitedSync::Observer(link)) => self.send(link, Packet::bare(kind::SYNC, Zxid(0)).encode()),

@@ -309,6 +309,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn data_lost(&mut self, why: String) {
         self.healing().distrust = Some(Distrust::Damaged(why.clone()));
         self.set_guard(Guard::Damaged(why));
+        self.give_up_hold("this server's files are damaged");
         self.end_role("this server's files are damaged");
     }
 

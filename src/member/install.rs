@@ -9,6 +9,7 @@ use crate::wire::proto::{Zxid, path};
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn truncate(&mut self, zxid: Zxid) {
         if self.accepts_sync_to(zxid) {
+            self.truncate_held(zxid);
             self.begin_file_job(Job::Truncate(zxid));
         }
     }
@@ -16,6 +17,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn receive_snapshot(&mut self, zxid: Zxid) {
         let link = self.member.role.as_learner().link;
         if self.accepts_sync_to(zxid) {
+            self.give_up_hold("a snapshot does not show what became of their requests and watches");
             self.begin_file_job(Job::ReceiveSnapshot { link, zxid });
         }
     }
@@ -32,6 +34,7 @@ impl<S: SharedTree> Step<'_, S> {
         let learning = self.member.role.as_learner();
         learning.stage = Stage::Syncing;
         let leader = learning.dial.leader;
+        self.give_up_hold("the log cannot be truncated");
         let quorum = self.member.quorum();
         (quorum.wants_snapshot, quorum.successor) = (true, Some(leader));
         self.end_role(format!("{why}; requesting a SNAP sync instead"));

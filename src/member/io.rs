@@ -6,7 +6,7 @@
 //!    disk jobs follow afterwards.
 //! 2. It answers each [`Job`] with exactly one [`Input::JobDone`], or stops the process if the job fails. At most one
 //!    barrier job and one other job are outstanding.
-//! 3. A reactor takes its deliveries and reads the tree under one hold of the read lock. The core delivers replies
+//! 3. A reactor learns whether it is paused, then takes its deliveries and reads the tree under one hold of the read lock. The core delivers replies
 //!    and watch events while it holds the write lock, so they become visible with the change that caused them.
 
 use crate::config::{ClientAddress, Ensemble};
@@ -59,6 +59,10 @@ pub enum Input {
     ClientClosed { session: SessionId, connection: ConnectionKey },
     /// An election notification.
     Vote { from: ServerId, notification: Notification },
+    /// A voter's election port cannot be reached, or has closed its connection.
+    VoterUnreachable(ServerId),
+    /// A leader hands over to this server, or to any. See [`super::Member::successor`].
+    MoveLeader(Option<ServerId>),
     /// A quorum connection is established and authenticated: the one of an [`Output::Dial`], or an accepted one. The
     /// driver numbers accepted links from 1 and never reuses a number.
     PeerOpened(LinkId),
@@ -332,4 +336,6 @@ pub trait SharedTree {
     fn is_watching(&self, reactor: u16) -> bool;
     /// Records that a delivery will register a watch in this reactor.
     fn set_watching(&self, reactor: u16);
+    /// Pauses or resumes all reactors; the two alternate. A reactor that sees the change also sees the earlier deliveries.
+    fn pause_reactors(&self, is_paused: bool);
 }

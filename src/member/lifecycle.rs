@@ -32,6 +32,7 @@ impl<S: SharedTree> Step<'_, S> {
         if !self.member.settings.oracle || self.member.role.leading().is_none() {
             self.check_role();
         }
+        self.renew_epoch_if_due();
         self.check_guard();
         self.note_committed(false);
         self.schedule_check();
@@ -69,6 +70,7 @@ impl<S: SharedTree> Step<'_, S> {
             _ => {}
         }
         self.perform(out);
+        self.apply_due();
     }
 
     fn schedule_check(&mut self) {
@@ -91,7 +93,7 @@ impl<S: SharedTree> Step<'_, S> {
         let term = quorum.membership.term();
         let leader = Leader::with_safeguards(quorum.me, term, (history, epochs), safeguards, times, now_ms, &mut out);
         let (phase, warn_ms) = (Phase::Establishing, now_ms + times.sync_ms);
-        self.member.role = Role::Leading(Box::new(Leading { leader, phase, learners: Default::default(), warn_ms }));
+        self.member.role = Role::Leading(Leading::new(leader, phase, warn_ms));
         self.emit(Output::Listen(Some(Port::Quorum)));
         self.publish_status();
         self.schedule_check();
@@ -130,6 +132,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.publish_status();
         self.note_committed(false);
         tracing::info!(epoch, role = ?mode, "serving clients");
+        self.release_clients(epoch);
     }
 
     pub(super) fn publish_status(&mut self) {
@@ -154,6 +157,7 @@ impl<S: SharedTree> Step<'_, S> {
         if self.member.role.has_file_job() {
             return;
         }
+        self.yield_if_due();
         let ending = self.member.ending.take();
         if self.member.process == Process::Stopped {
             self.enter_stopped();
@@ -162,7 +166,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    /// Leaves the ensemble. Clients are disconnected at once, or they would rely on sessions that others expire.
+    /// Leaves the ensemble. Clients get no more replies, or they would rely on sessions that others expire.
     fn step_down(&mut self, Ending { why, mut pause_ms }: Ending) {
         let quorum = self.member.quorum();
         quorum.election.rest();
@@ -174,6 +178,7 @@ impl<S: SharedTree> Step<'_, S> {
         if observes {
             pause_ms += self.member.observer_delay_ms(self.member.settings.observer_election_delay_ms);
         }
+        self.hold_clients();
         self.close_links();
         self.flush(Next::Election { not_before_ms: self.now.ms() + pause_ms });
     }
@@ -192,7 +197,6 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     fn flush(&mut self, next: Next) {
-        self.disconnect_all_clients();
         let history = self.leave_role();
         let last = history.last();
         self.member.role = Role::Flushing(Flushing::new(history, next, self.now));
@@ -202,7 +206,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn leave_role(&mut self) -> History {
         self.note_committed(true);
-        self.member.pending.abandon();
+        self.member.pending.take_requests();
         self.member.metrics.unavailable(self.now);
         self.member.status.epoch_start = Zxid::ZERO;
         self.member.role.take().into_history()
@@ -238,6 +242,10 @@ impl<S: SharedTree> Step<'_, S> {
         if matches!(leaderless.read_only, ReadOnly::DueAt(at_ms) if self.now.ms() >= at_ms) {
             assert!(!self.member.is_partial, "an incomplete SNAP sync is never read");
             leaderless.read_only = ReadOnly::On;
+            if self.member.hold.is_some() {
+                self.give_up_hold("read-only mode begins");
+                self.reset_sessions();
+            }
             self.member.status.serving_since_ms = self.now.ms();
             self.publish_status();
             tracing::warn!("no leader: entering read-only mode; reads may be stale");
@@ -254,7 +262,10 @@ impl<S: SharedTree> Step<'_, S> {
     /// Clients are disconnected, and learn what became of their sessions when they reconnect.
     pub(super) fn restore(&mut self, tree: Box<Tree>) {
         match (self.member.mode(), self.member.process) {
-            (Mode::Standalone, Process::Running) => self.flush(Next::Restore(tree)),
+            (Mode::Standalone, Process::Running) => {
+                self.disconnect_all_clients();
+                self.flush(Next::Restore(tree));
+            }
             _ => self.emit(Output::Restored(None)),
         }
     }
@@ -286,14 +297,19 @@ impl<S: SharedTree> Step<'_, S> {
         self.emit(Output::Restored(is_saved.then_some(zxid)));
     }
 
-    /// A leader first finishes the writes that it has taken. Otherwise the next leader would decide whether they
-    /// happened, and their clients would not know. Clients of other members go elsewhere at once.
+    /// A member first finishes the requests that it has taken, so that its clients know whether they happened. A quorum
+    /// then has all transactions of a leader, and elects one of its own at once.
     pub(super) fn shut_down(&mut self) {
         let now_ms = self.now.ms();
         match &mut self.member.role {
             _ if self.member.process == Process::Draining => {}
             Role::Leading(leading) if matches!(leading.phase, Phase::Serving(_)) => {
                 leading.phase = Phase::Draining { since_ms: now_ms, logging_ms: now_ms };
+                self.member.process = Process::Draining;
+                self.publish_status();
+            }
+            Role::Learning(learning) if learning.stage == Stage::Serving => {
+                learning.drain_until_ms = now_ms + self.member.settings.times.tick_ms;
                 self.member.process = Process::Draining;
                 self.publish_status();
             }
@@ -305,6 +321,9 @@ impl<S: SharedTree> Step<'_, S> {
     /// waits one tick for a quorum.
     fn is_drained(&mut self) -> bool {
         let (now_ms, tick_ms) = (self.now.ms(), self.member.settings.times.tick_ms);
+        if let Some(learning) = self.member.role.learning() {
+            return self.member.outstanding() == 0 || now_ms >= learning.drain_until_ms;
+        }
         let Leading { leader, phase, .. } = self.member.role.as_leader();
         let Phase::Draining { since_ms, logging_ms } = phase else { return true };
         let history = leader.history();

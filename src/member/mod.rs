@@ -7,7 +7,8 @@
 //! Reads never enter the core. A write passes through [`requests`], then [`propose`] on a leader or [`forward`] on a
 //! learner, then [`broadcast`], and ends in [`apply`]. A change of role passes through [`lifecycle`], [`election`] and
 //! [`dial`], and then [`sync`] on the leader and [`install`] on the learner. [`healing`] and [`committed`] protect the
-//! ensemble from members that have lost data.
+//! ensemble from members that have lost data. [`hold`] keeps clients connected between two roles, and [`handover`] is a
+//! planned change of the leader.
 
 mod apply;
 mod broadcast;
@@ -18,11 +19,14 @@ mod election;
 mod expiry;
 mod forward;
 mod guard;
+mod handover;
 mod healing;
+mod hold;
 mod install;
 mod io;
 mod lifecycle;
 mod metrics;
+mod moves;
 mod observer_master;
 mod pending;
 mod propose;
@@ -80,6 +84,10 @@ pub struct Member {
     quorum: Option<Quorum>,
     engine: Engine,
     pending: pending::PendingQueue,
+    /// The clients that wait for the next leader.
+    hold: Option<hold::Hold>,
+    /// The number of requests so far.
+    admitted: u64,
     throttle: ConnectionThrottle,
     /// The tree is a leader's fuzzy snapshot without the transactions that complete it. No client may read it.
     is_partial: bool,
@@ -105,7 +113,7 @@ pub struct Member {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Process {
     Running,
-    /// A leader finishes the writes that it has taken.
+    /// The requests that were taken are finished.
     Draining,
     Stopped,
 }
@@ -182,6 +190,8 @@ impl Member {
             process: Process::Running,
             quorum,
             pending: Default::default(),
+            hold: None,
+            admitted: 0,
             is_partial,
             generation: 0,
             status: Status::INITIAL,
@@ -227,7 +237,8 @@ impl Member {
         }
         let election = self.quorum.as_ref().and_then(|quorum| quorum.election.deadline_ms());
         let sweep = self.local_sweep.as_ref().map(|sweep| sweep.resume_ms);
-        earliest([self.next_tick_ms, self.next_check_ms, election, sweep, self.role.deadline()])
+        let hold = self.hold.as_ref().and_then(hold::Hold::deadline);
+        earliest([self.next_tick_ms, self.next_check_ms, election, sweep, hold, self.role.deadline()])
     }
 
     /// Whether a barrier job is outstanding. Inputs are queued meanwhile, so a driver should stop reading from peers.
@@ -291,6 +302,8 @@ impl<S: SharedTree> Step<'_, S> {
                 self.member.engine.table_of(session).unbind(session, connection);
             }
             Input::Vote { from, notification } => self.vote_received(from, &notification),
+            Input::VoterUnreachable(voter) => self.member.quorum().election.voter_unreachable(voter, self.now.ms()),
+            Input::MoveLeader(successor) => self.move_leader(successor),
             Input::PeerOpened(link) => self.peer_opened(link),
             Input::PeerClosed { link, reason } => self.peer_closed(link, reason),
             Input::Packets { link, packets } => self.packets(link, packets),
@@ -324,6 +337,7 @@ impl<S: SharedTree> Step<'_, S> {
         if self.member.next_check_ms.is_some_and(|at_ms| now_ms >= at_ms) {
             self.check_timeouts();
         }
+        self.close_overdue_clients();
         self.expire_local_sessions();
         self.clean_up();
         self.continue_syncs();
@@ -359,7 +373,12 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn disconnect_all_clients(&mut self) {
         self.member.generation += 1;
+        self.member.engine.sessions.disown_all();
+        self.member.engine.local_sessions.disown_all();
         (0..self.member.settings.reactors).for_each(|reactor| self.notify(reactor, Item::CloseAll));
+        if self.member.hold.take().is_some() {
+            self.shared.pause_reactors(false);
+        }
     }
 
     /// Ends the role when the current step is complete. The first reason counts.

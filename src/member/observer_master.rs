@@ -38,6 +38,7 @@ impl<S: SharedTree> Step<'_, S> {
         if is_valid {
             // The session may have been unknown here when its client connected.
             self.member.engine.sessions.set_owner(session, link);
+            self.announce_move(session, Some(link));
         }
         let last = self.member.role.as_learner().learner.last_made();
         self.send(link, revalidation_answer(session, is_valid, last));

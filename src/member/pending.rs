@@ -1,6 +1,7 @@
 //! Work that waits to be applied, in zxid order.
 
-use crate::reactor::WaitingRead;
+use super::hold::Request;
+use crate::reactor::{Submission, WaitingRead, Wanted};
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::wire::jute::{Decode, Reader};
 use crate::wire::proto::acl::Id;
@@ -17,6 +18,10 @@ pub(super) struct Requester {
     pub connection: ConnectionKey,
     pub xid: i32,
     pub op: OpCode,
+    /// Kept, because the request may have to be submitted to the next leader.
+    pub body: Box<[u8]>,
+    /// Its place among all requests of this server.
+    pub order: u64,
     pub identities: Arc<[Id]>,
     /// Earlier reads of the connection, which must see the state just before this request (ORDER-2).
     pub reads: Vec<WaitingRead>,
@@ -28,6 +33,21 @@ pub(super) struct Requester {
     pub error: Option<ErrorCode>,
 }
 
+impl Requester {
+    /// Whether a transaction of its session with this header is its result.
+    pub fn is_answered_by(&self, xid: i32, op: OpCode) -> bool {
+        self.xid == xid && (self.op == op || op == OpCode::ERROR)
+    }
+
+    pub fn into_submission(self, session: SessionId) -> Submission {
+        let Requester { connection, xid, op, body, identities, reads, .. } = self;
+        Submission { connection, what: Wanted::Write { session, xid, op, body, identities, reads } }
+    }
+}
+
+/// The requests of clients that can be held, and the connections that are in the middle of something else.
+pub(super) type Taken = (Vec<(SessionId, Request)>, Vec<(SessionId, ConnectionKey)>);
+
 pub(super) struct Pending {
     /// The transaction's zxid. Other work runs after the transaction with this zxid.
     pub zxid: Zxid,
@@ -38,8 +58,8 @@ pub(super) struct Pending {
 pub(super) enum Work {
     /// A transaction, with its encoded record and the xid and opcode of its header.
     Txn { record: Bytes, xid: i32, op: OpCode, requester: Option<Requester> },
-    /// A `sync`, with its body.
-    Sync(Requester, Box<[u8]>),
+    /// A `sync`. On a leader it waits until a quorum has answered this round of pings, or has logged a later transaction.
+    Sync(Requester, i64),
     /// The end of a local session, which needs no transaction.
     LocalClose(Requester),
     /// A request that could not be decoded, and is refused in its order.
@@ -66,6 +86,11 @@ impl Pending {
             Work::Sync(requester, _) | Work::LocalClose(requester) | Work::Rejected(requester) => Some(requester),
             Work::Barrier(_) => None,
         }
+    }
+
+    fn is_due(&self, committed: Zxid, confirmed_round: i64) -> bool {
+        let is_unconfirmed = matches!(self.work, Work::Sync(_, round) if round > confirmed_round);
+        self.zxid < committed || self.zxid == committed && !is_unconfirmed
     }
 
     fn is_barrier(&self) -> bool {
@@ -105,8 +130,8 @@ impl PendingQueue {
     }
 
     /// Whether any work is due once the transactions up to `applied` are.
-    pub fn is_due(&self, applied: Zxid) -> bool {
-        self.queue.front().is_some_and(|first| first.zxid <= applied)
+    pub fn is_due(&self, applied: Zxid, confirmed_round: i64) -> bool {
+        self.queue.front().is_some_and(|first| first.is_due(applied, confirmed_round))
     }
 
     /// The last transaction that a session has requested, here or through another member.
@@ -136,8 +161,8 @@ impl PendingQueue {
     }
 
     /// Takes the first work, unless it comes after `committed`.
-    pub fn pop(&mut self, committed: Zxid) -> Option<Pending> {
-        let pending = self.queue.pop_front_if(|first| first.zxid <= committed)?;
+    pub fn pop(&mut self, committed: Zxid, confirmed_round: i64) -> Option<Pending> {
+        let pending = self.queue.pop_front_if(|first| first.is_due(committed, confirmed_round))?;
         self.requesters -= usize::from(pending.requester().is_some());
         self.barriers -= usize::from(pending.is_barrier());
         if pending.record().is_some() && self.last_of(pending.session) == Some(pending.zxid) {
@@ -146,15 +171,27 @@ impl PendingQueue {
         Some(pending)
     }
 
-    /// All clients are gone. The transactions stay, because the log has them.
-    pub fn abandon(&mut self) {
+    /// Takes out everything that concerns clients. The transactions stay, because the log has them.
+    pub fn take_requests(&mut self) -> Taken {
+        let (mut requests, mut unfinished) = Taken::default();
         (self.requesters, self.barriers) = (0, 0);
-        self.queue.retain_mut(|pending| match &mut pending.work {
-            Work::Txn { requester, .. } => {
-                *requester = None;
-                true
+        for Pending { zxid, session, work } in std::mem::take(&mut self.queue) {
+            match work {
+                Work::Txn { record, xid, op, requester } => {
+                    let after = Some(Zxid(zxid.0 - 1));
+                    requests.extend(requester.map(|requester| (session, Request { after, requester })));
+                    self.queue.push_back(Pending {
+                        zxid,
+                        session,
+                        work: Work::Txn { record, xid, op, requester: None },
+                    });
+                }
+                Work::Sync(requester, _) => requests.push((session, Request { after: None, requester })),
+                Work::LocalClose(Requester { connection, .. })
+                | Work::Rejected(Requester { connection, .. })
+                | Work::Barrier(connection) => unfinished.push((session, connection)),
             }
-            _ => false,
-        });
+        }
+        (requests, unfinished)
     }
 }

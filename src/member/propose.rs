@@ -2,7 +2,7 @@
 //! `Leader.propose`).
 
 use super::forward::ForwardedRequest;
-use super::pending::{Pending, Requester, Work};
+use super::pending::{Pending, Work};
 use super::requests::Write;
 use super::role::Phase;
 use super::{LockTimes, Mode, Output, SharedTree, Step};
@@ -21,7 +21,7 @@ use std::ops::Range;
 
 /// The usual bytes of a record beyond those of its request: header, digest and counter.
 const RECORD_OVERHEAD: usize = 64;
-/// The owner of a session whose client is connected to this server. Other owners are links.
+/// The owner of a session whose client is connected to this server. Other owners are members or links.
 pub(super) const THIS_SERVER: u64 = 0;
 
 /// Requests that are prepared together. Their records share one buffer.
@@ -31,6 +31,7 @@ pub(super) struct Batch {
     prepared: Vec<(Pending, Range<usize>)>,
     since_us: i64,
     session_closes: u32,
+    has_sync: bool,
 }
 
 impl Batch {
@@ -38,7 +39,7 @@ impl Batch {
     pub fn new(bodies: impl ExactSizeIterator<Item = usize>, since_us: i64) -> Batch {
         let prepared = Vec::with_capacity(bodies.len());
         let records = Vec::with_capacity(bodies.map(|length| length + RECORD_OVERHEAD).sum());
-        Batch { records, prepared, since_us, session_closes: 0 }
+        Batch { records, prepared, since_us, session_closes: 0, has_sync: false }
     }
 
     pub fn for_submissions(submissions: &[Submission], since_us: i64) -> Batch {
@@ -77,9 +78,9 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// Prepares a request of this server's client.
-    pub(super) fn prepare_write(&mut self, tree: &Tree, batch: &mut Batch, Write { session, body, requester }: Write) {
+    pub(super) fn prepare_write(&mut self, tree: &Tree, batch: &mut Batch, Write { session, requester }: Write) {
         let (op, engine) = (requester.op, &mut self.member.engine);
-        if engine.before(session, op, &body, self.member.settings.field_max) == Before::Upgrade
+        if engine.before(session, op, &requester.body, self.member.settings.field_max) == Before::Upgrade
             && let Some(timeout_ms) = engine.upgrade(session)
         {
             self.prepare_own(tree, batch, session, OpCode::CREATE_SESSION, &timeout_ms.to_bytes());
@@ -91,20 +92,28 @@ impl<S: SharedTree> Step<'_, S> {
         let (last, start) = (engine.zxid(), batch.bytes());
         if op == OpCode::SYNC {
             let after = if mutant::is(Mutant::SyncAnsweredAtOnce) { Zxid::ZERO } else { last };
-            batch.push(after, session, Work::Sync(requester, body), start);
+            let round = self.member.role.as_leader().leader.next_round();
+            batch.has_sync = true;
+            batch.push(after, session, Work::Sync(requester, round), start);
         } else if op == OpCode::CLOSE_SESSION && engine.is_local(session) {
             engine.local_sessions.set_closing(session);
             batch.push(last, session, Work::LocalClose(requester), start);
         } else {
-            let identities = requester.identities.clone();
-            let request = self.request(session, requester.xid, op, &body, &identities);
-            self.prepare(tree, batch, &request, has_moved.then_some(ErrorCode::SESSION_MOVED), Some(requester));
+            let request = self.request(session, requester.xid, op, &requester.body, &requester.identities);
+            let prepared = self.validate(tree, batch, &request, has_moved.then_some(ErrorCode::SESSION_MOVED));
+            let work = match prepared {
+                Prepared::Logged(_) => {
+                    Work::Txn { record: Bytes::new(), xid: requester.xid, op, requester: Some(requester) }
+                }
+                Prepared::Undecodable => Work::Rejected(requester),
+            };
+            batch.push(self.member.engine.zxid(), session, work, start);
         }
     }
 
     /// Prepares a write of the server itself.
     pub(super) fn prepare_own(&mut self, tree: &Tree, batch: &mut Batch, session: SessionId, op: OpCode, body: &[u8]) {
-        self.prepare(tree, batch, &self.request(session, 0, op, body, &[]), None, None);
+        self.prepare(tree, batch, &self.request(session, 0, op, body, &[]), None);
     }
 
     /// A client of another member requests a write.
@@ -113,24 +122,25 @@ impl<S: SharedTree> Step<'_, S> {
         if !matches!(self.member.role.as_leader().phase, Phase::Serving(_)) {
             return;
         }
+        let owner = self.owner_of(link);
         let sessions = &mut self.member.engine.sessions;
         // A Java follower forwards whatever its client sends. That is the client's fault, and it waits for a reply.
         let error = match (op, Reader::unlimited(body).int()) {
             (OpCode::CREATE_SESSION, Ok(timeout_ms)) => {
                 sessions.track(session, timeout_ms, self.now.ms());
-                sessions.set_owner(session, link);
+                sessions.set_owner(session, owner);
                 None
             }
             (OpCode::CREATE_SESSION, Err(_)) => Some(ErrorCode::MARSHALLING_ERROR),
             _ if !matches!(op.class(), Some(Class::Write | Class::Session)) => Some(ErrorCode::UNIMPLEMENTED),
             (OpCode::CLOSE_SESSION, _) => None,
-            _ => (!sessions.own(session, link)).then_some(ErrorCode::SESSION_MOVED),
+            _ => (!sessions.own(session, owner)).then_some(ErrorCode::SESSION_MOVED),
         };
         self.member.metrics.readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, 1);
         let (shared, request) = (self.shared, self.request(session, xid, op, body, identities));
         let mut batch = Batch::new([body.len()].into_iter(), self.now.us);
         let mut times = LockTimes::default();
-        let prepare = |tree: &Tree| self.prepare(tree, &mut batch, &request, error, None);
+        let prepare = |tree: &Tree| self.prepare(tree, &mut batch, &request, error);
         // Only closeSession has a metric, and the clock is not free.
         if op == OpCode::CLOSE_SESSION {
             times = shared.read_timed(prepare);
@@ -140,36 +150,36 @@ impl<S: SharedTree> Step<'_, S> {
         self.propose(batch, times);
     }
 
-    /// Validates a request, or refuses it with `error`, and adds the result to the batch.
-    fn prepare(
+    /// Adds the transaction of a request for which no client of this server waits.
+    fn prepare(&mut self, tree: &Tree, batch: &mut Batch, request: &Request<'_>, error: Option<ErrorCode>) {
+        let (Request { session, xid, op, .. }, start) = (*request, batch.bytes());
+        let zxid = match self.validate(tree, batch, request, error) {
+            Prepared::Logged(zxid) => zxid,
+            // Another member learns of the failure by a transaction, or its client would wait for ever.
+            Prepared::Undecodable => {
+                self.member.engine.refuse(request, ErrorCode::MARSHALLING_ERROR, &mut batch.records)
+            }
+        };
+        batch.push(zxid, session, Work::Txn { record: Bytes::new(), xid, op, requester: None }, start);
+    }
+
+    /// Validates a request, or refuses it with `error`, and appends the record to those of the batch.
+    fn validate(
         &mut self,
         tree: &Tree,
         batch: &mut Batch,
         request: &Request<'_>,
         error: Option<ErrorCode>,
-        requester: Option<Requester>,
-    ) {
-        let (engine, start) = (&mut self.member.engine, batch.bytes());
-        let Request { session, xid, op, .. } = *request;
-        if let (OpCode::RECONFIG, Some(configurations)) = (op, &mut engine.configurations) {
+    ) -> Prepared {
+        let engine = &mut self.member.engine;
+        if let (OpCode::RECONFIG, Some(configurations)) = (request.op, &mut engine.configurations) {
             configurations.synced = self.member.role.as_leader().leader.in_step().collect();
         }
-        batch.session_closes += u32::from(op == OpCode::CLOSE_SESSION);
-        let prepared = match error {
+        batch.session_closes += u32::from(request.op == OpCode::CLOSE_SESSION);
+        match error {
             Some(error) => Prepared::Logged(engine.refuse(request, error, &mut batch.records)),
             None => engine.prepare(tree, request, &mut batch.records),
-        };
-        let (zxid, requester) = match (prepared, requester) {
-            (Prepared::Logged(zxid), requester) => (zxid, requester),
-            (Prepared::Undecodable, Some(requester)) => {
-                return batch.push(engine.zxid(), session, Work::Rejected(requester), start);
-            }
-            // Another member learns of the failure by a transaction, or its client would wait for ever.
-            (Prepared::Undecodable, None) => {
-                (engine.refuse(request, ErrorCode::MARSHALLING_ERROR, &mut batch.records), None)
-            }
-        };
-        batch.push(zxid, session, Work::Txn { record: Bytes::new(), xid, op, requester }, start);
+        }
     }
 
     /// Sends a batch to the log and to the followers. `times` are those of its preparation.
@@ -192,6 +202,9 @@ impl<S: SharedTree> Step<'_, S> {
                 self.emit(Output::Append { zxid, record: record.clone(), since_us: batch.since_us });
             }
             self.member.pending.push(pending);
+        }
+        if batch.has_sync {
+            self.member.role.as_leader().leader.confirm_leadership(&mut out);
         }
         self.perform(out);
         // Work that is no transaction waits for no log if nothing precedes it.

@@ -122,6 +122,7 @@ impl<S: SharedTree> Step<'_, S> {
         match self.activate_configuration(next, leader).consequence(leader == me, leader, designated) {
             Consequence::Nothing => return,
             Consequence::EndsBehindLearners => {
+                self.hold_clients();
                 self.member.role.as_leader().phase = Phase::HandingOver;
                 self.publish_status();
             }

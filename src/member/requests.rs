@@ -6,19 +6,20 @@ use super::propose::Batch;
 use super::{Mode, Process, SharedTree, Step};
 use crate::mutant::{self, Mutant};
 use crate::policy::throttle::SessionKind;
-use crate::reactor::{Delivery, Item, Submission, Wanted, put_write_reply};
+use crate::reactor::{Delivery, Item, Submission, WaitingRead, Wanted, put_write_reply};
 use crate::state::engine::ConnectionKey;
 use crate::state::tree::{Outcome, Tree};
 use crate::telemetry::metrics;
 use crate::wire::jute::Encode;
+use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{ErrorCode, OpCode};
 use rand::Rng;
+use std::sync::Arc;
 
 /// An admitted request that takes its place in the order of transactions.
 pub(super) struct Write {
     pub session: SessionId,
-    pub body: Box<[u8]>,
     pub requester: Requester,
 }
 
@@ -27,12 +28,15 @@ impl<S: SharedTree> Step<'_, S> {
         assert!(generation <= self.member.generation, "a reactor is in generation {generation}, ahead of the core");
         // An earlier request of the same client may have been lost when all clients were disconnected.
         let is_stale = generation < self.member.generation && !mutant::is(Mutant::RequestSurvivesRoleChange);
-        if is_stale || self.member.process != Process::Running {
+        if is_stale || self.member.process != Process::Running || submissions.is_empty() {
             return;
         }
         match self.member.mode() {
             Mode::Leading if !self.member.settings.leader_serves => self.refuse_clients(submissions),
-            Mode::Looking | Mode::Syncing => self.refuse_clients(submissions),
+            Mode::Looking | Mode::Syncing => {
+                let refused = self.hold_requests(submissions, since_us);
+                self.refuse_clients(refused);
+            }
             Mode::Standalone | Mode::Leading => self.prepare_requests(since_us, submissions),
             Mode::ReadOnly => submissions.into_iter().for_each(|submission| self.answer_read_only(submission)),
             Mode::Following | Mode::Observing => {
@@ -86,9 +90,8 @@ impl<S: SharedTree> Step<'_, S> {
                 self.disconnect(connection)
             }
             Wanted::Write { session, xid, op, body, identities, reads } => {
-                let requester =
-                    Requester { connection, xid, op, identities, reads, since_us, opens: None, error: None };
-                return Some(Write { session, body, requester });
+                let requester = self.requester(connection, (xid, op, body), identities, reads, since_us);
+                return Some(Write { session, requester });
             }
             Wanted::NewSession { timeout_ms } if self.member.engine.opens_local_sessions() => {
                 self.open_local_session(connection, timeout_ms);
@@ -127,9 +130,24 @@ impl<S: SharedTree> Step<'_, S> {
         let session = sessions.next_id();
         let opens = Some((timeout_ms, sessions.track(session, timeout_ms, self.now.ms())));
         sessions.bind(session, connection);
-        let (op, identities, reads) = (OpCode::CREATE_SESSION, [].into(), Vec::new());
-        let requester = Requester { connection, xid: 0, op, identities, reads, since_us, opens, error: None };
-        Write { session, body: timeout_ms.to_bytes().into(), requester }
+        let request = (0, OpCode::CREATE_SESSION, timeout_ms.to_bytes().into());
+        Write {
+            session,
+            requester: Requester { opens, ..self.requester(connection, request, [].into(), Vec::new(), since_us) },
+        }
+    }
+
+    pub(super) fn requester(
+        &mut self,
+        connection: ConnectionKey,
+        (xid, op, body): (i32, OpCode, Box<[u8]>),
+        identities: Arc<[Id]>,
+        reads: Vec<WaitingRead>,
+        since_us: i64,
+    ) -> Requester {
+        self.member.admitted += 1;
+        let order = self.member.admitted;
+        Requester { connection, xid, op, body, order, identities, reads, since_us, opens: None, error: None }
     }
 
     /// Without a leader there are only local sessions, and no writes (`ReadOnlyZooKeeperServer`).

@@ -14,7 +14,7 @@ use crate::consensus::zab::{History, Leader, Learner, LinkId, ServerId};
 use crate::state::tree::Tree;
 use crate::store::Epochs;
 use crate::wire::proto::Zxid;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 pub(super) enum Role {
     Flushing(Flushing),
@@ -79,12 +79,18 @@ pub(super) struct Leading {
     pub learners: LearnerLinks,
     /// The earliest time of the next warning about voters that do not follow.
     pub warn_ms: i64,
+    /// When each learner was last heard.
+    pub heard: BTreeMap<ServerId, i64>,
 }
 
 impl Leading {
+    pub fn new(leader: Leader, phase: Phase, warn_ms: i64) -> Box<Leading> {
+        Box::new(Leading { leader, phase, learners: Default::default(), warn_ms, heard: BTreeMap::new() })
+    }
+
     pub fn standalone(tree: &Tree, settings: &Settings, now: Now) -> Box<Leading> {
         let phase = Phase::Serving(Cleanup::new(tree, settings, now));
-        Box::new(Leading { leader: Leader::alone(0, tree.zxid()), phase, learners: Default::default(), warn_ms: 0 })
+        Leading::new(Leader::alone(0, tree.zxid()), phase, 0)
     }
 }
 
@@ -95,6 +101,11 @@ pub(super) enum Phase {
     /// A reconfiguration has designated another leader. Any further proposal would put this log ahead of that
     /// server's, which could then not accept this one as a follower.
     HandingOver,
+    /// A planned hand-over waits until then for the successor to log everything.
+    Yielding {
+        successor: ServerId,
+        until_ms: i64,
+    },
     /// A shutdown began at `since_ms`. The log was last seen to be behind at `logging_ms`.
     Draining {
         since_ms: i64,
@@ -110,6 +121,10 @@ pub(super) struct Learning {
     pub epochs: Epochs,
     pub stage: Stage,
     pub forwarding: Forwarding,
+    /// When the leader was last heard.
+    pub heard_ms: i64,
+    /// Until when a shutdown waits for the forwarded requests.
+    pub drain_until_ms: i64,
     /// The observers of a follower.
     pub learners: LearnerLinks,
     /// The size of each record that is not durable yet, and their sum.
@@ -155,7 +170,7 @@ impl Role {
         match self {
             Role::Leading(leading) => match leading.phase {
                 Phase::Serving(_) | Phase::Draining { .. } => Mode::Leading,
-                Phase::Establishing | Phase::HandingOver => Mode::Syncing,
+                Phase::Establishing | Phase::HandingOver | Phase::Yielding { .. } => Mode::Syncing,
             },
             Role::Learning(learning) if learning.stage != Stage::Serving => Mode::Syncing,
             Role::Learning(learning) if learning.learner.observes() => Mode::Observing,

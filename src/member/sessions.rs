@@ -33,6 +33,12 @@ pub(super) enum Revalidator {
     Disconnected,
 }
 
+impl Revalidator {
+    pub fn client(&self) -> Option<ConnectionKey> {
+        if let Revalidator::Client(connection, _) = self { Some(*connection) } else { None }
+    }
+}
+
 /// An engine in which every session of the tree has its full timeout.
 pub(super) fn new_engine(rules: Rules, tree: &Tree, tick_ms: i64, now: Now) -> Engine {
     // As in Apache ZooKeeper, the session ids of a standalone server carry server id 1.
@@ -52,12 +58,18 @@ pub(super) fn revalidation_answer(session: SessionId, is_valid: bool, last: Zxid
 }
 
 impl<S: SharedTree> Step<'_, S> {
-    /// Rebuilds the engine from the tree. Local sessions end.
+    /// Rebuilds the engine from the tree. Local sessions end, unless their clients are held.
     pub(super) fn reset_sessions(&mut self) {
         let member = &mut *self.member;
         member.engine.count_into(&mut member.metrics.readings);
         let (rules, tick_ms) = (member.engine.rules().clone(), member.settings.times.tick_ms);
-        member.engine = self.shared.read(|tree| new_engine(rules, tree, tick_ms, self.now));
+        let engine = self.shared.read(|tree| new_engine(rules, tree, tick_ms, self.now));
+        let old = std::mem::replace(&mut member.engine, engine);
+        if member.hold.is_some() {
+            let Engine { sessions, local_sessions, .. } = &mut member.engine;
+            sessions.inherit(old.sessions, None, self.now.ms());
+            sessions.inherit(old.local_sessions, Some(local_sessions), self.now.ms());
+        }
         member.local_sweep = None;
     }
 
@@ -80,16 +92,13 @@ impl<S: SharedTree> Step<'_, S> {
         // A leader refuses such a request by a transaction. An observer master must do it for the leader.
         let is_at_an_observer = forwards && sessions.has_left(session, THIS_SERVER);
         // The later connection may have ended already.
-        is_resuming || is_at_an_observer || sessions.last_connection(session).is_some_and(|last| last != connection)
+        is_resuming || is_at_an_observer || sessions.last_connection(session) != Some(connection)
     }
 
     /// The connections of this server that wait for the leader to revalidate a session.
     pub(super) fn resuming(&self, session: SessionId) -> impl Iterator<Item = ConnectionKey> {
         let waiting = self.member.role.learning().and_then(|learning| learning.forwarding.revalidations.get(&session));
-        waiting.into_iter().flatten().filter_map(|revalidator| match revalidator {
-            Revalidator::Client(connection, _) => Some(*connection),
-            _ => None,
-        })
+        waiting.into_iter().flatten().filter_map(Revalidator::client)
     }
 
     /// A client wants its session back.
@@ -131,6 +140,9 @@ impl<S: SharedTree> Step<'_, S> {
         let behind = !mutant::is(Mutant::ResumeReadsAhead) && self.add_barrier(session, connection);
         let (number, touch) = (connection.number, attached.touch);
         self.notify(connection.reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind });
+        if !self.member.engine.is_local(session) {
+            self.announce_move(session, None);
+        }
         true
     }
 
@@ -177,7 +189,9 @@ impl<S: SharedTree> Step<'_, S> {
         };
         // A client whose request has waited may be elsewhere by now.
         if !is_confirmed && self.member.engine.sessions.standing(session) == Standing::Alive {
-            self.member.engine.sessions.set_owner(session, link);
+            let owner = self.owner_of(link);
+            self.member.engine.sessions.set_owner(session, owner);
+            self.announce_move(session, Some(link));
             // A connection that stayed would keep the session alive and go on reading.
             if let Some(old) = self.member.engine.sessions.connection(session) {
                 self.disconnect(old);

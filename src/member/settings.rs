@@ -44,6 +44,8 @@ pub struct Settings {
     pub audit: bool,
     /// `selfHealing.enabled`.
     pub self_healing: bool,
+    /// `holdClients.enabled`.
+    pub holds_clients: bool,
     /// `leaderServes`.
     pub leader_serves: bool,
     /// `standaloneEnabled`.
@@ -105,6 +107,7 @@ impl Settings {
             oracle: config.oracle_path.is_some(),
             audit: config.audit_enable,
             self_healing: config.self_healing_enabled(),
+            holds_clients: config.hold_clients_enabled(),
             leader_serves: config.leader_serves,
             standalone_enabled: config.standalone_enabled,
             multi_address: config.multi_address_enabled,

@@ -121,6 +121,8 @@ pub(super) enum Waiting {
         path: Option<CompactString>,
         /// Its estimated work.
         work: usize,
+        /// It is the sync of a linearizable read, and the client gets no reply.
+        is_hidden: bool,
     },
     Read(WaitingRead),
     /// Writes that the session asked for by another connection, at the head of the lane.

@@ -90,6 +90,9 @@ impl Reactor {
     /// keeps the answers instead, without a bound.
     fn reads_ahead(&self, connection: &Connection) -> bool {
         let kept = connection.input.len();
+        if connection.waits_in_pause(self.is_paused()) {
+            return kept < TIGHT_INPUT;
+        }
         let most = self.limits.read_ahead_max().max(self.settings.frame_max + OUTPUT_SOFT_MAX);
         self.limits.is_backed_up(connection)
             && (kept < connection.frame_reserved.max(TIGHT_INPUT) || kept < most && !self.limits.is_read_ahead_full())
@@ -112,6 +115,7 @@ impl Reactor {
 
     fn goes_on(&self, connection: &Connection, load: usize) -> bool {
         connection.stalled_ms.is_none()
+            && !connection.waits_in_pause(self.is_paused())
             && connection.waits_for.is_none()
             && may_go_on(connection, &self.limits, self.outstanding_max(), load)
     }
@@ -120,6 +124,7 @@ impl Reactor {
     pub fn can_resume(&self, number: Number, load: usize) -> bool {
         self.connections.get(&number).is_some_and(|connection| match connection.state {
             State::Closing => false,
+            _ if connection.waits_in_pause(self.is_paused()) => false,
             _ if connection.granted.is_some() => true,
             _ if connection.reads_wait() => connection.waits_for.is_none() && !self.limits.is_backed_up(connection),
             _ => connection.held_back && self.goes_on(connection, load),
@@ -206,10 +211,12 @@ impl Reactor {
         turn: &mut Turn,
     ) -> usize {
         let (mut used, outstanding_max) = (0, self.outstanding_max());
+        let is_paused = self.is_paused();
         while used < bytes.len() {
             let Some(connection) = self.connections.get_mut(&number) else { break };
-            connection.held_back =
-                self.work >= self.work_max || !may_go_on(connection, &self.limits, outstanding_max, load);
+            connection.held_back = self.work >= self.work_max
+                || connection.waits_in_pause(is_paused)
+                || !may_go_on(connection, &self.limits, outstanding_max, load);
             if connection.held_back {
                 break;
             }
@@ -256,7 +263,8 @@ impl Reactor {
                 break;
             };
             let write = op.filter(|op| travels(op.class(), *op, self.settings.ensemble)).zip(frame.get(8..));
-            connection.crowded = write.is_some() && connection.is_crowded(self.limits.carried_max());
+            let syncs = op.zip(frame.get(8..)).is_some_and(|(op, body)| self.linearizable.covers(op, body));
+            connection.crowded = (write.is_some() || syncs) && connection.is_crowded(self.limits.carried_max());
             if connection.crowded {
                 connection.held_back = true;
                 break;

@@ -16,9 +16,11 @@ mod handshake;
 mod identities;
 mod input;
 mod limits;
+mod linearizable;
 mod listing;
 mod messages;
 mod output;
+mod pause;
 mod pool;
 mod read;
 mod reply;
@@ -43,6 +45,7 @@ pub use watches::{Number, WatchKind, WatcherType, Watches};
 
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, STALL_MS, WRITE_WORK_MAX};
+pub(crate) use linearizable::Linearizable;
 pub(crate) use watched_paths::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::TURN_WORK;
 
@@ -195,6 +198,9 @@ pub struct Reactor {
     work_done: usize,
     /// The number of [`Item::CloseAll`] that were delivered.
     generation: u64,
+    /// How often the reactors were paused or resumed.
+    pause_changes: u64,
+    pub(crate) linearizable: Linearizable,
     /// Watches were added since their memory was last checked.
     watches_grew: bool,
 }
@@ -234,6 +240,8 @@ impl Reactor {
             is_scheduled: false,
             work_done: 0,
             generation: 0,
+            pause_changes: 0,
+            linearizable: Linearizable::default(),
             watches_grew: false,
         };
         reactor.share_limits(1, None);
@@ -378,14 +386,17 @@ impl Reactor {
                         self.audit_departed(number, reply, turn);
                         continue;
                     };
-                    connection.put_write_reply(reply);
                     turn.flush.push(number);
-                    if self.settings.ensemble {
-                        self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64);
+                    let write = connection.take_write();
+                    if let Some(Waiting::Write { is_hidden: true, .. }) = write {
+                        self.free.push((number, true));
+                        continue;
                     }
-                    if let Some(Waiting::Write { op, since_ms, charge, place, path, audited, work }) =
-                        connection.take_write()
-                    {
+                    connection.put_write_reply(reply);
+                    if self.settings.ensemble {
+                        self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64 + 1);
+                    }
+                    if let Some(Waiting::Write { op, since_ms, charge, place, path, audited, work, .. }) = write {
                         self.settings.large.release(charge);
                         self.send_queue.write_done(number, connection, work);
                         let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
@@ -523,7 +534,8 @@ impl Reactor {
             return self.last_words(number, header.xid, 0, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH, turn);
         }
         let xid = if op == OpCode::PING { -2 } else { header.xid };
-        let changes = self.read_only && (op.class() == Some(Class::Write) || op == OpCode::SYNC);
+        let syncs = self.linearizable.covers(op, body);
+        let changes = self.read_only && (op.class() == Some(Class::Write) || op == OpCode::SYNC || syncs);
         let refusal = match (changes, throttled) {
             (true, _) => Some(ErrorCode::NOT_READ_ONLY),
             (_, true) => Some(ErrorCode::THROTTLED_OP),
@@ -552,9 +564,11 @@ impl Reactor {
                 let identities = connection.identities.clone();
                 let audited = self.settings.audit && audit::is_audited(op);
                 let audited = audited.then(|| Audited::new(session, op, body, identities.clone()));
-                let work = write_work;
-                connection
-                    .put_write(Waiting::Write { op, since_ms: now_ms, charge, place, path, audited, work }, bytes);
+                let (work, is_hidden) = (write_work, false);
+                connection.put_write(
+                    Waiting::Write { op, since_ms: now_ms, charge, place, path, audited, work, is_hidden },
+                    bytes,
+                );
                 connection.granted = None;
                 if self.settings.ensemble {
                     self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64);
@@ -564,6 +578,9 @@ impl Reactor {
                 reading.for_each(|read| self.count_request(read.op, &read.body, read.body.len()));
                 let what = Wanted::Write { session, xid, op, body: body.into(), identities, reads };
                 turn.submissions.push(Submission { connection: ConnectionKey { reactor: self.id, number }, what });
+            }
+            (Some(_), None) if syncs && !connection.left => {
+                self.read_after_sync(tree, (number, session), (xid, op, body), now_ms, turn);
             }
             (Some(_), None) if !connection.lane.is_empty() && !connection.left => {
                 self.work += connection.put_off(tree, xid, op, body, None, now_ms).min(HEAVY_WORK / 4);
@@ -700,6 +717,7 @@ impl Reactor {
     fn advance(&mut self, tree: &Tree, number: Number, now_ms: i64, turn: &mut Turn) -> i64 {
         let mut ran = 0;
         while self.work < self.work_max
+            && !self.is_paused()
             && let Some(connection) = self.connections.get_mut(&number)
             && connection.waits_for.is_none()
             && !self.limits.is_backed_up(connection)

@@ -50,9 +50,12 @@ impl Reactor {
     /// The client is gone: nothing is read for it any more, and nobody takes what is said. What it still wants done waits for nothing, or
     /// it would be lost: often the end of its session. But not if it was far ahead of its answers: all of that would be done at once (BOUNDED).
     pub fn left(&mut self, number: Number) {
+        let is_paused = self.is_paused();
         if let Some(connection) = self.connections.get_mut(&number) {
             connection.left = true;
-            if connection.input.len() > self.settings.frame_max + LANE_BYTES_MAX {
+            // After a pause, its session may be on another member.
+            if connection.waits_in_pause(is_paused) || connection.input.len() > self.settings.frame_max + LANE_BYTES_MAX
+            {
                 connection.state = State::Closing;
             }
             connection.held_back |= connection.stalled_ms.take().is_some() | connection.waits_for.take().is_some();

@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a quorum waits for somebody better (`FastLeaderElection.finalizeWait`), ms.
 const FINALIZE_WAIT_MS: i64 = 200;
+/// How long a leader that has handed over votes for its successor, ms.
+const NOMINATION_MS: i64 = 1_000;
 /// Servers without a vote that are answered once there is a leader; more have to ask again.
 const ASKING_MAX: usize = 64;
 
@@ -70,6 +72,10 @@ struct Search {
     final_at_ms: Option<i64>,
     /// Another voter has spoken since the last repetition.
     heard: bool,
+    /// The voters that could not be reached, and have not spoken since.
+    unreachable: BTreeSet<ServerId>,
+    /// The successor that this server votes for, and until when.
+    nominee: Option<(ServerId, i64)>,
 }
 
 /// The election of one server, over all its rounds.
@@ -103,6 +109,8 @@ pub struct Election {
     oracle: Option<bool>,
     /// Whether all voters took part in the last election and chose its leader.
     was_unanimous: bool,
+    /// The successor for the next search.
+    nominee: Option<ServerId>,
 }
 
 impl Election {
@@ -126,6 +134,7 @@ impl Election {
             remarks: Vec::new(),
             oracle: None,
             was_unanimous: false,
+            nominee: None,
         }
     }
 
@@ -158,12 +167,27 @@ impl Election {
             repeat_at_ms: now_ms.saturating_add(self.pauses.min_ms),
             final_at_ms: None,
             heard: false,
+            unreachable: BTreeSet::new(),
+            nominee: self.nominee.take().map(|id| (id, now_ms.saturating_add(NOMINATION_MS))),
         });
         self.begin(self.round, now_ms);
         self.tell_all(out);
         self.count(now_ms);
         for (from, told) in std::mem::take(&mut self.missed) {
             self.receive(from, &told, now_ms, out);
+        }
+    }
+
+    /// The next search begins with a vote for this server, which has all transactions of this one.
+    pub(crate) fn nominate(&mut self, successor: ServerId) {
+        self.nominee = Some(successor);
+    }
+
+    /// This voter's election port cannot be reached, so the running search does not wait for its vote.
+    pub(crate) fn voter_unreachable(&mut self, voter: ServerId, now_ms: i64) {
+        if let Some(search) = self.search.as_mut().filter(|_| self.membership.is_voter(voter)) {
+            search.unreachable.insert(voter);
+            self.count(now_ms);
         }
     }
 
@@ -179,6 +203,10 @@ impl Election {
         search.ballots.next_round(search.proposal);
         search.initial.round = round;
         search.proposal = search.initial;
+        if let Some((leader, _)) = search.nominee.filter(|(_, until_ms)| now_ms < *until_ms) {
+            // Of equal logs the highest id would win. Zab does not rely on the vote: the leader checks its followers' logs.
+            search.proposal = Vote { leader, zxid: search.initial.zxid.next(), ..search.initial };
+        }
         if !self.membership.may_stand(self.me, round) {
             // An empty log of no epoch: nobody agrees with that, and everybody answers with a candidate of his own.
             let leader = self.membership.voters_now().next().unwrap_or(self.me);
@@ -349,6 +377,7 @@ impl Election {
             return;
         };
         search.heard = true;
+        search.unreachable.remove(&from);
         if told.state == PeerState::Looking && told.vote.round < self.round {
             if voice {
                 let proposal = search.proposal;
@@ -463,12 +492,16 @@ impl Election {
         let mine = Ballot::looking(search.proposal);
         let leader = search.proposal.leader;
         let agrees = |id| id == me || search.ballots.agrees(id, &mine);
+        let is_decided = |id| agrees(id) || id != leader && search.unreachable.contains(&id);
         // Voters of the original answer who has no voice also while they look, and then still name the leader that is lost. If it leads
         // again, they say so.
         let is_lost = leader == self.current.leader && !self.membership.is_voter(me);
         let possible = self.membership.is_voter(leader) && self.membership.may_lead(leader) && !is_lost;
         if !possible || !self.membership.is_quorum(agrees) {
             search.final_at_ms = None;
+        } else if self.current.round > 0 && self.membership.voters().into_iter().all(is_decided) {
+            // Nobody better can come. The first election does wait: members that start together refuse each other for a moment.
+            search.final_at_ms = Some(now_ms);
         } else if search.final_at_ms.is_none() {
             search.final_at_ms = Some(now_ms.saturating_add(FINALIZE_WAIT_MS));
         }
@@ -567,6 +600,19 @@ mod tests {
         for (from, leader, round, expected) in [(2, 3, 1, false), (1, 1, 2, false), (2, 3, 2, true), (2, 2, 1, true)] {
             assert_eq!(election.is_abandoned_by(from, &looking(leader, round)), expected, "{from} {leader} {round}");
         }
+    }
+
+    #[test]
+    fn only_the_first_election_waits_for_a_voter_that_is_unreachable() {
+        let mut election = supported();
+        election.voter_unreachable(1, 5);
+        assert_eq!(election.deadline_ms(), Some(FINALIZE_WAIT_MS));
+        election.tick(FINALIZE_WAIT_MS, &mut Vec::new());
+        election.look(Zxid::ZERO, 0, 1_000, &mut Vec::new());
+        election.receive(2, &looking(3, 2), 1_000, &mut Vec::new());
+        assert_eq!(election.deadline_ms(), Some(1_000 + FINALIZE_WAIT_MS));
+        election.voter_unreachable(1, 1_005);
+        assert_eq!(election.deadline_ms(), Some(1_005));
     }
 
     #[test]

@@ -186,7 +186,8 @@ pub struct Leader {
     logged: BTreeMap<ServerId, Zxid>,
     links: BTreeMap<LinkId, Link>,
     committed: Zxid,
-    syncs: VecDeque<(Zxid, LinkId)>,
+    /// Each waits for a transaction and for a round of pings.
+    syncs: VecDeque<(Zxid, i64, LinkId)>,
     doubts: Doubts,
     phase_deadline_ms: i64,
     next_ping_ms: i64,
@@ -335,6 +336,18 @@ impl Leader {
         std::iter::once(self.me).chain(voting.map(|link| link.member))
     }
 
+    /// The voters that serve clients, each after the last transaction that it has logged.
+    pub(crate) fn voting_followers(&self) -> impl Iterator<Item = (Zxid, ServerId)> + '_ {
+        let votes =
+            |link: &&Link| link.step == Step::Serving && !link.observer && self.active.voters.contains(link.member);
+        self.links.values().filter(votes).map(|link| (link.acked, link.member))
+    }
+
+    /// The learners that may have clients.
+    pub(crate) fn serving_links(&self) -> impl Iterator<Item = LinkId> + '_ {
+        self.links.iter().filter(|(_, link)| link.step == Step::Serving).map(|(id, _)| *id)
+    }
+
     /// Who is at the other end of a link, once it said so.
     pub fn member(&self, link: LinkId) -> Option<ServerId> {
         self.links.get(&link).map(|link| link.member).filter(|member| *member >= 0)
@@ -380,7 +393,7 @@ impl Leader {
     /// A connection is gone. With it goes what the oracle said before: it is asked anew by whoever is alone from now on.
     pub fn closed(&mut self, link: LinkId) {
         self.links.remove(&link);
-        self.syncs.retain(|(_, waiting)| *waiting != link);
+        self.syncs.retain(|(.., waiting)| *waiting != link);
         self.doubts.forget(link);
         self.granted = false;
     }

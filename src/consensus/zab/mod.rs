@@ -32,7 +32,7 @@ use crate::wire::proto::acl::Id;
 use bytes::Bytes;
 
 /// In place of a zxid, a ping that only asks whether its learner is still there tells its round (`leader/doubts`).
-const ROUNDS: std::ops::Range<i64> = i64::MIN..-1;
+pub(crate) const ROUNDS: std::ops::Range<i64> = i64::MIN..-1;
 
 /// A server's id in the ensemble (`myid`).
 pub type ServerId = i64;

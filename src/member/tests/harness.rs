@@ -129,7 +129,12 @@ impl Setup {
         let mut world = World {
             status: member.status(),
             member,
-            shared: Shared { tree: self.tree.into(), mailboxes: Default::default(), watching: Default::default() },
+            shared: Shared {
+                tree: self.tree.into(),
+                mailboxes: Default::default(),
+                watching: Default::default(),
+                pause_changes: Cell::new(0),
+            },
             reactors: (0..REACTORS as u16).map(|id| Reactor::new(id, settings.clone())).collect(),
             now_ms: 0,
             stall: Stall::default(),
@@ -152,6 +157,7 @@ pub struct Shared {
     pub tree: RefCell<Tree>,
     mailboxes: [RefCell<Vec<Delivery>>; REACTORS],
     watching: [Cell<bool>; REACTORS],
+    pause_changes: Cell<u64>,
 }
 
 impl Shared {
@@ -189,6 +195,10 @@ impl SharedTree for Shared {
 
     fn set_watching(&self, reactor: u16) {
         self.watching[usize::from(reactor)].set(true);
+    }
+
+    fn pause_reactors(&self, is_paused: bool) {
+        assert_eq!(self.pause_changes.replace(self.pause_changes.get() + 1).is_multiple_of(2), is_paused);
     }
 }
 
@@ -345,6 +355,7 @@ impl World {
     /// Runs one iteration of a reactor, and leaves its requests in `turn`.
     pub fn react(&mut self, id: usize, input: Option<(Number, &[u8])>, turn: &mut Turn) {
         let (reactor, deliveries) = (&mut self.reactors[id], self.shared.take_deliveries(id));
+        reactor.set_pause_changes(self.shared.pause_changes.get(), turn);
         reactor.run(&self.shared.tree.borrow(), deliveries, input, self.member.outstanding(), self.now_ms, turn);
         self.shared.watching[id].set(!reactor.watches().is_empty());
         self.closed.extend(turn.close.drain(..).map(|number| (id, number)));

@@ -11,6 +11,7 @@ mod expiry;
 mod follower;
 mod healing;
 mod heavy;
+mod holding;
 mod leader;
 mod lifecycle;
 mod limits;

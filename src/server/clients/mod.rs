@@ -15,6 +15,7 @@ use crate::config::{ClientAddress, Config};
 use crate::policy::auth::Policy;
 use crate::policy::guard::{Budget, PrefixRates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
+use crate::reactor::Linearizable;
 use crate::reactor::Settings;
 use crate::telemetry::talkers;
 use client_port::{ClientPort, Listeners};
@@ -60,6 +61,12 @@ impl Ports {
             words: words.clone(),
             keep_alive: config.client_tcp_keep_alive,
             set_watches_max: usize::try_from(config.set_watches_max_bytes()).unwrap_or(0),
+            // Every read of a standalone server is linearizable.
+            linearizable: Linearizable::new(&if config.is_quorum() {
+                config.linearizable_reads_prefixes()
+            } else {
+                Vec::new()
+            }),
             decides: self.secure.as_ref().map(|(port, _)| port.clone()).filter(|_| config.client_port_unification),
             complaints: Default::default(),
         });

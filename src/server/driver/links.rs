@@ -77,6 +77,10 @@ impl Host for Driver {
         self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::Vote { from, notification }, 0);
     }
 
+    fn unreachable(&self, peer: ServerId) {
+        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::VoterUnreachable(peer), 0);
+    }
+
     fn is_looking(&self) -> bool {
         self.member(Member::elected).is_none()
     }

@@ -40,7 +40,7 @@ use hashbrown::HashMap;
 use links::Network;
 use log_queue::LogQueue;
 use mailbox::Mailbox;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 
@@ -82,6 +82,8 @@ struct Published {
     is_read_only: AtomicBool,
     epoch_start: AtomicI64,
     outstanding_divisor: AtomicI32,
+    /// How often the reactors were paused or resumed. The core stores it during its step.
+    pause_changes: AtomicU64,
 }
 
 /// The core, and the queues that must be filled in the order of its steps.
@@ -183,6 +185,11 @@ impl Driver {
         reactor.set_sharers(self.published.outstanding_divisor.load(Ordering::Relaxed));
     }
 
+    /// For `Reactor::set_pause_changes`.
+    pub fn pause_changes(&self) -> u64 {
+        self.published.pause_changes.load(Ordering::Acquire)
+    }
+
     /// Writes of this server's clients that have no reply yet. Takes no lock.
     pub fn outstanding(&self) -> usize {
         self.published.outstanding.load(Ordering::Relaxed)
@@ -280,6 +287,11 @@ impl SharedTree for Driver {
 
     fn set_watching(&self, reactor: u16) {
         self.mailboxes[usize::from(reactor)].set_watching(true);
+    }
+
+    fn pause_reactors(&self, is_paused: bool) {
+        let before = self.published.pause_changes.fetch_add(1, Ordering::Release);
+        assert_eq!(before.is_multiple_of(2), is_paused, "pausing and resuming alternate");
     }
 }
 

@@ -35,6 +35,8 @@ use std::time::Duration;
 pub(super) trait Host: Send + Sync {
     /// An election notification has arrived.
     fn voted(&self, from: ServerId, notification: Notification);
+    /// A member's election port cannot be reached, or has closed its connection.
+    fn unreachable(&self, peer: ServerId);
     /// Whether the member has no leader.
     fn is_looking(&self) -> bool;
     /// A quorum connection is established and authenticated.

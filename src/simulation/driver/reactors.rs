@@ -28,11 +28,16 @@ impl Mailbox {
 pub struct Shared {
     pub tree: RefCell<Tree>,
     mailboxes: Vec<Mailbox>,
+    pause_changes: Cell<u64>,
 }
 
 impl Shared {
     pub fn new(tree: Tree, reactors: u16) -> Self {
-        Shared { tree: RefCell::new(tree), mailboxes: (0..reactors).map(|_| Mailbox::default()).collect() }
+        Shared {
+            tree: RefCell::new(tree),
+            mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
+            pause_changes: Cell::new(0),
+        }
     }
 
     fn mailbox(&self, reactor: u16) -> &Mailbox {
@@ -41,6 +46,11 @@ impl Shared {
 }
 
 impl SharedTree for Shared {
+    fn pause_reactors(&self, is_paused: bool) {
+        let before = self.pause_changes.replace(self.pause_changes.get() + 1);
+        assert_eq!(before.is_multiple_of(2), is_paused, "pausing and resuming alternate");
+    }
+
     fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R {
         visit(&self.tree.borrow())
     }
@@ -180,6 +190,7 @@ impl World {
         reactor.set_read_only(p.status.mode == Mode::ReadOnly);
         reactor.set_begun(p.status.epoch_start);
         reactor.set_sharers(p.status.outstanding_divisor);
+        reactor.set_pause_changes(p.shared.pause_changes.get(), turn);
         reactor.run(&p.shared.tree.borrow(), mailbox.deliveries.take(), input, p.member.outstanding(), now_ms, turn);
         mailbox.is_watching.set(!reactor.watches().is_empty());
         turn.flush.sort_unstable();

@@ -19,6 +19,7 @@ pub(crate) use prepare::{is_multi_of_writes, unfit};
 pub use reaper::{Reaper, ReaperRules};
 pub(crate) use replay::Divergence;
 pub use replay::Replay;
+pub(crate) use sessions::Connected;
 pub use sessions::{Attached, ConnectionKey, SessionTable, Standing, Touch};
 
 use crate::policy::auth::Policy;

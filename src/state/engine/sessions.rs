@@ -45,12 +45,26 @@ struct Session {
     /// The connection that has it, or had it last.
     connection: Option<ConnectionKey>,
     is_connected: bool,
+    /// The session has been seen on another member since that connection took it.
+    has_moved: bool,
     /// On a leader: through which member the client talks, 0 for this one; `None` until it does. On a follower the same of its
     /// observers, once the client has come back by one of them or to this server.
     owner: Option<u64>,
     touch: Arc<Touch>,
     /// When the client had been heard last, as somebody was told who asked for that.
     told_ms: Option<i64>,
+}
+
+/// A session that has a connection on this server.
+pub(crate) struct Connected {
+    pub id: SessionId,
+    pub connection: ConnectionKey,
+    pub timeout_ms: i32,
+    /// When its client was last heard, and the last such time that was reported to the leader.
+    pub heard_ms: i64,
+    pub reported_ms: Option<i64>,
+    /// Its client has gone to another member.
+    pub has_moved: bool,
 }
 
 /// A session in the order in which they are due.
@@ -126,6 +140,7 @@ impl SessionTable {
             due_ms,
             connection: None,
             is_connected: false,
+            has_moved: false,
             owner: None,
             touch: touch.clone(),
             told_ms: None,
@@ -204,6 +219,61 @@ impl SessionTable {
         }
     }
 
+    /// The session no longer belongs to this connection.
+    pub(crate) fn disown(&mut self, id: SessionId, connection: ConnectionKey) {
+        if let Some(session) = self.sessions.get_mut(&id).filter(|session| session.connection == Some(connection)) {
+            (session.connection, session.is_connected) = (None, false);
+        }
+    }
+
+    /// All connections are being closed.
+    pub(crate) fn disown_all(&mut self) {
+        for id in &self.here {
+            self.sessions.get_mut(id).into_iter().for_each(|session| session.is_connected = false);
+        }
+    }
+
+    /// The session has been seen on another member.
+    pub(crate) fn set_moved(&mut self, id: SessionId) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.has_moved = true;
+        }
+    }
+
+    /// Whether the session has this connection, and is not known to have moved.
+    pub(crate) fn is_at(&self, id: SessionId, connection: ConnectionKey) -> bool {
+        self.connection(id) == Some(connection) && !self.sessions[&id].has_moved
+    }
+
+    /// The sessions that have a connection, in no order. `me` is the owner that stands for this server.
+    pub(crate) fn connected(&self, me: u64) -> impl Iterator<Item = Connected> {
+        self.here.iter().filter_map(move |id| {
+            let session = self.sessions.get(id)?;
+            Some(Connected {
+                id: *id,
+                connection: self.connection(*id)?,
+                timeout_ms: session.timeout_ms,
+                heard_ms: session.touch.last_ms.load(Ordering::Relaxed),
+                reported_ms: session.told_ms,
+                has_moved: session.has_moved || self.has_left(*id, me),
+            })
+        })
+    }
+
+    /// Takes over the connections of the `old` table, with full timeouts. Sessions that are unknown here go to `others`.
+    pub(crate) fn inherit(&mut self, old: SessionTable, mut others: Option<&mut SessionTable>, now_ms: i64) {
+        for (id, session) in old.sessions.into_iter().filter(|(_, it)| it.is_connected && !it.touch.is_closing()) {
+            let table = if self.sessions.contains_key(&id) { Some(&mut *self) } else { others.as_deref_mut() };
+            let Some(table) = table else { continue };
+            table.track(id, session.timeout_ms, now_ms);
+            session.touch.touch(now_ms);
+            let due_ms = table.sessions[&id].due_ms;
+            table.sessions.insert(id, Session { due_ms, owner: None, told_ms: None, ..session });
+            table.here.insert(id);
+            table.renew(id);
+        }
+    }
+
     /// A local session becomes one of this table, with its connection and all. Returns its timeout.
     pub fn upgrade(&mut self, id: SessionId, local: &mut SessionTable) -> Option<i32> {
         let session = local.sessions.get(&id).filter(|session| !session.touch.is_closing())?;
@@ -242,7 +312,7 @@ impl SessionTable {
             return None;
         }
         let session = self.sessions.get_mut(&id).filter(|session| !session.touch.is_closing())?;
-        session.timeout_ms = timeout_ms;
+        (session.timeout_ms, session.has_moved) = (timeout_ms, false);
         (session.connection, session.is_connected) = (Some(connection), true);
         session.touch.touch(now_ms);
         let touch = session.touch.clone();

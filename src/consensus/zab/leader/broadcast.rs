@@ -38,9 +38,14 @@ impl Leader {
     }
 
     pub(super) fn sync(&mut self, id: LinkId, out: &mut Vec<Output>) {
-        self.syncs.push_back((self.history.last(), id));
+        self.syncs.push_back((self.history.last(), self.next_round(), id));
+        self.confirm_leadership(out);
+    }
+
+    pub(super) fn answer_confirmed_syncs(&mut self, out: &mut Vec<Output>) {
         let committed = if mutant::is(Mutant::SyncAnsweredAtOnce) { Zxid(i64::MAX) } else { self.committed };
-        answer_syncs(&mut self.syncs, committed, out);
+        let round = self.confirmed_round();
+        answer_syncs(&mut self.syncs, committed, round, out);
     }
 
     /// A transaction of this leader's is on its way to its log. A reconfiguration comes with what it makes of the ensemble.
@@ -112,13 +117,14 @@ impl Leader {
         let reconfigured = self.next.as_ref().map(|(zxid, _)| *zxid).filter(|zxid| *zxid <= self.committed);
         let leader = reconfigured.map(|zxid| self.designated(zxid));
         let (links, observed) = (&self.links, self.links.values().any(|link| link.observer));
-        let syncs = &mut self.syncs;
+        let (round, syncs) = (self.confirmed_round(), &mut self.syncs);
         let mut told = Vec::new();
         self.history.await_learner(links.values().any(|link| link.step == Step::Joining));
         self.history.decide(self.committed, |zxid, record| {
             if links.is_empty() {
                 return;
             }
+            answer_syncs(syncs, Zxid(zxid.0 - 1), i64::MAX, &mut told);
             let activates = leader.filter(|_| Some(zxid) == reconfigured);
             let (commit, inform) = match activates {
                 None => (
@@ -138,7 +144,7 @@ impl Leader {
                 told.push(Output::Send { link: *id, packet });
             }
             // Each behind its transaction and before the next: answers to a session keep the order of its requests (ORDER-2).
-            answer_syncs(syncs, zxid, &mut told);
+            answer_syncs(syncs, zxid, round, &mut told);
         });
         out.append(&mut told);
         let Some(applied) = self.history.advance(self.committed, |_, _| {}) else { return };
@@ -189,9 +195,10 @@ impl Leader {
     }
 }
 
-/// Answers the syncs that waited for nothing behind `zxid`.
-fn answer_syncs(syncs: &mut VecDeque<(Zxid, LinkId)>, zxid: Zxid, out: &mut Vec<Output>) {
-    while let Some((_, link)) = syncs.pop_front_if(|(waits_for, _)| *waits_for <= zxid) {
+/// Answers the syncs that wait for no more than the transaction `zxid` and this `round` of pings. The commit of a later
+/// transaction shows as well as a ping that a quorum followed this leader after the sync arrived.
+fn answer_syncs(syncs: &mut VecDeque<(Zxid, i64, LinkId)>, zxid: Zxid, round: i64, out: &mut Vec<Output>) {
+    while let Some((.., link)) = syncs.pop_front_if(|(last, its_round, _)| (*last, *its_round) <= (zxid, round)) {
         out.push(Output::Send { link, packet: Packet::bare(kind::SYNC, Zxid(0)).encode() });
     }
 }

@@ -1,9 +1,10 @@
-//! A session that a leader does not know may have begun with the next one, of whom it is the last to hear. So it calls none expired
-//! before a quorum has answered a ping that was sent behind the question: these members had not left then, and nobody else can have
-//! served (D13). No clock has a part in that. The original does not look at all.
+//! A leader is the last to learn that it was replaced. So it answers a sync, or calls a session expired, only after a quorum has
+//! answered a ping that was sent after the request: those members had not left then, and no other leader can have served (D13).
+//! This needs no clock. One round of pings is in flight at a time, and confirms all requests before it. Apache ZooKeeper does not check.
 
 use super::{Leader, Link, Step};
 use crate::consensus::zab::{LinkId, Output, Packet, ROUNDS, kind};
+use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -19,6 +20,9 @@ pub type Client = (u16, u64);
 pub(super) struct Doubts {
     /// The last round that was sent.
     sent: i64,
+    /// The last round that a quorum has answered, and the last one that a sync waits for.
+    confirmed: i64,
+    wanted: i64,
     /// Round, who asks, session and timeout.
     learners: VecDeque<(i64, LinkId, [u8; 12])>,
     /// Round, who asks, since when.
@@ -29,7 +33,8 @@ impl Doubts {
     /// The round that the oldest question waits for.
     fn first(&self) -> Option<i64> {
         let learner = self.learners.front().map(|(round, ..)| *round);
-        learner.into_iter().chain(self.clients.front().map(|(round, ..)| *round)).min()
+        let sync = (self.wanted > self.confirmed).then_some(self.confirmed + 1);
+        learner.into_iter().chain(self.clients.front().map(|(round, ..)| *round)).chain(sync).min()
     }
 
     pub fn forget(&mut self, link: LinkId) {
@@ -45,6 +50,21 @@ impl Doubts {
 }
 
 impl Leader {
+    /// The round of pings that confirms a request which arrives now.
+    pub(crate) fn next_round(&self) -> i64 {
+        self.doubts.sent + 1
+    }
+
+    pub(crate) fn confirmed_round(&self) -> i64 {
+        if mutant::is(Mutant::SyncUnconfirmed) { i64::MAX } else { self.doubts.confirmed }
+    }
+
+    /// Sends [`Leader::next_round`], at once or when the one in flight has been answered.
+    pub(crate) fn confirm_leadership(&mut self, out: &mut Vec<Output>) {
+        self.doubts.wanted = self.next_round();
+        self.settle_doubts(out);
+    }
+
     /// Whether a learner's question about a session may be answered now. Otherwise it is put out again, as sure; if the term ends first,
     /// the client asks elsewhere. Answers keep their order, for a follower of the original matches those for its observers by that alone.
     pub fn may_answer(&mut self, id: LinkId, asked: &[u8], alive: bool, out: &mut Vec<Output>) -> bool {
@@ -86,8 +106,9 @@ impl Leader {
                 self.send_round(out);
             }
             if !self.has_led_in(round) {
-                return;
+                break;
             }
+            self.doubts.confirmed = self.doubts.confirmed.max(round);
             while let Some((_, id, asked)) = self.doubts.learners.pop_front_if(|(of, ..)| *of <= round) {
                 self.links.get_mut(&id).expect("questions go with their link").doubts -= 1;
                 out.push(Output::Revalidate { link: id, data: Bytes::copy_from_slice(&asked), sure: true });
@@ -96,6 +117,7 @@ impl Leader {
                 out.push(Output::Refuse { client, expired: true });
             }
         }
+        self.answer_confirmed_syncs(out);
     }
 
     /// With every ping: who has come meanwhile is asked too, and clients that have waited since the last one try elsewhere.

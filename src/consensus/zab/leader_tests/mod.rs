@@ -554,11 +554,15 @@ fn a_sync_is_answered_behind_what_was_proposed_before_it() {
     crate::wire::proto::OpCode::SYNC.0.encode(&mut request);
     led.propose(z(2, 1));
     led.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request.clone()));
-    assert_eq!(led.packets(7), [(2, z(2, 1))]);
+    let [(kind::PROPOSAL, _), (kind::PING, round)] = led.packets(7)[..] else { panic!("the quorum is not asked") };
+    led.receive(7, Packet::bare(kind::PING, round));
+    assert_eq!(led.packets(7), []);
     led.ack(7, z(2, 1));
     led.leader.logged(z(2, 1), &mut led.out);
     assert_eq!(led.packets(7), [(4, z(2, 1)), (kind::SYNC, Zxid(0))]);
     led.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
+    let [(kind::PING, round)] = led.packets(7)[..] else { panic!("the quorum is not asked") };
+    led.receive(7, Packet::bare(kind::PING, round));
     assert_eq!(led.packets(7), [(kind::SYNC, Zxid(0))]);
 }
 

@@ -3,7 +3,7 @@
 
 use super::super::words::Viewer;
 use super::routes::{ASTRAY, Peer, body, is_led_astray, text};
-use super::{Running, Shared, query, restore, snapshot};
+use super::{Running, Shared, move_leader, query, restore, snapshot};
 use crate::policy::auth::{self, AuthOutcome, Policy};
 use crate::telemetry::admin::commands::{COMMANDS, named};
 use crate::telemetry::admin::json::{self, Fields};
@@ -60,6 +60,9 @@ pub(super) fn document(status: StatusCode, fields: &Fields) -> Response {
 }
 
 async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -> Response {
+    if called == move_leader::NAME {
+        return run_move_leader(shared, post, request).await;
+    }
     let Some(command) = named(called) else {
         return document(StatusCode::OK, &json::refusal(called, &format!("Unknown command: {called}")));
     };
@@ -86,6 +89,22 @@ async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -
         (Work::Restore, Some(_)) => restore::take(shared, command, request.into_body()).await,
         _ => fields(shared, command, &parameters, viewer(shared, &request)).await,
     }
+}
+
+/// Apache ZooKeeper lacks this command, so it is not in the table.
+async fn run_move_leader(shared: &Shared, post: bool, request: Request) -> Response {
+    let Some(running) = shared.serving() else {
+        return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(move_leader::NAME));
+    };
+    if let Err((status, why)) = authorize(shared, running, &request) {
+        tracing::warn!(command = move_leader::NAME, why, "rejected an admin command");
+        return document(status, &json::refusal(move_leader::NAME, why));
+    }
+    if !post {
+        return not_allowed("POST");
+    }
+    let parameters = query::parameters(request.uri().query());
+    move_leader::run(running, parameters.get("id")).await
 }
 
 async fn fields(

@@ -6,6 +6,7 @@ mod address;
 mod commands;
 mod connection;
 mod history;
+mod move_leader;
 mod page;
 mod query;
 mod restore;

@@ -9,7 +9,7 @@ use super::secure_port::SecurePort;
 use crate::member::Input;
 use crate::policy::auth::Policy;
 use crate::policy::throttle::LogLimiter;
-use crate::reactor::{Number, Reactor, Settings, TURN_WORK};
+use crate::reactor::{Linearizable, Number, Reactor, Settings, TURN_WORK};
 use crate::server::admin::words::{Viewer, Words};
 use crate::server::driver::Arrival;
 use crate::server::driver::Driver;
@@ -62,6 +62,8 @@ pub struct ReactorShared {
     pub keep_alive: bool,
     /// `setWatches.maxBytes`.
     pub set_watches_max: usize,
+    /// `linearizableReads.prefixes`.
+    pub linearizable: Linearizable,
     /// `client.portUnification`: detects TLS on the plaintext port.
     pub decides: Option<Arc<SecurePort>>,
     /// Rate limits for log lines.
@@ -166,6 +168,7 @@ pub fn run(
     let mut reactor = Reactor::new(id as u16, settings);
     reactor.share_limits(shared.driver.mailboxes.len(), Memory::of_this_process().limit);
     (reactor.set_watches_max, reactor.is_scheduled) = (shared.set_watches_max, true);
+    reactor.linearizable = shared.linearizable.clone();
     let sockets = RefCell::new(Sockets::new(id, shared.driver.clone(), reactor));
     let event_loop = Rc::new(EventLoop {
         id,

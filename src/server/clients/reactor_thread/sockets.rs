@@ -114,6 +114,7 @@ impl Sockets {
         let (began_us, waited_us) = driver.tree.read_waited(|tree| {
             let began_us = driver.clock.now_us();
             let now_ms = began_us / 1_000;
+            reactor.set_pause_changes(driver.pause_changes(), effects);
             reactor.run(tree, mailbox.deliveries(), input, load, now_ms, effects);
             mailbox.set_watching(!reactor.watches().is_empty());
             if reactor.wants_time() {

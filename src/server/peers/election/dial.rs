@@ -36,7 +36,10 @@ impl Shared {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData && shared.may_warn(peer, &error) => {
                     tracing::warn!(peer, address = shared.address_of(peer), %error, "TLS or SASL handshake with a member failed on its election port");
                 }
-                Err(error) => shared.warn_unreachable(peer, &error),
+                Err(error) => {
+                    shared.warn_unreachable(peer, &error);
+                    shared.peers.host.unreachable(peer);
+                }
             }
             if greeted && shared.table.asked_in_vain(peer) {
                 let me = shared.peers.me;

@@ -156,7 +156,11 @@ impl Shared {
             tracing::warn!(peer, ?from, %error, "closing the election connection to a member");
         }
         let _ = socket.shutdown(Shutdown::Both);
-        self.table.disconnect(peer, socket, self.lists(peer)) && was_silent
+        let was_current = self.table.disconnect(peer, socket, self.lists(peer));
+        if was_current {
+            self.peers.host.unreachable(peer);
+        }
+        was_current && was_silent
     }
 }
 

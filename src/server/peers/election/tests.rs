@@ -19,6 +19,8 @@ impl Host for Votes {
         let _ = self.0.send((from, notification.vote.round));
     }
 
+    fn unreachable(&self, _: ServerId) {}
+
     fn is_looking(&self) -> bool {
         true
     }

@@ -1,0 +1,46 @@
+//! Which connections have lost their session to another member.
+//!
+//! A leader refuses their writes, because it knows the member that owns each session. The next leader does not, so such
+//! a connection must not be held through an election. Its member learns of the move from a transaction that it did not
+//! forward, or from a PING with the session id as its data, which Apache ZooKeeper ignores.
+
+use super::role::Role;
+use super::{SharedTree, Step};
+use crate::consensus::zab::{LinkId, Packet, ROUNDS, kind};
+use crate::wire::jute::Encode;
+use crate::wire::proto::Zxid;
+use crate::wire::proto::session::SessionId;
+
+/// Owners that are members have this bit. It is neither in a server id nor in the number of an accepted link.
+const MEMBER: u64 = 1 << 63;
+
+/// The session whose move a packet announces.
+pub(super) fn moved_session(packet: &Packet) -> Option<SessionId> {
+    let data = packet.data.as_deref().filter(|_| packet.kind == kind::PING)?;
+    data.try_into().ok().map(SessionId::from_be_bytes)
+}
+
+impl<S: SharedTree> Step<'_, S> {
+    /// On a leader: the owner of the sessions that use a link. A listed member keeps them when it connects again.
+    pub(super) fn owner_of(&mut self, link: LinkId) -> u64 {
+        let member = self.member.role.as_leader().leader.member(link);
+        let listed = &self.member.quorum().membership.active().members;
+        member.filter(|id| listed.contains_key(id)).map_or(link, |id| MEMBER | id as u64)
+    }
+
+    /// Tells this server's learners that a session is now elsewhere, except the one that it has moved `to`.
+    pub(super) fn announce_move(&mut self, session: SessionId, to: Option<LinkId>) {
+        let links = match &self.member.role {
+            Role::Leading(leading) => Vec::from_iter(leading.leader.serving_links()),
+            _ => Vec::from_iter(self.member.observers().into_iter().map(|(link, _)| link)),
+        };
+        for link in links.into_iter().filter(|link| Some(*link) != to) {
+            self.send(link, Packet::with(kind::PING, Zxid(ROUNDS.start), session.to_bytes()).encode());
+        }
+    }
+
+    pub(super) fn move_announced(&mut self, session: SessionId) {
+        self.member.engine.sessions.set_moved(session);
+        self.announce_move(session, None);
+    }
+}

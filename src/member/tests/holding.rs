@@ -1,0 +1,271 @@
+//! Clients that stay connected through a change of the leader, planned hand-overs, and confirmed syncs.
+
+use super::connecting::tree_at;
+use super::*;
+use crate::consensus::zab::ROUNDS;
+use crate::reactor::Linearizable;
+
+/// A follower with a client of [`SESSION`], which transaction 1 has created. Transaction 2 has created `/a`.
+fn follower_with_client() -> (World, Client) {
+    let mut world = World::follower();
+    world.leader_sends_txn(kind::PROPOSAL, 1, 0, OpCode::CREATE_SESSION, Txn::CreateSession { timeout_ms: TIMEOUT_MS });
+    world.leader_sends_create(kind::PROPOSAL, 2, 0, "/a");
+    (1..=2).for_each(|counter| world.leader_commits(counter));
+    let client = world.resume(2);
+    (world, client)
+}
+
+fn lose_leader(world: &mut World) {
+    world.peer_closes(world.leader_link());
+    world.wake();
+}
+
+/// Server 2 leads in `epoch`, and begins the sync with this packet.
+fn begin_sync(world: &mut World, epoch: u32, head: i32, zxid: Zxid) {
+    world.connect_to_leader();
+    world.leader_sends(kind::LEADERINFO, Zxid::new(epoch, 0), &[]);
+    world.leader_sends(head, zxid, &[]);
+}
+
+fn end_sync(world: &mut World, epoch: u32) {
+    world.leader_sends(kind::NEWLEADER, Zxid::new(epoch, 0), &[]);
+    world.settle();
+    world.leader_sends(kind::UPTODATE, Zxid(-1), &[]);
+    world.wake();
+    assert_eq!(world.status.mode, Mode::Following);
+}
+
+fn rejoin(world: &mut World, epoch: u32) {
+    begin_sync(world, epoch, kind::DIFF, Zxid::ZERO);
+    end_sync(world, epoch);
+}
+
+/// The xids of the requests that the leader has not read yet.
+fn forwarded_xids(world: &mut World) -> Vec<i32> {
+    let link = world.leader_link();
+    let requests = std::iter::from_fn(|| world.peer_reads(link, kind::REQUEST));
+    requests.map(|packet| forward::ForwardedRequest::decode(&packet.data.unwrap()).xid).collect()
+}
+
+fn sync(world: &mut World, client: Client, xid: i32) {
+    world.send(client, xid, OpCode::SYNC, &PathRequest { path: Some("/".into()) });
+}
+
+#[test]
+fn a_held_client_gets_no_answer_until_there_is_a_leader() {
+    let (mut world, client) = follower_with_client();
+    lose_leader(&mut world);
+    world.send(client, -2, OpCode::PING, &Raw(Vec::new()));
+    world.get(client, 1, "/a", false);
+    world.create(client, 2, "/b", 0);
+    assert!(world.replies(client).is_empty());
+    rejoin(&mut world, 2);
+    assert_eq!((xids(&world.replies(client)), forwarded_xids(&mut world)), (vec![-2, 1], vec![2]));
+    assert!(!world.is_closed(client));
+}
+
+#[test]
+fn writes_in_the_new_history_are_answered_and_the_others_are_sent_again() {
+    let (mut world, client) = follower_with_client();
+    world.send(client, 1, OpCode::EXISTS, &PathWatchRequest { path: Some("/c".into()), watch: true });
+    world.create(client, 2, "/b", 0);
+    sync(&mut world, client, 3);
+    world.create(client, 4, "/c", 0);
+    world.create(client, 5, "/d", 0);
+    sync(&mut world, client, 6);
+    world.leader_sends_create(kind::PROPOSAL, 3, 2, "/b");
+    assert_eq!(xids(&world.replies(client)), [1]);
+    lose_leader(&mut world);
+    begin_sync(&mut world, 2, kind::DIFF, z(4));
+    world.leader_sends_create(kind::PROPOSAL, 4, 4, "/c");
+    world.leader_commits(4);
+    world.settle();
+    assert!(world.has_node("/c") && world.replies(client).is_empty(), "no quorum has the new history yet");
+    end_sync(&mut world, 2);
+    assert_eq!((xids(&world.replies(client)), forwarded_xids(&mut world)), (vec![2, 3, -1, 4], vec![5, 6]));
+}
+
+#[test]
+fn a_truncated_write_fires_no_watch_and_is_sent_again() {
+    let (mut world, client) = follower_with_client();
+    world.send(client, 1, OpCode::EXISTS, &PathWatchRequest { path: Some("/b".into()), watch: true });
+    world.create(client, 2, "/b", 0);
+    world.leader_sends_create(kind::PROPOSAL, 3, 2, "/b");
+    lose_leader(&mut world);
+    begin_sync(&mut world, 2, kind::TRUNC, z(2));
+    let mut tree = tree_at(z(1));
+    let header = TxnHeader { client_id: SESSION, cxid: 0, zxid: z(2).0, time_ms: 0, op: OpCode::CREATE_SESSION.0 };
+    tree.apply(&header, &Txn::CreateSession { timeout_ms: TIMEOUT_MS }, None);
+    world.finish_job(Done::Reloaded { tree, is_partial: false, loss: None, failure: None });
+    end_sync(&mut world, 2);
+    assert_eq!((xids(&world.replies(client)), forwarded_xids(&mut world)), (vec![1], vec![2]));
+}
+
+#[test]
+fn the_same_leader_may_still_have_a_write_so_its_connection_is_closed() {
+    for writes in [false, true] {
+        let (mut world, client) = follower_with_client();
+        if writes {
+            world.create(client, 1, "/b", 0);
+        }
+        lose_leader(&mut world);
+        rejoin(&mut world, 1);
+        assert_eq!((world.is_closed(client), forwarded_xids(&mut world)), (writes, vec![]));
+    }
+}
+
+#[test]
+fn a_held_connection_is_closed_a_third_of_its_timeout_after_the_leader_was_heard() {
+    let (mut world, client) = follower_with_client();
+    world.advance(1_000);
+    lose_leader(&mut world);
+    world.advance(i64::from(TIMEOUT_MS / 3) - 1_001);
+    world.wake();
+    assert!(!world.is_closed(client));
+    world.advance(1);
+    world.wake();
+    assert!(world.is_closed(client) && world.member.hold.is_none());
+}
+
+#[test]
+fn clients_that_cannot_be_held_are_disconnected() {
+    let cases: [fn(&mut World); 6] = [
+        |world| {
+            world.member.settings.holds_clients = false;
+            lose_leader(world);
+        },
+        |world| {
+            world.member.settings.read_only_after_ms = Some(100);
+            lose_leader(world);
+            world.advance(100);
+        },
+        |world| {
+            lose_leader(world);
+            begin_sync(world, 2, kind::SNAP, z(9));
+        },
+        |world| {
+            world.leader_sends(kind::PING, Zxid(ROUNDS.start), &SESSION.to_bytes());
+            lose_leader(world);
+        },
+        // The session writes through another member, or expires.
+        |world| {
+            world.leader_sends_create(kind::PROPOSAL, 3, 7, "/elsewhere");
+            lose_leader(world);
+            rejoin(world, 2);
+        },
+        |world| {
+            world.leader_sends_txn(kind::PROPOSAL, 3, 0, OpCode::CLOSE_SESSION, Txn::CloseSession { paths: None });
+            lose_leader(world);
+            rejoin(world, 2);
+        },
+    ];
+    for (number, case) in cases.into_iter().enumerate() {
+        let (mut world, client) = follower_with_client();
+        case(&mut world);
+        world.wake();
+        assert!(world.is_closed(client), "case {number}");
+    }
+}
+
+#[test]
+fn a_local_session_survives_the_election() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.local_sessions = true).follow();
+    let client = world.connect(0);
+    lose_leader(&mut world);
+    rejoin(&mut world, 2);
+    world.create(client, 1, "/b", 0);
+    assert!(world.member.engine.is_local(world.session(client)));
+    assert_eq!(forwarded_xids(&mut world), [1]);
+}
+
+#[test]
+fn a_follower_that_becomes_the_leader_proposes_the_held_writes() {
+    let (mut world, client) = follower_with_client();
+    world.create(client, 1, "/b", 0);
+    lose_leader(&mut world);
+    world.elect(1);
+    world.input(Input::PeerOpened(3));
+    let info = [3i64.to_bytes(), crate::consensus::zab::PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
+    world.peer_sends(3, kind::FOLLOWERINFO, z(0), &info);
+    world.peer_sends(3, kind::ACKEPOCH, z(2), &1i32.to_bytes());
+    world.advance(0);
+    world.peer_sends(3, kind::ACK, Zxid::new(2, 0), &[]);
+    world.acknowledge(3);
+    world.settle();
+    assert_eq!(world.results(client), [(1, ErrorCode::OK)]);
+}
+
+#[test]
+fn a_leader_hands_over_once_its_successor_has_everything() {
+    let mut world = World::leader();
+    let client = world.connect_with_quorum();
+    world.create(client, 1, "/a", 0);
+    assert!(world.member.successor(Some(3)).unwrap_err().contains("not following"));
+    assert!(world.member.successor(Some(9)).unwrap_err().contains("not a voter"));
+    world.input(Input::MoveLeader(Some(2)));
+    world.settle();
+    assert_eq!(world.member.elected(), Some(1));
+    world.acknowledge(2);
+    let nominates = |output: &Output| matches!(output, Output::SendVote { notification: it, .. } if (it.vote.leader, it.vote.zxid) == (2, z(3)));
+    assert!(world.has_output(nominates));
+    rejoin(&mut world, 2);
+    assert_eq!(world.results(client), [(1, ErrorCode::OK)]);
+}
+
+#[test]
+fn a_stopping_follower_answers_what_it_has_forwarded() {
+    let (mut world, client) = follower_with_client();
+    world.create(client, 1, "/b", 0);
+    world.input(Input::Shutdown);
+    assert!(!world.has_output(|output| matches!(output, Output::Stopped)));
+    world.leader_sends_create(kind::PROPOSAL, 3, 1, "/b");
+    world.leader_commits(3);
+    assert!(world.has_output(|output| matches!(output, Output::Stopped)));
+    assert_eq!(world.results(client), [(1, ErrorCode::OK)]);
+}
+
+#[test]
+fn a_leader_answers_syncs_after_a_quorum_has_answered_a_later_ping() {
+    let mut world = World::leader();
+    let client = world.connect_with_quorum();
+    world.sent.clear();
+    sync(&mut world, client, 1);
+    sync(&mut world, client, 2);
+    world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 1, OpCode::SYNC, &Raw(vec![0; 4])));
+    for (answered, follower_is_answered) in [(1, false), (2, true)] {
+        world.settle();
+        assert!(world.replies(client).is_empty());
+        let ping = world.peer_reads(2, kind::PING).unwrap();
+        assert!(world.sent[&2].is_empty(), "one round at a time");
+        world.peer_sends(2, kind::PING, ping.zxid, &[]);
+        world.wake();
+        assert_eq!(xids(&world.replies(client)), [answered]);
+        assert_eq!(world.sent[&2].iter().any(|packet| packet.kind == kind::SYNC), follower_is_answered);
+    }
+}
+
+#[test]
+fn a_later_commit_confirms_a_sync_and_follows_it() {
+    let mut world = World::leader();
+    let client = world.connect_with_quorum();
+    sync(&mut world, client, 1);
+    world.create(client, 2, "/a", 0);
+    world.acknowledge(2);
+    world.settle();
+    assert_eq!(xids(&world.replies(client)), [1, 2]);
+}
+
+#[test]
+fn a_linearizable_read_waits_for_a_sync_that_its_client_does_not_see() {
+    let (mut world, client) = follower_with_client();
+    world.reactors[0].linearizable = Linearizable::new(&["/b".into()]);
+    world.get(client, 1, "/a", false);
+    world.get(client, 2, "/b", false);
+    world.get(client, 3, "/b", false);
+    assert_eq!((xids(&world.replies(client)), forwarded_xids(&mut world)), (vec![1], vec![2, 3]));
+    world.leader_sends_create(kind::PROPOSAL, 3, 9, "/b");
+    world.leader_commits(3);
+    (0..2).for_each(|_| world.leader_sends(kind::SYNC, Zxid::ZERO, &[]));
+    world.wake();
+    assert_eq!(world.results(client), [(2, ErrorCode::OK), (3, ErrorCode::OK)]);
+}
