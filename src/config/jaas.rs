@@ -2,10 +2,10 @@
 //! Knows no module; what is said about them stands in `server`.
 
 use nom::branch::alt;
-use nom::bytes::complete::{escaped_transform, is_not, tag, take_until, take_while_m_n, take_while1};
-use nom::character::complete::{anychar, char, multispace1, not_line_ending, one_of};
-use nom::combinator::{map, map_res, opt, recognize, value};
-use nom::multi::{many0, many0_count};
+use nom::bytes::complete::{escaped_transform, tag, take_till, take_until, take_while_m_n, take_while1};
+use nom::character::complete::{anychar, char, multispace1, one_of, satisfy};
+use nom::combinator::{map, map_res, not, opt, recognize, value};
+use nom::multi::{many0, many0_count, many1_count};
 use nom::sequence::{delimited, pair, preceded, separated_pair, terminated};
 use nom::{IResult, Parser};
 use std::collections::BTreeMap;
@@ -61,11 +61,15 @@ pub fn expand<'a>(text: &str, property: impl Fn(&str) -> Option<&'a str>) -> Res
 
 type Parsed<'a, T> = IResult<&'a str, T>;
 
-/// Blanks and remarks.
+/// Blanks and comments. Java's tokenizer takes even a single slash as the start of a comment.
 fn blank(text: &str) -> Parsed<'_, usize> {
-    let line = value((), pair(tag("//"), not_line_ending));
+    blank_with(text, "/")
+}
+
+fn blank_with<'a>(text: &'a str, comment: &'static str) -> Parsed<'a, usize> {
     let block = value((), (tag("/*"), take_until("*/"), tag("*/")));
-    many0_count(alt((value((), multispace1), line, block))).parse(text)
+    let line = value((), (not(tag("/*")), tag(comment), take_till(|letter| matches!(letter, '\n' | '\r'))));
+    many0_count(alt((value((), multispace1), block, line))).parse(text)
 }
 
 fn sign<'a>(sign: char) -> impl Parser<&'a str, Output = char, Error = nom::error::Error<&'a str>> {
@@ -89,14 +93,30 @@ fn escape(text: &str) -> Parsed<'_, char> {
     alt((code, control, anychar)).parse(text)
 }
 
+fn quoted<'a>(quote: char) -> impl Parser<&'a str, Output = String, Error = nom::error::Error<&'a str>> {
+    let content = escaped_transform(take_while1(move |letter| letter != '\\' && letter != quote), '\\', escape);
+    delimited(char(quote), alt((content, map(tag(""), String::from))), char(quote))
+}
+
+fn is_plain(letter: char) -> bool {
+    !letter.is_whitespace() && !"{};=\"".contains(letter)
+}
+
+/// The name of a section, a class, a flag or an option.
 fn word(text: &str) -> Parsed<'_, String> {
-    let quoted = alt((escaped_transform(is_not("\\\""), '\\', escape), map(tag(""), String::from)));
-    let plain = take_while1(|letter: char| !letter.is_whitespace() && !"{};=\"".contains(letter));
-    preceded(blank, alt((delimited(char('"'), quoted, char('"')), map(plain, String::from)))).parse(text)
+    let plain = take_while1(|letter| is_plain(letter) && letter != '/');
+    preceded(blank, alt((quoted('"'), map(plain, String::from)))).parse(text)
+}
+
+/// Unlike Java, this accepts single quotes, and a path or a URL without quotes.
+fn option_value(text: &str) -> Parsed<'_, String> {
+    let letter = preceded(not(alt((tag("//"), tag("/*")))), satisfy(is_plain));
+    let plain = recognize(many1_count(alt((value((), alt((tag(":///"), tag("://")))), value((), letter)))));
+    preceded(|text| blank_with(text, "//"), alt((quoted('"'), quoted('\''), map(plain, String::from)))).parse(text)
 }
 
 fn module(text: &str) -> Parsed<'_, LoginModule> {
-    let option = separated_pair(word, sign('='), word);
+    let option = separated_pair(word, sign('='), option_value);
     // The second word says what becomes of the others when this one fails; here there is one.
     let (rest, (class, _flag, options)) = terminated((word, word, many0(option)), sign(';')).parse(text)?;
     Ok((rest, LoginModule { class, options: options.into_iter().collect() }))
@@ -130,6 +150,17 @@ mod tests {
         assert_eq!(options, [("user_bob", "a\"b\\c;}"), ("user_eve", "plain"), ("user_super", "adminsecret")]);
         assert_eq!(sections["QuorumLearner"].len(), 2);
         assert_eq!(parse("\n// nothing\n"), Ok(Sections::new()));
+    }
+
+    #[test]
+    fn comments_may_begin_anywhere() {
+        let expected = parse("A { b required x=\"1\" y=\"/k\"; };").unwrap();
+        for text in [
+            "/ remark\rA { b required// remark\n x=1/* remark */y=/k// remark\n; };",
+            "A/**/{ b required x='1' / remark\n y = /k; };",
+        ] {
+            assert_eq!(parse(text).as_ref(), Ok(&expected), "{text}");
+        }
     }
 
     #[test]

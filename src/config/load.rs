@@ -3,16 +3,17 @@
 //! Opens no socket, creates nothing, logs nothing: remarks are kept for the caller.
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::error::{ConfigError, ExitCode, Loudness, Note};
 use super::keys::{Applies, Bound, Entry, Key, Source};
-use super::properties::{Properties, Property, decode};
+use super::properties::{Properties, Property};
 use super::servers::Ensemble;
 use super::system::{NO_JMX, SystemProperties};
 use super::table::{AUTH_PROVIDER, Config, ENTRIES, METRICS, SUPER_USER, name};
 use super::value::{Reading, Secret, Value, exit_unresolved, shown};
+use super::{mistakes, text};
 
 /// Where the value of a key comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,8 +91,9 @@ autopurge.purgeInterval=1
 4lw.commands.whitelist=srvr,ruok,stat,mntr,conf,cons,dump,envi,isro,wchs,otop,wcnt
 ";
 
-/// Longest file of a configuration that is read.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+/// Where the exact `autopurge.purgeInterval` is kept if it has a unit. Its field holds whole hours.
+const PURGE_INTERVAL_MS: &str = "zookeeper.autopurge.purgeIntervalInMs";
+const HOUR_MS: u64 = 3_600_000;
 
 const USAGE: &str = "give a configuration file, or: port dataDir [tickTime] [maxClientCnxns]";
 
@@ -106,7 +108,7 @@ impl Config {
         let properties = Properties::parse(bytes)?;
         let mut config = Self::default();
         config.more.file = Some(path.to_owned());
-        config.more.text = Some(Secret::new(decode(bytes)));
+        config.more.text = Some(Secret::new(text::decode(bytes)));
         config.take_system(system)?;
         config.take_lines(&properties)?;
         config.take_ensemble(&properties)?;
@@ -169,6 +171,13 @@ impl Config {
             text: (entry.text)(self),
             origin: self.more.origins.get(entry.key.name).copied(),
         })
+    }
+
+    /// `autopurge.purgeInterval`; zero if nothing is purged.
+    pub(crate) fn purge_interval(&self) -> Duration {
+        let hours = u64::try_from(self.autopurge_purge_interval_hours).unwrap_or(0);
+        let exact_ms = self.more.system.get(PURGE_INTERVAL_MS).and_then(|ms| ms.expose().parse::<u64>().ok());
+        Duration::from_millis(exact_ms.filter(|ms| ms.div_ceil(HOUR_MS) == hours).unwrap_or(hours * HOUR_MS))
     }
 
     /// Says every remark through the process's log.
@@ -306,14 +315,8 @@ impl Config {
     }
 
     fn take_unknown(&mut self, line: &Property) {
-        let meant = line.key.strip_prefix("zookeeper.").unwrap_or(&line.key);
-        let known = ENTRIES.iter().find(|entry| entry.key.name.eq_ignore_ascii_case(meant));
-        let text = match known {
-            Some(entry) if entry.key.source != Source::SystemOnly => {
-                format!("is not known and has no effect; did you mean {}?", entry.key.name)
-            }
-            _ => "is not known and has no effect".to_owned(),
-        };
+        let hint = mistakes::nearest_key(&line.key).map(|key| format!("; did you mean {key}?")).unwrap_or_default();
+        let text = format!("is not known and has no effect{hint}");
         self.note(Loudness::Warn, &line.key, Some(line.line), text);
         self.more.unknown.insert(line.key.clone(), line.value.clone());
     }
@@ -322,6 +325,10 @@ impl Config {
     fn set(&mut self, entry: &'static Entry, text: &str, origin: Origin) -> Result<(), ConfigError> {
         let key = &entry.key;
         let line = origin.line();
+        if let Some(ms) = duration_ms(text).filter(|_| key.name == name::autopurge_purge_interval_hours) {
+            self.more.system.insert(PURGE_INTERVAL_MS.into(), Secret::new(ms.to_string()));
+            return self.set(entry, &ms.div_ceil(HOUR_MS).to_string(), origin);
+        }
         let reading = match (key.source, key.reading, line) {
             (Source::Both, Reading::Bool, None) => Reading::Truth,
             (_, reading, _) => reading,
@@ -347,6 +354,9 @@ impl Config {
         }
         if let Some(meaning) = reading.odd_switch(text) {
             self.note(Loudness::Warn, key.name, line, format!("{} means {meaning} here", shown(text)));
+        }
+        if let Some(why) = mistakes::in_value(key.name, reading, text) {
+            self.note(Loudness::Warn, key.name, line, why);
         }
         if text != key.default {
             self.no_effect_yet(key.applies, key.name, line);
@@ -379,18 +389,16 @@ impl Config {
     }
 }
 
-/// The whole of a file, unless it is no configuration by its size: a device, or a log by mistake.
 pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ConfigError> {
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    match read {
-        Ok(length) if length as u64 > FILE_BYTES_MAX => {
-            Err(ConfigError::new(format!("is longer than {FILE_BYTES_MAX} bytes")))
-        }
-        Ok(_) => Ok(bytes),
-        Err(error) => Err(ConfigError::new(format!("cannot be read: {error}"))),
-    }
-    .map_err(|error| error.in_file(path))
+    text::read_bytes(path).map_err(|error| ConfigError::new(format!("cannot be read: {error}")).in_file(path))
+}
+
+/// A duration with one of ZooKeeper 3.10's units, such as `30m`.
+fn duration_ms(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.find(|letter: char| letter.is_ascii_alphabetic())?);
+    let units = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", HOUR_MS), ("d", 24 * HOUR_MS)];
+    let (_, unit_ms) = units.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
+    number.trim().parse::<u64>().ok()?.checked_mul(unit_ms)
 }
 
 /// The original meets a wrong zoo.cfg key while it reads the file, and a wrong property in the class that uses it:

@@ -10,6 +10,7 @@ pub mod jaas;
 mod keys;
 mod load;
 mod membership;
+mod mistakes;
 mod properties;
 mod rules;
 mod sample;
@@ -17,6 +18,7 @@ mod servers;
 mod shown;
 mod system;
 mod table;
+pub(crate) mod text;
 mod value;
 
 #[cfg(test)]

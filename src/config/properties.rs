@@ -1,6 +1,6 @@
 //! The syntax of zoo.cfg: Java's properties files, with the line number of every key remembered.
 //! Knows no key and no meaning; refuses nothing but a broken `\u` escape, as the original. Next room: `load.rs`.
-//! Different on purpose: bytes are read as UTF-8 when they are UTF-8, and only otherwise as ISO-8859-1.
+//! Java reads the bytes as ISO-8859-1; here `text.rs` decodes them.
 
 use std::collections::HashMap;
 
@@ -13,6 +13,7 @@ use nom::sequence::{pair, preceded, terminated};
 use nom::{IResult, Parser};
 
 use super::error::ConfigError;
+use super::text::decode;
 
 /// One `key=value` of a file, trimmed as the original trims.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,14 +75,6 @@ impl Properties {
         let last: HashMap<String, usize> = lines.iter().map(|entry| (entry.key.clone(), entry.line)).collect();
         let (entries, replaced) = lines.into_iter().partition(|entry| last.get(&entry.key) == Some(&entry.line));
         Self { entries, replaced }
-    }
-}
-
-/// UTF-8 if it is, else ISO-8859-1, where each byte is a character. A byte order mark is dropped.
-pub fn decode(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => text.strip_prefix('\u{feff}').unwrap_or(text).to_owned(),
-        Err(_) => bytes.iter().map(|&byte| char::from(byte)).collect(),
     }
 }
 

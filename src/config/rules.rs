@@ -9,9 +9,11 @@ use std::path::{Path, PathBuf};
 use super::dynamic::NEXT;
 use super::error::{ConfigError, ExitCode, Loudness, Note};
 use super::load::read_file;
-use super::properties::{Properties, decode};
+use super::mistakes::nearest_key;
+use super::properties::Properties;
 use super::servers::{ClientAddress, Ensemble};
 use super::table::{AUTH_PROVIDER, Config, SERVER, name};
+use super::text::normalize;
 use super::value::{PeerType, exit_unresolved, resolve, shown, whole_number};
 
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
@@ -128,6 +130,7 @@ impl Config {
         self.derive_times()?;
         self.settle_unification();
         self.check_auth()?;
+        self.check_unknown_security_keys()?;
         self.check_rates()?;
         self.more.my_id = match read_my_id(&self.data_dir) {
             // Debian's package leaves a text there, and releases before 3.5 never looked.
@@ -268,6 +271,20 @@ impl Config {
 
     fn warn_of_no_key(&mut self, unification: &str, store: &str) {
         self.note(Loudness::Warn, unification, None, format!("needs {store}; only plaintext connections are accepted"));
+    }
+
+    /// Ignoring such a key could admit somebody whom the operator meant to keep out.
+    fn check_unknown_security_keys(&self) -> Result<(), ConfigError> {
+        let matters = |key: &&String| match key.as_str() {
+            // Kafka's switch for its own client.
+            "ssl.client.enable" => false,
+            key if key.starts_with("ssl.quorum.") => self.ssl_quorum || self.port_unification,
+            key if key.starts_with("ssl.") => self.secure_client_port.is_some() || self.client_port_unification,
+            key => key.starts_with("quorum.auth.") || key.starts_with("enforce.auth."),
+        };
+        let Some(key) = self.more.unknown.keys().find(matters) else { return Ok(()) };
+        let hint = nearest_key(key).map_or("remove it".into(), |nearest| format!("did you mean {nearest}?"));
+        Err(ConfigError::key(key, format!("is not known, and a security setting is never ignored; {hint}")))
     }
 
     fn check_auth(&mut self) -> Result<(), ConfigError> {
@@ -450,8 +467,8 @@ fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
     if !path.is_file() {
         return Ok(None);
     }
-    let text = decode(&read_file(&path)?);
-    let first = text.lines().next().unwrap_or_default();
+    let text = normalize(&read_file(&path)?);
+    let first = text.trim_start().lines().next().unwrap_or_default().trim();
     match whole_number(first) {
         Ok(id) => Ok(Some(id)),
         Err(why) => {

@@ -263,7 +263,7 @@ methods {
     autopurge_snap_retain_count: i32 = Key::cfg("autopurge.snapRetainCount", Int, "3", Now).bound(RaisedTo(3)),
         "Number of snapshots that autopurge keeps, with the transaction logs that they need.";
     autopurge_purge_interval_hours: i32 = Key::cfg("autopurge.purgeInterval", Int, "0", Now).unit(Hours),
-        "Interval at which old snapshots and transaction logs are purged; 0 or less disables autopurge.";
+        "Interval at which old snapshots and transaction logs are purged; 0 or less disables autopurge. A unit may follow: ms, s, m, h or d.";
 }
 "Containers and TTL nodes" {
     container_check_interval_ms: Millis = Key::system("znode.container.checkIntervalMs", IntOrDefault, "60000", Now)

@@ -55,7 +55,7 @@ fn a_refusal_says_what_where_and_what_to_do() {
     assert!(error.to_string().starts_with("no/such/zoo.cfg: cannot be read: "), "{error}");
     assert_eq!(error.exit_code(), 2);
     let error = Config::load(Path::new("/dev/zero"), &SystemProperties::default()).unwrap_err();
-    assert_eq!(error.to_string(), "/dev/zero: is longer than 16777216 bytes");
+    assert_eq!(error.to_string(), "/dev/zero: cannot be read: the file is longer than 16777216 bytes");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::words;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
-use std::io::{BufRead, IsTerminal};
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -120,17 +120,17 @@ impl Shell {
         self.console.greet("JLine support is enabled\n");
         self.session().wait_first_round(PROMPT_PATIENCE);
         self.scripted = true;
-        let mut input = std::io::stdin().lock();
-        let mut line = Vec::new();
+        let mut lines = crate::config::text::lines(std::io::stdin().lock());
         while !self.quit {
             self.console.greet(&self.prompt());
-            line.clear();
-            match input.read_until(b'\n', &mut line) {
-                Ok(0) | Err(_) => {
-                    self.console.greet("JLine support is disabled\n");
+            match lines.next() {
+                Some(Ok(line)) => self.line(&line),
+                Some(Err(error)) => {
+                    self.console.remark(&format!("Cannot read the commands: {error}"));
+                    self.exit_code = 1;
                     break;
                 }
-                Ok(_) => self.line(String::from_utf8_lossy(&line).trim_end_matches(['\n', '\r'])),
+                None => return self.console.greet("JLine support is disabled\n"),
             }
         }
     }

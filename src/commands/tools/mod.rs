@@ -75,7 +75,8 @@ fn parse_zxid(text: &str) -> Result<Zxid, String> {
 fn settings(file: &Path) -> Result<Properties, Failure> {
     let failed =
         |why: &dyn std::fmt::Display| Failure::new(format!("{}: cannot read the configuration: {why}", file.display()));
-    Properties::parse(&std::fs::read(file).map_err(|error| failed(&error))?).map_err(|error| failed(&error))
+    Properties::parse(&crate::config::text::read_bytes(file).map_err(|error| failed(&error))?)
+        .map_err(|error| failed(&error))
 }
 
 /// The folders that a zoo.cfg names: dataDir, and dataLogDir where there is one.

@@ -21,7 +21,7 @@ pub(in crate::server) fn start(
     if !storage.purges() {
         return Ok(());
     }
-    let interval = Duration::from_secs(3600) * u32::try_from(config.autopurge_purge_interval_hours).unwrap_or(u32::MAX);
+    let interval = config.purge_interval();
     thread("purge".into(), move || {
         loop {
             // Not during a TRUNC or SNAP sync.

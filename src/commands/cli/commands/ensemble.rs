@@ -83,7 +83,7 @@ pub(super) fn reconfig(cx: &Context, args: &Parsed) -> Result<(), Failure> {
 
 /// The members of a dynamic configuration file, as canonical text.
 fn members_of(file: &str) -> Result<String, String> {
-    let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
+    let bytes = crate::config::text::read_bytes(file.as_ref()).map_err(|error| error.to_string())?;
     let lines = Properties::parse(&bytes).map_err(|error| error.to_string())?;
     // `config` prints a version, and what it prints may be saved and come back.
     if let Some(line) = lines.entries.iter().find(|line| line.key != "version" && !Ensemble::owns(&line.key)) {

@@ -33,8 +33,8 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         }
     }
     let my_id = folder_of(&dirs.snapshots).join("myid");
-    if let Ok(text) = std::fs::read_to_string(&my_id)
-        && text.lines().next().unwrap_or_default().trim().parse::<u64>().is_err()
+    if let Ok(text) = crate::config::text::read(&my_id)
+        && text.trim_start().lines().next().unwrap_or_default().trim().parse::<u64>().is_err()
     {
         let text = format!("{}: the first line is not a number", my_id.display());
         report.findings.push(Finding::new(Level::Warning, text).remedy("Write this member's server id into it"));
