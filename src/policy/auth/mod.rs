@@ -7,6 +7,7 @@ mod digest;
 pub mod digest_md5;
 mod index;
 mod ip;
+mod java_regex;
 pub mod kerberos;
 pub mod names;
 pub mod sasl;

@@ -1,5 +1,6 @@
 //! Names of the SASL scheme: their syntax, and what Kerberos names become (`KerberosName`, `SaslServerCallbackHandler`).
 
+use super::java_regex;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
@@ -55,12 +56,14 @@ impl NameRules {
                 Some(count) => Rule::Own {
                     parts: count.parse().map_err(|_| rest)?,
                     format: text(3).unwrap_or_default().to_owned(),
-                    fits: text(4).map(|fits| regex(&format!("^(?:{fits})$"))).transpose()?,
-                    change: text(5)
-                        .map(|from| {
-                            Ok::<_, String>((regex(from)?, braced(text(6).unwrap_or_default()), text(7).is_some()))
-                        })
-                        .transpose()?,
+                    fits: text(4).map(|fits| regex(&format!("^(?:{})$", java_regex::pattern(fits)))).transpose()?,
+                    change: match text(5).map(|from| regex(&java_regex::pattern(from))).transpose()? {
+                        None => None,
+                        Some(from) => {
+                            let to = java_regex::replacement(text(6).unwrap_or_default(), &from).ok_or(rest)?;
+                            Some((from, to, text(7).is_some()))
+                        }
+                    },
                 },
             });
             rest = rest[parts[0].len()..].trim_start();
@@ -87,11 +90,6 @@ impl NameRules {
         }
         id
     }
-}
-
-/// `$1` of a replacement as `${1}`: here a letter behind it would belong to its name.
-fn braced(text: &str) -> String {
-    PARAMETER.replace_all(text, "$${${1}}").into_owned()
 }
 
 impl Rule {

@@ -2,7 +2,7 @@
 //! Kerberos.
 
 use super::kerberos::{self, Tickets};
-use crate::config::{Config, LoginModule, Secret, jaas};
+use crate::config::{Config, LoginModule, Secret, jaas, text};
 use crate::policy::auth::kerberos::Surroundings;
 use crate::policy::auth::sasl::{Logins, Mechanism};
 use crate::server::ServerError;
@@ -82,7 +82,7 @@ fn file(config: &Config) -> Option<PathBuf> {
 fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, ServerError> {
     let Some(file) = file(config) else { return Ok(None) };
     let flawed = |why: String| ServerError::Unsupported(format!("the JAAS file {}: {why}", file.display()));
-    let text = std::fs::read_to_string(&file).map_err(|error| flawed(error.to_string()))?;
+    let text = text::read(&file).map_err(|error| flawed(error.to_string()))?;
     let mut sections = jaas::parse(&text).map_err(|line| {
         flawed(format!("syntax error in the section that begins on line {line}; expected `Name {{ Module required name=\"value\"; }};`"))
     })?;
@@ -99,9 +99,12 @@ fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, Serv
             flawed(format!("cannot expand {named}: the system property is empty or not set (-Dname=value)"))
         })?;
     }
-    match modules.iter().find(|module| ![DIGEST, KERBEROS].contains(&module.class.as_str())) {
+    // Apache ZooKeeper reads names and passwords from the options of any module, such as Kafka's PlainLoginModule.
+    let has_passwords =
+        |module: &LoginModule| module.options.keys().any(|name| name.starts_with(USER) || name == "password");
+    match modules.iter().find(|module| ![DIGEST, KERBEROS].contains(&module.class.as_str()) && !has_passwords(module)) {
         Some(other) => Err(flawed(format!(
-            "the section {name} uses the unsupported login module {}; use {DIGEST} or {KERBEROS}",
+            "the section {name} uses the unsupported login module {}; use {KERBEROS}, or any module with {USER}NAME options",
             other.class
         ))),
         None => Ok(Some(modules)),
@@ -118,6 +121,14 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
                 "SASL authentication of clients is disabled: the JAAS file has no such section"
             );
         }
+        let enforces_sasl = config.enforce_auth_enabled && config.enforce_auth_schemes == ["sasl"];
+        if config.session_require_sasl || enforces_sasl {
+            tracing::error!(
+                section = config.sasl_server_config,
+                "no client can log in: SASL is required, but no JAAS file has this section; pass \
+                 -Djava.security.auth.login.config=FILE to this server, for example in SERVER_JVMFLAGS"
+            );
+        }
         return Ok(None);
     };
     let tolerant = config.allow_sasl_failed_clients;
@@ -128,6 +139,12 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
     // As in the original, who is no user of the section has no password to replace.
     if let (Some(password), Some(own)) = (&config.sasl_super_password, users.get_mut("super")) {
         password.expose().clone_into(own);
+    }
+    if users.is_empty() {
+        tracing::error!(
+            section = config.sasl_server_config,
+            "no client can log in: the JAAS section has no {USER}NAME option"
+        );
     }
     tracing::info!(users = users.len(), "SASL DIGEST-MD5 authentication is enabled");
     Ok(Some(Arc::new(Logins::new(Mechanism::Passwords { users, seed: rand::random() }, tolerant))))
@@ -158,6 +175,8 @@ mod tests {
         assert!(format!("{found:?}").contains("users: Some(1)"));
         let found = logins(&format!("Server {{ {digest} }};"), "SASLAuthenticationProvider.superPassword=s").unwrap();
         assert!(format!("{found:?}").contains("users: Some(1)"), "a password makes no user");
+        let plain = logins("Server { org.example.PlainLoginModule required user_bob=\"b\"; };", "").unwrap();
+        assert!(format!("{plain:?}").contains("users: Some(1)"), "the class does not matter");
         assert!(logins("", "").unwrap().is_none(), "no section, no SASL");
         assert!(logins(&format!("Zk {{ {digest} }};"), "sasl.serverconfig=Zk").unwrap().is_some());
     }

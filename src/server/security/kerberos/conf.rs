@@ -1,5 +1,6 @@
 //! krb5.conf, as MIT's documentation has it: the default realm, and where the KDCs of a realm are.
 
+use crate::config::text;
 use std::path::{Path, PathBuf};
 
 /// How deep krb5.conf may include files that include files.
@@ -7,35 +8,48 @@ const INCLUDES_MAX: usize = 4;
 /// Where a KDC listens, unless another port is named.
 const PORT: u16 = 88;
 
-/// Values in the order of the files, each with its section, the groups that it stands in, and its name.
-pub struct Krb5Conf(Vec<(Vec<String>, String)>);
+#[derive(Default)]
+pub struct Krb5Conf {
+    /// In the order of the files, each with its section, its subsections and its name.
+    values: Vec<(Vec<String>, String)>,
+    /// The files that could not be read, and why.
+    pub unread: Vec<(PathBuf, std::io::Error)>,
+}
 
 impl Krb5Conf {
-    /// With all that it includes. What cannot be read says nothing.
+    /// Reads a file with all that it includes.
     pub fn read(file: &Path) -> Self {
-        let mut conf = Krb5Conf(Vec::new());
+        let mut conf = Krb5Conf::default();
         conf.include(file, 0);
         conf
     }
 
     fn include(&mut self, file: &Path, depth: usize) {
-        let Some(text) = std::fs::read_to_string(file).ok().filter(|_| depth <= INCLUDES_MAX) else { return };
+        let read = if depth <= INCLUDES_MAX {
+            text::read(file)
+        } else {
+            Err(std::io::Error::other("too many nested includes"))
+        };
+        let Ok(text) = read.map_err(|error| self.unread.push((file.to_owned(), error))) else { return };
         let mut place: Vec<String> = Vec::new();
         let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).peekable();
         while let Some(line) = lines.next() {
             match (line.split_once(char::is_whitespace), line.split_once('=')) {
                 (Some(("include", file)), _) => self.include(file.trim().as_ref(), depth + 1),
-                (Some(("includedir", folder)), _) => {
-                    included(folder.trim().as_ref()).iter().for_each(|file| self.include(file, depth + 1));
+                (Some(("includedir", folder)), _) => match included(folder.trim().as_ref()) {
+                    Ok(files) => files.iter().for_each(|file| self.include(file, depth + 1)),
+                    Err(error) => self.unread.push((folder.trim().into(), error)),
+                },
+                _ if line.starts_with('[') => {
+                    place = line[1..].split(']').take(1).map(|name| name.trim().to_owned()).collect()
                 }
-                _ if line.starts_with('[') => place = line[1..].split(']').take(1).map(str::to_owned).collect(),
                 _ if line.starts_with('}') && place.len() > 1 => drop(place.pop()),
                 (_, Some((name, value))) => {
-                    let (name, value) = (name.trim().to_owned(), value.trim());
+                    let (name, value) = (name.trim().trim_end_matches('*').to_owned(), value.trim());
                     if value == "{" || value.is_empty() && lines.next_if_eq(&"{").is_some() {
                         place.push(name);
                     } else {
-                        self.0.push(([&place[..], &[name]].concat(), value.trim_matches(['"', '\'']).to_owned()));
+                        self.values.push(([&place[..], &[name]].concat(), value.trim_matches(['"', '\'']).to_owned()));
                     }
                 }
                 _ => {}
@@ -44,7 +58,7 @@ impl Krb5Conf {
     }
 
     fn values(&self, place: &[&str]) -> Vec<&str> {
-        self.0.iter().filter(|(at, _)| at == place).map(|(_, value)| value.as_str()).collect()
+        self.values.iter().filter(|(at, _)| at == place).map(|(_, value)| value.as_str()).collect()
     }
 
     /// The first value of `[libdefaults]`.
@@ -71,13 +85,13 @@ pub fn kdc(text: &str) -> Option<(String, u16)> {
 }
 
 /// The files of a folder that MIT's library includes: not those that editors and packages leave behind.
-fn included(folder: &Path) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+fn included(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let files = std::fs::read_dir(folder)?.flatten();
     let plain = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
     let counts = |name: &str| plain(name) || name.ends_with(".conf") && !name.starts_with('.');
     let mut files: Vec<_> = files.filter(|file| file.file_name().to_str().is_some_and(counts)).collect();
     files.sort_by_key(|file| file.file_name());
-    files.into_iter().map(|file| file.path()).collect()
+    Ok(files.into_iter().map(|file| file.path()).collect())
 }
 
 #[cfg(test)]
@@ -110,6 +124,15 @@ mod tests {
         assert_eq!(read(format!("include {}", path("d/e").display())).as_deref(), Some("e"));
         let itself = format!("include {}\n{}", path("krb5.conf").display(), realm("A.COM"));
         assert_eq!(read(itself).as_deref(), Some("A.COM"), "an end is found");
+    }
+
+    #[test]
+    fn a_file_is_read_however_it_was_saved_or_it_is_reported() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"\xef\xbb\xbf[libdefaults]\r# f\xfcr\rdefault_realm* = A.COM\rinclude /nowhere\r")
+            .unwrap();
+        let conf = Krb5Conf::read(file.path());
+        assert_eq!((conf.default_of("default_realm"), conf.unread[0].0.to_str()), (Some("A.COM"), Some("/nowhere")));
     }
 
     #[test]

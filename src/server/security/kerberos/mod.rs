@@ -30,6 +30,9 @@ fn refused(why: impl std::fmt::Display) -> ServerError {
 fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, String), ServerError> {
     let file = &config.krb5_config_file;
     let conf = Krb5Conf::read(file);
+    for (file, error) in &conf.unread {
+        tracing::warn!(?file, %error, "cannot read a Kerberos configuration file; without its default_realm, ids keep their realm");
+    }
     let realm = config.krb5_realm.as_deref().or_else(|| conf.default_of("default_realm"));
     if realm.is_none() && config.require_kerberos_config {
         return Err(refused(format!("{} has no default_realm, which requireKerberosConfig requires", file.display())));
