@@ -6,6 +6,7 @@
 mod dial;
 mod jks;
 mod names;
+mod pem;
 mod stores;
 mod trust;
 
@@ -15,7 +16,6 @@ pub use names::{Rules, check_host, rfc2253};
 use crate::config::{ClientAuth, Config};
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::CertificateDer;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{
@@ -27,7 +27,7 @@ use std::sync::{Arc, LazyLock};
 use stores::Store;
 use trust::Trust;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer;
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
 
 /// The first byte of a TLS connection.
 pub const HANDSHAKE: u8 = 0x16;
@@ -116,6 +116,7 @@ pub struct Settings<'a> {
     suites: &'a [String],
     auth: ClientAuth,
     revocation: bool,
+    is_reload: bool,
 }
 
 impl<'a> Settings<'a> {
@@ -148,6 +149,7 @@ impl<'a> Settings<'a> {
             suites: &config.ssl_cipher_suites,
             auth: config.ssl_client_auth,
             revocation: config.ssl_crl || config.ssl_ocsp,
+            is_reload: false,
         }
     }
 
@@ -179,6 +181,7 @@ impl<'a> Settings<'a> {
             suites: &config.ssl_quorum_cipher_suites,
             auth: config.ssl_quorum_client_auth,
             revocation: config.ssl_quorum_crl || config.ssl_quorum_ocsp,
+            is_reload: false,
         }
     }
 
@@ -259,22 +262,26 @@ impl<'a> Settings<'a> {
         let Some(store) = &self.key else { return Ok(None) };
         let flawed = |flaw| self.flawed(format!("{}keyStore.location: {flaw}", self.prefix));
         let (key, chain) = store.identity(side).map_err(flawed)?;
-        self.warn_of_age(&chain);
-        let key = parts.provider.key_provider.load_private_key(key).map_err(|error| self.flawed(error))?;
-        Ok(Some(Arc::new(Own(Arc::new(CertifiedKey::new(chain, key))))))
+        let key = parts.provider.key_provider.load_private_key(key).map_err(|error| {
+            self.flawed(format!(
+                "{}keyStore.location: the private key does not belong to the first certificate, or it is not RSA of 2,048 \
+                 bits or more, P-256, P-384 or Ed25519 ({error})",
+                self.prefix
+            ))
+        })?;
+        let key = CertifiedKey::new(chain, key);
+        match unusable(&key) {
+            Some(why) if self.is_reload => return Err(self.flawed(format!("{}keyStore.location: {why}", self.prefix))),
+            // The plain port works without it.
+            Some(why) => tracing::warn!(key = format!("{}keyStore.location", self.prefix), file = ?store.file, "{why}"),
+            None => {}
+        }
+        Ok(Some(Arc::new(Own(Arc::new(key)))))
     }
 
-    /// Says that the own certificate is not valid today; others refuse it, and see no reason here.
-    fn warn_of_age(&self, chain: &[CertificateDer<'_>]) {
-        let certificate = chain.first().and_then(|own| X509Certificate::from_der(own).ok());
-        let Some((_, certificate)) = certificate else { return };
-        if !certificate.validity().is_valid() {
-            let (from, until) = (certificate.validity().not_before, certificate.validity().not_after);
-            tracing::warn!(
-                %from, %until, key = format!("{}keyStore.location", self.prefix),
-                "the certificate in the key store is expired or not yet valid; peers will reject it"
-            );
-        }
+    /// For stores that replace working ones: a certificate that peers would reject is an error.
+    pub(crate) fn reloading(self, is_reload: bool) -> Self {
+        Settings { is_reload, ..self }
     }
 
     /// What the side needs that is dialled.
@@ -323,6 +330,28 @@ impl<'a> Settings<'a> {
     }
 }
 
+/// Why peers will reject this key. They would show no reason on this side.
+fn unusable(key: &CertifiedKey) -> Option<String> {
+    let (_, certificate) = X509Certificate::from_der(key.cert.first()?).ok()?;
+    let public = key.key.public_key();
+    let public = public.as_ref().and_then(|public| SubjectPublicKeyInfo::from_der(public).ok());
+    let (subject, validity) = (rfc2253(certificate.subject()), certificate.validity());
+    if public
+        .is_some_and(|(_, public)| public.subject_public_key.data != certificate.public_key().subject_public_key.data)
+    {
+        return Some(format!(
+            "the private key does not belong to the first certificate, {subject:?}, so every handshake will fail; put \
+             the key's own certificate first"
+        ));
+    }
+    (!validity.is_valid()).then(|| {
+        let (from, until) = (validity.not_before, validity.not_after);
+        format!(
+            "the certificate in the key store is expired or not yet valid ({from} to {until}); peers will reject it"
+        )
+    })
+}
+
 /// What both sides of a handshake are made of.
 pub struct Parts {
     provider: Arc<CryptoProvider>,
@@ -332,7 +361,12 @@ pub struct Parts {
 
 /// What a handshake with a client of this server needs.
 pub fn for_clients(config: &Config) -> Result<Arc<ServerConfig>, Flaw> {
-    let settings = Settings::of_clients(config);
+    load_for_clients(config, false)
+}
+
+/// The same, at the start or for a reload.
+pub(crate) fn load_for_clients(config: &Config, is_reload: bool) -> Result<Arc<ServerConfig>, Flaw> {
+    let settings = Settings::of_clients(config).reloading(is_reload);
     if config.ssl_client_hostname_verification && config.ssl_hostname_verification {
         return Err(settings.flawed("ssl.clientHostnameVerification is not supported; remove the setting"));
     }
@@ -355,6 +389,20 @@ mod tests {
         assert_eq!(versions("ssl.protocol=TLSv1.3", &[]), [&version::TLS13]);
         assert_eq!(versions("", &[("zookeeper.ssl.protocol", "TLSv1.3")]), [&version::TLS13]);
         assert_eq!(versions("ssl.enabledProtocols=TLSv1.3", &[]), [&version::TLS13]);
+    }
+
+    #[test]
+    fn a_reload_refuses_a_key_that_is_not_that_of_the_certificate() {
+        let sealed = include_str!("testdata/sealed-aes.pem");
+        let file = tempfile::Builder::new().suffix(".pem").tempfile().unwrap();
+        std::fs::write(&file, format!("{}{sealed}", include_str!("testdata/paths.pem"))).unwrap();
+        let config = Config {
+            ssl_key_store_location: Some(file.path().into()),
+            ssl_key_store_password: Some(crate::config::Secret::new("sesame")),
+            ssl_client_auth: ClientAuth::None,
+            ..Config::default()
+        };
+        assert!(load_for_clients(&config, true).unwrap_err().to_string().contains("does not belong"));
     }
 
     /// Rustls would end it after 2^24 records.

@@ -1,22 +1,17 @@
 //! Key and trust stores: files in the formats that the original takes (PEM, PKCS#12, JKS), as keys and certificates.
 
-use super::jks;
-use crate::config::{Secret, StoreType};
+use super::{jks, pem};
+use crate::config::{Secret, StoreType, text};
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 use pkcs8::PrivateKeyInfoRef;
 use pkcs8::der::asn1::{ObjectIdentifier, OctetStringRef};
 use pkcs8::der::{Decode, Encode, Reader, SliceReader};
 use rustls::Side;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::path::{Path, PathBuf};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ExtendedKeyUsage;
 use x509_parser::prelude::FromDer;
-
-/// Around an encrypted key.
-const SEALED: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
-const SEALED_END: &str = "-----END ENCRYPTED PRIVATE KEY-----";
 
 /// `id-ecPublicKey`.
 const ON_A_CURVE: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
@@ -68,11 +63,11 @@ impl Store {
 
     fn open(&self) -> Result<(StoreType, Vec<u8>, String), StoreFlaw> {
         let kind = self.kind()?;
-        let bytes = std::fs::read(&self.file).map_err(|error| self.flaw(error))?;
+        let bytes = text::read_bytes(&self.file).map_err(|error| self.flaw(error))?;
         let password = match &self.password_file {
-            Some(file) => std::fs::read_to_string(file)
+            Some(file) => text::read(file)
                 .map_err(|error| self.flaw(format!("cannot read the password file {}: {error}", file.display())))?
-                .trim_end_matches(['\r', '\n'])
+                .trim_end_matches('\n')
                 .to_owned(),
             None => self.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default(),
         };
@@ -121,27 +116,20 @@ impl Store {
     }
 
     fn pem_identity(&self, bytes: &[u8], password: &str) -> Result<Identity, StoreFlaw> {
-        let text = std::str::from_utf8(bytes).map_err(|error| self.flaw(error))?;
-        let key = match text.find(SEALED) {
-            Some(at) => {
-                // The certificates stand behind it, in the same file.
-                let sealed = &text[at..];
-                let end = sealed.find(SEALED_END).map_or(sealed.len(), |end| end + SEALED_END.len());
-                let (_, sealed) = pkcs8::Document::from_pem(&sealed[..end]).map_err(|error| self.flaw(error))?;
-                let opened = Pkcs12Archive::from_pkcs12(&boxed(sealed.as_bytes()), password);
-                let keys = opened
+        let blocks = pem::blocks(bytes).map_err(|why| self.flaw(why))?;
+        let key = blocks.iter().find(|(label, _)| label.ends_with("PRIVATE KEY"));
+        let (label, key) = key.ok_or_else(|| self.flaw("the store contains no private key"))?;
+        let key = match label.as_str() {
+            "ENCRYPTED PRIVATE KEY" => {
+                let keys = Pkcs12Archive::from_pkcs12(&boxed(key), password)
                     .map_err(|error| self.flaw(format!("cannot decrypt the private key; check the password: {error}")))?
                     .keys;
                 pkcs8(keys.first().ok_or_else(|| self.flaw("the store contains no private key"))?.key.as_der())
             }
-            None => PrivateKeyDer::from_pem_slice(bytes)
-                .map_err(|error| self.flaw(format!("cannot read a private key: {error}")))?,
+            _ => PrivateKeyDer::try_from(key.clone())
+                .map_err(|why| self.flaw(format!("cannot read the {label}: {why}")))?,
         };
-        Ok((key, self.pem_certificates(bytes)?))
-    }
-
-    fn pem_certificates(&self, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, StoreFlaw> {
-        CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().map_err(|error| self.flaw(error))
+        Ok((key, pem::certificates(&blocks)))
     }
 
     fn pkcs12(&self, bytes: &[u8], password: &str) -> Result<KeyStore, StoreFlaw> {
@@ -155,7 +143,7 @@ impl Store {
     pub fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, StoreFlaw> {
         let (kind, bytes, password) = self.open()?;
         let found: Vec<CertificateDer<'static>> = match kind {
-            StoreType::Pem => self.pem_certificates(&bytes)?,
+            StoreType::Pem => pem::certificates(&pem::blocks(&bytes).map_err(|why| self.flaw(why))?),
             StoreType::Pkcs12 => {
                 let store = self.pkcs12(&bytes, &password)?;
                 let of_entry = |entry: &KeyStoreEntry| match entry {

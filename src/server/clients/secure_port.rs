@@ -4,7 +4,7 @@
 use super::client_port::listen_on;
 use super::reactor_thread::ReactorShared;
 use crate::config::Config;
-use crate::os::tls::{HANDSHAKE, Settings, for_clients};
+use crate::os::tls::{HANDSHAKE, Settings, for_clients, load_for_clients};
 use crate::server::ServerError;
 use crate::server::driver::Arrival;
 use crate::server::net::addresses::place_of;
@@ -106,7 +106,7 @@ impl Work {
             // The original reads the files for each connection (`NettyServerCnxnFactory.initSSL`).
             let (served, files) = (shared.clone(), Settings::of_clients(&self.config).files());
             tokio::spawn(reload(files, move || {
-                *served.context.lock().unwrap_or_else(PoisonError::into_inner) = for_clients(&self.config)?;
+                *served.context.lock().unwrap_or_else(PoisonError::into_inner) = load_for_clients(&self.config, true)?;
                 Ok(())
             }));
             while let Some((socket, peer, place)) = self.coming.recv().await {

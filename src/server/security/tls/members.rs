@@ -43,11 +43,11 @@ impl Members {
         let checks = config.ssl_quorum_hostname_verification;
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("members-tls").enable_all().build();
         let runtime = runtime.map_err(|error| ServerError::System { what: "thread", error })?;
-        let contexts = Arc::new(Mutex::new(contexts(config)?));
+        let contexts = Arc::new(Mutex::new(contexts(config, false)?));
         if config.ssl_quorum_reload_cert_files {
             let (config, contexts) = (config.clone(), contexts.clone());
             runtime.spawn(super::reload(Settings::of_members(&config).files(), move || {
-                *contexts.lock().unwrap_or_else(PoisonError::into_inner) = self::contexts(&config)?;
+                *contexts.lock().unwrap_or_else(PoisonError::into_inner) = self::contexts(&config, true)?;
                 Ok(())
             }));
         }
@@ -149,8 +149,8 @@ impl Members {
     }
 }
 
-fn contexts(config: &Config) -> Result<Contexts, ServerError> {
-    let settings = Settings::of_members(config);
+fn contexts(config: &Config, is_reload: bool) -> Result<Contexts, ServerError> {
+    let settings = Settings::of_members(config).reloading(is_reload);
     let parts = settings.parts()?;
     let mut accepting = settings.accepting(&parts)?;
     // Or a Java member that dials with TLS 1.2 chooses a suite whose keys wear out.
