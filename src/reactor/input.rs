@@ -223,7 +223,7 @@ impl Reactor {
             let rest = &bytes[used..];
             let Some((head, body)) = rest.split_first_chunk::<4>() else { break };
             if matches!(connection.state, State::Fresh) && (self.settings.is_word)(*head) {
-                let argument = if head == b"stmk" { 8 } else { 0 };
+                let argument = if head == b"stmk" && self.reads_trace_mask { 8 } else { 0 };
                 if body.len() < argument {
                     break;
                 }

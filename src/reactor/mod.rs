@@ -201,6 +201,8 @@ pub struct Reactor {
     /// How often the reactors were paused or resumed.
     pause_changes: u64,
     pub(crate) linearizable: Linearizable,
+    /// Whether `stmk` is enabled. Otherwise it is refused without waiting for its argument.
+    pub(crate) reads_trace_mask: bool,
     /// Watches were added since their memory was last checked.
     watches_grew: bool,
 }
@@ -241,6 +243,7 @@ impl Reactor {
             work_done: 0,
             generation: 0,
             pause_changes: 0,
+            reads_trace_mask: true,
             linearizable: Linearizable::default(),
             watches_grew: false,
         };

@@ -67,6 +67,7 @@ impl Ports {
             } else {
                 Vec::new()
             }),
+            reads_trace_mask: config.four_letter_word_allowed("stmk"),
             decides: self.secure.as_ref().map(|(port, _)| port.clone()).filter(|_| config.client_port_unification),
             complaints: Default::default(),
         });

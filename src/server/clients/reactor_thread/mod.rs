@@ -64,6 +64,8 @@ pub struct ReactorShared {
     pub set_watches_max: usize,
     /// `linearizableReads.prefixes`.
     pub linearizable: Linearizable,
+    /// Whether `stmk` is in the whitelist.
+    pub reads_trace_mask: bool,
     /// `client.portUnification`: detects TLS on the plaintext port.
     pub decides: Option<Arc<SecurePort>>,
     /// Rate limits for log lines.
@@ -168,6 +170,7 @@ pub fn run(
     let mut reactor = Reactor::new(id as u16, settings);
     reactor.share_limits(shared.driver.mailboxes.len(), Memory::of_this_process().limit);
     (reactor.set_watches_max, reactor.is_scheduled) = (shared.set_watches_max, true);
+    reactor.reads_trace_mask = shared.reads_trace_mask;
     reactor.linearizable = shared.linearizable.clone();
     let sockets = RefCell::new(Sockets::new(id, shared.driver.clone(), reactor));
     let event_loop = Rc::new(EventLoop {
