@@ -75,6 +75,10 @@ def folder_of_another(kind, epoch):
     other = Dynamic({1: kind}, ["standaloneEnabled=false"])
     try:
         other.write(1, [other.line(1)])
+        # Epoch files without a snapshot would count as damage.
+        other.start(1)
+        other.wait(1, "leader")
+        other.kill(1, signal.SIGTERM)
         epochs_are(f"{other.folder}/1/data", epoch - 1)
         other.start(1)
         other.wait(1, "leader")
@@ -107,6 +111,10 @@ def strange_folder(kinds, epoch):
     ensemble, count = Ensemble(kinds), 200
     data, strange = f"{ensemble.folder}/1/data", folder_of_another(kinds[1], epoch)
     try:
+        ensemble.start()
+        ensemble.leader()
+        for id in kinds:
+            ensemble.kill(id)
         for id in kinds:
             epochs_are(f"{ensemble.folder}/{id}/data", 4)
         ensemble.start()
@@ -133,7 +141,7 @@ def strange_folder(kinds, epoch):
         told = False
         for id in kinds:
             with open(f"{ensemble.folder}/{id}/log", errors="replace") as file:
-                told |= bool(re.search("data of a later epoch|is another ensemble's|differs from the leader", file.read()))
+                told |= bool(re.search("data of a later epoch|digest mismatch: after|is another ensemble's|differs from the leader", file.read()))
         # In the same epoch only member 1 can know, by its digests.
         assert later.get(1) == (count, 0) or told or epoch == 5 and kinds[1] != "ox", f"{story}, and nobody is told\n{ensemble.tail(1)}"
         return story
