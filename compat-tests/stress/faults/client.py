@@ -1,5 +1,6 @@
 """A session that writes down everything it did: what it asked, when, and what it was told."""
 
+import contextlib
 import os
 import socket
 import struct
@@ -121,28 +122,41 @@ class Session:
 
     def many(self, group):
         """Sends requests without waiting, `(kind, op, path, value, body, read)` each, and reads the replies."""
+        return self.begin(group)()
+
+    def begin(self, group):
+        """Sends the requests, and returns a function that reads the replies."""
         if self.socket is None:
             self.connect()
         batch = time.monotonic_ns() if len(group) > 1 else 0
         records = [Record(self.id, kind, path, value, self.server, batch) for kind, _, path, value, _, _ in group]
         self.history.extend(records)
-        try:
+        with self.dropping_on_error():
             xids = [self.send(op, body) for _, op, _, _, body, _ in group]
-            for record, xid, (_, _, _, _, _, read) in zip(records, xids, group):
-                self.reply(record, xid, read)
+
+        def finish():
+            with self.dropping_on_error():
+                for record, xid, (_, _, _, _, _, read) in zip(records, xids, group):
+                    self.reply(record, xid, read)
+            return records
+        return finish
+
+    @contextlib.contextmanager
+    def dropping_on_error(self):
+        try:
+            yield
         except (OSError, struct.error, Gone) as error:
             self.drop()
             raise Gone(str(error)) from error
-        return records
 
     def set(self, path, value, version=-1):
         return self.many([set_request(path, value, version)])[0]
 
     def get(self, path):
-        return self.many([("get", GET, path, None, text(path) + b"\0", read_get)])[0]
+        return self.many([get_request(path)])[0]
 
     def sync(self, path):
-        return self.many([("sync", SYNC, path, None, text(path), nothing)])[0]
+        return self.many([sync_request(path)])[0]
 
     def create(self, path, value, flags=0):
         body = text(path) + text(value) + OPEN_ACL + struct.pack(">i", flags)
@@ -175,6 +189,14 @@ class Session:
 
 def set_request(path, value, version=-1):
     return "set", SET, path, value, text(path) + text(value) + struct.pack(">i", version), read_set
+
+
+def get_request(path):
+    return "get", GET, path, None, text(path) + b"\0", read_get
+
+
+def sync_request(path):
+    return "sync", SYNC, path, None, text(path), nothing
 
 
 def nothing(record, body):

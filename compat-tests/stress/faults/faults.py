@@ -4,7 +4,7 @@ operation, faults by chance, and a checker. Needs root; without it, the campaign
 
   faults.py --judge FILE         judges the kept history of a round again
   faults.py --server COMMAND [--java COMMAND] [--minutes N] [--seed S] [--members 3] [--mix ox,java,ox] [--clients 8]
-            [--tick 500] [--round 45] [--keep]
+            [--tick 500] [--round 45] [--snap-count 5000] [--faults kill,wipe] [--porcupine PROGRAM] [--linearizable-reads] [--keep]
 
 A violation names the seed and keeps the files of its round. The last line is 'N passed, N failed, N skipped'.
 """
@@ -23,14 +23,21 @@ from collections import Counter
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import checker  # noqa: E402
+import damage  # noqa: E402
+import deposed  # noqa: E402
+import linearizability  # noqa: E402
 import load  # noqa: E402
 from client import Gone, Record, Session  # noqa: E402
 from hosts import Network, run  # noqa: E402
-from members import Disk, Member  # noqa: E402
+from members import ADMIN, Disk, Member  # noqa: E402
+from admin import move_leader  # noqa: E402  (client.py knows where it is)
 
 # A busy machine may be slow; a JVM is always.
 PATIENCE, PATIENCE_JAVA = 90, 240
 DISK_MIB = 512
+# Hosts for the voters that a changed server list adds.
+SPARES = 2
+LINEARIZABLE = "/linearizable"
 
 
 def missing():
@@ -60,10 +67,14 @@ class Campaign:
         self.args, self.random = args, random.Random(args.seed)
         self.work = tempfile.mkdtemp(prefix="oxkeeper-faults-")
         kinds = args.mix.split(",") if args.mix else ["ox"] * args.members
-        self.network = Network(len(kinds))
+        self.network = Network(len(kinds) + SPARES)
         self.disks, self.members, self.counts, self.violations = True, {}, Counter(), []
         self.patience = PATIENCE_JAVA if "java" in kinds else PATIENCE
         self.totals, self.counter, self.waits = Counter(), Counter(), []
+        self.has_java, self.spares, self.deck = "java" in kinds, {}, []
+        # Of the current round. `prober` is a client that never runs: it holds the values and the history of the faults' own sessions.
+        self.current_base, self.workers, self.prober = "", [], None
+        extra = [f"snapCount={args.snap_count}"] + [f"linearizableReads.prefixes={LINEARIZABLE}"] * args.linearizable_reads
         commands = {"ox": args.server, "java": args.java}
         for n, kind in enumerate(kinds, 1):
             folder = f"{self.work}/{n}"
@@ -75,7 +86,9 @@ class Campaign:
                 except RuntimeError as error:
                     print(f"SKIP full disks and power cuts: {error}", flush=True)
                     self.disks = False
-            self.members[n] = Member(self.network, n, len(kinds), kind, commands[kind], folder, disk, args.tick)
+            self.members[n] = Member(self.network, n, len(kinds), kind, commands[kind], folder, disk, args.tick, extra)
+        for n in range(len(kinds) + 1, len(kinds) + SPARES + 1):
+            self.spares[n] = Member(self.network, n, n, "ox", args.server, f"{self.work}/{n}", None, args.tick, extra)
 
     # ---- faults: each is made, lasts, and is undone -------------------------------------------
 
@@ -91,6 +104,33 @@ class Campaign:
 
     def last(self, low, high):
         time.sleep(self.random.uniform(low, high))
+
+    def note(self, n, text):
+        """Records a step of a fault in the member's log."""
+        with open(f"{self.members[n].folder}/log", "a") as log:
+            log.write(f"--- {time.strftime('%T')} campaign: {text}\n")
+
+    def session(self, n, wait=3):
+        """A session on one member. Its operations are checked with those of the round."""
+        return Session({n: self.members[n].address()}, lambda _: n, self.prober.history, wait)
+
+    def write_through(self, n, path):
+        session = self.session(n, wait=1.5)
+        try:
+            return session.set(path, self.prober.value()).outcome == "ok"
+        except Gone:
+            return False
+        finally:
+            session.end()
+
+    def write_through_all(self, ids, patience_s):
+        """Tries until each of these members has acknowledged a write. Returns whether all have."""
+        end = time.time() + patience_s
+        while ids and time.time() < end:
+            path = load.register(self.current_base, self.random.randrange(load.KEYS))
+            ids = [n for n in ids if not (self.members[n].mode() and self.write_through(n, path))]
+            time.sleep(0.2)
+        return not ids
 
     def fault_kill(self):
         victims = self.target()
@@ -116,6 +156,15 @@ class Campaign:
         self.members[n].kill(signal.SIGTERM)
         self.last(0, 2)
         self.members[n].start()
+
+    def fault_move_leader(self):
+        for n in self.ours([self.leader() or 1]):
+            successor = self.random.choice([other for other in self.members if other != n])
+            try:
+                status = move_leader((self.network.address(n), ADMIN), successor)
+            except OSError:
+                status = "no answer"
+            self.totals[f"move_leader: {status}"] += 1
 
     def fault_stop(self):
         victims = self.target()
@@ -184,8 +233,21 @@ class Campaign:
 
     def faults(self):
         names = ["kill", "kill", "kill_majority", "term", "stop", "partition", "partition", "partition_oneway",
-                 "partition_link", "reset"]
-        return names + (["disk_full", "power", "power"] if self.disks else [])
+                 "partition_link", "reset", "move_leader"]
+        names += ["disk_full", "power", "power"] if self.disks else []
+        faults = [(name, getattr(Campaign, f"fault_{name}")) for name in names]
+        faults += [(fault.__name__, fault) for fault in deposed.FAULTS + (damage.FAULTS if self.ours(self.members) else [])]
+        if unknown := set(self.args.faults) - dict(faults).keys():
+            sys.exit(f"--faults: {', '.join(sorted(unknown))} is not one of {', '.join(dict(faults))}")
+        return [fault for fault in faults if fault[0] in self.args.faults or not self.args.faults]
+
+    def next_fault(self):
+        """Every fault has its turn before any is repeated. The first is the one that makes Porcupine's control illegal."""
+        if not self.deck:
+            self.deck = self.faults()
+            self.random.shuffle(self.deck)
+            self.deck.sort(key=lambda fault: fault[0] == "deposed_cut")
+        return self.deck.pop()
 
     # ---- a round ------------------------------------------------------------------------------
 
@@ -228,6 +290,7 @@ class Campaign:
             history = []
             session = Session(members, lambda all: self.random.choice(list(all)), history, 5)
             try:
+                session.create(LINEARIZABLE, b"")
                 since = session.create(name, b"").zxid
                 for path in load.paths(name):
                     session.create(path, b"")
@@ -240,20 +303,24 @@ class Campaign:
     def round(self, number, end):
         if not self.quiet():
             return False
-        base = f"/r{number}-{time.time_ns()}"
+        prefix = LINEARIZABLE if self.args.linearizable_reads and number % 2 == 0 else ""
+        base = f"{prefix}/r{number}-{time.time_ns()}"
         since = self.base(base)
         members = {n: member.address() for n, member in self.members.items()}
         seed = self.args.seed * 1000 + number
         workers = [load.Worker(n, seed, members, base, self.counter, self.args.pause) for n in range(self.args.clients)]
+        self.current_base, self.workers = base, workers
+        self.prober = load.Worker(self.args.clients, seed, members, base, self.counter, 0)
         for worker in workers:
             worker.start()
         self.last(0.5, 1.5)
         until, did = min(time.time() + self.args.round, end), []
-        while time.time() < until:
-            fault = self.random.choice(self.faults())
+        violations = len(self.violations)
+        while time.time() < until and len(self.violations) == violations:
+            fault, inject = self.next_fault()
             did.append(fault)
             self.counts[fault] += 1
-            getattr(self, f"fault_{fault}")()
+            inject(self)
             self.last(0, 3 if self.random.random() < 0.5 else 0.3)
         served = self.quiet()
         if served:
@@ -270,7 +337,7 @@ class Campaign:
                 self.violation("CLIENT", f"client {worker.number}: {worker.failure or 'still waits'}")
         if not served:
             return False
-        return self.judge(number, base, since, [record for worker in workers for record in list(worker.history)], did)
+        return self.judge(number, base, since, [record for worker in [*workers, self.prober] for record in list(worker.history)], did)
 
     def judge(self, number, base, since, history, did):
         final = {f"member {n}": member.nodes(load.paths(base))[0] for n, member in self.members.items()}
@@ -280,6 +347,8 @@ class Campaign:
         self.totals["acknowledged before everything was copied to all members"] += beyond
         java = [n for n, member in self.members.items() if member.kind == "java"]
         found = checker.check(history, final, logs, floor, java)
+        if self.args.porcupine:
+            self.ask_porcupine(base, history, java, found)
         digests = {n: member.digests() for n, member in self.members.items()}
         for n in digests:
             for m in digests:
@@ -299,6 +368,18 @@ class Campaign:
                 slots = [[getattr(record, name) for name in record.__slots__] for record in history]
                 pickle.dump((slots, final, logs, floor, java), file)
         return not found
+
+    def ask_porcupine(self, base, history, java, found):
+        needs_sync = not base.startswith(LINEARIZABLE)
+        operations = linearizability.operations(history, java, needs_sync)
+        self.totals["reads judged by Porcupine"] += sum(not operation["write"] for operation in operations)
+        for path, verdict in linearizability.verdicts(self.args.porcupine, operations, self.work).items():
+            if verdict != "Ok":
+                found.add("PORCUPINE", f"the verdict on {path} is {verdict}")
+        if needs_sync:
+            # The control treats reads without a sync as linearizable too, which they are not.
+            control = linearizability.verdicts(self.args.porcupine, linearizability.operations(history, java, False))
+            self.totals["illegal controls"] += "Illegal" in control.values()
 
     def make_room(self):
         """A member whose disk fills up gets a new one, while the others have everything."""
@@ -322,6 +403,8 @@ class Campaign:
             if self.violations and not self.args.go_on:
                 break
             self.make_room()
+        if self.args.porcupine and self.counts["deposed_cut"] and not self.totals["illegal controls"] and not self.violations:
+            self.violation("CONTROL", "Porcupine found no stale read even among the reads without a sync")
         waits = sorted(self.waits)
         print(f"seed {self.args.seed}: {number} rounds, {sum(self.counts.values())} faults {dict(sorted(self.counts.items()))}")
         print(f"{dict(self.totals)}; whole again within {waits[-1] if waits else 0:.1f} s at most, "
@@ -378,9 +461,15 @@ def main():
     parser.add_argument("--tick", type=int, default=500)
     parser.add_argument("--round", type=float, default=45)
     parser.add_argument("--pause", type=float, default=0.01, help="longest pause of a client between operations, s")
+    parser.add_argument("--snap-count", type=int, default=5000)
+    parser.add_argument("--faults", type=lambda names: names.split(","), default=[], help="only these faults")
+    parser.add_argument("--porcupine", default="", help="the program built from porcupine/")
+    parser.add_argument("--linearizable-reads", action="store_true", help="every other round uses a linearizable prefix")
     parser.add_argument("--go-on", action="store_true", help="do not stop at a violation")
     parser.add_argument("--keep", action="store_true")
     args = parser.parse_args()
+    if args.linearizable_reads and "java" in args.mix:
+        parser.error("Java members have no linearizable reads")
     why = missing()
     if why:
         print(f"SKIP faults: {why}\n0 passed, 0 failed, 1 skipped")

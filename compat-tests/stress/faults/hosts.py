@@ -74,6 +74,11 @@ class Network:
         time.sleep(seconds)
         self.heal()
 
+    def hang_up(self, n, others):
+        """n's connections to the others are reset as soon as it sends. The others are not told, and receive nothing."""
+        for other in others:
+            self.inside(n, "nft", f"add rule inet faults out ip daddr {self.address(other)} meta l4proto tcp reject with tcp reset")
+
     def heal(self):
         for n in range(1, self.count + 1):
             self.inside(n, "nft", "flush chain inet faults in; flush chain inet faults out")

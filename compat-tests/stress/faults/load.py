@@ -27,7 +27,7 @@ class Worker(threading.Thread):
         self.number, self.random, self.base, self.pause = number, random.Random(seed * 1000 + number), base, pause
         self.history, self.stopping, self.failure, self.counter = [], False, None, counter
         self.session = Session(members, lambda all: self.random.choice(list(all)), self.history, 3)
-        self.seen = {}
+        self.seen, self.resting = {}, False
 
     def value(self):
         self.counter[self.number] += 1
@@ -49,7 +49,11 @@ class Worker(threading.Thread):
     def step(self):
         chance, session = self.random.random(), self.session
         path = register(self.base, self.random.randrange(KEYS))
-        if chance < 0.01:
+        if self.resting:
+            # Only reads: they keep the session alive.
+            session.get(path)
+            time.sleep(0.1)
+        elif chance < 0.01:
             # Goes to another member by itself, with its session.
             session.drop()
         elif chance < 0.30:

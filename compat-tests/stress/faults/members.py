@@ -8,12 +8,14 @@ import signal
 import struct
 import subprocess
 import time
+import zlib
 
 from client import Gone, Session
 from hosts import run
 from zk import word  # client.py knows where it is
 
 QUORUM, ELECTION, CLIENT = 2888, 3888, 2181
+STANDALONE_CLIENT, ADMIN = 2182, 8080
 
 
 class Disk:
@@ -69,31 +71,40 @@ class Disk:
 
 
 class Member:
-    def __init__(self, network, n, count, kind, command, folder, disk, tick):
+    def __init__(self, network, n, count, kind, command, folder, disk, tick, extra=()):
         self.network, self.n, self.kind, self.folder, self.disk = network, n, kind, folder, disk
         self.command, self.process, self.paused = shlex.split(command), None, False
         self.home = disk.mount if disk else f"{folder}/disk"
         os.makedirs(f"{folder}/conf", exist_ok=True)
-        lines = [f"dataDir={self.home}/data", f"tickTime={tick}", "initLimit=20", "syncLimit=6", "admin.enableServer=false",
-                 f"clientPort={CLIENT}", "4lw.commands.whitelist=*", "preAllocSize=1024", "snapCount=5000", "maxClientCnxns=0"]
-        lines += [f"server.{m}={network.address(m)}:{QUORUM}:{ELECTION}:participant" for m in range(1, count + 1)]
+        lines = [f"dataDir={self.home}/data", f"tickTime={tick}", "initLimit=20", "syncLimit=6", f"admin.enableServer={str(kind == 'ox').lower()}",
+                 "4lw.commands.whitelist=*", "preAllocSize=1024", "maxClientCnxns=0"]
         if n % 2 == 1:
             # The trees are small: as leaders these bring others up to date from their log files, the others copy everything.
             lines.append("snapshotSizeFactor=100")
-        with open(f"{folder}/conf/zoo.cfg", "w") as file:
-            file.write("\n".join(lines) + "\n")
+        self.settings, self.logs_whole_from = lines + list(extra), 0
+        self.write_config("standalone.cfg", [f"clientPort={STANDALONE_CLIENT}"])
+        self.configure(count)
         self.prepare()
+
+    def write_config(self, name, lines):
+        with open(f"{self.folder}/conf/{name}", "w") as file:
+            file.write("\n".join(self.settings + lines) + "\n")
+
+    def configure(self, count):
+        servers = [f"server.{m}={self.network.address(m)}:{QUORUM}:{ELECTION}:participant" for m in range(1, count + 1)]
+        self.write_config("zoo.cfg", [f"clientPort={CLIENT}", *servers])
 
     def prepare(self):
         os.makedirs(f"{self.home}/data", exist_ok=True)
         with open(f"{self.home}/data/myid", "w") as file:
             file.write(f"{self.n}\n")
-        os.sync()
+        run("sync", "--file-system", self.home)
 
-    def start(self):
+    def start(self, standalone=False):
         log = open(f"{self.folder}/log", "a")
         # Not `ip netns exec`: it copies the mounts of all disks, which could then not be unmounted.
-        command = ["nsenter", f"--net=/var/run/netns/{self.network.host(self.n)}", *self.command, f"{self.folder}/conf/zoo.cfg"]
+        config = f"{self.folder}/conf/{'standalone' if standalone else 'zoo'}.cfg"
+        command = ["nsenter", f"--net=/var/run/netns/{self.network.host(self.n)}", *self.command, config]
         self.process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.folder)
         self.paused = False
 
@@ -135,8 +146,8 @@ class Member:
     def address(self):
         return self.network.address(self.n), CLIENT
 
-    def word(self, command):
-        return word(self.address(), command)
+    def word(self, command, wait=2.0):
+        return word(self.address(), command, wait)
 
     def mode(self):
         found = re.search(r"^Mode: (\w+)", self.word("srvr"), re.M)
@@ -146,9 +157,14 @@ class Member:
         """zxid -> digest of the tree, of those it keeps."""
         return dict(re.findall(r"^([0-9a-f]+): (-?\d+)$", self.word("hash"), re.M))
 
+    def distrust_older_logs(self):
+        """After a data fault, the logs so far may have gaps."""
+        if found := re.search(r"^Zxid: (\w+)", self.word("srvr", wait=30), re.M):
+            self.logs_whole_from = int(found.group(1), 16) + 1
+
     def logged(self, since):
         """zxid -> bytes of each transaction in the log files, from a zxid on, as far as nothing is missing between them."""
-        records = {}
+        records, since = {}, max(since, self.logs_whole_from)
         for name in glob.glob(f"{self.home}/data/version-2/log.*"):
             with open(name, "rb") as file:
                 data = file.read()
@@ -158,6 +174,8 @@ class Member:
                 if length <= 0 or at + 12 + length + 1 > len(data) or data[at + 12 + length] != 0x42:
                     break
                 body = data[at + 12:at + 12 + length]
+                if zlib.adler32(body) != checksum:
+                    break
                 zxid = struct.unpack_from(">q", body, 12)[0]
                 records[zxid] = body
                 at += 12 + length + 1

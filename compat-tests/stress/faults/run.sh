@@ -12,5 +12,11 @@ fi
 args=(--server "$SERVER_CMD")
 # Members of Java are asked for by --mix.
 case " $* " in *java*) resolve zookeeper || exit 1; args+=(--java "$LIB/java-server") ;; esac
+if command -v go >/dev/null; then
+    (cd "$COMPAT/stress/faults/porcupine" && GOPATH="$CACHE/go" go build -modcacherw -buildvcs=false -o "$CACHE/porcupine" .) || exit 1
+    args+=(--porcupine "$CACHE/porcupine")
+else
+    echo "SKIP Porcupine: Go is not installed"
+fi
 python3 "$COMPAT/stress/faults/checker_test.py" || exit 1
 exec python3 "$COMPAT/stress/faults/faults.py" "${args[@]}" "$@"

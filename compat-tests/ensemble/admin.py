@@ -1,0 +1,11 @@
+"""Calls to a member's admin server."""
+
+import contextlib
+import http.client
+
+
+def move_leader(address: tuple[str, int], successor: int) -> int:
+    """Returns the HTTP status. Any identity will do while the root's ACL is open."""
+    with contextlib.closing(http.client.HTTPConnection(*address, timeout=60)) as connection:
+        connection.request("POST", f"/commands/move_leader?id={successor}", headers={"Authorization": "digest test:test"})
+        return connection.getresponse().status
