@@ -17,6 +17,7 @@ import threading
 import time
 
 import scenario
+from leader_changes import leader_changes
 from scenario import JAVA3, OX3, Ensemble, check_everything
 
 COMPAT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..")
@@ -162,6 +163,7 @@ def members_are_replaced(ensemble, done, over):
 
 scenario.SCENARIOS = [
     ("migration", migration, JAVA3),
+    ("leader-changes", leader_changes, OX3),
     ("kafka-members-die", lambda kinds: system("kafka", kinds, members_die), OX3),
     ("hbase-members-die", lambda kinds: system("hbase", kinds, members_die), OX3),
     ("kafka-flow", flow, JAVA3),

@@ -13,6 +13,7 @@ VENV="$CACHE/kazoo-venv"
 export KAZOO="$VENV/bin/python $COMPAT/ensemble/kazoo_load.py"
 CLASSES="$CACHE/classes-curator-load"
 export CURATOR="java ${JVM[*]} -Xmx128m -Dorg.slf4j.simpleLogger.defaultLogLevel=error -Dzookeeper.sasl.client=false -cp $CLASSES:$(classpath curator) CuratorLoad"
+export CURATOR_RECIPES="${CURATOR% *} CuratorRecipes" KAZOO_RECIPES="$VENV/bin/python $COMPAT/ensemble/kazoo_recipes.py"
 export TMPDIR="$WORK"
 limited 2300 python3 "$COMPAT/ensemble/clients.py" "$SERVER_CMD" "$LIB/java-server" "$@" >"$WORK/out" 2>"$WORK/err"
 while read -r verdict name rest; do

@@ -1,0 +1,78 @@
+#!/usr/bin/env python3
+"""Clients keep their connections through `move_leader` and a crash, also when the other leader is a Java server.
+
+  failover.py OXKEEPER JAVA_SERVER [NAME...]
+
+The arguments and the last line are those of scenario.py.
+"""
+
+import struct
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import scenario
+from admin import move_leader
+from scenario import IDLE_MS, OX3, Ensemble, free_ports
+from zk import Client
+
+VERSION_OFFSET = 32
+
+
+def with_admin_servers(kinds: dict[int, str], session_timeout_ms: int) -> tuple[Ensemble, dict[int, tuple[str, int]]]:
+    """Returns an ensemble, and the address of each Oxkeeper member's admin server."""
+    ensemble = Ensemble(kinds, extra=[f"maxSessionTimeout={session_timeout_ms}"])
+    addresses = {n: ("127.0.0.1", free_ports(1)[0]) for n, kind in kinds.items() if kind == "ox"}
+    for n, (host, port) in addresses.items():
+        config = Path(ensemble.folder, str(n), "zoo.cfg")
+        settings = f"admin.serverAddress={host}\nadmin.serverPort={port}"
+        config.write_text(config.read_text().replace("admin.enableServer=false", settings))
+    return ensemble, addresses
+
+
+def write_until(stop: threading.Event, client: Client, path: str) -> int:
+    """Fails if the connection closes, or if a write does not take effect exactly once."""
+    client.create(path)
+    count = 0
+    while not stop.wait(0.005):
+        client.set(path, b"x")
+        count += 1
+        assert struct.unpack_from(">i", client.exists(path), VERSION_OFFSET) == (count,)
+    return count
+
+
+def leader_moves(kinds: dict[int, str]) -> str:
+    """Member 3 hands over to member 2, which is then killed. The clients are on members 1 and 3."""
+    ensemble, admin = with_admin_servers(kinds, IDLE_MS)
+    stop = threading.Event()
+    try:
+        ensemble.start_led_by_3()
+        clients = {n: Client(ensemble.client(n), IDLE_MS, wait=60) for n in (1, 3)}
+        with ThreadPoolExecutor() as pool:
+            try:
+                writers = [pool.submit(write_until, stop, client, f"/from-{n}") for n, client in clients.items()]
+                time.sleep(0.5)
+                assert move_leader(admin[1], 2) == 409, "a follower has accepted move_leader"
+                assert move_leader(admin[3], 2) == 200, ensemble.tail(3)
+                assert ensemble.leader() == 2
+                time.sleep(0.5)
+                ensemble.kill(2)
+                ensemble.leader()
+                time.sleep(0.5)
+            finally:
+                stop.set()
+            count = sum(writer.result() for writer in writers)
+        ensemble.trees()
+        return f"{count} writes, each applied once, and no connection closed"
+    finally:
+        ensemble.end()
+
+
+if __name__ == "__main__":
+    scenario.SCENARIOS = [
+        ("ox-leader-moves", leader_moves, OX3),
+        ("leader-moves-to-java", leader_moves, {1: "ox", 2: "java", 3: "ox"}),
+    ]
+    sys.exit(scenario.main())
