@@ -10,7 +10,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn truncate(&mut self, zxid: Zxid) {
         if self.accepts_sync_to(zxid) {
             self.truncate_held(zxid);
-            self.begin_file_job(Job::Truncate(zxid));
+            self.begin_file_job(Job::Truncate(zxid, self.member.hold.is_some()));
         }
     }
 

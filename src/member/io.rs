@@ -195,8 +195,9 @@ pub enum Job {
     /// that its log ends at `last`. Answer: [`Done::Flushed`].
     FlushLog { last: Zxid },
     /// TRUNC sync: waits for a running snapshot, truncates the log, drops the tree and loads the files again.
+    /// The flag says that clients were last served at this transaction or an earlier one, and no snapshot was received since.
     /// Answer: [`Done::Reloaded`] or [`Done::CannotTruncate`].
-    Truncate(Zxid),
+    Truncate(Zxid, bool),
     /// SNAP sync: waits for a running snapshot, drops the tree and reads a snapshot from the link.
     /// Answer: [`Done::Received`], or [`Done::Reloaded`] with a failure. After `Received`, no snapshot may begin
     /// until the [`Job::InstallSnapshot`] or [`Job::Reload`] that follows is done.

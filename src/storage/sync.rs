@@ -25,10 +25,17 @@ impl<D: Disk> Storage<D> {
     ///
     /// `swap_tree` puts an empty tree in the place of the current one and returns that, because two may not fit in
     /// memory. After [`StoreError::CannotTruncate`] files and tree are unchanged, and the learner needs a SNAP sync.
-    /// After any other error the member must stop.
-    pub(crate) fn truncate(&self, zxid: Zxid, swap_tree: impl FnOnce(Tree) -> Tree) -> Result<Loaded, StoreError> {
+    /// After any other error the member must stop. `has_served` is that of `Job::Truncate`.
+    pub(crate) fn truncate(
+        &self,
+        zxid: Zxid,
+        has_served: bool,
+        swap_tree: impl FnOnce(Tree) -> Tree,
+    ) -> Result<Loaded, StoreError> {
         tracing::warn!(%zxid, "TRUNC sync: truncating the transaction log to this zxid; later transactions were never committed");
-        store::truncate(&self.disk, &self.dirs, zxid, self.sync_read_options())?;
+        // Otherwise this server may have written a snapshot without its last transaction since.
+        let has_served = has_served && self.config.serialize_last_processed_zxid_enabled;
+        store::truncate_served(&self.disk, &self.dirs, zxid, self.sync_read_options(), has_served)?;
         let kept = mutant::is(Mutant::UncommittedTreeKept).then_some(swap_tree(self.empty_tree()));
         let mut loaded = self.load()?;
         if loaded.tree.zxid() != zxid && loaded.loss.is_none() {

@@ -94,9 +94,9 @@ fn a_power_cut_during_a_snap_sync_leaves_one_history_or_the_other() {
 #[test]
 fn a_truncation_that_is_refused_keeps_the_tree() {
     let (storage, _) = member(0, &OLD);
-    let refused = storage.truncate(NEW, |_| panic!("the tree must stay"));
+    let refused = storage.truncate(NEW, false, |_| panic!("the tree must stay"));
     assert!(matches!(refused, Err(StoreError::CannotTruncate { .. })), "{refused:?}");
-    let tree = storage.truncate(OLD[0], |empty| empty).unwrap().tree;
+    let tree = storage.truncate(OLD[0], false, |empty| empty).unwrap().tree;
     assert_eq!((tree.zxid(), tree.sessions().len()), (OLD[0], 1));
 }
 

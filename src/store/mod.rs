@@ -69,6 +69,7 @@ pub use supersede::{
     SUPERSEDED, begin_copy, end_copy, forget_outdated, forget_superseded, is_incomplete, remove_unfinished, supersede,
 };
 pub use tear::Behind;
+pub(crate) use truncate::truncate_served;
 pub use truncate::{Truncated, base_snapshot, truncate};
 pub(crate) use watermark::{WATERMARK, Watermark, lower_watermark};
 

@@ -35,9 +35,21 @@ pub struct Truncated {
 /// Makes `zxid` the last transaction on disk, or changes nothing and says why that cannot be: then the data must come
 /// from another server as a whole. A power cut on the way leaves a history that ends somewhere between.
 pub fn truncate<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, options: ReadOptions) -> Result<Truncated, StoreError> {
+    truncate_served(disk, dirs, zxid, options, false)
+}
+
+/// The same. `has_served`: every snapshot that does not record its last transaction was written before the server last
+/// served clients, at `zxid` or earlier, and so holds nothing later. The snapshot of a SNAP sync is such a one.
+pub(crate) fn truncate_served<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    zxid: Zxid,
+    options: ReadOptions,
+    has_served: bool,
+) -> Result<Truncated, StoreError> {
     let cannot = |why: String| StoreError::CannotTruncate { dir: dirs.logs.clone(), zxid, why };
     let snapshots = dirs.list_snapshots(disk)?;
-    let base = base_snapshot(disk, dirs, &snapshots, zxid).map_err(|why| cannot(why.into()))?;
+    let base = newest_before(disk, dirs, &snapshots, zxid, has_served).map_err(|why| cannot(why.into()))?;
     let options = ReadOptions { accept_damage: false, ..options };
     let end = end_of(disk, dirs, base.zxid, zxid, options).map_err(|error| cannot(error.to_string()))?;
     if end.is_none() && base.zxid != zxid {
@@ -75,6 +87,16 @@ pub fn base_snapshot<D: Disk>(
     snapshots: &[SnapshotName],
     zxid: Zxid,
 ) -> Result<SnapshotName, &'static str> {
+    newest_before(disk, dirs, snapshots, zxid, false)
+}
+
+fn newest_before<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    snapshots: &[SnapshotName],
+    zxid: Zxid,
+    has_served: bool,
+) -> Result<SnapshotName, &'static str> {
     let mut why = "no valid snapshot is old enough";
     for name in snapshots.iter().filter(|name| name.zxid <= zxid) {
         if !matches!(looks_whole(disk, dirs, name), Ok(true)) {
@@ -83,9 +105,9 @@ pub fn base_snapshot<D: Disk>(
         let mut latest = Latest(name.zxid);
         let Ok(Ok(summary)) = load(disk, dirs, name, &mut latest) else { continue };
         // Neither section says where the walk over the tree ended: access lists and sessions may be from any time.
-        let Some(ended) = summary.seen() else {
-            why = "the snapshots that may be old enough do not record their last transaction (Apache ZooKeeper before \
-                 3.6 wrote none): such data can only be restored completely";
+        let Some(ended) = summary.seen().or(has_served.then_some(zxid)) else {
+            why = "the snapshots that may be old enough do not record their last transaction (they come from a SNAP sync, \
+                 or from Apache ZooKeeper before 3.6): such data can only be restored completely";
             continue;
         };
         if ended.max(latest.0) <= zxid {
@@ -200,6 +222,21 @@ mod tests {
             writer.finish(None, Some(Zxid(ended))).unwrap();
         }
         (disk, dirs, records)
+    }
+
+    #[test]
+    fn the_snapshot_of_a_snap_sync_is_a_base_once_the_server_has_served() {
+        let (disk, dirs, _) = folder(1);
+        dirs.list_snapshots(&disk)
+            .unwrap()
+            .iter()
+            .for_each(|old| disk.remove(&dirs.snapshots.join(&old.name)).unwrap());
+        let mut writer = SnapshotWriter::begin(&disk, &dirs, Zxid(10), Compression::None, &[], [].into_iter()).unwrap();
+        writer.node("", None, -1, &Default::default()).unwrap();
+        writer.finish(None, None).unwrap();
+        for has_served in [false, true] {
+            assert_eq!(truncate_served(&disk, &dirs, Zxid(13), ReadOptions::default(), has_served).is_ok(), has_served);
+        }
     }
 
     #[test]

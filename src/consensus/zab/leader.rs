@@ -686,7 +686,7 @@ impl Leader {
         }
         // Clients of this server wait for its disk; the others can do without both.
         if let Some(logged) = self.history.stuck(now_ms, self.times.sync_ms).filter(|_| !self.links.is_empty()) {
-            self.end(format!("the transaction log is stalled: nothing after {logged} was fsynced within syncLimit; check the disk"), out);
+            self.end(format!("the transaction log is stalled: nothing after {logged} was fsynced within syncLimit; check the disk, or whether this process was paused"), out);
             return;
         }
         let follows = |id: ServerId| {

@@ -84,7 +84,7 @@ impl Driver {
                 committed.iter().for_each(|committed| self.storage.save_committed(committed));
                 continue;
             };
-            if matches!(job, Job::Truncate(_) | Job::ReceiveSnapshot { .. }) {
+            if matches!(job, Job::Truncate(..) | Job::ReceiveSnapshot { .. }) {
                 self.lock().is_replacing_files = true;
                 sync_lock = Some(snapshotter.lock_for_sync());
             }
@@ -117,10 +117,12 @@ impl Driver {
             Job::FlushLog { last } => {
                 Done::Flushed(self.storage.config().is_quorum().then(|| self.storage.epochs(last)).transpose()?)
             }
-            Job::Truncate(zxid) => match self.storage.truncate(zxid, |empty| self.tree.swap(empty)) {
-                Err(error @ StoreError::CannotTruncate { .. }) => Done::CannotTruncate(error.to_string()),
-                loaded => reloaded(loaded?, None),
-            },
+            Job::Truncate(zxid, has_served) => {
+                match self.storage.truncate(zxid, has_served, |empty| self.tree.swap(empty)) {
+                    Err(error @ StoreError::CannotTruncate { .. }) => Done::CannotTruncate(error.to_string()),
+                    loaded => reloaded(loaded?, None),
+                }
+            }
             Job::ReceiveSnapshot { zxid, .. } => self.receive_snapshot(zxid, link)?,
             Job::InstallSnapshot(zxid) => {
                 snapshotter.record(&self.storage.install_snapshot(zxid, &self.tree)?);

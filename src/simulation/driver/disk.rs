@@ -190,7 +190,7 @@ impl World {
         self.check_job(p, &job);
         match job {
             Job::FlushLog { .. } => p.disk.is_flushing = true,
-            Job::Truncate(_) => p.disk.is_syncing = true,
+            Job::Truncate(..) => p.disk.is_syncing = true,
             Job::ReceiveSnapshot { link, zxid } => {
                 p.disk.is_syncing = true;
                 self.finish_snapshot(p);
@@ -238,7 +238,7 @@ impl World {
                 let epochs = (!self.plan.is_standalone).then(|| storage.epochs(last)).transpose();
                 Done::Flushed(self.check_flushed(p, last, epochs)?)
             }
-            Job::Truncate(zxid) => self.truncate(p, zxid)?,
+            Job::Truncate(zxid, has_served) => self.truncate(p, zxid, has_served)?,
             Job::ReceiveSnapshot { .. } => unreachable!("it runs when its bytes have arrived"),
             Job::InstallSnapshot(zxid) => self.install_snapshot(p, zxid)?,
             Job::SaveRestored => self.save_restored(p)?,
@@ -263,7 +263,7 @@ impl World {
         Ok(())
     }
 
-    fn truncate(&mut self, p: &mut Process, zxid: Zxid) -> Result<Done, Death> {
+    fn truncate(&mut self, p: &mut Process, zxid: Zxid, has_served: bool) -> Result<Done, Death> {
         self.note(p.n, "truncates to", zxid.0, 0);
         self.report.truncations += 1;
         self.finish_snapshot(p);
@@ -274,7 +274,7 @@ impl World {
         // What was durable may be gone from here on, also if the truncation is not finished.
         let durable = node.files.durable;
         node.files.durable = durable.min(zxid);
-        match node.storage.truncate(zxid, |empty| p.shared.tree.replace(empty)) {
+        match node.storage.truncate(zxid, has_served, |empty| p.shared.tree.replace(empty)) {
             Ok(loaded) => {
                 node.files.fuzzy_until = node.files.fuzzy_until.min(zxid);
                 self.check_loaded(p.n, &loaded);
