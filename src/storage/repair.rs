@@ -52,7 +52,7 @@ impl<D: Disk> Storage<D> {
         }
         let (epochs, Markers { state, committed, .. }) = (store::examine_epochs(disk, dirs, last)?, self.markers());
         let is_missing = |file| matches!(store::read_epoch(disk, dirs, file), Ok(None));
-        if state.is_some_and(|state| *state.accepted.start() > 0)
+        if state.is_some_and(|state| *state.accepted.end() > 0)
             && [EpochFile::Accepted, EpochFile::Current].into_iter().any(is_missing)
         {
             return Err(StoreError::Epoch { path: dirs.snapshots.clone(), why: "an epoch file is missing".into() });
