@@ -104,6 +104,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write snapshots"
           description: "Transaction logs accumulate until a snapshot succeeds. Check the free space in dataDir."
+      - alert: OxkeeperDamagedFile
+        expr: increase(oxkeeper_scrub_damaged_files_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} found a damaged or missing data file"
+          description: "The server replaces the file from memory. Its log names the file. Check the disk, and whether another program changes the data directories."
       - alert: ZooKeeperDigestMismatch
         expr: digest_mismatches_count > 0
         labels: { severity: critical }

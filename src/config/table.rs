@@ -265,6 +265,14 @@ methods {
     autopurge_purge_interval_hours: i32 = Key::cfg("autopurge.purgeInterval", Int, "0", Now).unit(Hours),
         "Interval at which old snapshots and transaction logs are purged; 0 or less disables autopurge. A unit may follow: ms, s, m, h or d.";
 }
+methods {
+    scrub_interval_seconds: i32 = Key::prop("scrub.interval", IntOrDefault, "60", Now).unit(Seconds).bound(AtLeast(0)),
+        "Pause between two background checks of the files that a restart needs; 0 disables scrubbing. If a file is \
+         damaged, the server writes a new snapshot.";
+    scrub_bytes_per_second: i32 = Key::prop("scrub.bytesPerSecond", IntOrDefault, "4194304", Now).unit(Bytes)
+        .bound(AtLeast(4096)),
+        "Maximum rate at which scrubbing reads the files.";
+}
 "Containers and TTL nodes" {
     container_check_interval_ms: Millis = Key::system("znode.container.checkIntervalMs", IntOrDefault, "60000", Now)
         .unit(Milliseconds),

@@ -62,11 +62,12 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
 
     let (writing, (client_addresses, moves)) = (log.clone(), std::sync::mpsc::channel());
     let log_thread = thread("log".into(), move || writing.run())?;
-    let timer_thread = driver.start(log, snapshotter.clone(), measures.clone(), client_addresses)?;
+    let timer_thread = driver.start(log.clone(), snapshotter.clone(), measures.clone(), client_addresses)?;
     ports.serve(config, settings, &driver, &words, moves)?;
     let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
     disk::autopurge::start(config, snapshotter.clone(), budget)?;
     rescue.start()?;
+    disk::scrubber::start(driver.clone(), log, snapshotter.clone(), measures.clone())?;
     if let Some(admin) = &admin {
         let (owners, digest, ensemble) = (storage.owner_rules(), config.digest_enabled, config.is_quorum());
         let (driver, snapshotter) = (driver.clone(), snapshotter.clone());

@@ -107,3 +107,33 @@ fn waiting_ends_with_an_error_when_the_log_cannot_be_written() {
     server.driver.submit(0, &mut vec![crate::reactor::Submission { connection, what }], false);
     assert!(matches!(server.wait(), Err(ServerError::Store(_))));
 }
+
+#[test]
+fn scrubbing_lets_a_server_with_a_damaged_open_log_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = start(directory.path(), "scrub.interval=1\npreAllocSize=64");
+    assert!(create(&server, "/before"));
+    let log = std::fs::OpenOptions::new().write(true).open(directory.path().join("version-2/log.1")).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&log, b"damage", 30).unwrap();
+    await_that("the log is set aside", || directory.path().join("version-2/superseded-log.1").exists());
+    assert!(create(&server, "/after"));
+    server.stop().unwrap();
+    let server = start(directory.path(), "");
+    assert!(create(&server, "/before/child") && create(&server, "/after/child"));
+    server.stop().unwrap();
+}
+
+#[test]
+fn scrubbing_rewrites_a_damaged_epoch_file() {
+    let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.79:0").unwrap()).map(|port| port.local_addr().unwrap());
+    let line = format!("server.1={}:{}", ports[0], ports[1].port());
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("myid"), "1").unwrap();
+    let more = format!("initLimit=10\nsyncLimit=10\nstandaloneEnabled=false\nscrub.interval=1\n{line}");
+    let server = start(directory.path(), &more);
+    await_that("it serves", || server.driver.is_serving());
+    let file = directory.path().join("version-2/currentEpoch");
+    std::fs::write(&file, "9").unwrap();
+    await_that("the epoch is back", || std::fs::read(&file).unwrap() == b"1");
+    server.stop().unwrap();
+}

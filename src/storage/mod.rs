@@ -7,6 +7,7 @@
 mod load;
 mod log;
 mod repair;
+mod scrub;
 mod snapshot;
 mod sync;
 #[cfg(test)]
@@ -14,6 +15,7 @@ mod tests;
 
 pub(crate) use load::{LoadTimes, Loaded};
 pub(crate) use log::{Group, LogEntry, TxnLog};
+pub(crate) use scrub::{Damage, Findings};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use snapshot::SnapshotJob;
 pub(crate) use snapshot::{NODES_PER_STEP, ReadTree, Snapshot, SnapshotStream};

@@ -23,6 +23,11 @@ pub trait Disk: Clone + Send + Sync + 'static {
     fn create_like(&self, path: &Path, like: &Path) -> io::Result<Self::File>;
     /// Opens a file to read.
     fn open(&self, path: &Path) -> io::Result<Self::File>;
+    /// Opens a file to read what the device holds, without using or changing the page cache. Reads begin and end at
+    /// pages of 4096 bytes, in the file and in memory.
+    fn open_uncached(&self, _path: &Path) -> io::Result<Self::File> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Opens a file that is there to read and write. Sync errors are reported to each opening of a file by itself.
     fn open_write(&self, path: &Path) -> io::Result<Self::File>;
     /// Opens a file that is there so that writes are durable when they return. They begin and end at pages of 4096 bytes, in the file

@@ -171,6 +171,11 @@ impl LiveFiles {
         state.forget_covered_logs();
     }
 
+    /// The last transaction of the closed logs that the newest snapshot does not cover.
+    pub(crate) fn closed_up_to(&self) -> Option<Zxid> {
+        self.state().closed_logs.iter().map(|log| log.last).max()
+    }
+
     /// A snapshot holds everything up to `zxid`: older files are no longer needed.
     pub(crate) fn snapshot_written(&self, path: PathBuf, bytes: u64, zxid: Zxid) {
         let mut state = self.state();

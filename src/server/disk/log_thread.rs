@@ -93,6 +93,18 @@ impl Log {
         Ok(())
     }
 
+    /// Closes the open file between two writes; the next entry begins a new one. A failure closes the server.
+    pub(super) fn roll(&self) -> bool {
+        let mut held = locked(&self.held);
+        if held.failure.is_none()
+            && let Err(error) = self.flush(&mut held, &[])
+        {
+            held.failure = Some(error);
+            self.host.close();
+        }
+        held.failure.is_none()
+    }
+
     pub(in crate::server) fn flush(&self, held: &mut Held, entries: &[LogEntry]) -> Result<(), StoreError> {
         held.log.flush(entries, |group| self.acknowledge(group))?;
         self.snapshotter.files.log_closed();

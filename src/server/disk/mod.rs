@@ -1,6 +1,6 @@
-//! The threads that run the procedures of [`crate::storage`] on the real disk: the log, snapshots, purging, and the
-//! reaction to lost files and full disks. Must not depend on the member or on other folders of `server`; it reaches
-//! the member through [`Host`].
+//! The threads that run the procedures of [`crate::storage`] on the real disk: the log, snapshots, purging,
+//! scrubbing, and the reaction to lost files and full disks. Must not depend on the member or on other folders of
+//! `server`; it reaches the member through [`Host`].
 
 pub(super) mod audit_log;
 pub(super) mod autopurge;
@@ -8,6 +8,7 @@ pub(super) mod give_up;
 pub(super) mod log_thread;
 pub(super) mod measures;
 pub(super) mod rescue;
+pub(super) mod scrubber;
 pub(super) mod snapshots;
 
 use crate::config::Config;
@@ -43,6 +44,8 @@ pub(super) trait Host: Send + Sync {
     fn is_synced(&self) -> bool;
     /// Whether the tree comes from a SNAP sync that is not complete.
     fn is_partial(&self) -> bool;
+    /// Calls `visit` with the epoch in which this member serves, if it does. No epoch file is written meanwhile.
+    fn with_serving_epoch(&self, visit: &mut dyn FnMut(i64));
     /// Accepts no more writes. The log thread ends after it has written what is queued.
     fn close(&self);
     fn is_closed(&self) -> bool;

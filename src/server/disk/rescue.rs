@@ -96,6 +96,7 @@ impl Rescue {
                         "a file that a restart needs was removed or truncated; writing a new snapshot. Remove old files \
                          only with autopurge or zkCleanup.sh"
                     );
+                    self.snapshotter.count_damaged(1);
                     self.snapshotter.start();
                     repaired = Some(Instant::now());
                 }

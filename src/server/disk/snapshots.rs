@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The nice value of a thread that writes a snapshot: clients come first when cores are short.
-const NICENESS: i32 = 10;
+pub(super) const NICENESS: i32 = 10;
 
 /// Writes one snapshot at a time.
 pub struct Snapshotter {
@@ -23,6 +23,9 @@ pub struct Snapshotter {
     /// The files that a restart would read.
     pub(super) files: LiveFiles,
     written: AtomicU64,
+    /// TRUNC and SNAP syncs that have begun.
+    syncs: AtomicU64,
+    damaged_files: AtomicU64,
     /// Files were lost during a TRUNC or SNAP sync, which may have left the tree empty.
     sync_interrupted: AtomicBool,
 }
@@ -67,6 +70,8 @@ impl Snapshotter {
             running: AtomicBool::new(false),
             measures,
             written: AtomicU64::new(0),
+            syncs: AtomicU64::new(0),
+            damaged_files: AtomicU64::new(0),
             sync_interrupted: AtomicBool::new(false),
         })
     }
@@ -102,6 +107,19 @@ impl Snapshotter {
     /// Snapshots written since the start.
     pub(in crate::server) fn written(&self) -> u64 {
         self.written.load(Ordering::Relaxed)
+    }
+
+    /// Changes whenever the server replaces the files that a restart would read.
+    pub(super) fn generation(&self) -> u64 {
+        self.written() + self.syncs.load(Ordering::Relaxed)
+    }
+
+    /// Counts files that a restart needs and that were found damaged or missing.
+    pub(super) fn count_damaged(&self, files: u64) {
+        self.measures.with(|readings| {
+            let total = self.damaged_files.fetch_add(files, Ordering::Relaxed) + files;
+            readings.set_own(metrics::SCRUB_DAMAGED_FILES_TOTAL, "", total as f64);
+        });
     }
 
     /// Writes a snapshot in the background, unless one is being written.
@@ -154,6 +172,7 @@ impl Snapshotter {
     /// Takes the snapshot lock for a TRUNC or SNAP sync. The log must be closed. Hold it until the new tree is in place.
     pub fn lock_for_sync(&self) -> SyncLock<'_> {
         let lock = self.lock();
+        self.syncs.fetch_add(1, Ordering::Relaxed);
         self.files.forget_files();
         SyncLock { snapshotter: self, _lock: lock }
     }
@@ -165,7 +184,8 @@ impl Snapshotter {
         self.written.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn take(&self) -> Result<Snapshot, StoreError> {
+    /// Writes a snapshot on this thread; the caller holds the lock.
+    pub(super) fn take(&self) -> Result<Snapshot, StoreError> {
         self.storage.write_snapshot(self.host.tree(), false).inspect(|snapshot| self.record(snapshot))
     }
 }

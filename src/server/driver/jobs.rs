@@ -47,6 +47,7 @@ impl State {
 impl Driver {
     /// What cannot be saved must not be acknowledged, and an ensemble survives a lost member better than a wrong one.
     pub(super) fn run_barrier(&self, job: Job) -> Done {
+        let _no_scrub = locked(&self.epoch_files);
         let (saved, what) = match job {
             Job::WriteEpoch(file, epoch) => (self.storage.write_epoch(file, epoch), "write the epoch file"),
             Job::SaveMembership(change) => (self.save_membership(*change), "save the membership"),

@@ -4,6 +4,7 @@ use super::Driver;
 use crate::member::{Input, Member, Mode};
 use crate::server::disk::log_thread::{Held, Log};
 use crate::server::disk::{Host, LogWork};
+use crate::server::locked;
 use crate::server::tree_lock::TreeLock;
 use crate::storage::LogEntry;
 use crate::wire::proto::Zxid;
@@ -68,6 +69,15 @@ impl Host for Driver {
 
     fn is_partial(&self) -> bool {
         self.member(Member::is_partial)
+    }
+
+    fn with_serving_epoch(&self, visit: &mut dyn FnMut(i64)) {
+        let _no_write = locked(&self.epoch_files);
+        // The status is ahead of the files during a barrier.
+        let start = self.member(|member| if member.is_blocked() { Zxid::ZERO } else { member.status().epoch_start });
+        if start > Zxid::ZERO {
+            visit(i64::from(start.epoch()));
+        }
     }
 
     fn close(&self) {

@@ -64,6 +64,8 @@ pub(super) struct Driver {
     storage: Storage<RealDisk>,
     /// The copy that writes the files; only barrier jobs use it.
     membership: Mutex<Option<Membership<RealDisk>>>,
+    /// Held during a barrier job, and while the scrubber reads or repairs the epoch files. Taken before the core's lock.
+    epoch_files: Mutex<()>,
     /// For inline writes.
     log: OnceLock<Arc<Log>>,
     state: Mutex<State>,
@@ -136,6 +138,7 @@ impl Driver {
             published: Published::default(),
             storage,
             membership: Mutex::new(membership),
+            epoch_files: Mutex::new(()),
             log: OnceLock::new(),
             state: Mutex::new(State {
                 member,

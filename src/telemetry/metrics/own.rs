@@ -51,6 +51,10 @@ own! {
     HEAP_BYTES = "oxkeeper_heap_bytes", Gauge, "state", "Heap memory: allocated bytes, and bytes in the allocator's active pages";
     THREADS = "oxkeeper_threads", Gauge, "", "Number of threads in this process";
     BUILD_INFO = "oxkeeper_build_info", Gauge, "version", "Always 1; the label holds the Oxkeeper version";
+    SCRUB_PASSES_TOTAL = "oxkeeper_scrub_passes_total", Counter, "", "Completed checks of the files that a restart needs";
+    SCRUB_BYTES_TOTAL = "oxkeeper_scrub_bytes_total", Counter, "", "Bytes of snapshots and transaction logs that scrubbing has verified";
+    SCRUB_DAMAGED_FILES_TOTAL = "oxkeeper_scrub_damaged_files_total", Counter, "",
+        "Times that the running server found a file that a restart needs damaged or missing";
 }
 
 impl Own {
