@@ -35,6 +35,7 @@ Commands:
 Commands for data directories:
   doctor                             Check a data directory and recommend repairs
   backup, verify, restore            Create, verify and restore backups
+  recover                            Recover from quorum loss, or let a member rejoin empty
   snapshot                           Inspect and compare snapshots
   txnlog                             Inspect, verify and repair transaction logs
   purge                              Delete old snapshots and transaction logs

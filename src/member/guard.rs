@@ -42,8 +42,8 @@ impl Guard {
     }
 }
 
-const IF_LOST: &str =
-    "If that cannot happen, stop all members and run `oxkeeper recover ZOO_CFG` on the one with the newest data";
+const IF_LOST: &str = "If that cannot happen, stop all members, run `oxkeeper recover ZOO_CFG` on the one with the newest \
+     data, and `oxkeeper recover --rejoin ZOO_CFG` on the others";
 
 impl fmt::Display for Guard {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {

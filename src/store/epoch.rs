@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::dirs::Dirs;
 use super::disk::{Disk, read_small, replace_small};
-use super::error::StoreError;
+use super::error::{MEMBER_REMEDY, StoreError};
 use super::supersede::begin_copy;
 use super::watermark;
 use crate::wire::proto::Zxid;
@@ -46,7 +46,7 @@ impl EpochFile {
 
 /// Reads one; `None` when it is not there.
 pub fn read_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile) -> Result<Option<i64>, StoreError> {
-    read_number(disk, dirs, which.path(dirs))
+    read_number(disk, which.path(dirs))
 }
 
 /// Replaces one, durably.
@@ -95,31 +95,27 @@ pub fn examine_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result
             // It stopped while it got in step with the leader of an epoch that it had accepted: it has the beginning of that
             // leader's history, as a follower of its last transaction's epoch has. The leader's own epoch would claim more.
             of_data
-        } else if let Ok(Some(epoch)) = read_number(disk, dirs, path.with_extension("tmp")) {
+        } else if let Ok(Some(epoch)) = read_number(disk, path.with_extension("tmp")) {
             epoch
         } else if disk.is_file(&dirs.snapshots.join(UPDATING)) {
             of_data
         } else {
             let why = format!(
                 "the current epoch, {current}, is older than the last zxid, {last_zxid}; the file does not belong to \
-                 this data. Restore the complete data directory, or empty {dirs} and let the member synchronize with \
-                 the leader"
+                 this data. {MEMBER_REMEDY}"
             );
             return Err(StoreError::Epoch { path, why });
         };
     }
     let accepted = accepted.unwrap_or(of_data);
     if accepted < current {
-        let why = format!(
-            "the accepted epoch, {accepted}, is less than the current epoch, {current}; restore the complete data \
-             directory, or empty {dirs} and let the member synchronize with the leader"
-        );
+        let why = format!("the accepted epoch, {accepted}, is less than the current epoch, {current}. {MEMBER_REMEDY}");
         return Err(StoreError::Epoch { path: EpochFile::Accepted.path(dirs), why });
     }
     Ok(Epochs { accepted, current })
 }
 
-fn read_number<D: Disk>(disk: &D, dirs: &Dirs, path: PathBuf) -> Result<Option<i64>, StoreError> {
+fn read_number<D: Disk>(disk: &D, path: PathBuf) -> Result<Option<i64>, StoreError> {
     let bytes = match read_small(disk, &path, LENGTH_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         result => result.map_err(StoreError::io(&path, "read the epoch"))?,
@@ -128,10 +124,7 @@ fn read_number<D: Disk>(disk: &D, dirs: &Dirs, path: PathBuf) -> Result<Option<i
     match line.lines().next().unwrap_or_default().parse() {
         Ok(epoch) => Ok(Some(epoch)),
         Err(_) => {
-            let why = format!(
-                "found {line:?} where an epoch should be, a decimal number; restore the complete data directory, or \
-                 empty {dirs} and let the member synchronize with the leader"
-            );
+            let why = format!("found {line:?} where an epoch should be, a decimal number. {MEMBER_REMEDY}");
             Err(StoreError::Epoch { path, why })
         }
     }

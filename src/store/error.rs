@@ -11,9 +11,9 @@ use super::log_reader::{LogReader, ReadOptions};
 use crate::wire::jute::DecodeError;
 use crate::wire::proto::Zxid;
 
-/// What mends a member: first of all, for whatever a member gives up alone, it may make the others give up.
-pub const MEMBER_REMEDY: &str = "On a member of an ensemble, empty version-2 in dataDir and in dataLogDir (keep myid) and let it synchronize with \
-     the leader";
+/// How a member is repaired. It must not accept a loss by itself, because it could make the others lose the same data.
+pub const MEMBER_REMEDY: &str = "A member of an ensemble replaces its data with the leader's when it starts (with selfHealing.enabled=false, run \
+     `oxkeeper recover --rejoin` first)";
 
 /// An error of the store.
 #[derive(Debug, thiserror::Error)]
@@ -188,7 +188,7 @@ impl StoreError {
         let message = self.to_string();
         let advice = match self {
             StoreError::Damaged { remedy, .. } | StoreError::Hole { remedy, .. } => message.len() - remedy.len(),
-            _ => message.find(MEMBER_REMEDY).or(message.to_lowercase().find("restore the")).unwrap_or(message.len()),
+            _ => message.find(MEMBER_REMEDY).unwrap_or(message.len()),
         };
         message.get(..advice).unwrap_or(&message).trim_end_matches([' ', '.', ';']).to_owned()
     }

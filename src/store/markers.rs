@@ -17,9 +17,11 @@ use std::ops::RangeInclusive;
 const STATE: &str = "memberState";
 const COMMITTED: &str = "committedZxid";
 /// While it exists and the current epoch is 0, the snapshots and logs are not loaded. It holds the reason.
-const DATA_LOST: &str = "dataLost";
+pub const DATA_LOST: &str = "dataLost";
 /// Created by `oxkeeper recover`, and removed when the member serves.
-const FORCE_ELECTION: &str = "forceElection";
+pub const FORCE_ELECTION: &str = "forceElection";
+/// All marker files. None of them is true of other data.
+pub const MARKERS: [&str; 4] = [STATE, COMMITTED, DATA_LOST, FORCE_ELECTION];
 /// [`COMMITTED`] is rewritten in place, so it must fit into one sector.
 const SECTOR: usize = 512;
 const STATE_BYTES_MAX: usize = 16 << 20;
@@ -79,10 +81,11 @@ impl Markers {
         let accepted = read_epoch(disk, dirs, EpochFile::Accepted).ok().flatten();
         let state = read::<MemberState>(disk, dirs, STATE)
             .filter(|state| accepted.is_none_or(|accepted| state.accepted.contains(&accepted)));
+        let exists = |name| disk.is_file(&dirs.snapshots.join(name));
         Markers {
             committed: state.as_ref().and_then(|_| read(disk, dirs, COMMITTED)).unwrap_or_default(),
+            forces_election: exists(FORCE_ELECTION) && (state.is_some() || !exists(STATE)),
             state,
-            forces_election: disk.is_file(&dirs.snapshots.join(FORCE_ELECTION)),
         }
     }
 }
@@ -98,10 +101,14 @@ fn encode(value: &impl Serialize) -> String {
     format!("{json}\n{:08x}\n", crc32fast::hash(json.as_bytes()))
 }
 
-/// Replaces the state durably. An outdated [`Committed`] is removed first, or it would become valid again.
+/// Replaces the state durably. Outdated markers are removed first, or they would become valid again.
 pub fn write_member_state(disk: &impl Disk, dirs: &Dirs, state: &MemberState) -> Result<(), StoreError> {
-    if disk.is_file(&dirs.snapshots.join(COMMITTED)) && Markers::read(disk, dirs).state.is_none() {
+    let valid = Markers::read(disk, dirs);
+    if valid.state.is_none() {
         remove_durably(disk, dirs, COMMITTED)?;
+    }
+    if !valid.forces_election {
+        remove_durably(disk, dirs, FORCE_ELECTION)?;
     }
     let path = dirs.snapshots.join(STATE);
     replace_small(disk, &path, encode(state).as_bytes()).map_err(StoreError::io(&path, "write the file"))
@@ -188,10 +195,13 @@ mod tests {
         let (disk, dirs) = member();
         write_committed(&disk, &dirs, &Committed { zxid: 7, ..Committed::default() }).unwrap();
         assert_eq!(Markers::read(&disk, &dirs).committed.zxid, 7);
+        disk.install(&dirs.snapshots.join(FORCE_ELECTION), Vec::new());
+        assert!(Markers::read(&disk, &dirs).forces_election);
         write_epoch(&disk, &dirs, EpochFile::Accepted, 4).unwrap();
         assert_eq!(Markers::read(&disk, &dirs).state, None);
         write_member_state(&disk, &dirs, &MemberState::new(4)).unwrap();
         assert_eq!(Markers::read(&disk, &dirs).committed, Committed::default());
+        assert!(!Markers::read(&disk, &dirs).forces_election);
     }
 
     #[test]

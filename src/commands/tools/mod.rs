@@ -1,5 +1,5 @@
 //! Tools for data directories written by Oxkeeper or Apache ZooKeeper: inspect snapshots and transaction logs, check,
-//! purge, back up and restore. Inspection never writes. A tool that writes first checks whether a server is using the
+//! purge, back up, restore and recover. Inspection never writes. A tool that writes first checks whether a server is using the
 //! directory (`live`).
 //!
 //! Must not depend on the server or reactors.
@@ -11,6 +11,7 @@ mod init;
 mod live;
 mod output;
 mod purge;
+mod recover;
 mod snapshot;
 mod txnlog;
 
@@ -60,6 +61,8 @@ enum Command {
     Doctor(doctor::Doctor),
     /// Create the data directories of a new server.
     Init(init::Init),
+    /// Recover from quorum loss: compare the surviving data directories, and start a new ensemble from the newest.
+    Recover(recover::Recover),
 }
 
 /// A zxid as the original's tools take it: decimal, or hexadecimal behind 0x.
@@ -170,5 +173,6 @@ fn execute(command: Command, out: &mut Output) -> Result<u8, Failure> {
         Command::Purge(args) => purge::run(&args, out),
         Command::Doctor(args) => doctor::run(&args, out),
         Command::Init(args) => init::run(&args, out),
+        Command::Recover(args) => recover::run(&args, out),
     }
 }

@@ -88,6 +88,21 @@ pub(crate) fn effective_config<D: Disk + Clone>(
     }
 }
 
+/// The newest membership that a reconfiguration has left in the data, unless an operator has overridden it. For tools.
+pub(crate) fn reconfigured(
+    disk: &impl Disk,
+    dirs: &Dirs,
+    config_node: Option<&[u8]>,
+) -> Result<Option<Ensemble>, Refusal> {
+    let saved = read_text(disk, &Saved::path(dirs))?;
+    let saved = saved.map(|text| Saved::parse(&text).ok_or_else(|| Refusal::Damaged(Saved::path(dirs)))).transpose()?;
+    let overridden = read_text(disk, &dirs.snapshots.join(OVERRIDDEN_FILE))?;
+    let overridden = overridden.and_then(|text| i64::from_str_radix(text.trim(), 16).ok()).unwrap_or(0);
+    let logged = config_node.and_then(|text| parse(text).ok()).filter(|logged| logged.version > overridden);
+    let held = saved.map(|saved| saved.last_seen).into_iter().chain(logged);
+    Ok(held.filter(is_from_reconfig).max_by_key(|held| held.version))
+}
+
 /// A version with counter 0 comes from no reconfig transaction: a leader gave it to a list from the files.
 pub(crate) fn is_from_reconfig(ensemble: &Ensemble) -> bool {
     ensemble.version as u32 > 0

@@ -13,6 +13,7 @@ use super::manifest::Manifest;
 use crate::commands::tools::output::{Failure, Output, complain, parse_time, rfc3339};
 use crate::commands::tools::{folders, named_folders, parse_zxid, refuse_without_log};
 use crate::store::disk::FileStream;
+use crate::store::markers::MARKERS;
 use crate::store::{
     Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, FolderLock, LogReader, ReadOptions, RealDisk,
     SnapshotName, StoreError, WATERMARK, folder_of, read_epoch, read_snapshot, write_epoch,
@@ -59,9 +60,9 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     };
     to.open(&RealDisk, true)?;
     let _lock = FolderLock::take(&to)?;
-    let watermark = to.logs.join(WATERMARK);
-    if watermark.is_file() {
-        RealDisk.remove(&watermark).map_err(StoreError::io(&watermark, "remove the file"))?;
+    let outdated = MARKERS.iter().map(|name| to.snapshots.join(name)).chain([to.logs.join(WATERMARK)]);
+    for path in outdated.filter(|path| path.is_file()) {
+        RealDisk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
     }
     let unfinished = Dirs { snapshots: to.snapshots.join(UNFINISHED), logs: to.logs.join(UNFINISHED) };
     // Of one that was interrupted.
@@ -90,7 +91,7 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     } else if read_epoch(&RealDisk, &to, EpochFile::Current)?.is_some() {
         complain(
             "This is the data of a member of an ensemble. If the other members have later data, do not start it with \
-             them: empty its version-2 and let it synchronize with the leader. If all members have lost their data, \
+             them: run `oxkeeper recover --rejoin` on it first. If all members have lost their data, \
              use --new-ensemble",
         );
     }
@@ -207,8 +208,8 @@ fn refuse_used(to: &Dirs) -> Result<(), Failure> {
     crate::commands::tools::live::refuse_if_held(to)?;
     for dir in [&to.snapshots, &to.logs] {
         let names = if dir.is_dir() { RealDisk.list(dir).unwrap_or_else(|_| vec!["?".into()]) } else { Vec::new() };
-        // A watermark without logs is not data; the restore removes it.
-        if let Some(name) = names.iter().find(|name| *name != WATERMARK) {
+        // A watermark or a marker without logs is not data; the restore removes it.
+        if let Some(name) = names.iter().find(|name| *name != WATERMARK && !MARKERS.contains(&name.as_str())) {
             let why = format!("the directory is not empty ({name}): move its content away first. Nothing was changed");
             return Err(Failure::new(format!("{}: {why}", dir.display())));
         }

@@ -1,8 +1,9 @@
-//! The epoch files and myid against the data: what the start of a quorum member would say.
+//! The epoch files, the marker files and myid against the data: what the start of a quorum member would say.
 
 use super::{Finding, Level, Report};
 use crate::commands::tools::output::Failure;
-use crate::store::{Dirs, EpochFile, RealDisk, examine_epochs, folder_of, read_epoch};
+use crate::store::markers::{self, Markers};
+use crate::store::{Dirs, EpochFile, MEMBER_REMEDY, RealDisk, examine_epochs, folder_of, read_epoch};
 use crate::wire::proto::Zxid;
 
 /// Looks at them. A standalone server has none, and none of this concerns it.
@@ -15,7 +16,7 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     let of_data = i64::from(last.epoch());
     match examine_epochs(&RealDisk, dirs, last) {
         Err(error) => {
-            let text = format!("a member of an ensemble refuses to start: {error}");
+            let text = format!("the member cannot use its data: {error}");
             report.findings.push(Finding::new(Level::Risk, text));
         }
         Ok(settled) => {
@@ -24,14 +25,18 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
             }
             if accepted.is_some() != current.is_some() {
                 let missing = if accepted.is_some() { "currentEpoch" } else { "acceptedEpoch" };
-                let text =
-                    format!("{missing} is missing: the next start recreates it from the data, with epoch {of_data}");
-                let remedy = "A member that forgets its accepted epoch can follow two leaders: if the file was lost, empty the \
-                     member and let it synchronize with the leader";
+                let text = format!("{missing} is missing, and a member that forgets its epoch can follow two leaders");
+                let remedy = match Markers::read(&RealDisk, dirs).state {
+                    Some(_) => MEMBER_REMEDY,
+                    None => {
+                        "The next start recreates it from the data. If the file was lost, run `oxkeeper recover --rejoin`"
+                    }
+                };
                 report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
             }
         }
     }
+    check_markers(dirs, last, report);
     let my_id = folder_of(&dirs.snapshots).join("myid");
     if let Ok(text) = crate::config::text::read(&my_id)
         && text.trim_start().lines().next().unwrap_or_default().trim().parse::<u64>().is_err()
@@ -40,6 +45,27 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         report.findings.push(Finding::new(Level::Warning, text).remedy("Write this member's server id into it"));
     }
     Ok(())
+}
+
+/// What keeps a member from using data that ends at `last`, although the files may be intact.
+fn check_markers(dirs: &Dirs, last: Zxid, report: &mut Report) {
+    let Markers { state, committed, .. } = Markers::read(&RealDisk, dirs);
+    let remedy = "Start the member: it takes a snapshot from the leader. If the other members cannot elect one, run \
+         `oxkeeper recover`";
+    let risk = |text: String| Finding::new(Level::Risk, text).remedy(remedy);
+    if let Some(why) = markers::data_loss(&RealDisk, dirs) {
+        report
+            .findings
+            .push(risk(format!("the member has marked its data as lost (dataLost): {}", why.escape_debug())));
+    } else if last.0 < committed.zxid && report.held_by.is_none() && report.level() < Level::Risk {
+        let text = format!("the data ends at {last}, but the member had transaction {}", Zxid(committed.zxid));
+        report.findings.push(risk(text));
+    }
+    if let Some(after) = state.and_then(|state| state.standalone_after).map(Zxid).filter(|after| *after < last) {
+        let text = format!("a standalone server wrote to this member's data after {after}");
+        let remedy = "If it starts as a member again, it sets those writes aside and takes a snapshot from the leader";
+        report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
+    }
 }
 
 /// A current epoch older than the data, with which a member starts all the same.

@@ -24,7 +24,7 @@ use crate::wire::proto::Zxid;
 use report::Report;
 
 /// Owners with all kinds of nodes: the folder does not say how its server is configured.
-const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
+pub(super) const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 /// From here on the end of a counter is near enough to plan for.
 const ZXID_COUNTER_NEAR: u32 = 0xf000_0000;
 
@@ -139,8 +139,8 @@ fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
             )
         } else if name.starts_with(SUPERSEDED) {
             (
-                "data that a SNAP sync replaced, or that a TRUNC sync removed (superseded-cut-*)",
-                "Remove it once you are sure that the ensemble has all its data, or let oxkeeper purge do it later",
+                "data that a SNAP sync or a repair replaced, or that a TRUNC sync removed (superseded-cut-*)",
+                "If the ensemble lacks data, see `oxkeeper recover --superseded`. Otherwise a later purge removes it",
             )
         } else if odd_suffix(&name) {
             (
@@ -200,7 +200,9 @@ fn refused(error: &StoreError, replay: &Replay, report: &mut Report) {
     let safe = replay.tree.zxid();
     report.safe = (safe > Zxid::ZERO || replay.replayed > 0).then_some(safe);
     // The way out is part of the error's text.
-    report.findings.push(Finding::new(Level::Risk, format!("a server refuses to start: {error}")));
+    let heals = is_member(&report.dirs) && error.is_damage();
+    let effect = if heals { "the member cannot use its data" } else { "a server refuses to start" };
+    report.findings.push(Finding::new(Level::Risk, format!("{effect}: {error}")));
 }
 
 fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
@@ -292,7 +294,7 @@ fn behind_the_walk(recovered: &Recovered, report: &mut Report) {
              part",
             name.name, seen.latest
         );
-        let remedy = "Restore the missing logs, or empty the member and let it synchronize with the leader";
+        let remedy = "Restore the missing logs, or run `oxkeeper recover --rejoin` on a member of an ensemble";
         report.findings.push(Finding::new(Level::Risk, text).remedy(remedy));
     } else if let Some(ended) = summary.seen().filter(|ended| *ended > last) {
         let text = format!(
@@ -323,8 +325,7 @@ fn unknown_to_the_logs(recovered: &Recovered, report: &mut Report) {
              have reappeared",
             snapshot.name, snapshot.latest
         );
-        let remedy = "On a member of an ensemble, empty version-2 and let it synchronize with the leader. On a standalone \
-             server, compare with a backup";
+        let remedy = "On a member of an ensemble, run `oxkeeper recover --rejoin`. On a standalone server, compare with a backup";
         found.push(Finding::new(Level::Risk, text).remedy(remedy));
     }
     report.findings.extend(found);

@@ -32,7 +32,8 @@ pub struct State {
 pub struct Report {
     /// What was looked at.
     pub dirs: Dirs,
-    held_by: Option<String>,
+    /// The server that is using them.
+    pub held_by: Option<String>,
     /// The newest first.
     pub snapshots: Vec<Checked>,
     /// The oldest first.

@@ -1,0 +1,339 @@
+//! The histories that a data directory holds, each up to its last good transaction. Unlike a server's start, this never
+//! refuses damage: it reports how far the data is provably right. Changes nothing.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::commands::tools::doctor::OWNERS;
+use crate::commands::tools::output::{Failure, Watched, bar};
+use crate::state::engine::Replay;
+use crate::state::tree::{Tree, Walk};
+use crate::store::disk::FileStream;
+use crate::store::markers::Markers;
+use crate::store::{
+    Compression, Decompress, Dirs, Disk, DiskFile, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, ReadOptions,
+    RealDisk, Restore, SUPERSEDED, SnapshotName, Verdict, Watermark, Writer, is_incomplete, read_snapshot,
+};
+use crate::wire::proto::txn::{TxnHeader, TxnRecord};
+use crate::wire::proto::{Zxid, path};
+
+/// What a TRUNC sync has removed.
+const CUT: &str = "superseded-cut-";
+
+/// A snapshot or a log, with the zxid in its name.
+type File = (Zxid, PathBuf);
+
+/// Snapshots and logs that may form one history, each sorted by zxid.
+#[derive(Debug, Clone, Default)]
+pub struct Files {
+    snapshots: Vec<File>,
+    logs: Vec<File>,
+    watermark: Watermark,
+    /// The last transaction that the member knew to be committed.
+    committed: Zxid,
+    /// The newest snapshot is from a SNAP sync that was not completed.
+    is_incomplete: bool,
+}
+
+/// The longest history that some [`Files`] prove.
+#[derive(Debug, Clone)]
+pub struct History {
+    pub files: Files,
+    /// The snapshot that it begins with; `None` if the logs begin with the first transaction.
+    base: Option<File>,
+    /// The last good transaction, and its time.
+    pub last: Zxid,
+    pub time_ms: Option<i64>,
+    /// The snapshot holds parts of transactions up to this one, which the logs lack.
+    pub partial_up_to: Option<Zxid>,
+    /// The last transaction that is known to have been logged, if it is later than `last`.
+    pub lost_up_to: Option<Zxid>,
+    pub nodes: u64,
+    pub digest: u64,
+    /// The content of `/zookeeper/config`.
+    pub config_node: Option<Vec<u8>>,
+    /// Whether the server wrote digests.
+    pub has_digests: bool,
+    /// The first transaction whose digest does not match.
+    mismatch: Option<Zxid>,
+    /// Whether any logged digest confirms the snapshot.
+    is_confirmed: bool,
+    /// Why a server could not start on the files as they are, or would start with other data.
+    pub problems: Vec<String>,
+}
+
+impl Files {
+    /// The files that a server would read.
+    pub fn current(dirs: &Dirs) -> Result<Files, Failure> {
+        let is_incomplete = dirs.snapshots.is_dir() && is_incomplete(&RealDisk, dirs)?;
+        let committed = Zxid(Markers::read(&RealDisk, dirs).committed.zxid);
+        Ok(Files {
+            watermark: Watermark::read(&RealDisk, dirs),
+            committed,
+            is_incomplete,
+            ..Files::with_prefix(dirs, "")?
+        })
+    }
+
+    /// The histories that SNAP and TRUNC syncs have replaced.
+    pub fn superseded(dirs: &Dirs) -> Result<Vec<History>, Failure> {
+        let (kept, cut) = (Files::with_prefix(dirs, "")?, Files::with_prefix(dirs, CUT)?);
+        let replaced = Files::with_prefix(dirs, SUPERSEDED)?;
+        let mut found = Vec::from_iter(replaced.best().ok());
+        // A cut log continues the files that were there before it, which a SNAP sync may have replaced since.
+        for before in [&kept, &replaced] {
+            let mut reached = Zxid::ZERO;
+            for (first, _) in &cut.logs {
+                let joined = |before: &[File], cut: &[File]| {
+                    let before = before.iter().filter(|(zxid, _)| zxid < first);
+                    before.chain(cut.iter().filter(|(zxid, _)| zxid >= first)).cloned().collect()
+                };
+                let (snapshots, logs) = (joined(&before.snapshots, &[]), joined(&before.logs, &cut.logs));
+                let history = (*first > reached).then(|| Files { snapshots, logs, ..Files::default() }.best().ok());
+                if let Some(history) = history.flatten().filter(|history| history.last >= *first) {
+                    reached = history.last;
+                    found.push(history);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn with_prefix(dirs: &Dirs, prefix: &str) -> Result<Files, Failure> {
+        let list = |dir: &Path, zxid_of: fn(&str) -> Option<Zxid>| {
+            let names = super::names_in(dir)?.into_iter().filter(|name| !name.ends_with(".tmp"));
+            let mut files =
+                Vec::from_iter(names.filter_map(|name| Some((zxid_of(name.strip_prefix(prefix)?)?, dir.join(name)))));
+            files.sort();
+            Ok::<_, Failure>(files)
+        };
+        let snapshots = list(&dirs.snapshots, |name| Some(SnapshotName::parse(name)?.zxid))?;
+        let mut logs = list(&dirs.logs, |name| Some(LogName::parse(name)?.zxid))?;
+        logs.dedup_by_key(|(zxid, _)| *zxid);
+        // A file that this user may not read is not damaged, and must not be given up.
+        for (_, path) in snapshots.iter().chain(&logs) {
+            match RealDisk.open(path) {
+                Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                    return Err(crate::commands::tools::unreadable(path, &error));
+                }
+                _ => {}
+            }
+        }
+        Ok(Files { snapshots, logs, ..Files::default() })
+    }
+
+    /// The history that reaches furthest, or the problems that leave none.
+    pub fn best(&self) -> Result<History, Vec<String>> {
+        let (mut best, mut problems) = (None::<History>, Vec::new());
+        for base in self.snapshots.iter().rev().map(Some).chain([None]) {
+            let found = match self.examine(base) {
+                Ok(found) => found,
+                Err(why) => {
+                    problems.push(why);
+                    continue;
+                }
+            };
+            // A snapshot that was written after a divergence contains it; an older one shows where it began.
+            let is_suspect = |history: &History| history.mismatch.is_some() && !history.is_confirmed;
+            if let Some(best) = &best {
+                if found.last < best.last && !(is_suspect(best) && found.mismatch.is_some() && found.is_confirmed) {
+                    break;
+                }
+                let name = best.base.as_ref().map(|(_, path)| name_of(path)).unwrap_or_default();
+                problems.push(format!("{name}: the logs do not confirm this snapshot"));
+            }
+            let is_final = found.partial_up_to.is_none() && !is_suspect(&found);
+            best = Some(found);
+            if is_final {
+                break;
+            }
+        }
+        let Some(mut best) = best.filter(|best| best.last > Zxid::ZERO) else { return Err(problems) };
+        let newest = self.snapshots.last().map(|(zxid, _)| *zxid).filter(|zxid| zxid.counter() > 0);
+        let durable = self.watermark.missing_after(best.last, best.time_ms.unwrap_or(i64::MIN));
+        let durable = durable.max(Some(self.committed).filter(|committed| *committed > best.last));
+        if let Some(durable) = durable.filter(|_| best.problems.is_empty()) {
+            problems.push(format!("the logs end with {}, but they had been synced up to {durable}", best.last));
+        }
+        best.lost_up_to = best.lost_up_to.max(newest).max(durable).max(best.partial_up_to);
+        best.lost_up_to.take_if(|lost| *lost <= best.last);
+        best.problems.splice(..0, problems);
+        Ok(best)
+    }
+
+    fn examine(&self, base: Option<&File>) -> Result<History, String> {
+        let (mut history, _) = self.replay(base, None)?;
+        if let Some(mismatch) = history.mismatch {
+            (history, _) = self.replay(base, Some(mismatch))?;
+            history.problems.push(format!(
+                "digest mismatch from transaction {mismatch} on: the log continues with another history, or was changed"
+            ));
+        }
+        if let Some(seen) = history.partial_up_to {
+            history.problems.push(format!(
+                "the snapshot holds parts of transactions up to {seen} that the logs lack; they stay applied in part"
+            ));
+        }
+        if base.is_none() {
+            // Without a digest, nothing shows that an earlier epoch had no transactions.
+            let is_first_epoch = self.logs.first().is_some_and(|(zxid, _)| zxid.epoch() <= 1);
+            if history.last > Zxid::ZERO && !history.is_confirmed && (history.has_digests || !is_first_epoch) {
+                return Err("there is no valid snapshot from before the logs".into());
+            }
+            history.problems.push("there is no valid snapshot, but the logs begin with the first transaction".into());
+        }
+        Ok(history)
+    }
+
+    /// Loads `base`, and applies the transactions after it up to the first gap, or up to the one before `mismatch`.
+    fn replay(&self, base: Option<&File>, mismatch: Option<Zxid>) -> Result<(History, Tree), String> {
+        let mut replay = Replay::new(Tree::new(OWNERS, true));
+        replay.clear();
+        let (seen, mut has_digests) = base.map_or(Ok((Zxid::ZERO, false)), |base| load(base, &mut replay))?;
+        let start = base.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        let (mut last, mut time_ms, mut highest, mut is_confirmed) = (start, None, start, false);
+        let (mut problems, mut is_over, mut is_after_damage) = (Vec::new(), false, false);
+        let first = self.logs.iter().rposition(|(zxid, _)| *zxid <= start.next()).unwrap_or(0);
+        for (_, path) in &self.logs[first..] {
+            scan(path, &self.watermark, |item| {
+                let (record, body) = match item {
+                    Item::Record(record, body) => (record, body),
+                    Item::Flaw { what, is_torn } => {
+                        problems.extend((!is_over).then(|| format!("{}: {what}", name_of(path))));
+                        return is_after_damage |= !is_torn;
+                    }
+                };
+                let zxid = record.header.zxid();
+                highest = highest.max(zxid);
+                is_over |= mismatch.is_some_and(|mismatch| zxid >= mismatch);
+                if is_over || zxid <= start {
+                    return;
+                }
+                if zxid > last.next() && (is_after_damage || !self.may_skip(last, zxid)) {
+                    problems.push(format!("{}: transactions between {last} and {zxid} are missing", name_of(path)));
+                    return is_over = true;
+                }
+                replay.replay(record, body);
+                has_digests |= record.digest.is_some();
+                is_confirmed |= record.digest.is_some_and(|digest| digest.tree_digest as u64 == replay.tree.digest());
+                (last, time_ms, is_after_damage) = (last.max(zxid), Some(record.header.time_ms), false);
+            });
+        }
+        let is_incomplete = self.is_incomplete && base == self.snapshots.last();
+        let mismatch = mismatch.or(replay.diverged_at().filter(|_| !is_incomplete));
+        let mut tree = replay.tree;
+        tree.restore_done();
+        let history = History {
+            files: self.clone(),
+            base: base.cloned(),
+            last,
+            time_ms,
+            partial_up_to: (seen > last || is_incomplete).then_some(seen.max(last)),
+            lost_up_to: Some(highest),
+            nodes: tree.node_count() as u64 - 1,
+            digest: tree.digest(),
+            config_node: tree.get(path::CONFIG).and_then(|node| node.data()).map(<[u8]>::to_vec),
+            has_digests,
+            mismatch,
+            is_confirmed,
+            problems,
+        };
+        Ok((history, tree))
+    }
+
+    /// Whether `zxid` begins the epoch after `last`. A snapshot in between came from a leader, and the logs before it
+    /// do not lead up to it.
+    fn may_skip(&self, last: Zxid, zxid: Zxid) -> bool {
+        let is_between = |(other, _): &File| last < *other && *other < zxid && other.counter() > 0;
+        self.watermark.follows(last, zxid) && !self.snapshots.iter().any(is_between)
+    }
+
+    /// The last logged transaction that is not later than `zxid`.
+    pub fn header_up_to(&self, zxid: Zxid) -> Option<TxnHeader> {
+        let (_, path) = self.logs.iter().rfind(|(first, _)| *first <= zxid)?;
+        let mut found = None;
+        scan(path, &self.watermark, |item| match item {
+            Item::Record(record, _) if record.header.zxid() <= zxid => found = Some(record.header.clone()),
+            _ => {}
+        });
+        found
+    }
+}
+
+impl History {
+    /// The zxid of the snapshot that it begins with.
+    pub fn start(&self) -> Zxid {
+        self.base.as_ref().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
+    }
+
+    /// Builds its tree again. Only one tree is in memory at a time.
+    pub fn tree(&self) -> Result<Tree, Failure> {
+        let (again, tree) = self.files.replay(self.base.as_ref(), self.mismatch).map_err(Failure::new)?;
+        if (again.last, again.digest) != (self.last, self.digest) {
+            return Err(Failure::new("the files read differently the second time: copy them to a healthy disk first"));
+        }
+        Ok(tree)
+    }
+}
+
+fn name_of(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Loads a snapshot. Returns the last transaction of which it holds parts, and whether it has a digest.
+fn load((zxid, file): &File, replay: &mut Replay) -> Result<(Zxid, bool), String> {
+    let name = name_of(file);
+    let opened = RealDisk.open(file).and_then(|file| Ok((file.len()?, file)));
+    let (bytes, file) = opened.map_err(|error| format!("{name}: cannot read: {error}"))?;
+    let source = Watched::new(FileStream::new(Arc::new(file), 0), bar("loading", bytes));
+    let summary = read_snapshot(Decompress::new(source, Compression::of_name(&name)), *zxid, replay);
+    let summary = summary.map_err(|why| format!("{name}: {why}"))?;
+    // Neither the start of an epoch nor the version of the configuration is a transaction.
+    let mut seen = summary.seen().filter(|seen| seen.counter() > 0).unwrap_or_default();
+    Walk::default().chunk(&replay.tree, usize::MAX, |path, node| {
+        if path != path::CONFIG {
+            seen = seen.max(Zxid(node.stat.mzxid.max(node.stat.pzxid)));
+        }
+    });
+    Ok((seen, summary.digest.is_some()))
+}
+
+/// What a log holds.
+enum Item<'a> {
+    /// A valid record and its bytes.
+    Record(&'a TxnRecord<'a>, &'a [u8]),
+    /// Something else. A crash explains a torn one.
+    Flaw { what: String, is_torn: bool },
+}
+
+/// Visits all valid records of a log, also those behind damage.
+fn scan(path: &Path, watermark: &Watermark, mut visit: impl FnMut(Item<'_>)) {
+    let first = LogName::parse(&name_of(path));
+    let writer = first.map_or(Writer::Unknown, |first| watermark.writer_of(first.zxid));
+    let mut read = || {
+        let (mut log, header) = LogScan::open(&RealDisk, path)?;
+        if log.length() < LOG_LENGTH_MIN || !matches!(header, HeaderFound::Log(_)) {
+            let is_torn = log.length() < LOG_LENGTH_MIN || log.is_blank()?;
+            visit(Item::Flaw { what: "the file is empty, or its header is damaged".into(), is_torn });
+        }
+        loop {
+            let offset = log.position();
+            if let Some(frame) = log.next_frame()?.ok().filter(|frame| frame.is_good()) {
+                match TxnRecord::decode(frame.body) {
+                    Ok(record) => visit(Item::Record(&record, frame.body)),
+                    Err(why) => visit(Item::Flaw { what: format!("offset {offset}: {why}"), is_torn: false }),
+                }
+                continue;
+            }
+            let Verdict::Flawed(flaw) = log.examine(offset, writer)? else { return Ok(()) };
+            visit(Item::Flaw { what: format!("offset {offset}: {}", flaw.what), is_torn: flaw.torn });
+            match log.records_behind(offset + 1, ReadOptions::default().body_max)? {
+                Some(behind) if log.look_again(behind.first)? => {}
+                _ => return Ok::<_, Failure>(()),
+            }
+        }
+    };
+    if let Err(failure) = read() {
+        visit(Item::Flaw { what: failure.text, is_torn: false });
+    }
+}

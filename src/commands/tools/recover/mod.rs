@@ -1,0 +1,176 @@
+//! `oxkeeper recover`: after quorum loss, compares the surviving data directories and makes the newest one the start of
+//! the new ensemble; or empties members so that they take the leader's data. It deletes no data, and changes nothing
+//! without `--yes`. Must not depend on the server: the two meet in the marker files.
+
+mod change;
+mod history;
+mod plan;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use super::output::{Failure, Output};
+use super::{folders, is_there, live, no_log, unreadable};
+use crate::config::{Config, Ensemble, SystemProperties};
+use crate::store::markers::{self, FORCE_ELECTION, Markers};
+use crate::store::{Dirs, Disk, EpochFile, FolderLock, RealDisk, WATERMARK, read_epoch};
+use crate::wire::proto::Zxid;
+use change::Journal;
+use history::{Files, History};
+use plan::Plan;
+
+/// Arguments of `recover`.
+#[derive(Debug, Args)]
+pub struct Recover {
+    /// The zoo.cfg, or the data directory, of each surviving member that this host can read. No server may be running on them.
+    #[arg(required = true, value_name = "ZOO_CFG|DIR")]
+    members: Vec<PathBuf>,
+    /// The directory of the transaction logs, if it is separate (dataLogDir). Give it once for each member, in the same order.
+    #[arg(long)]
+    log_dir: Vec<PathBuf>,
+    /// Restore the data that a SNAP or TRUNC sync has replaced (the superseded-* files) instead of the current data.
+    #[arg(long)]
+    superseded: bool,
+    /// Do not recover from these members: set their data aside, so that they start empty and take the leader's data.
+    #[arg(long, conflicts_with = "superseded")]
+    rejoin: bool,
+    /// Carry the plan out. Without this flag, nothing is changed.
+    #[arg(long)]
+    yes: bool,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+/// One member's directories, and what they hold.
+struct Member {
+    /// As the operator named it.
+    name: PathBuf,
+    dirs: Dirs,
+    /// The server list of its zoo.cfg, if one was named.
+    configured: Option<Ensemble>,
+    /// False if its zoo.cfg turns self-healing off.
+    heals: bool,
+    /// Why it has marked its data as lost.
+    loss: Option<String>,
+    /// The last transaction before a standalone server was started on its data.
+    standalone_after: Option<Zxid>,
+    /// `None` for a file that is missing or damaged.
+    accepted_epoch: Option<i64>,
+    current_epoch: Option<i64>,
+    /// The data that is in place, or the problems that leave none.
+    current: Result<History, Vec<String>>,
+    superseded: Vec<History>,
+    pending: Option<Journal>,
+}
+
+/// Shows the plan, and carries it out with `--yes`.
+pub fn run(args: &Recover, out: &mut Output) -> Result<u8, Failure> {
+    let places = places(args)?;
+    let mut locks = Vec::new();
+    for (_, dirs) in &places {
+        live::refuse_if_held(dirs)?;
+        if let [first, .., last] | [first @ last] = existing(dirs)[..] {
+            locks.push(FolderLock::take(&Dirs { snapshots: first.clone(), logs: last.clone() })?);
+        }
+    }
+    let members = places.into_iter().map(|(name, dirs)| examine(name, dirs)).collect::<Result<Vec<_>, _>>()?;
+    let plan = Plan::new(&members, args);
+    if !args.json {
+        // A reader that has gone away must not look like a recovery that succeeded.
+        let shown = report::text(&members, plan.as_ref().ok(), out).and_then(|()| out.flush());
+        shown.map_err(
+            |failure| if args.yes { Failure::new("cannot show the plan; nothing was changed") } else { failure },
+        )?;
+    }
+    let done = plan.as_ref().map_err(Failure::clone).and_then(|plan| if args.yes { plan.apply() } else { Ok(()) });
+    match args.json {
+        true => report::json(&members, plan.as_ref().ok(), done.as_ref().map(|()| args.yes), out)?,
+        false if done.is_ok() => report::conclusion(args, out)?,
+        false => {}
+    }
+    done.map(|()| 0)
+}
+
+fn existing(dirs: &Dirs) -> Vec<&PathBuf> {
+    [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| dir.is_dir()).collect()
+}
+
+/// The directories of each member. They must be known completely, and belong to no other member.
+fn places(args: &Recover) -> Result<Vec<(&Path, Dirs)>, Failure> {
+    if !args.log_dir.is_empty() && args.log_dir.len() != args.members.len() {
+        return Err(Failure::new("give --log-dir once for each member, or name the zoo.cfg files instead"));
+    }
+    let (mut places, mut seen) = (Vec::new(), Vec::new());
+    for (at, name) in args.members.iter().enumerate() {
+        let log_dir = args.log_dir.get(at).map(PathBuf::as_path);
+        for path in [name.as_path()].into_iter().chain(log_dir) {
+            if !is_there(path)? {
+                return Err(Failure::new(format!("{}: there is no such file or directory", path.display())));
+            }
+        }
+        let mut dirs = folders(name, log_dir)?;
+        let mut own = Vec::from_iter(existing(&dirs).into_iter().filter_map(|dir| dir.canonicalize().ok()));
+        if let Some(dir) = own.iter().find(|dir| seen.contains(*dir)) {
+            return Err(Failure::new(format!("{}: this directory is named twice; nothing was changed", dir.display())));
+        }
+        if matches!(&own[..], [snapshots, logs] if snapshots == logs) {
+            dirs.logs = dirs.snapshots.clone();
+        }
+        seen.append(&mut own);
+        if name.is_dir() && log_dir.is_none() && are_logs_elsewhere(&dirs)? {
+            let (dir, remedy) = (dirs.logs.display(), no_log("--log-dir"));
+            return Err(Failure::new(format!("{dir}: no transaction log found: {remedy}")));
+        }
+        let holds = |dir: &Path, prefix| names_in(dir).map(|names| names.iter().any(|name| name.starts_with(prefix)));
+        if dirs.logs != dirs.snapshots && (holds(&dirs.snapshots, "log.")? || holds(&dirs.logs, "snapshot.")?) {
+            let why = "logs or snapshots are in the wrong directory; check whether dataDir and dataLogDir are swapped";
+            return Err(Failure::new(format!("{dirs}: {why}")));
+        }
+        places.push((name.as_path(), dirs));
+    }
+    Ok(places)
+}
+
+/// Whether a directory has been used, and nothing shows that its logs were here.
+fn are_logs_elsewhere(dirs: &Dirs) -> Result<bool, Failure> {
+    let names = names_in(&dirs.snapshots)?;
+    let is_sign =
+        |name: &String| name.contains("log.") || [WATERMARK, FORCE_ELECTION, change::JOURNAL].contains(&&**name);
+    let has_epoch = matches!(read_epoch(&RealDisk, dirs, EpochFile::Accepted), Ok(Some(1..)));
+    let is_used = |name: &String| name.contains("snapshot.") && (has_epoch || name != "snapshot.0");
+    Ok(names.iter().any(is_used) && !names.iter().any(is_sign))
+}
+
+fn examine(name: &Path, dirs: Dirs) -> Result<Member, Failure> {
+    let config = name.is_file().then(|| Config::load(name, &SystemProperties::default()).ok()).flatten();
+    let epoch = |which| read_epoch(&RealDisk, &dirs, which).ok().flatten();
+    let mut current = Files::current(&dirs)?.best();
+    if let Ok(history) = &mut current
+        && !dirs.logs.is_dir()
+    {
+        history.problems.push(format!("{} is missing: check that its disk is mounted", dirs.logs.display()));
+    }
+    Ok(Member {
+        name: name.to_owned(),
+        heals: config.as_ref().is_none_or(Config::self_healing_enabled),
+        loss: markers::data_loss(&RealDisk, &dirs),
+        standalone_after: Markers::read(&RealDisk, &dirs).state.and_then(|state| state.standalone_after).map(Zxid),
+        configured: config.map(|config| config.more.ensemble),
+        accepted_epoch: epoch(EpochFile::Accepted),
+        current_epoch: epoch(EpochFile::Current),
+        current,
+        superseded: Files::superseded(&dirs)?,
+        pending: Journal::pending(&dirs)?,
+        dirs,
+    })
+}
+
+/// The files of a directory; none if it is missing.
+fn names_in(dir: &Path) -> Result<Vec<String>, Failure> {
+    if is_there(dir)? { RealDisk.list(dir).map_err(|error| unreadable(dir, &error)) } else { Ok(Vec::new()) }
+}

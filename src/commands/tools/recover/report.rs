@@ -1,0 +1,137 @@
+//! Shows the candidates and the plan, to people and to programs. Must not decide anything.
+
+use std::io::Write;
+
+use serde_json::{Value, json};
+
+use super::history::History;
+use super::plan::{Plan, Start, Work};
+use super::{Member, Recover};
+use crate::commands::tools::output::{Failure, Output, rfc3339};
+
+/// The steps of the plan, in words.
+fn steps(plan: &Plan<'_>) -> Vec<String> {
+    let mut steps = Vec::new();
+    if let Some(Start { member, zxid, work }) = &plan.start {
+        let (name, aside) = (member.name.display(), plan.aside_of(member));
+        steps.push(format!("{name} starts the new ensemble at {zxid}"));
+        match work {
+            Work::Resume(_) => steps.push(format!("{name}: complete the recovery that was interrupted")),
+            Work::Prepare(choice) => {
+                let source = if choice.is_superseded { "the superseded data" } else { "the usable data" };
+                steps.push(match choice.rewrites() {
+                    true => format!("{name}: write {source} as a new snapshot, and move the old files to {aside}/"),
+                    false => {
+                        format!("{name}: keep the snapshots and logs, and move the epoch and marker files to {aside}/")
+                    }
+                });
+                let (accepted, current) = (choice.accepted_epoch, choice.current_epoch);
+                let reset = if choice.resets_membership { " and resetMembership" } else { "" };
+                steps.push(format!(
+                    "{name}: write acceptedEpoch {accepted} and currentEpoch {current}, and create forceElection{reset}"
+                ));
+            }
+        }
+    }
+    for member in &plan.emptied {
+        let (name, aside) = (member.name.display(), plan.aside_of(member));
+        steps.push(format!("{name}: move the data, epoch and marker files to {aside}/, so that it starts empty"));
+    }
+    steps
+}
+
+/// The candidates and, if there is one, the plan.
+pub fn text(members: &[Member], plan: Option<&Plan<'_>>, out: &mut Output) -> Result<(), Failure> {
+    let epoch = |epoch: Option<i64>| epoch.map_or("none".into(), |epoch| epoch.to_string());
+    for member in members {
+        writeln!(out, "{} ({})", member.name.display(), member.dirs)?;
+        let lost = if member.loss.is_some() { "; the member has marked its data as lost" } else { "" };
+        writeln!(
+            out,
+            "  epochs: accepted {}, current {}{lost}",
+            epoch(member.accepted_epoch),
+            epoch(member.current_epoch)
+        )?;
+        match &member.current {
+            Ok(history) => describe("data", history, out)?,
+            Err(problems) => {
+                writeln!(out, "  data: none that can be used")?;
+                problems.iter().try_for_each(|problem| writeln!(out, "    {problem}"))?;
+            }
+        }
+        member.superseded.iter().try_for_each(|history| describe("superseded data", history, out))?;
+    }
+    if let Some(plan) = plan {
+        writeln!(out, "plan:")?;
+        steps(plan).iter().try_for_each(|step| writeln!(out, "  {step}"))?;
+        plan.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
+    }
+    Ok(())
+}
+
+fn describe(what: &str, history: &History, out: &mut Output) -> Result<(), Failure> {
+    let state = if history.problems.is_empty() { "intact" } else { "damaged, usable" };
+    let when = history.time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
+    writeln!(
+        out,
+        "  {what}: {state} up to {}{when}: {} nodes, digest {:#x}",
+        history.last, history.nodes, history.digest
+    )?;
+    Ok(history.problems.iter().try_for_each(|problem| writeln!(out, "    {problem}"))?)
+}
+
+/// The last line of a run that has not failed.
+pub fn conclusion(args: &Recover, out: &mut Output) -> Result<(), Failure> {
+    let text = match (args.yes, args.rejoin) {
+        (false, _) => "Nothing was changed. To carry out this plan, run the command again with --yes",
+        (true, true) => "Done. Start the member; it takes its data from the leader",
+        (true, false) => {
+            "Done. Run `oxkeeper recover --rejoin` on each member that is not named here. Then start the members"
+        }
+    };
+    Ok(writeln!(out, "{text}")?)
+}
+
+/// `outcome` says whether the plan was carried out, or why the run failed.
+pub fn json(
+    members: &[Member],
+    plan: Option<&Plan<'_>>,
+    outcome: Result<bool, &Failure>,
+    out: &mut Output,
+) -> Result<(), Failure> {
+    let history = |history: &History| {
+        json!({
+            "zxid": history.last.to_string(),
+            "lastTime": history.time_ms.map(rfc3339),
+            "nodes": history.nodes,
+            "digest": format!("{:#x}", history.digest),
+            "lostUpTo": history.lost_up_to.map(|zxid| zxid.to_string()),
+            "partialUpTo": history.partial_up_to.map(|zxid| zxid.to_string()),
+            "problems": history.problems,
+        })
+    };
+    let member = |member: &Member| {
+        json!({
+            "name": member.name.display().to_string(),
+            "snapshotFolder": member.dirs.snapshots.display().to_string(),
+            "logFolder": member.dirs.logs.display().to_string(),
+            "acceptedEpoch": member.accepted_epoch,
+            "currentEpoch": member.current_epoch,
+            "data": member.current.as_ref().ok().map(history),
+            "problems": member.current.as_ref().map_or_else(|problems| problems, |history| &history.problems),
+            "superseded": member.superseded.iter().map(history).collect::<Value>(),
+            "setAsideIn": plan.map(|plan| plan.aside_of(member)),
+        })
+    };
+    let start = plan.and_then(|plan| plan.start.as_ref());
+    let report = json!({
+        "members": members.iter().map(member).collect::<Value>(),
+        "chosen": start.map(|start| start.member.name.display().to_string()),
+        "zxid": start.map(|start| start.zxid.to_string()),
+        "plan": plan.map(steps),
+        "warnings": plan.map(|plan| &plan.warnings),
+        "applied": outcome == Ok(true),
+        "error": outcome.err().map(|failure| &failure.text),
+    });
+    Ok(writeln!(out, "{report}")?)
+}

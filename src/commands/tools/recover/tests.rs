@@ -1,0 +1,319 @@
+//! Recovery on golden directories of Java servers, and on histories that are made here.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::super::testing::{cases, contents, golden, text};
+use super::*;
+use crate::commands::tools::doctor::OWNERS;
+use crate::state::tree::Tree;
+use crate::storage::Storage;
+use crate::store::markers::{Committed, DATA_LOST, MARKERS, MemberState};
+use crate::store::{self, LogOptions, LogWriter, ReadOptions};
+use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
+use crate::wire::proto::{OpCode, Zxid};
+
+/// A member whose data is written here.
+struct Made {
+    dir: TempDir,
+    dirs: Dirs,
+    tree: Tree,
+}
+
+impl Made {
+    fn new(epoch: i64) -> Made {
+        let dir = tempfile::tempdir().unwrap();
+        let made = Made { dirs: Dirs::new(dir.path(), None), dir, tree: Tree::new(OWNERS, true) };
+        made.dirs.open(&RealDisk, true).unwrap();
+        made.snapshot();
+        for (name, text) in [("acceptedEpoch", epoch.to_string()), ("currentEpoch", epoch.to_string())] {
+            fs::write(made.file(name), text).unwrap();
+        }
+        MARKERS[..2].iter().for_each(|name| fs::write(made.file(name), "old").unwrap());
+        made
+    }
+
+    fn storage(&self) -> Storage<RealDisk> {
+        Storage::new(RealDisk, &Config::default(), || 0).in_dirs(self.dirs.clone())
+    }
+
+    fn snapshot(&self) {
+        self.storage().write_snapshot(&self.tree, false).unwrap();
+    }
+
+    /// Logs transactions that set the data of a node, in a new file. Other values of `origin` give other histories.
+    fn log(mut self, epoch: u32, counters: std::ops::RangeInclusive<u32>, origin: i64) -> Made {
+        let mut log = LogWriter::new(&RealDisk, &self.dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
+        for counter in counters {
+            let zxid = Zxid::new(epoch, counter);
+            let header = TxnHeader { client_id: 1, cxid: 0, zxid: zxid.0, time_ms: origin, op: OpCode::SET_DATA.0 };
+            let txn = Txn::SetData { path: Some("/zookeeper".into()), data: Some(b"x"), version: counter as i32 };
+            self.tree.apply(&header, &txn, None);
+            let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: self.tree.digest() as i64 });
+            let mut record = Vec::new();
+            TxnRecord { header, txn, digest }.encode(&mut record);
+            log.append(zxid, &record);
+        }
+        log.roll().unwrap();
+        self
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.dirs.snapshots.join(name)
+    }
+
+    fn name(&self) -> &str {
+        self.dir.path().to_str().unwrap()
+    }
+
+    fn names(&self) -> Vec<String> {
+        change::all_names(&self.dirs).unwrap()
+    }
+
+    fn flip(&self, name: &str, from_end: usize) {
+        let mut bytes = fs::read(self.file(name)).unwrap();
+        *bytes.iter_mut().nth_back(from_end).unwrap() ^= 1;
+        fs::write(self.file(name), bytes).unwrap();
+    }
+
+    /// The zxid with which a server starts, and its epochs.
+    fn start(&self) -> (i64, i64, i64) {
+        let zxid = self.storage().load().unwrap().tree.zxid();
+        let epochs = store::examine_epochs(&RealDisk, &self.dirs, zxid).unwrap();
+        (zxid.0, epochs.accepted, epochs.current)
+    }
+}
+
+#[track_caller]
+fn recover(words: &[&str]) -> Value {
+    let (code, printed, complaint) = text(&[&["recover", "--json"], words].concat());
+    assert_eq!(code, 0, "{complaint}");
+    serde_json::from_str(&printed).unwrap()
+}
+
+#[track_caller]
+fn assert_refused(words: &[&str], why: &str) {
+    let (code, _, complaint) = text(&[&["recover", "--yes"], words].concat());
+    assert!(code == 1 && complaint.contains(why), "{code}: {complaint}");
+}
+
+#[track_caller]
+fn assert_nothing_deleted(before: &[(PathBuf, Vec<u8>)], dir: &Path) {
+    let after = contents(dir);
+    for (path, bytes) in before {
+        assert!(after.iter().any(|(now, same)| now.file_name() == path.file_name() && same == bytes), "{path:?}");
+    }
+}
+
+#[test]
+fn the_newest_member_is_chosen_and_the_others_are_emptied() {
+    // The highest zxid was never committed: a later leader did not have it.
+    let uncommitted = Made::new(2).log(1, 1..=3, 0).log(2, 1..=1, 0);
+    let (newest, lagging) = (Made::new(3).log(1, 1..=5, 0), Made::new(1).log(1, 1..=2, 0));
+    fs::write(lagging.file("acceptedEpoch"), "7").unwrap();
+    fs::write(lagging.file("membership"), "kept").unwrap();
+    let all = [&uncommitted, &newest, &lagging];
+    let (names, before) = (all.map(Made::name), all.map(|made| contents(made.dir.path())));
+
+    let plan = recover(&names);
+    assert_eq!((&plan["chosen"], &plan["applied"]), (&newest.name().into(), &false.into()));
+    assert!(plan["warnings"][0].as_str().unwrap().contains("after 0x100000005 up to 0x200000001"), "{plan}");
+    assert_eq!(all.map(|made| contents(made.dir.path())), before);
+
+    for _ in 0..2 {
+        assert_eq!(recover(&[&names[..], &["--yes"]].concat())["chosen"], newest.name());
+        let kept = ["acceptedEpoch", "currentEpoch", "durableZxid", "forceElection", "log.100000001"];
+        let kept = Vec::from_iter(kept.into_iter().chain(["memberState", "snapshot.0"]).map(String::from));
+        assert_eq!((newest.names(), newest.start()), (kept, (0x1_0000_0005, 7, 3)));
+        assert_eq!(uncommitted.names(), ["memberState"]);
+        assert_eq!(lagging.names(), ["memberState", "membership"]);
+    }
+    assert!(newest.storage().markers().forces_election);
+    assert!(lagging.storage().markers().state.unwrap().had_data && lagging.dirs.may_initialize(&RealDisk));
+    all.iter().zip(&before).for_each(|(made, before)| assert_nothing_deleted(before, made.dir.path()));
+}
+
+#[test]
+fn damaged_data_counts_up_to_its_last_good_transaction() {
+    let (damaged, lagging) = (Made::new(2).log(1, 1..=5, 0).log(2, 1..=2, 0), Made::new(1).log(1, 1..=3, 0));
+    damaged.flip("log.100000001", 20);
+    fs::write(damaged.file("currentEpoch"), "0").unwrap();
+    fs::write(damaged.file(DATA_LOST), "").unwrap();
+    assert!(text(&["doctor", damaged.name()]).1.contains("marked its data as lost"));
+    let before = contents(damaged.dir.path());
+    let done = recover(&[lagging.name(), damaged.name(), "--yes"]);
+    assert_eq!(done["members"][1]["data"]["lostUpTo"], "0x200000002");
+    assert_eq!(
+        damaged.names(),
+        ["acceptedEpoch", "currentEpoch", "forceElection", "memberState", "snapshot.100000004"]
+    );
+    assert_eq!(damaged.start(), (0x1_0000_0004, 2, 1));
+    assert_nothing_deleted(&before, damaged.dir.path());
+}
+
+#[test]
+fn what_only_the_markers_show_is_reported() {
+    let made = Made::new(1).log(1, 1..=3, 0);
+    let state = MemberState { standalone_after: Some(0x1_0000_0002), ..MemberState::new(1) };
+    made.storage().save_member_state(&state).unwrap();
+    made.storage().save_committed(&Committed { zxid: 0x1_0000_0009, ..Committed::default() });
+    let (doctor, warnings) = (text(&["doctor", made.name()]).1, recover(&[made.name()])["warnings"].to_string());
+    for printed in [doctor, warnings] {
+        assert!(printed.contains("0x100000009") && printed.contains("a standalone server wrote"), "{printed}");
+    }
+}
+
+#[test]
+fn damage_that_other_files_cover_loses_nothing() {
+    let made = Made::new(1).log(1, 1..=3, 0);
+    made.flip("snapshot.0", 100);
+    assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x100000003");
+
+    let made = Made::new(1).log(1, 1..=3, 0);
+    made.snapshot();
+    made.flip("log.100000001", 20);
+    let made = made.log(2, 1..=2, 0);
+    assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x200000002");
+}
+
+#[test]
+fn a_diff_from_a_foreign_leader_is_left_out() {
+    for has_later_snapshot in [false, true] {
+        let (mut survivor, foreign) = (Made::new(1).log(1, 1..=3, 0), Made::new(1).log(1, 1..=3, 1));
+        let own = std::mem::replace(&mut survivor.tree, foreign.tree);
+        // The logged digests are the leader's from now on, whose tree differs in a way that no later write undoes.
+        let header = TxnHeader { client_id: 1, cxid: 0, zxid: own.zxid().0, time_ms: 5, op: OpCode::SET_ACL.0 };
+        survivor.tree.apply(&header, &Txn::SetAcl { path: Some("/zookeeper".into()), acl: None, version: 9 }, None);
+        let survivor = survivor.log(1, 4..=5, 1);
+        if has_later_snapshot {
+            let config = Config { accept_damage: true, ..Config::default() };
+            let storage = Storage::new(RealDisk, &config, || 0).in_dirs(survivor.dirs.clone());
+            storage.write_snapshot(&storage.load().unwrap().tree, false).unwrap();
+        }
+        let survivor = survivor.log(1, 6..=7, 1);
+        let done = recover(&[survivor.name(), "--yes"]);
+        assert!(done["members"][0]["problems"].to_string().contains("digest mismatch from transaction 0x100000004"));
+        assert_eq!(survivor.storage().load().unwrap().tree.digest(), own.digest());
+    }
+}
+
+#[test]
+fn superseded_files_are_restored_on_request() {
+    let mut made = Made::new(1).log(1, 1..=5, 0);
+    let digest = made.tree.digest();
+    made.tree = Made::new(2).log(2, 1..=1, 1).tree;
+    made.snapshot();
+    store::supersede(&RealDisk, &made.dirs, made.tree.zxid()).unwrap();
+    assert_eq!(recover(&[made.name()])["zxid"], "0x200000001");
+    assert_eq!(recover(&[made.name(), "--superseded", "--yes"])["zxid"], "0x100000005");
+    assert_eq!((made.start(), made.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
+    assert_refused(&[made.name(), "--superseded"], "no superseded-* files");
+
+    let made = Made::new(1).log(1, 1..=4, 0).log(1, 5..=6, 0);
+    store::truncate(&RealDisk, &made.dirs, Zxid::new(1, 2), ReadOptions::default()).unwrap();
+    let made = made.log(1, 3..=3, 1);
+    assert_eq!(recover(&[made.name(), "--superseded", "--yes"])["zxid"], "0x100000006");
+}
+
+#[test]
+fn an_interrupted_run_is_completed_with_the_same_choice() {
+    // A directory in the place of a file stops the run: while another member is emptied, and at each new file.
+    for obstacle in [None, Some("acceptedEpoch"), Some("snapshot.100000004"), Some(FORCE_ELECTION)] {
+        let (damaged, other) = (Made::new(1).log(1, 1..=5, 0), Made::new(1).log(1, 1..=3, 0));
+        damaged.flip("log.100000001", 20);
+        obstacle.iter().for_each(|name| drop(fs::remove_file(damaged.file(name))));
+        let obstacle = obstacle.map_or_else(|| other.file(change::JOURNAL), |name| damaged.file(name));
+        let before = contents(damaged.dir.path());
+        fs::create_dir(&obstacle).unwrap();
+        assert_refused(&[other.name(), damaged.name()], "cannot");
+        fs::remove_dir(&obstacle).unwrap();
+        let done = recover(&[other.name(), damaged.name(), "--yes"]);
+        assert!(done["plan"][1].as_str().unwrap().contains("interrupted"), "{done}");
+        assert_eq!(
+            damaged.names(),
+            ["acceptedEpoch", "currentEpoch", "forceElection", "memberState", "snapshot.100000004"]
+        );
+        assert_eq!((damaged.start(), other.names()), ((0x1_0000_0004, 1, 1), vec!["memberState".into()]));
+        assert_nothing_deleted(&before, damaged.dir.path());
+    }
+}
+
+#[test]
+fn an_interrupted_run_is_forgotten_once_a_server_has_written() {
+    let made = Made::new(1).log(1, 1..=2, 0);
+    fs::create_dir(made.file(FORCE_ELECTION)).unwrap();
+    assert_refused(&[made.name()], "cannot");
+    fs::remove_dir(made.file(FORCE_ELECTION)).unwrap();
+    let made = made.log(2, 1..=1, 0);
+    assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x200000001");
+}
+
+#[test]
+fn doubtful_input_changes_nothing() {
+    let (one, foreign) = (Made::new(1).log(1, 1..=3, 0), Made::new(1).log(1, 1..=5, 1));
+    let (later, without_logs) = (Made::new(2).log(2, 1..=1, 1), Made::new(1));
+    let before = contents(one.dir.path());
+    assert_refused(&[one.name(), foreign.name()], "different histories");
+    assert_refused(&[one.name(), later.name()], "different histories");
+    assert_refused(&[one.name(), one.dirs.snapshots.to_str().unwrap()], "named twice");
+    assert_refused(&[one.name(), without_logs.name()], "no transaction log found");
+    assert_refused(&[without_logs.name(), "--log-dir", without_logs.name()], "no directory holds usable data");
+    let _server = FolderLock::take(&later.dirs).unwrap();
+    assert_refused(&["--rejoin", one.name(), later.name()], "a server holds this directory");
+    assert_eq!(contents(one.dir.path()), before);
+}
+
+#[test]
+fn an_edited_server_list_replaces_a_reconfigured_one() {
+    let mut made = Made::new(1).log(1, 1..=3, 0);
+    let lines = ["server.1=127.0.0.1:1:2:participant\n", "server.2=127.0.0.1:3:4:participant\n"];
+    made.tree.set_config(&format!("{}version=100000002", lines.concat()), 0x1_0000_0002, 0);
+    made.snapshot();
+    fs::write(made.dir.path().join("myid"), "1").unwrap();
+    let file = made.dir.path().join("zoo.cfg");
+    for count in [2, 1] {
+        let settings = "clientPort=1\ninitLimit=5\nsyncLimit=5\nstandaloneEnabled=false";
+        fs::write(&file, format!("dataDir={}\n{settings}\n{}", made.name(), lines[..count].concat())).unwrap();
+        recover(&[file.to_str().unwrap(), "--yes"]);
+        assert_eq!(made.file("resetMembership").exists(), count == 1);
+    }
+}
+
+#[test]
+fn other_tools_leave_no_markers_on_other_data() {
+    let (made, backup) = (Made::new(1).log(1, 1..=3, 0), tempfile::tempdir().unwrap());
+    let backup = backup.path().to_str().unwrap();
+    let mark = || MARKERS.iter().for_each(|name| fs::write(made.file(name), "").unwrap());
+    let is_marked = |dir: &str| MARKERS.iter().any(|name| Path::new(dir).join("version-2").join(name).exists());
+    mark();
+    assert_eq!((text(&["backup", made.name(), backup]).0, is_marked(backup)), (0, false));
+    assert_eq!((text(&["init", "--force", made.name()]).0, is_marked(made.name())), (0, false));
+    mark();
+    assert_eq!((text(&["restore", backup, made.name()]).0, is_marked(made.name())), (0, false));
+}
+
+#[test]
+fn a_server_starts_on_every_recovered_golden_directory() {
+    let is_large = |case: &str| case.starts_with("kinds") && case != "kinds-nobig" || case == "default-prealloc";
+    for case in cases().into_iter().filter(|case| !is_large(case) && !case.ends_with("datalogdir")) {
+        let dir = golden(&case);
+        let data = dir.path().join("data");
+        let name = data.to_str().unwrap();
+        let doctor = |name| serde_json::from_str::<Value>(&text(&["doctor", "--json", name]).1).unwrap_or_default();
+        let before = doctor(name);
+        let (code, printed, complaint) = text(&["recover", name, "--log-dir", name, "--yes", "--json"]);
+        if code != 0 {
+            assert!(before["safeUpTo"].is_null(), "{case}: {complaint}");
+            continue;
+        }
+        let (done, after) = (serde_json::from_str::<Value>(&printed).unwrap(), doctor(name));
+        assert!(after["exitCode"] != 2 && after["safeUpTo"] == done["zxid"], "{case}: {done} {after}");
+        if before["exitCode"] != 2 {
+            let state = |report: &Value| ["nodes", "sessions", "digest"].map(|field| report["state"][field].clone());
+            assert_eq!((&before["safeUpTo"], state(&before)), (&after["safeUpTo"], state(&after)), "{case}: {done}");
+        }
+    }
+}
