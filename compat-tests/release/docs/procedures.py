@@ -165,7 +165,7 @@ def reconfig(reader: Reader) -> None:
     reader.follow(ENSEMBLE, "Remove a member with reconfig")
     check_members(reader)
     expect_voters(reader, MEMBERS)
-    reader.follow(RECOVERY, "Replace the server list after a reconfig")
+    reader.follow(RECOVERY, "Replace the server list")
     expect_voters(reader, ["zk1"])
     expect_app(reader, ["zk1"])
 
@@ -232,6 +232,8 @@ def damaged_member(reader: Reader) -> None:
     damage_log(reader, "zk3", "flipped-here")
     reader.follow(RECOVERY, "Repair a member with damaged data")
     check_members(reader)
+    reader.follow(RECOVERY, "Replace a member's data by hand")
+    check_members(reader)
     expect_app(reader, MEMBERS, "[config, hit, later]")
 
 
@@ -258,14 +260,13 @@ def lost_quorum(reader: Reader) -> None:
     reader.follow(RECOVERY, "Recover from quorum loss", steps=[1, 2, 3])
     for host in ("zk2", "zk3"):
         configure(reader, host, zoo_cfg)
-        reader.shell(host, f"runuser -u zookeeper -- oxkeeper init /var/lib/zookeeper --myid {host[-1]} --no-initialize")
     reader.follow(RECOVERY, "Recover from quorum loss", steps=[5, 6])
     expect_app(reader, MEMBERS)
 
 
 def superseded_files(reader: Reader) -> None:
-    """Takes the unsafe order that the page warns about: two empty members start before the survivor."""
-    zoo_cfg = reader.file(README, "Three members")
+    """Two empty members start before the survivor, which takes their data because self-healing is off."""
+    zoo_cfg = reader.file(README, "Three members") + "\nselfHealing.enabled=false\n"
     # With only two running, zk1 is in the first quorum. Had it joined later, it would have superseded files already.
     start(reader, "oxkeeper", ["zk1", "zk2"], zoo_cfg)
     configure(reader, "zk3", zoo_cfg)
