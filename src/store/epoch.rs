@@ -198,7 +198,7 @@ mod tests {
     fn what_is_no_number_is_refused() {
         for text in ["", "x", "1 2", "99999999999999999999"] {
             let error = settle(&[("currentEpoch", text)], Zxid::ZERO).unwrap_err().to_string();
-            assert!(error.contains("let the member synchronize with the leader"), "{text:?}: {error}");
+            assert!(error.contains(MEMBER_REMEDY), "{text:?}: {error}");
         }
     }
 

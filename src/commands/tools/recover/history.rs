@@ -209,7 +209,9 @@ impl Files {
                 if is_over || zxid <= start {
                     return;
                 }
-                if zxid > last.next() && (is_after_damage || !self.may_skip(last, zxid)) {
+                // The snapshot may cover damage right behind it. A digest shows whether it does.
+                let may_lack_more = is_after_damage && !(last == start && record.digest.is_some());
+                if zxid > last.next() && (may_lack_more || !self.may_skip(last, zxid)) {
                     problems.push(format!("{}: transactions between {last} and {zxid} are missing", name_of(path)));
                     return is_over = true;
                 }
