@@ -59,7 +59,7 @@ impl<D: Disk> Storage<D> {
         }
         let what = if loaded.recovered.fresh != Fresh::No && epochs.current > 0 {
             format!("there is no snapshot, although this member took part in epoch {}", epochs.current)
-        } else if last.0 < committed.zxid && self.config.force_sync {
+        } else if last.0.max(0) < committed.zxid && self.config.force_sync {
             format!("the data ends at {last}, but this member had transaction {}", Zxid(committed.zxid))
         } else {
             // Apache ZooKeeper may have ended the loss.
