@@ -215,10 +215,14 @@ impl<S: SharedTree> Step<'_, S> {
     /// From now on, this voter may acknowledge transactions without this member's knowledge.
     pub(super) fn voter_heard(&mut self, from: ServerId, notification: &Notification) {
         let is_voter = self.member.quorum().election.membership().is_voter(from);
+        let is_empty = matches!(&self.member.role, Role::Looking(leaderless, _) if leaderless.epochs.current == 0);
         let (serves, healing) = (self.member.status.epoch_start != Zxid::ZERO, self.healing());
         let has_data = notification.vote.leader == from && notification.vote.epoch > 0;
         if is_voter {
             healing.heard.insert(from);
+            // The ensemble exists, so this member must not found it again.
+            healing.state.had_data |=
+                is_empty && notification.state != PeerState::Looking && notification.vote.epoch > 0;
         }
         if serves || has_data {
             healing.newcomers.remove(&from);
@@ -308,7 +312,10 @@ impl<S: SharedTree> Step<'_, S> {
     /// The files were found damaged when they were loaded again.
     pub(super) fn data_lost(&mut self, why: String) {
         self.healing().distrust = Some(Distrust::Damaged(why.clone()));
-        self.set_guard(Guard::Damaged(why));
+        // A foreign leader's DIFF causes such damage, and its snapshot is no remedy.
+        if !matches!(self.healing().guard, Some(Guard::ForeignHistory { .. })) {
+            self.set_guard(Guard::Damaged(why));
+        }
         self.give_up_hold("this server's files are damaged");
         self.end_role("this server's files are damaged");
     }

@@ -37,7 +37,7 @@ pub struct MemberState {
     pub server_lists: Vec<String>,
     /// The voters that have not been heard from since they were first listed.
     pub never_seen: Vec<i64>,
-    /// The member has no data, but its configuration shows that it had some.
+    /// The member has no data, but its configuration, another voter or the operator has shown that the ensemble had some.
     pub had_data: bool,
     /// The last transaction before a standalone server was started on the directory.
     pub standalone_after: Option<i64>,
