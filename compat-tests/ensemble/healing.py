@@ -183,7 +183,7 @@ damaged_and_lagging = partial(
 )
 
 
-def two_empty_members(kinds: Kinds, keeps_survivor: bool) -> str:
+def two_empty_members(kinds: Kinds, keeps_survivor: bool, writes: int = 5) -> str:
     """Members 2 and 3 found a new ensemble. Member 1 stays out until the operator has chosen one of the histories."""
     with serving(kinds) as ensemble:
         ensemble.stop()
@@ -191,7 +191,7 @@ def two_empty_members(kinds: Kinds, keeps_survivor: bool) -> str:
         ensemble.start(2, 3)
         ensemble.leader()
         survivors, ensemble.acknowledged = ensemble.acknowledged, []
-        ensemble.write(2, "other", 5)
+        ensemble.write(2, "other", writes)
         ensemble.start(1)
         ensemble.expect_guard(1, "foreign_history")
         if keeps_survivor:
@@ -206,6 +206,17 @@ def two_empty_members(kinds: Kinds, keeps_survivor: bool) -> str:
             ensemble.start(1)
         ensemble.check()
         return f"{len(ensemble.acknowledged)} writes of the chosen history"
+
+
+def followers_wiped_beside_the_leader(kinds: Kinds) -> str:
+    """Both followers come back empty while their leader still runs, so they know that the ensemble is not new."""
+    with serving(kinds) as ensemble:
+        ensemble.kill(1)
+        ensemble.kill(2)
+        ensemble.wipe(1, 2)
+        ensemble.start(1, 2)
+        ensemble.check()
+        return "they took the leader's data"
 
 
 def standalone_run(kinds: Kinds) -> str:
@@ -340,6 +351,8 @@ scenario.SCENARIOS = [
     ("ox-two-empty-members", partial(two_empty_members, keeps_survivor=True), OX3),
     ("ox-survivor-rejoins", partial(two_empty_members, keeps_survivor=False), OX3),
     ("java-two-empty-members", partial(two_empty_members, keeps_survivor=True), {1: "ox", 2: "java", 3: "java"}),
+    ("ox-foreign-diff", partial(two_empty_members, keeps_survivor=True, writes=60), OX3),
+    ("ox-wiped-beside-leader", followers_wiped_beside_the_leader, OX3),
     ("ox-standalone-run", standalone_run, OX3),
     ("java-leads-standalone-run", standalone_run, JAVA_LEADS),
     ("ox-grows-by-restarts", grow_by_restarts, dict.fromkeys(range(1, 6), "ox")),
