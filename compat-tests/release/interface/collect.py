@@ -22,7 +22,7 @@ from free_ports import free_ports
 PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 CREDENTIALS = {"Authorization": "digest user:password"}
 # The server has no index of these, so a new one is added here.
-COMMANDS = ["dev", "cli", "4lw", "top", "bench", "snapshot", "txnlog", "doctor", "backup", "restore", "verify", "purge",
+COMMANDS = ["dev", "cli", "4lw", "top", "bench", "snapshot", "txnlog", "doctor", "backup", "restore", "verify", "purge", "recover",
             "init", "version"]
 ROUTES = ["/", "/commands", "/livez", "/readyz", "/metrics", "/api/overview", "/api/connections", "/api/watches", "/api/top",
           "/api/node?path=/node"]
@@ -170,7 +170,7 @@ def tool_names(program: str, data: Path, backup: Path) -> set[str]:
     run(program, "backup", data, backup)
     snapshot, log = (max(data.glob(f"version-2/{kind}.*"), key=os.path.getsize) for kind in ("snapshot", "log"))
     names = json_names("backup.json", next(backup.rglob("backup.json")).read_text())
-    for command, arguments in [("doctor", [data]), ("verify", [backup]), ("snapshot dump", ["-d", snapshot]),
+    for command, arguments in [("doctor", [data]), ("recover", [data]), ("verify", [backup]), ("snapshot dump", ["-d", snapshot]),
                                ("snapshot stats", [snapshot]), ("txnlog dump", [log]), ("txnlog verify", [log])]:
         names |= json_names(command, run(program, *command.split(), "--json", *arguments).stdout)
     return names

@@ -255,7 +255,7 @@ impl Files {
         let (_, path) = self.logs.iter().rfind(|(first, _)| *first <= zxid)?;
         let mut found = None;
         scan(path, &self.watermark, |item| match item {
-            Item::Record(record, _) if record.header.zxid() <= zxid => found = Some(record.header.clone()),
+            Item::Record(record, _) if record.header.zxid() <= zxid => found = Some(record.header),
             _ => {}
         });
         found

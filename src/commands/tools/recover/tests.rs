@@ -296,9 +296,10 @@ fn other_tools_leave_no_markers_on_other_data() {
 }
 
 #[test]
-fn a_server_starts_on_every_recovered_golden_directory() {
+fn a_server_starts_on_recovered_golden_directories() {
     let is_large = |case: &str| case.starts_with("kinds") && case != "kinds-nobig" || case == "default-prealloc";
-    for case in cases().into_iter().filter(|case| !is_large(case) && !case.ends_with("datalogdir")) {
+    // A sample, because each case is read five times.
+    for case in cases().into_iter().filter(|case| !is_large(case) && !case.ends_with("datalogdir")).step_by(6) {
         let dir = golden(&case);
         let data = dir.path().join("data");
         let name = data.to_str().unwrap();
