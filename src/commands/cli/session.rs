@@ -3,7 +3,7 @@
 //! `zookeeper`, the operations on it; below: `crate::commands::client`, one connection.
 
 use super::error::Failure;
-use super::watches::{Watches, event_name, lists};
+use super::watches::{Received, Watches, event_name, lists};
 use crate::commands::client::{self, Client, Error, Events, Options, addresses};
 use crate::os::tls::Dialler;
 use crate::wire::proto::ErrorCode;
@@ -361,7 +361,7 @@ impl Shared {
         };
         let mut order = settings.servers.clone();
         order.shuffle(&mut rand::rng());
-        let mut pause_ms = 50;
+        let (mut pause_ms, mut received) = (50, Received::default());
         loop {
             match self.round(&order, &options).await {
                 Ok((client, events)) => {
@@ -370,7 +370,7 @@ impl Shared {
                     if !client.read_only() {
                         options.resume = Some(*client.session());
                     }
-                    self.serve(&client, events, options.last_zxid).await;
+                    self.serve(&client, events, options.last_zxid, &mut received).await;
                     // A server that refuses an identity hangs up behind its word: the word counts.
                     let judged = std::mem::take(&mut *locked(&self.judged));
                     for one in judged {
@@ -426,7 +426,7 @@ impl Shared {
     }
 
     /// One connection from its first moment to its last.
-    async fn serve(&self, client: &Client, mut events: Events, last_zxid: i64) {
+    async fn serve(&self, client: &Client, mut events: Events, last_zxid: i64, received: &mut Received) {
         let identities = locked(&self.identities).clone();
         let mut judged = Vec::new();
         for (scheme, auth) in &identities {
@@ -451,8 +451,10 @@ impl Shared {
             self.tell_state(told);
         }
         self.become_state(state, Some(client.clone()));
+        let earlier = received.clone();
         while let Some(event) = events.recv().await {
-            let Some(kind) = event_name(event.kind) else { continue };
+            let Some(kind) = event_name(event.kind).filter(|_| !earlier.contains(&event)) else { continue };
+            received.add(&event);
             let path = self.own_path(&event.path);
             if locked(&self.watches).fire(event.kind, &path) {
                 (self.listener)(&Notice { state: told, kind, path: Some(path), zxid: event.zxid });

@@ -39,6 +39,30 @@ pub struct Watches {
     recursive: BTreeSet<String>,
 }
 
+/// The newest events that the shell has received. A server repeats those after the last reply when the watches are restored.
+#[derive(Debug, Default, Clone)]
+pub(super) struct Received {
+    zxid: i64,
+    /// The kinds and paths of that transaction's events.
+    events: BTreeSet<(i32, String)>,
+}
+
+impl Received {
+    pub(super) fn add(&mut self, event: &client::Event) {
+        if event.zxid > self.zxid {
+            *self = Received { zxid: event.zxid, events: BTreeSet::new() };
+        }
+        if event.zxid == self.zxid {
+            self.events.insert((event.kind, event.path.clone()));
+        }
+    }
+
+    pub(super) fn contains(&self, event: &client::Event) -> bool {
+        let is_listed = || self.events.contains(&(event.kind, event.path.clone()));
+        event.zxid > 0 && (event.zxid < self.zxid || event.zxid == self.zxid && is_listed())
+    }
+}
+
 impl Watches {
     fn of(&mut self, kind: Kind) -> &mut BTreeSet<String> {
         match kind {
@@ -188,6 +212,15 @@ mod tests {
         watches.add(Kind::Recursive, "/");
         assert!(watches.fire(1, "/x/y"));
         assert_eq!(ancestors("/x/y").collect::<Vec<_>>(), ["/x/y", "/x", "/"]);
+    }
+
+    #[test]
+    fn events_that_a_server_repeats_are_recognized() {
+        let event = |zxid, path: &str| client::Event { kind: 1, zxid, path: path.into() };
+        let mut received = Received::default();
+        [event(4, "/a"), event(5, "/b"), event(-1, "/c")].iter().for_each(|event| received.add(event));
+        let again = [event(4, "/a"), event(5, "/b"), event(5, "/c"), event(6, "/b"), event(-1, "/c")];
+        assert_eq!(again.map(|event| received.contains(&event)), [true, true, false, false, false]);
     }
 
     #[test]
