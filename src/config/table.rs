@@ -171,6 +171,13 @@ methods {
         .bound(AtLeast(0)),
         "Maximum size of a setWatches request, if it is larger than jute.maxbuffer. Some clients restore all their \
          watches in one request when they reconnect.";
+    watch_catch_up_max_bytes: i32 = Key::prop("watchCatchUp.maxBytes", IntOrDefault, "4194304", Now).unit(Bytes)
+        .bound(AtLeast(0)),
+        "Memory for recent changes, from which a client with persistent watches gets the events that it missed while \
+         it was disconnected. 0 turns this off, and such events are lost as in Apache ZooKeeper.";
+    oversize_request_reply: bool = Key::prop("oversizeRequest.reply", Bool, "false", Now),
+        "Answer a request that exceeds jute.maxbuffer by at most 64 MB with BadArguments, instead of closing the \
+         connection.";
 }
 "Throttling" {
     request_throttle_max_requests: i32 = Key::prop("request_throttle_max_requests", IntOrDefault, "0", Now),

@@ -185,6 +185,9 @@ impl<S: SharedTree> Step<'_, S> {
             }
             _ => {}
         }
+        if !self.member.is_partial {
+            tree.keep_changes(self.member.settings.changes_bytes_max);
+        }
         let mut changes = (0..self.member.settings.reactors).any(|id| self.is_watching(id)).then(Vec::new);
         let mut outcome = tree.apply(&record.header, &record.txn, changes.as_mut());
         let has_moved = outcome.says(ErrorCode::SESSION_MOVED);

@@ -62,6 +62,8 @@ pub struct Settings {
     pub history_max: usize,
     /// The bytes of the transactions that are retained for learners.
     pub history_bytes_max: usize,
+    /// `watchCatchUp.maxBytes`.
+    pub changes_bytes_max: u32,
     /// The bytes of a DIFF that may be queued for one learner.
     pub diff_bytes_max: usize,
     /// The bytes that a learner may have unlogged before it stops reading from the leader.
@@ -116,6 +118,7 @@ impl Settings {
             snap_syncs_max: size(config.leader_max_concurrent_snap_syncs).max(1),
             history_max: usize::try_from(config.commit_log_count).unwrap_or(500),
             history_bytes_max: if budget_bytes > 0 { budget_bytes / HISTORY_BUDGET_DIVISOR } else { usize::MAX },
+            changes_bytes_max: u32::try_from(config.watch_catch_up_max_bytes()).unwrap_or(0),
             diff_bytes_max: 4 << 20,
             unlogged_bytes_max: 64 << 20,
             expiry_batch_max: 1_000,

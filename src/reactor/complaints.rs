@@ -20,6 +20,7 @@ pub(super) struct Complaints {
     pub ahead: LogLimiter,
     pub header: LogLimiter,
     pub evicted: LogLimiter,
+    pub oversize: LogLimiter,
     length: LogLimiter,
     large: LogLimiter,
 }
@@ -36,6 +37,7 @@ impl Default for Complaints {
             ahead: limiter(),
             header: limiter(),
             evicted: limiter(),
+            oversize: limiter(),
             length: limiter(),
             large: limiter(),
         }

@@ -4,8 +4,9 @@
 use super::auditing::Audited;
 use super::buffer::Buffer;
 use super::limits::Resource;
+use super::oversize::Oversize;
 use super::pool::Share;
-use super::set_watches::{Cursor, EVENT_GROWTH, is_set_watches};
+use super::set_watches::{Cursor, EVENT_GROWTH};
 use super::work::identity_bytes;
 use crate::policy::auth::sasl::Exchange;
 use crate::policy::guard::Rate;
@@ -49,7 +50,9 @@ fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], identities: &[Id]) -> usize
             list => list.iter().map(|acl| identity_bytes(std::slice::from_ref(&acl.id))).sum(),
         },
         OpCode::WHO_AM_I => identity_bytes(identities),
-        op if is_set_watches(op) => EVENT_GROWTH * body.len(),
+        // Only the reactor can let its persistent watches catch up.
+        OpCode::SET_WATCHES2 => ANY_SIZE,
+        OpCode::SET_WATCHES => EVENT_GROWTH * body.len(),
         _ => body.len(),
     }
 }
@@ -189,6 +192,8 @@ pub struct Connection {
     pub(super) carried_bytes: usize,
     /// How far the setWatches at the head of the lane has come.
     pub(super) set_watches: Option<Box<Cursor>>,
+    /// The request whose bytes are being discarded.
+    pub(super) oversize: Option<Box<Oversize>>,
     /// What it holds of each pool, by [`Resource`].
     pub(super) shares: [Share; 3],
     /// Its next request waits for this much room.
@@ -262,6 +267,7 @@ impl Connection {
             reads_ahead: VecDeque::new(),
             carried_bytes: 0,
             set_watches: None,
+            oversize: None,
             shares: Default::default(),
             waits_for: None,
             granted: None,

@@ -41,11 +41,12 @@ impl Reactor {
             return;
         }
         let mut told = std::mem::take(&mut self.told);
-        let (kind, counted) = match change.kind {
-            ChangeKind::Created => (event::CREATED, metrics::NODE_CREATED_WATCH_COUNT),
-            ChangeKind::Deleted => (event::DELETED, metrics::NODE_DELETED_WATCH_COUNT),
-            ChangeKind::DataSet => (event::DATA_CHANGED, metrics::NODE_CHANGED_WATCH_COUNT),
+        let counted = match change.kind {
+            ChangeKind::Created => metrics::NODE_CREATED_WATCH_COUNT,
+            ChangeKind::Deleted => metrics::NODE_DELETED_WATCH_COUNT,
+            ChangeKind::DataSet => metrics::NODE_CHANGED_WATCH_COUNT,
         };
+        let kind = event::of(change.kind);
         let mut frame = Vec::new();
         let path: &str = if change.path.is_empty() { "/" } else { &change.path };
         let node_event = Event { zxid: change.zxid, kind, path, audience: &change.audience };

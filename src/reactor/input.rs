@@ -3,12 +3,14 @@
 
 use super::connection::{Connection, State};
 use super::limits::{Limits, Resource, SMALL_REQUEST, TIGHT_INPUT};
+use super::oversize::{Oversize, Verdict};
 use super::set_watches::is_set_watches;
 use super::work::{self, PROBE_WORK, REQUEST_WORK, SOCKET_WORK, TURN_WORK};
 use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, counts, op_of, travels};
 use crate::policy::throttle::{Entry, pauses_reading};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
+use crate::wire::proto::ErrorCode;
 
 /// Requests that are kept for a client which does not take its answers yet, bytes.
 pub const INPUT_MAX: usize = 128 << 20;
@@ -18,8 +20,8 @@ pub const INPUT_OF_ALL_MAX: usize = 4 * INPUT_MAX;
 /// A request that is about to be processed.
 pub(super) struct Frame<'a> {
     pub bytes: &'a [u8],
-    /// It waited too long for the request throttle.
-    pub throttled: bool,
+    /// Its reply, if it is too large or has waited too long for the request throttle.
+    pub refused: Option<ErrorCode>,
     /// Nothing was received behind it.
     pub is_last: bool,
     /// Its estimated work, if it is a write.
@@ -212,6 +214,7 @@ impl Reactor {
     ) -> usize {
         let (mut used, outstanding_max) = (0, self.outstanding_max());
         let is_paused = self.is_paused();
+        let limits = self.length_limits();
         while used < bytes.len() {
             let Some(connection) = self.connections.get_mut(&number) else { break };
             connection.held_back = self.work >= self.work_max
@@ -221,6 +224,10 @@ impl Reactor {
                 break;
             }
             let rest = &bytes[used..];
+            if connection.oversize.is_some() {
+                used += self.discard(tree, number, rest, now_ms, turn);
+                continue;
+            }
             let Some((head, body)) = rest.split_first_chunk::<4>() else { break };
             if matches!(connection.state, State::Fresh) && (self.settings.is_word)(*head) {
                 let argument = if head == b"stmk" && self.reads_trace_mask { 8 } else { 0 };
@@ -238,14 +245,18 @@ impl Reactor {
             let is_open = matches!(connection.state, State::Open { .. });
             let op = op_of(body).filter(|_| is_open);
             if length > self.settings.frame_max {
-                // Without its header, the frame may still turn out to be a setWatches.
-                let max = self.settings.frame_max.max(self.set_watches_max);
-                if length > max || !is_open || !op.is_none_or(is_set_watches) {
-                    self.refuse_length(number, head, op.is_some_and(is_set_watches), now_ms, turn);
-                    return bytes.len();
-                }
-                if op.is_none() {
-                    break;
+                match Verdict::of(length, is_open, op, limits) {
+                    Verdict::Accept => {}
+                    Verdict::AwaitHeader => break,
+                    Verdict::Discard => {
+                        connection.oversize = Some(Oversize::new(length, body));
+                        used += size_of::<i32>();
+                        continue;
+                    }
+                    Verdict::Close => {
+                        self.refuse_length(number, head, op.is_some_and(is_set_watches), now_ms, turn);
+                        return bytes.len();
+                    }
                 }
             }
             if let Err(why) = self.settings.large.check(length) {
@@ -302,8 +313,9 @@ impl Reactor {
                     self.hang_up(number, turn);
                 }
                 (_, entry) => {
-                    let (throttled, is_last) = (entry == Entry::SubmitThrottled, used == bytes.len());
-                    self.request(tree, number, &Frame { bytes: frame, throttled, is_last, write_work }, now_ms, turn);
+                    let refused = (entry == Entry::SubmitThrottled).then_some(ErrorCode::THROTTLED_OP);
+                    let is_last = used == bytes.len();
+                    self.request(tree, number, &Frame { bytes: frame, refused, is_last, write_work }, now_ms, turn);
                 }
             }
         }

@@ -7,6 +7,7 @@
 
 mod auditing;
 mod buffer;
+mod catch_up;
 mod complaints;
 mod connection;
 mod counts;
@@ -20,6 +21,7 @@ mod linearizable;
 mod listing;
 mod messages;
 mod output;
+mod oversize;
 mod pause;
 mod pool;
 mod read;
@@ -43,6 +45,7 @@ pub use read::{ReadRequest, WatchAction, event, execute, put_event};
 pub use reply::put_write_reply;
 pub use watches::{Number, WatchKind, WatcherType, Watches};
 
+pub(crate) use catch_up::CatchUps;
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, STALL_MS, WRITE_WORK_MAX};
 pub(crate) use linearizable::Linearizable;
@@ -67,6 +70,7 @@ use crate::wire::proto::records::RequestHeader;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{Class, ErrorCode, OpCode, Zxid};
 use auditing::{Audited, Departed};
+use catch_up::Batch;
 use complaints::Complaints;
 use connection::{Running, State, Waiting};
 use hashbrown::HashMap;
@@ -175,6 +179,9 @@ pub struct Reactor {
     send_queue: SendQueue,
     /// `setWatches.maxBytes`: the longest setWatches request, if that is more than the longest frame.
     pub(crate) set_watches_max: usize,
+    /// `oversizeRequest.reply`.
+    pub(crate) answers_oversize: bool,
+    pub(crate) catch_ups: CatchUps,
     /// Who may hear of changes, while these are told.
     verdicts: Verdicts,
     /// Connections that go on once everything is delivered, and whether behind a write.
@@ -237,6 +244,8 @@ impl Reactor {
             reads: 0,
             send_queue: SendQueue::default(),
             set_watches_max: 0,
+            answers_oversize: false,
+            catch_ups: CatchUps::default(),
             work: 0,
             work_max: TURN_WORK,
             is_scheduled: false,
@@ -507,7 +516,7 @@ impl Reactor {
     }
 
     fn request(&mut self, tree: &Tree, number: Number, frame: &Frame<'_>, now_ms: i64, turn: &mut Turn) {
-        let Frame { bytes: frame, throttled, is_last, write_work } = *frame;
+        let Frame { bytes: frame, refused, is_last, write_work } = *frame;
         let Some(connection) = self.connections.get_mut(&number) else { return };
         let State::Open { session, touch } = &connection.state else { return };
         let session = *session;
@@ -539,9 +548,9 @@ impl Reactor {
         let xid = if op == OpCode::PING { -2 } else { header.xid };
         let syncs = self.linearizable.covers(op, body);
         let changes = self.read_only && (op.class() == Some(Class::Write) || op == OpCode::SYNC || syncs);
-        let refusal = match (changes, throttled) {
+        let refusal = match (changes, refused) {
             (true, _) => Some(ErrorCode::NOT_READ_ONLY),
-            (_, true) => Some(ErrorCode::THROTTLED_OP),
+            (_, Some(_)) => refused,
             _ => match self.refusal(number, op, body, now_ms) {
                 None if self.settings.eager_acl_check => self.forbidden(tree, number, op, body),
                 refusal => refusal,
@@ -624,11 +633,17 @@ impl Reactor {
         let mut actions = std::mem::take(&mut self.actions);
         let (listings, start) = (&mut self.listings, connection.output.len());
         let found_before = listings.found;
-        let room = Room {
-            reply_max,
-            zxid_floor: connection.zxid_floor,
-            batch: Some((TURN_WORK, &mut connection.set_watches)),
+        let batch = Batch {
+            watches: &self.watches,
+            number,
+            counts: &mut self.catch_ups,
+            work_max: self.work_max.saturating_sub(self.work),
+            bytes_max: reply_max,
+            now_ms,
+            silence_max_ms: i64::from(connection.timeout_ms) / 3,
         };
+        let (zxid_floor, batch) = (connection.zxid_floor, Some((batch, &mut connection.set_watches)));
+        let room = Room { reply_max, zxid_floor, batch };
         let (policy, out) = (&self.settings.policy, connection.output.end());
         if !is_last && out.capacity() <= buffer::KEEP {
             out.reserve(PIPELINED_OUTPUT);

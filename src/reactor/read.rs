@@ -2,10 +2,11 @@
 //! one zxid, so that the reactor and the committing thread (for reads that wait in front of a write of their session)
 //! run the same code.
 
+use super::catch_up::{Batch, End};
 use super::listing::Listings;
 use super::set_watches::{Cursor, is_set_watches};
 use super::watches::{WatchKind, WatcherType};
-use super::work::NODE_WORK;
+use super::work::{NODE_WORK, TURN_WORK};
 use crate::policy::auth::{self, Policy, Verdicts};
 use crate::state::tree::{CONTAINER_OWNER, Node, NodeId, Owner, TTL_MAX_MS, TTL_OWNER, Tree};
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_length, put_text};
@@ -34,6 +35,8 @@ fn trimmed(text: &str) -> &str {
 
 /// Event types of the wire.
 pub mod event {
+    use crate::state::tree::ChangeKind;
+
     /// A node came.
     pub const CREATED: i32 = 1;
     /// A node went.
@@ -42,6 +45,15 @@ pub mod event {
     pub const DATA_CHANGED: i32 = 3;
     /// Its list of children changed.
     pub const CHILDREN_CHANGED: i32 = 4;
+
+    /// The event of a changed node.
+    pub(crate) fn of(change: ChangeKind) -> i32 {
+        match change {
+            ChangeKind::Created => CREATED,
+            ChangeKind::Deleted => DELETED,
+            ChangeKind::DataSet => DATA_CHANGED,
+        }
+    }
 }
 
 /// A frame's request, ready to execute.
@@ -100,8 +112,8 @@ pub(super) struct Room<'a> {
     pub reply_max: usize,
     /// The lowest zxid that the reply header may have.
     pub zxid_floor: i64,
-    /// The work of one batch of a setWatches, and where the last batch ended. Without it, the request is one batch.
-    pub batch: Option<(usize, &'a mut Option<Box<Cursor>>)>,
+    /// For a setWatches: this batch, and where the last one ended. Without it, the request is one batch and does not catch up.
+    pub batch: Option<(Batch<'a>, &'a mut Option<Box<Cursor>>)>,
 }
 
 impl Room<'_> {
@@ -277,11 +289,21 @@ impl<'a> Read<'_, 'a> {
     /// Processes a batch. Returns whether it was the last.
     fn set_watches(&self, room: Room<'_>, out: &mut Vec<u8>, actions: &mut Vec<WatchAction>) -> Result<bool, Failure> {
         let mut unsaved = None;
-        let (work_max, saved) = room.batch.unwrap_or((usize::MAX, &mut unsaved));
+        let (batch, saved) = room.batch.unzip();
+        let (work_max, saved) = saved.map_or((usize::MAX, &mut unsaved), |saved| (TURN_WORK, saved));
         let mut cursor = match saved.take() {
             Some(cursor) => cursor,
             None => Box::new(Cursor::begin(self.request)?),
         };
+        if let Some(batch) = batch {
+            let may_read = |acl: &_| self.verdicts.check(self.policy, acl, acl::READ, self.request.identities);
+            let (end, work) = cursor.catch_up(self.tree, self.request, may_read, batch, out, actions);
+            self.visit(work / NODE_WORK);
+            if let End::More | End::TooLarge(_) = end {
+                *saved = Some(cursor);
+                return if let End::TooLarge(bytes) = end { Err(Failure::TooLarge(bytes)) } else { Ok(false) };
+            }
+        }
         let may_read = |node: &Node| self.permit(node, acl::READ).is_ok();
         cursor.run(self.tree, self.request, may_read, work_max, out, actions)?;
         *saved = Some(cursor).filter(|cursor| !cursor.is_done());

@@ -1,15 +1,17 @@
 //! setWatches: a client that reconnects is told at once what it has missed since its zxid, in front of the reply, and its other
 //! watches are registered again (`DataTree.setWatches`). Some clients send all their watches in one request, so it may exceed
 //! `jute.maxbuffer` (a client whose request is refused repeats it for ever) and is processed in batches.
-//! Each path is compared with the tree of its own batch, so no change is missed.
+//! Each path is compared with the tree of its own batch, so no change is missed. A request with persistent watches first catches up.
 
+use super::catch_up::{Batch, CatchUp, End, REQUEST_BYTES_MAX, Replay, Restored, WATCHES_MAX};
 use super::read::{NULL_PATH, ReadRequest, WatchAction, event, put_event};
 use super::watches::WatchKind;
 use super::work::WATCH_WORK;
 use crate::mutant::{self, Mutant};
+use crate::policy::auth::IndexedAcl;
 use crate::state::tree::{Node, Tree};
 use crate::wire::jute::{DecodeError, Reader};
-use crate::wire::proto::OpCode;
+use crate::wire::proto::{OpCode, Zxid};
 
 /// An event takes at most this many times the bytes that its path takes in the request.
 pub(super) const EVENT_GROWTH: usize = 8;
@@ -27,6 +29,17 @@ enum List {
     Recursive,
 }
 
+impl List {
+    fn kind(self) -> WatchKind {
+        match self {
+            List::Data | List::Exist => WatchKind::Data,
+            List::Child => WatchKind::Child,
+            List::Persistent => WatchKind::Persistent,
+            List::Recursive => WatchKind::PersistentRecursive,
+        }
+    }
+}
+
 /// In the order of the request. The last two are in setWatches2 only.
 const LISTS: [List; 5] = [List::Data, List::Exist, List::Child, List::Persistent, List::Recursive];
 
@@ -40,6 +53,29 @@ pub(super) struct Cursor {
     left: Option<i32>,
     /// Position in the request.
     at: usize,
+    /// Whether the request has persistent watches whose catch-up has not ended.
+    is_behind: bool,
+    catch_up: Option<CatchUp>,
+    /// For each path, whether the catch-up has used up its one-time watch.
+    fired: Vec<bool>,
+    /// Paths that are done.
+    position: usize,
+}
+
+/// All watches of a request that may catch up. It must not have a null list or path.
+fn restored<'a>(request: &ReadRequest<'a>) -> Option<Restored<'a>> {
+    let body = request.body.get(size_of::<i64>()..).filter(|_| request.body.len() <= REQUEST_BYTES_MAX)?;
+    let (mut reader, mut watches) = (Reader::new(body, request.field_max), Vec::new());
+    for list in LISTS {
+        let count = reader.int().ok().filter(|count| *count != -1)?;
+        if watches.len() + count.max(0) as usize > WATCHES_MAX {
+            return None;
+        }
+        for _ in 0..count {
+            watches.push((reader.text().ok()??, list.kind()));
+        }
+    }
+    Some(Restored::new(watches))
 }
 
 impl Cursor {
@@ -48,12 +84,42 @@ impl Cursor {
         let lists = if request.op == OpCode::SET_WATCHES2 { &LISTS[..] } else { &LISTS[..3] };
         let mut reader = Reader::new(request.body, request.field_max);
         let since = reader.long()?;
-        for _ in lists {
+        let (mut paths, mut is_behind) = (0, false);
+        for list in lists {
             for _ in 0..reader.int()? {
                 reader.buffer()?;
+                (paths, is_behind) = (paths + 1, list.kind().is_persistent());
             }
         }
-        Ok(Cursor { since, lists, left: None, at: size_of::<i64>() })
+        let fired = vec![false; if is_behind { paths.min(WATCHES_MAX) } else { 0 }];
+        Ok(Cursor { since, lists, left: None, at: size_of::<i64>(), is_behind, catch_up: None, fired, position: 0 })
+    }
+
+    /// Runs a batch of the catch-up, if one is due. Returns how it has ended, and its work. [`Cursor::run`] follows the last one.
+    pub(super) fn catch_up(
+        &mut self,
+        tree: &Tree,
+        request: &ReadRequest<'_>,
+        may_read: impl Fn(&IndexedAcl) -> bool,
+        batch: Batch<'_>,
+        out: &mut Vec<u8>,
+        actions: &mut Vec<WatchAction>,
+    ) -> (End, usize) {
+        if !std::mem::take(&mut self.is_behind) {
+            return (End::Complete, 0);
+        }
+        let Some(restored) = restored(request) else {
+            batch.counts.incomplete += 1;
+            return (End::Incomplete, 0);
+        };
+        let at = self.catch_up.get_or_insert_with(|| CatchUp::new(Zxid(self.since), batch.now_ms));
+        let (end, work) = Replay { tree, restored, batch, may_read, fired: &mut self.fired }.run(at, out, actions);
+        match end {
+            End::Complete => self.lists = &LISTS[..3],
+            End::Incomplete => {}
+            End::More | End::TooLarge(_) => self.is_behind = true,
+        }
+        (end, work + request.body.len())
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -89,25 +155,25 @@ impl Cursor {
                 break;
             }
             self.left = Some(left - 1);
-            let (path, is_persistent) = (reader.text()?, matches!(list, List::Persistent | List::Recursive));
+            let (path, is_persistent) = (reader.text()?, list.kind().is_persistent());
             let path = path.as_deref().or(is_persistent.then_some(NULL_PATH)).ok_or(NULL)?;
             work += WATCH_WORK + EVENT_GROWTH * path.len();
+            self.position += 1;
+            if self.fired.get(self.position - 1) == Some(&true) {
+                continue;
+            }
             let node = if is_persistent { None } else { tree.get(path) };
-            let (kind, missed) = match (list, node) {
-                (List::Data, None) => (WatchKind::Data, Some(event::DELETED)),
-                (List::Data, Some(node)) => (WatchKind::Data, is_new(node.stat.mzxid).then_some(event::DATA_CHANGED)),
-                (List::Exist, node) => (WatchKind::Data, node.map(|_| event::CREATED)),
-                (List::Child, None) => (WatchKind::Child, Some(event::DELETED)),
-                (List::Child, Some(node)) => {
-                    (WatchKind::Child, is_new(node.stat.pzxid).then_some(event::CHILDREN_CHANGED))
-                }
-                (List::Persistent, _) => (WatchKind::Persistent, None),
-                (List::Recursive, _) => (WatchKind::PersistentRecursive, None),
+            let missed = match (list, node) {
+                (List::Data | List::Child, None) => Some(event::DELETED),
+                (List::Data, Some(node)) => is_new(node.stat.mzxid).then_some(event::DATA_CHANGED),
+                (List::Exist, node) => node.map(|_| event::CREATED),
+                (List::Child, Some(node)) => is_new(node.stat.pzxid).then_some(event::CHILDREN_CHANGED),
+                (List::Persistent | List::Recursive, _) => None,
             };
             match missed.filter(|_| !mutant::is(Mutant::MissedNotTold)) {
                 Some(event) if node.is_none_or(&may_read) => put_event(out, -1, event, path),
                 Some(_) => {}
-                None => actions.push(WatchAction::Add(path.into(), kind)),
+                None => actions.push(WatchAction::Add(path.into(), list.kind())),
             }
         }
         self.at = request.body.len() - reader.rest().len();

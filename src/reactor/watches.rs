@@ -40,6 +40,12 @@ pub enum WatchKind {
     PersistentRecursive,
 }
 
+impl WatchKind {
+    pub(super) fn is_persistent(self) -> bool {
+        matches!(self, WatchKind::Persistent | WatchKind::PersistentRecursive)
+    }
+}
+
 /// What checkWatches and removeWatches ask about (`org.apache.zookeeper.Watcher.WatcherType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatcherType {
@@ -71,7 +77,7 @@ impl WatcherType {
 
 /// The hashes of the ancestors of a path and of the path itself, each with its length. Each hash continues from the one before,
 /// because the client decides how deep a path is. All reactors of a process compute the same hashes; clients cannot predict them.
-fn prefixes(path: &str) -> impl Iterator<Item = (usize, u64)> {
+pub(super) fn prefixes(path: &str) -> impl Iterator<Item = (usize, u64)> {
     let hasher = FoldHasher::with_seed(0, SharedSeed::global_random());
     // The root keeps its slash; every other prefix ends in front of one.
     let slashes = path.bytes().enumerate().skip(2).filter(|(_, byte)| *byte == b'/').map(|(at, _)| at);
@@ -83,7 +89,7 @@ fn prefixes(path: &str) -> impl Iterator<Item = (usize, u64)> {
     })
 }
 
-fn hash_of(path: &str) -> u64 {
+pub(super) fn hash_of(path: &str) -> u64 {
     prefixes(path).last().map_or(0, |(_, hash)| hash)
 }
 
@@ -168,6 +174,18 @@ impl Watches {
         let (data, child) = kind.modes();
         let watched = self.find(path, hash_of(path));
         watched.is_some_and(|watched| watched.data.get(number) & data != 0 || watched.child.get(number) & child != 0)
+    }
+
+    /// Whether a persistent watch of a connection hears the events of a node, or those of its list of children.
+    pub(super) fn is_subscribed(&self, number: Number, path: &str, of_children: bool) -> bool {
+        let recursive = if of_children { 0 } else { RECURSIVE };
+        let hears = |(length, hash)| {
+            let modes = if length == path.len() { PERSISTENT | recursive } else { recursive };
+            let is_it =
+                |it: &Watched| it.hash == hash && it.data.get(number) & modes != 0 && *it.path == path[..length];
+            self.shards[watch_shard(hash)].find(hash, is_it).is_some()
+        };
+        self.by_connection.get(&number).is_some_and(|owned| owned.persistent > 0) && prefixes(path).any(hears)
     }
 
     /// Removes such a watch; false when there was none.

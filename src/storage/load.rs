@@ -71,6 +71,7 @@ impl<D: Disk> Storage<D> {
     /// Reads the snapshot and the logs into a new tree.
     pub(super) fn load_files(&self) -> Result<Loaded, StoreError> {
         let mut replay = Replay::new(self.empty_tree());
+        replay.changes_bytes_max = u32::try_from(self.config.watch_catch_up_max_bytes()).unwrap_or(0);
         let recovered = store::recover(&self.disk, &self.dirs, &self.recover_options(), &mut replay)?;
         report_recovery(&recovered);
         let is_partial = store::is_incomplete(&self.disk, &self.dirs)?;

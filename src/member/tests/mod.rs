@@ -6,6 +6,7 @@ mod harness;
 mod peers;
 
 mod backlog;
+mod catch_up;
 mod connecting;
 mod expiry;
 mod follower;
@@ -17,6 +18,7 @@ mod lifecycle;
 mod limits;
 mod local_sessions;
 mod ordering;
+mod oversize;
 mod sessions;
 mod statistics;
 mod watches;

@@ -5,7 +5,7 @@
 use super::words::{Output, Worker, listing};
 use crate::config::Config;
 use crate::member::{Member, Mode};
-use crate::reactor::{Reactor, ReactorStats};
+use crate::reactor::{CatchUps, Reactor, ReactorStats};
 use crate::server::disk::measures::Measures;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
@@ -52,6 +52,7 @@ struct Told {
     readings: Readings,
     watches: usize,
     waiting: usize,
+    catch_ups: CatchUps,
 }
 
 impl Monitor {
@@ -108,11 +109,14 @@ impl Monitor {
         let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
         let mut readings = keys.clone();
         let (mut stats, mut watches, mut waiting) = (ReactorStats::default(), 0, 0);
+        let (mut complete, mut incomplete) = (0, 0);
         for told in all {
             stats.merge(&told.stats);
             readings.merge(&told.readings);
             watches += told.watches;
             waiting += told.waiting;
+            complete += told.catch_ups.complete;
+            incomplete += told.catch_ups.incomplete;
         }
         readings.add(metrics::BYTES_RECEIVED_COUNT, stats.bytes_received as i64);
         self.measures.with(|theirs| {
@@ -123,6 +127,8 @@ impl Monitor {
         *keys = readings.keys();
         drop(keys);
         self.put_refused(&stats, &mut readings);
+        readings.set_own(metrics::WATCH_CATCH_UPS_TOTAL, "complete", complete as f64);
+        readings.set_own(metrics::WATCH_CATCH_UPS_TOTAL, "incomplete", incomplete as f64);
         // Without a leader they would look healthy; the original takes them away with the term (`ZooKeeperServer.unregisterMetrics`).
         if self.driver.is_serving() {
             self.put_connections(&stats, watches, &mut readings);
@@ -141,6 +147,7 @@ impl Monitor {
             readings: reactor.readings.clone(),
             watches: reactor.watches().count(),
             waiting: reactor.waiting(),
+            catch_ups: reactor.catch_ups,
         };
         let mut asked = Vec::new();
         for mailbox in &self.driver.mailboxes {
@@ -303,7 +310,8 @@ mod tests {
         let start = Instant::now();
         let told = |ms| {
             let (stats, readings) = (ReactorStats::default(), Readings::new(Provider::Default));
-            Some(Arc::new(Told { at: start + Duration::from_millis(ms), stats, readings, watches: 0, waiting: 0 }))
+            let (at, catch_ups) = (start + Duration::from_millis(ms), CatchUps::default());
+            Some(Arc::new(Told { at, stats, readings, watches: 0, waiting: 0, catch_ups }))
         };
         let mut last = None;
         for (answer, kept) in

@@ -68,6 +68,7 @@ impl Ports {
                 Vec::new()
             }),
             reads_trace_mask: config.four_letter_word_allowed("stmk"),
+            answers_oversize: config.oversize_request_reply(),
             decides: self.secure.as_ref().map(|(port, _)| port.clone()).filter(|_| config.client_port_unification),
             complaints: Default::default(),
         });

@@ -59,6 +59,7 @@ impl World {
             self.send_untracked(c, AUTH_XID, OpCode::AUTH, &auth.to_bytes());
         }
         if !self.clients[c].watches.is_empty() {
+            self.rewind_watches(c);
             let (standard, persistent) = set_watches(&self.clients[c]);
             let body = [standard.to_bytes(), persistent.to_bytes()].concat();
             self.request_as(c, SET_WATCHES_XID, Request::SetWatches, OpCode::SET_WATCHES2, &body);

@@ -154,16 +154,23 @@ impl World {
         }
     }
 
+    /// A client remembers the zxids of replies only, so its persistent watches hear again what came after the last reply.
+    pub fn rewind_watches(&mut self, c: usize) {
+        let from = self.history.seen_until(self.clients[c].last_seen);
+        self.clients[c].watches.iter_mut().filter(|watch| watch.stays()).for_each(|watch| watch.from = from);
+    }
+
     /// The watches are set again on a server at `zxid`, and what was missed has been told.
     pub fn resumed(&mut self, c: usize, zxid: Zxid) {
         let until = self.history.seen_until(zxid);
+        // A server that knows one of the missed changes knows them all.
+        let has_caught_up = self.clients[c].heard > 0;
         for watch in &mut self.clients[c].watches {
             if watch.kind == Kind::Exist && self.history.value(&watch.path, zxid).is_some() {
                 return self.history.fail(format!("WATCH-4: client {c} was not told that {} is there", watch.path));
             }
-            // Persistent watches are not told what they missed, nor are those who wait for a node that came and went.
-            // They hear again what another server, which was ahead, had told them: a client remembers the zxids of answers only.
-            if watch.stays() || watch.kind == Kind::Exist {
+            // Otherwise persistent watches are not told what they missed, nor are those who wait for a node that came and went.
+            if !has_caught_up && (watch.stays() || watch.kind == Kind::Exist) {
                 watch.from = until;
             }
         }

@@ -31,6 +31,8 @@ pub struct Replay {
     pub replayed: u64,
     /// The last transaction after which the digest was compared, or which changed nothing behind such a one.
     pub compared: Option<Zxid>,
+    /// For [`Tree::keep_changes`], once the fuzzy range is over.
+    pub(crate) changes_bytes_max: u32,
 }
 
 impl Replay {
@@ -46,6 +48,7 @@ impl Replay {
             first_mismatch: None,
             replayed: 0,
             compared: None,
+            changes_bytes_max: 0,
         }
     }
 
@@ -109,6 +112,9 @@ impl Restore for Replay {
 
     fn replay(&mut self, record: &TxnRecord<'_>, _body: &[u8]) {
         let before = self.tree.zxid();
+        if self.exact && before >= self.fuzzy_until {
+            self.tree.keep_changes(self.changes_bytes_max);
+        }
         self.tree.apply(&record.header, &record.txn, None);
         self.replayed += 1;
         // Failed requests are logged without a digest.

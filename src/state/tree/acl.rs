@@ -2,7 +2,7 @@
 //! turn, so a snapshot in progress can name them while the tree changes.
 
 use crate::policy::auth::IndexedAcl;
-use crate::wire::proto::acl::Acl;
+use crate::wire::proto::acl::{Acl, READ};
 use hashbrown::HashMap;
 use std::sync::Arc;
 
@@ -25,6 +25,9 @@ impl AclId {
     }
 }
 
+/// Memory for an entry of a list and for its place in the index, without its text.
+const ENTRY_BYTES: usize = size_of::<Acl>() + 64;
+
 /// A shared access list.
 pub type AclList = Arc<[Acl]>;
 
@@ -34,6 +37,8 @@ struct Entry {
     nodes: u32,
     /// Union of the permissions of `world:anyone`: most checks end here.
     world: i32,
+    /// Memory for the list and its index, about.
+    bytes: usize,
 }
 
 /// All lists in use.
@@ -68,10 +73,11 @@ impl AclTable {
         }
         let id = self.next_id();
         let world = list.iter().filter(|acl| is_world_anyone(acl)).fold(0, |perms, acl| perms | acl.perms);
+        let bytes = list.iter().map(|acl| ENTRY_BYTES + acl.id.scheme.len() + acl.id.id.len()).sum();
         let list: AclList = list.into();
         self.ids.insert(list.clone(), id);
         self.by_address.insert(list.as_ptr() as usize, id);
-        self.lists.insert(id, Entry { acl: IndexedAcl::new(list), nodes: 0, world });
+        self.lists.insert(id, Entry { acl: IndexedAcl::new(list), nodes: 0, world, bytes });
         id
     }
 
@@ -135,6 +141,15 @@ impl AclTable {
             // What is not known, for whatever reason, is not open.
             id => Some(self.lists.get(&id).map_or(&self.lost, |entry| &entry.acl)),
         }
+    }
+
+    /// A list and its size in memory, unless it gives READ to everyone.
+    pub(super) fn restricts_reads(&self, id: AclId) -> Option<(&IndexedAcl, usize)> {
+        if id == AclId::OPEN {
+            return None;
+        }
+        let Some(entry) = self.lists.get(&id) else { return Some((&self.lost, 0)) };
+        (entry.world & READ == 0).then_some((&entry.acl, entry.bytes))
     }
 
     pub(super) fn world(&self, id: AclId) -> i32 {

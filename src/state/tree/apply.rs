@@ -179,6 +179,7 @@ impl Tree {
         let shown = self.stat(self.node(id));
         self.watch_quota_node(full, true);
         self.count_quota(full, 1, txn.data.map_or(0, |data| data.len() as i64));
+        self.remember(context.zxid, ChangeKind::Created, full, acl, self.node(parent).acl);
         if let Some(changes) = changes {
             changes.push(self.change(context, ChangeKind::Created, full, acl, parent));
         }
@@ -212,6 +213,7 @@ impl Tree {
         }
         let id = self.find(full).filter(|id| *id != NodeId::ROOT).ok_or(ErrorCode::NO_NODE)?;
         let (acl, bytes) = (self.node(id).acl, self.node(id).data_len() as i64);
+        self.remember(context.zxid, ChangeKind::Deleted, full, acl, self.node(parent).acl);
         if let Some(changes) = changes {
             changes.push(self.change(context, ChangeKind::Deleted, full, acl, parent));
         }
@@ -238,6 +240,7 @@ impl Tree {
         });
         let shown = self.stat(self.node(id));
         self.count_quota(full, 0, data.map_or(0, |data| data.len() as i64) - before);
+        self.remember(context.zxid, ChangeKind::DataSet, full, self.node(id).acl, AclId::OPEN);
         if let Some(changes) = changes {
             changes.push(Change {
                 zxid: crate::wire::proto::Zxid(context.zxid),

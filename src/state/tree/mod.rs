@@ -11,6 +11,7 @@ pub mod digest;
 mod index;
 mod node;
 mod quota;
+mod recent;
 mod restore;
 mod walk;
 
@@ -20,6 +21,7 @@ pub use apply::Outcome;
 pub use change::{Audience, Change, ChangeKind};
 pub use node::{Node, NodeId, Owner, OwnerRules};
 pub use quota::{Exceeded, Quota};
+pub(crate) use recent::PastChange;
 pub use restore::RestoreError;
 pub use walk::{SnapshotWalk, Walk};
 
@@ -52,6 +54,7 @@ pub struct Tree {
     digest: u64,
     data_size: u64,
     restoring: restore::Restoring,
+    recent: Option<Box<recent::RecentChanges>>,
 }
 
 impl Tree {
@@ -83,6 +86,7 @@ impl Tree {
             digest: 0,
             data_size: 0,
             restoring: restore::Restoring::default(),
+            recent: None,
         }
     }
 
@@ -135,6 +139,7 @@ impl Tree {
     /// Takes the place of another tree, as its next transaction would.
     pub fn replace_at(&mut self, zxid: Zxid) {
         (self.zxid, self.transaction, self.replaced) = (zxid, zxid, zxid);
+        self.recent = None;
     }
 
     /// Whether a client that has seen everything up to `since` knows another tree than this one: what its nodes say of their last

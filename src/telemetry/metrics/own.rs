@@ -42,6 +42,8 @@ own! {
     REFUSED_TOTAL = "oxkeeper_refused_total", Counter, "limit", "Requests rejected by a memory or disk budget, or by a rate limit";
     AUTH_REFUSED_TOTAL = "oxkeeper_auth_refused_total", Counter, "",
         "Failed client authentications: digest, SASL, or a wrong ensemble name";
+    WATCH_CATCH_UPS_TOTAL = "oxkeeper_watch_catch_ups_total", Counter, "result",
+        "Requests that restored persistent watches: complete if all missed events were sent, otherwise incomplete";
     ZXIDS_LEFT = "oxkeeper_zxids_left", Gauge, "",
         "Zxids left in this epoch; at 0 the leader steps down, and an election starts a new epoch";
     GUARD = "oxkeeper_guard", Gauge, "reason", "1 while self-healing keeps this member from serving; /readyz explains it";

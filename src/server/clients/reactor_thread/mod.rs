@@ -66,6 +66,8 @@ pub struct ReactorShared {
     pub linearizable: Linearizable,
     /// Whether `stmk` is in the whitelist.
     pub reads_trace_mask: bool,
+    /// `oversizeRequest.reply`.
+    pub answers_oversize: bool,
     /// `client.portUnification`: detects TLS on the plaintext port.
     pub decides: Option<Arc<SecurePort>>,
     /// Rate limits for log lines.
@@ -172,6 +174,7 @@ pub fn run(
     (reactor.set_watches_max, reactor.is_scheduled) = (shared.set_watches_max, true);
     reactor.reads_trace_mask = shared.reads_trace_mask;
     reactor.linearizable = shared.linearizable.clone();
+    reactor.answers_oversize = shared.answers_oversize;
     let sockets = RefCell::new(Sockets::new(id, shared.driver.clone(), reactor));
     let event_loop = Rc::new(EventLoop {
         id,

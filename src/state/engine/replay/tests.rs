@@ -64,6 +64,14 @@ fn mismatches_that_healthy_java_servers_produce_are_harmless() {
     }
 }
 
+#[test]
+fn changes_are_kept_once_a_digest_shows_that_the_tree_is_exact() {
+    let log = log_of(&[(1, "/a", 7), (1, "/b", 0), (1, "/c", 0), (1, "/a", 0)]);
+    let tree = replayed(Replay { changes_bytes_max: 1_000, ..empty() }, &log).tree;
+    let after = |counter| Some(Vec::from_iter(tree.changes_after(Zxid::new(1, counter), 0)?.map(|change| change.path)));
+    assert_eq!([after(1), after(2)], [None, Some(vec!["/c", "/a"])]);
+}
+
 /// The snapshot from a SNAP sync has no digest, and does not say where its fuzzy range ends.
 #[test]
 fn a_snapshot_without_a_digest_is_compared_after_its_fuzzy_range() {

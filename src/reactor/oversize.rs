@@ -1,0 +1,96 @@
+//! Requests above `jute.maxbuffer`. With `oversizeRequest.reply`, such a request is discarded as it arrives, and then fails in its turn
+//! like any other. The reply waits for the last byte, because a client expects none for a request that it is still writing.
+//! Must not depend on the body of a request.
+
+use super::input::Frame;
+use super::set_watches::is_set_watches;
+use super::work::REQUEST_WORK;
+use super::{Number, Reactor, Turn, op_of};
+use crate::state::tree::Tree;
+use crate::wire::proto::{ErrorCode, OpCode};
+
+/// A request that exceeds `jute.maxbuffer` by more than this closes its connection in any case. Its length is probably garbage.
+const EXCESS_MAX: usize = 64 << 20;
+
+/// The longest frames above `jute.maxbuffer` that do not close their connection.
+#[derive(Clone, Copy)]
+pub(super) struct LengthLimits {
+    set_watches: usize,
+    discarded: usize,
+}
+
+/// What becomes of a frame above `jute.maxbuffer`.
+pub(super) enum Verdict {
+    Accept,
+    AwaitHeader,
+    Discard,
+    Close,
+}
+
+impl Verdict {
+    /// `op` is `None` until the header has been received.
+    pub(super) fn of(length: usize, has_session: bool, op: Option<OpCode>, limits: LengthLimits) -> Verdict {
+        match op {
+            _ if !has_session => Verdict::Close,
+            None if length <= limits.set_watches.max(limits.discarded) => Verdict::AwaitHeader,
+            Some(op) if is_set_watches(op) && length <= limits.set_watches => Verdict::Accept,
+            // A client would not notice that these have failed, and would go on without its watches or its identity.
+            Some(OpCode::SET_WATCHES | OpCode::SET_WATCHES2 | OpCode::AUTH | OpCode::SASL) => Verdict::Close,
+            Some(_) if (size_of::<Header>()..=limits.discarded).contains(&length) => Verdict::Discard,
+            _ => Verdict::Close,
+        }
+    }
+}
+
+/// The xid and the operation.
+type Header = [u8; 8];
+
+/// A request that is being discarded.
+#[derive(Debug)]
+pub(super) struct Oversize {
+    header: Header,
+    length: usize,
+    left: usize,
+}
+
+impl Oversize {
+    /// For a frame of this length, which begins with `received`.
+    pub(super) fn new(length: usize, received: &[u8]) -> Box<Self> {
+        Box::new(Oversize { header: *received.first_chunk().expect("the operation is known"), length, left: length })
+    }
+}
+
+impl Reactor {
+    pub(super) fn length_limits(&self) -> LengthLimits {
+        let discarded = if self.answers_oversize { self.settings.frame_max + EXCESS_MAX } else { 0 };
+        LengthLimits { set_watches: self.set_watches_max, discarded }
+    }
+
+    /// Discards the part of `bytes` that belongs to the connection's oversize request, and returns its length.
+    pub(super) fn discard(&mut self, tree: &Tree, number: Number, bytes: &[u8], now_ms: i64, turn: &mut Turn) -> usize {
+        let connection = self.connections.get_mut(&number).expect("the caller has found it");
+        let oversize = connection.oversize.as_mut().expect("the caller has found it");
+        let count = oversize.left.min(bytes.len());
+        oversize.left -= count;
+        connection.tally.bytes += count as u64;
+        let Some(oversize) = connection.oversize.take_if(|oversize| oversize.left == 0) else { return count };
+        if let Some(withheld) = self.complaints.oversize.pass(now_ms) {
+            tracing::warn!(
+                peer = %connection.remote,
+                session = format_args!("0x{:x}", connection.session().unwrap_or(0)),
+                op = op_of(&oversize.header).map(tracing::field::display),
+                length = oversize.length,
+                max = self.settings.frame_max,
+                withheld,
+                "rejecting a request with BadArguments: its length exceeds jute.maxbuffer"
+            );
+        }
+        self.work += REQUEST_WORK;
+        self.stats.received += 1;
+        connection.stats.received += 1;
+        connection.tally.requests += 1;
+        let (refused, is_last) = (Some(ErrorCode::BAD_ARGUMENTS), count == bytes.len());
+        self.request(tree, number, &Frame { bytes: &oversize.header, refused, is_last, write_work: 0 }, now_ms, turn);
+        count
+    }
+}
