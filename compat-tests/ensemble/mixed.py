@@ -35,10 +35,11 @@ def taken_back(kinds, after):
     TRUNC, or by a copy of everything when the others have written meanwhile (`after`), for then their next transaction is
     of another epoch."""
     for _ in range(4):
-        ensemble = scenario.Ensemble(kinds)
+        # The expiry of the session would be a write of the others.
+        ensemble = scenario.Ensemble(kinds, extra=[f"maxSessionTimeout={IDLE_MS}"])
         try:
             ensemble.start_led_by_3()
-            client = Client(ensemble.client(3), timeout_ms=20000)
+            client = Client(ensemble.client(3), timeout_ms=IDLE_MS)
             for number in range(20):
                 client.create(f"/kept-{number}", b"x" * number)
             ensemble.trees()
