@@ -12,23 +12,29 @@ from pathlib import Path
 
 from admin import move_leader
 from failover import with_admin_servers
-from scenario import Ensemble
+from scenario import Ensemble, freeze, wait_for
+from zk import mode
 
 SURVIVOR = 1
 SESSION_TIMEOUT_MS = 60000
 
 
-def change_leader(ensemble: Ensemble, admin: dict[int, tuple[str, int]], turn: int) -> str:
-    """Returns the cause of the change. The clients' own member is never stopped."""
+def change_leader(ensemble: Ensemble, admin: dict[int, tuple[str, int]], causes: Counter[str]) -> None:
+    """Uses the cause that has occurred least. The clients' own member is only paused until it is replaced."""
     leader = ensemble.leader()
-    if leader == SURVIVOR or turn % 3 == 2:
+    possible = ["SIGSTOP"] if leader == SURVIVOR else ["SIGTERM", "SIGKILL"]
+    cause = min([*possible, "move_leader"], key=lambda name: causes[name])
+    causes[cause] += 1
+    if cause == "move_leader":
         assert move_leader(admin[leader], leader % len(admin) + 1) == 200, ensemble.tail(leader)
-        return "move_leader"
-    how = (signal.SIGTERM, signal.SIGKILL)[turn % 3]
-    ensemble.kill(leader, how)
-    ensemble.leader()
-    ensemble.start(leader)
-    return how.name
+    elif cause == "SIGSTOP":
+        freeze(ensemble.processes[leader])
+        wait_for(lambda: any(mode(ensemble.client(n)) == "leader" for n in ensemble.kinds if n != leader))
+        ensemble.processes[leader].send_signal(signal.SIGCONT)
+    else:
+        ensemble.kill(leader, signal.Signals[cause])
+        ensemble.leader()
+        ensemble.start(leader)
 
 
 def leader_changes(kinds: dict[int, str]) -> str:
@@ -45,8 +51,8 @@ def leader_changes(kinds: dict[int, str]) -> str:
         for name, client in clients.items():
             assert client.stdout and client.stdout.readline() == "ready\n", f"{name} did not start"
         causes: Counter[str] = Counter()
-        for turn in range(count):
-            causes[change_leader(ensemble, admin, turn)] += 1
+        for _ in range(count):
+            change_leader(ensemble, admin, causes)
             ensemble.leader()
             time.sleep(0.3)
         end.touch()
