@@ -161,6 +161,28 @@ def damaged_follower(kinds: Kinds, count: int = len(DAMAGE)) -> str:
         return f"{count} repairs"
 
 
+def memory_of_a_repair(kinds: Kinds) -> str:
+    """The tree that was loaded up to the damage must be gone before the leader's arrives."""
+    with serving(kinds) as ensemble:
+        client = Client(ensemble.client(1), wait=20)
+        for number in range(800):
+            client.create(f"/large-{number}", b"x" * 100_000)
+        client.end()
+        peaks_kb = []
+        for is_damaged in (False, True):
+            ensemble.write(1, f"last-{is_damaged}")
+            ensemble.stop(1)
+            if is_damaged:
+                flip(newest_log(ensemble.files(1)), 300)
+            ensemble.start(1)
+            ensemble.leader()
+            status = Path(f"/proc/{ensemble.processes[1].pid}/status").read_text()
+            peaks_kb.append(int(status.split("VmHWM:")[1].split()[0]))
+        assert "oxkeeper_repairs_total 1" in ensemble.page(1, "/metrics")
+        assert peaks_kb[1] < 1.3 * peaks_kb[0], peaks_kb
+        return f"{peaks_kb[1] // 1024} MB, and {peaks_kb[0] // 1024} MB at an ordinary restart"
+
+
 def loses_data_beside_a_lagging_member(kinds: Kinds, lose: Callable[[Members], object], guard: tuple[int, str]) -> str:
     """Only members 1 and 3 have the last writes. Member 1 loses them while 3 is down, so 1 and 2 must not serve."""
     with serving(kinds) as ensemble:
@@ -345,6 +367,7 @@ scenario.SCENARIOS = [
     ("ox-damaged-log-snapshot-epoch", partial(damaged_follower, count=3), OX3),
     ("ox-damaged-files", damaged_follower, OX3),
     ("java-leads-damaged-files", damaged_follower, JAVA_LEADS),
+    ("ox-memory-of-a-repair", memory_of_a_repair, OX3),
     ("ox-wiped-and-lagging", wiped_and_lagging, OX3),
     ("ox-damaged-and-lagging", damaged_and_lagging, OX3),
     ("java-lags-beside-damaged", damaged_and_lagging, {1: "ox", 2: "java", 3: "ox"}),

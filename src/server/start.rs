@@ -27,6 +27,7 @@ use crate::wire::proto::path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Instant;
+use tikv_jemalloc_ctl::{Access, AsName};
 
 /// A server whose data is loaded. None of its threads runs yet, except perhaps one that writes a snapshot.
 pub(super) struct Loaded {
@@ -85,6 +86,15 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     Ok(Server { driver, address, log_thread, timer_thread, admin, metrics, lock, rescue })
 }
 
+/// Returns what this thread has freed to the kernel. The allocator would keep a discarded tree in this thread's arena
+/// while another thread receives the leader's, which doubles the peak.
+fn release_freed_memory() -> tikv_jemalloc_ctl::Result<()> {
+    let arena: u32 = "thread.arena\0".name().read()?;
+    let key = format!("arena.{arena}.dirty_decay_ms\0");
+    let usual_ms: isize = key.name().read()?;
+    [0, usual_ms].into_iter().try_for_each(|decay_ms| key.name().write(decay_ms))
+}
+
 /// Reads the data directories, which the caller has locked, and builds the core on what they hold.
 pub(super) fn load(
     config: &Config,
@@ -94,6 +104,10 @@ pub(super) fn load(
 ) -> Result<Loaded, ServerError> {
     let storage = disk::storage(config, clock);
     let mut data = storage.load()?;
+    if data.loss.is_some() {
+        // A failure only costs memory.
+        let _ = release_freed_memory();
+    }
     let config_node = data.tree.get(path::CONFIG).and_then(|node| node.data());
     let config =
         startup::effective_config(&RealDisk, config, storage.dirs(), config_node).map_err(|refusal| match refusal {
