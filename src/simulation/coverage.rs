@@ -68,6 +68,7 @@ counters! {
     Shutdown = "graceful shutdown",
     ShutdownWithWrites = "graceful shutdown with writes in flight",
     Abort = "abort",
+    SnapshotAfterStop = "snapshot ignored by a learner that has stopped",
     NoAuth = "write refused by an ACL",
     UnfitRequest = "undecodable write answered",
     SyncLimited = "observer waited for its SNAP sync",

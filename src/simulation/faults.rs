@@ -73,6 +73,9 @@ impl World {
         let (kind, n) = (self.index(self.plan.kinds.len()), self.victim());
         let until = self.now + self.range(100, 2_500);
         let kind = self.plan.kinds[kind];
+        if self.chance(0.3) {
+            self.later(n, 0, 300, Task::Report);
+        }
         match kind {
             Kind::Kill => self.kill(n, Death::Kill),
             Kind::PowerCut => self.kill(n, Death::PowerCut),
@@ -126,6 +129,20 @@ impl World {
         let calls = self.index(calls) as u64;
         self.nodes[n].disk.burn_fuse(calls);
         self.count(Fault::PowerInDiskCall);
+    }
+
+    /// A reconfiguration is undecided for a few milliseconds only. Slow disks prolong that, and learners reconnect meanwhile.
+    pub fn disturb_reconfiguration(&mut self, leader: usize) {
+        if self.is_calm || !self.chance(0.15) {
+            return;
+        }
+        let until = self.now + self.range(100, 800);
+        for n in 0..self.nodes.len() {
+            if self.chance(0.7) {
+                self.nodes[n].slow_until = self.nodes[n].slow_until.max(until);
+            }
+        }
+        (0..self.range(1, 3)).for_each(|_| self.within(0, 20, Event::BreakOneOf(leader)));
     }
 
     fn damage_disk(&mut self, n: usize, faults: DiskFaults, until: i64) {

@@ -83,6 +83,10 @@ pub struct Plan {
     /// Servers now and then follow or become a leader that was not elected.
     pub false_elections: bool,
     pub stream_pause_ms: i64,
+    /// The longest time between two steps of a server's own snapshot. A slow one outlasts the role in which it began.
+    pub snapshot_pause_ms: i64,
+    /// The probability that a SNAP sync leaves the files as a Java server would.
+    pub java_syncs: f64,
 }
 
 fn one_of<T: Copy, const N: usize>(random: &mut StdRng, choices: [T; N]) -> T {
@@ -148,6 +152,8 @@ impl Plan {
             false_elections: voters > 2 && random.random_bool(0.3),
             // Now and then a SNAP sync takes longer than `initLimit`.
             stream_pause_ms: if random.random_bool(0.1) { 900 } else { STREAM_PAUSE_MS },
+            snapshot_pause_ms: one_of(random, [40, 40, 40, 800]),
+            java_syncs: one_of(random, [0.0, 0.1, 0.1, 0.6]),
         }
     }
 
@@ -230,6 +236,7 @@ fn draw_settings(random: &mut StdRng, config: &Config) -> Settings {
     settings.observer_election_delay_ms = one_of(random, [0, 200]);
     settings.epoch_timeout_ms = random.random_bool(0.2).then_some(600);
     settings.audit = random.random_bool(0.2);
+    settings.ack_logging_frequency = one_of(random, [0, 16]);
     settings.force_snapshot_sync = random.random_bool(0.05);
     settings.diff_syncs_max = one_of(random, [1, 100]);
     settings.snap_syncs_max = one_of(random, [1, 1, 10]);

@@ -9,7 +9,9 @@ use crate::simulation::plan::empty_tree;
 use crate::simulation::world::World;
 use crate::state::engine::Replay;
 use crate::storage::Loaded;
-use crate::store::{self, Dirs, Disk, NodeRefused, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError};
+use crate::store::{
+    self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError,
+};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
@@ -210,6 +212,9 @@ impl World {
         if let Some(odd) = difference(expected, &dump(&p.tree())) {
             return Err(format!("D11: ends with another tree: {odd}"));
         }
+        if node.files.has_leftovers && !self.plan.is_standalone {
+            check_diffs(node, last)?;
+        }
         let (mut disk, dirs) = (node.disk.fork(), node.storage.dirs());
         for lost in 0..3 {
             let mut replay = Replay::new(empty_tree());
@@ -231,6 +236,23 @@ impl World {
         }
         Ok(())
     }
+}
+
+/// Whichever log a DIFF sync would begin in, it is refused or it is this server's history without a gap (D7).
+fn check_diffs(node: &Node, last: Zxid) -> Result<(), String> {
+    let Node { disk, storage, files, .. } = node;
+    let history = files.zxids(files.count_until(last));
+    for log in storage.dirs().list_logs(disk).map_err(|error| error.to_string())? {
+        let mut sent = vec![log.zxid];
+        let read = store::between(disk, storage.dirs(), ReadOptions::default(), log.zxid, last, |zxid, _| {
+            sent.push(zxid);
+            Ok(())
+        });
+        if read.is_ok() && !history.ends_with(&sent) {
+            return Err(format!("D7: a DIFF from its logs after {} would not be its history", log.zxid));
+        }
+    }
+    Ok(())
 }
 
 /// A copy of the disk that has lost its newest snapshot, if there is an older one.

@@ -177,6 +177,11 @@ impl History {
         self.find(zxid).is_some()
     }
 
+    /// The digest of the tree after this transaction, if it is committed.
+    pub fn digest_at(&self, zxid: Zxid) -> Option<u64> {
+        self.find(zxid).map(|committed| committed.digest)
+    }
+
     /// I1: an epoch has one leader.
     pub fn leads(&mut self, epoch: i64, leader: Leader) {
         let other = *self.leaders.entry(epoch).or_insert(leader);

@@ -1,15 +1,16 @@
 //! The checkers. They observe inputs, outputs, replies, trees and disks, and never influence a server.
 //!
 //! `history` keeps the one order of committed transactions and its tree, `judge` recomputes each write, `protocol`
-//! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, and `model` evaluates a
-//! finished trace. What clients check for themselves is in `clients`. Names such as I1 and D1 are those of
-//! `docs/invariants.md`.
+//! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, `report` asks what admin
+//! commands ask, and `model` evaluates a finished trace. What clients check for themselves is in `clients`. Names such as
+//! I1 and D1 are those of `docs/invariants.md`.
 
 mod files;
 mod history;
 mod judge;
 mod model;
 mod protocol;
+mod report;
 mod sessions;
 
 pub use files::{Files, Transactions};

@@ -3,8 +3,9 @@
 
 use super::Step;
 use super::sessions::Heard;
+use crate::config::Ensemble;
 use crate::consensus::quorum::{Notification, PeerState};
-use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, kind};
+use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, Voters, kind};
 use crate::member::{Fatal, Job, MembershipChange, Mode, Port, Status};
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Process};
@@ -63,6 +64,8 @@ pub struct LinkView {
     is_observer: bool,
     /// No SNAP sync was free when it was ready for one.
     had_to_wait: bool,
+    /// SNAP came after the core had stopped. The reader then takes the snapshot for a malformed packet.
+    pub has_ignored_snap: bool,
 }
 
 impl World {
@@ -185,6 +188,8 @@ impl World {
         transactions.push((zxid, record.clone()));
         if zxid <= before || p.status.mode == Mode::ReadOnly {
             self.fail(p.n, format_args!("D7: appends {zxid} after {before}, as {:?}", p.status.mode));
+        } else if p.status.is_stopping {
+            self.fail(p.n, format_args!("BOUNDED: appends {zxid} while it shuts down"));
         }
     }
 
@@ -214,8 +219,19 @@ impl World {
                 if let Some(epoch) = p.role.epoch {
                     self.history.activated(epoch, next);
                 }
+                self.check_activation(p.n, next);
             }
             _ => {}
+        }
+    }
+
+    /// A configuration that no server has applied yet is active only if both quorums have its transaction (D12).
+    fn check_activation(&mut self, n: usize, next: &Ensemble) {
+        let (zxid, committed) = (Zxid(next.version), self.history.configuration());
+        if next.version > committed.version && zxid.counter() > 0 {
+            let has = |id: ServerId| self.nodes[id as usize - 1].files.durable >= zxid;
+            let holds = Voters::of(committed).is_quorum(has) && Voters::of(next).is_quorum(has);
+            self.check_rule(n, holds, format_args!("D12: activates configuration {zxid}, which is only proposed"));
         }
     }
 
@@ -277,6 +293,7 @@ impl World {
         let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p) } else { 0 };
         let Some(link) = p.links.get_mut(&id) else { return };
         let view = &mut link.view;
+        view.has_ignored_snap |= packet.kind == kind::SNAP && p.status.is_stopping;
         match packet.kind {
             kind::FOLLOWERINFO if p.role.epoch.is_none() => {
                 p.role.reported_epoch = p.role.reported_epoch.max(packet.zxid.epoch().into());
@@ -295,7 +312,7 @@ impl World {
             }
             _ => {}
         }
-        // A learner that has stopped discards what it reads.
+        // A learner that has stopped discards what it reads, as `check_append` verifies.
         let appends = link.side == LEARNER && !p.status.is_stopping;
         if appends && p.disk.unlogged_bytes > self.plan.settings.unlogged_bytes_max {
             self.fail(p.n, format_args!("BOUNDED: reads on with {} bytes unlogged", p.disk.unlogged_bytes));
@@ -328,6 +345,14 @@ impl World {
             kind::UPTODATE if p.role.is_leader => self.check_established(p),
             kind::PROPOSAL if p.role.epoch == Some(epoch) => {
                 self.check_proposal(p, zxid, packet.data.as_ref().expect("a proposal has a record"));
+            }
+            kind::TRUNC if p.role.epoch == Some(self.history.newest_epoch()) => {
+                // Accepted links have the numbers of their wires.
+                let learner = &self.nodes[self.wires[&id].ends[LEARNER].node].files;
+                let removed = learner.transactions.get(learner.count_until(zxid));
+                let is_connected = !self.wires[&id].ends[LEARNER].is_closed;
+                let holds = !is_connected || removed.is_none_or(|(removed, _)| !self.history.is_committed(*removed));
+                self.check_rule(n, holds, format_args!("D1: TRUNC to {zxid} removes a committed transaction"));
             }
             kind::REQUEST => self.check_forwarded(n, packet.data.as_deref().unwrap_or_default()),
             _ => {}

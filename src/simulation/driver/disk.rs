@@ -159,7 +159,8 @@ impl World {
     pub(super) fn step_snapshot(&mut self, p: &mut Process) -> Result<(), Death> {
         let nodes = 1 + self.index(8);
         if self.advance_snapshot(p, nodes) {
-            self.later(p.n, 1, 40, Task::SnapshotStep);
+            let pause_ms = if self.is_calm { 40 } else { self.plan.snapshot_pause_ms };
+            self.later(p.n, 1, pause_ms, Task::SnapshotStep);
         }
         Ok(())
     }
@@ -208,11 +209,17 @@ impl World {
         let storage = self.nodes[p.n].storage.clone();
         let done = match job {
             Job::WriteEpoch(file, epoch) => {
+                if !self.is_calm && self.chance(0.01) {
+                    self.burn_fuse(p.n, 6);
+                }
                 storage.write_epoch(file, epoch)?;
                 self.check_epoch_written(p, file, epoch);
                 Done::Saved
             }
             Job::SaveMembership(change) => {
+                if p.role.is_leader && matches!(*change, MembershipChange::Propose(_)) {
+                    self.disturb_reconfiguration(p.n);
+                }
                 let membership = p.membership.as_mut().expect("a standalone server has no membership");
                 match *change {
                     MembershipChange::Propose(next) => membership.propose(next)?,
@@ -335,7 +342,7 @@ impl World {
         // start is wrong (ZOOKEEPER-4837), so that case is left out. It also leaves no marker of an incomplete sync,
         // without which read-only mode cannot know that the snapshot is fuzzy.
         let may_be_java = !self.is_calm && self.plan.settings.read_only_after_ms.is_none();
-        let as_java = may_be_java && self.nodes[p.n].files.durable < zxid && self.chance(0.1);
+        let as_java = may_be_java && self.nodes[p.n].files.durable < zxid && self.chance(self.plan.java_syncs);
         if !self.is_calm && self.chance(0.3) {
             self.burn_fuse(p.n, 30);
         }

@@ -163,7 +163,8 @@ impl World {
     pub fn kill(&mut self, n: usize, death: Death) {
         let Some(p) = self.nodes[n].process.take() else { return };
         // A burnt fuse also stands for a kill between two system calls.
-        let death = match self.nodes[n].disk.is_dead() {
+        let is_in_disk_call = self.nodes[n].disk.is_dead();
+        let death = match is_in_disk_call {
             true if self.chance(0.4) => Death::Kill,
             true => Death::PowerCut,
             false => death,
@@ -176,7 +177,9 @@ impl World {
         };
         self.note(n, what, 0, 0);
         fault.into_iter().for_each(|fault| self.count(fault));
-        self.nodes[n].dies_after = None;
+        // The next process sees what this one has not synced, and may lose it too.
+        let loses_power_next = is_in_disk_call && death == Death::Kill && !self.is_calm && self.chance(0.5);
+        self.nodes[n].dies_after = loses_power_next.then(|| (self.index(12), Death::PowerCut));
         match death {
             Death::PowerCut => self.nodes[n].disk.power_cut(),
             _ => self.nodes[n].disk.orphan_files(),

@@ -63,6 +63,8 @@ pub enum Task {
     /// A SNAP sync that has made no progress since this time fails.
     SnapshotTimeout(i64),
     Restore(Vec<u8>),
+    /// An admin command such as `mntr`.
+    Report,
     Shutdown,
     Abort,
     Exit,
@@ -191,6 +193,10 @@ impl World {
             Task::SnapshotStep => self.step_snapshot(p),
             Task::SnapshotTimeout(since) => self.time_out_snapshot(p, since),
             Task::Restore(backup) => self.restore(p, backup),
+            Task::Report => {
+                self.check_report(p, p.stall.now(self.clock(p.n) * 1_000, self.wall_clock(p.n)));
+                Ok(())
+            }
             Task::Shutdown => self.shut_down(p, false),
             Task::Abort => self.shut_down(p, true),
             Task::Exit => self.exit(p),

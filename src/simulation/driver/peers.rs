@@ -159,8 +159,11 @@ impl World {
             match message {
                 Message::Packet(_) => self.read_batch(p, link, wire, side)?,
                 Message::Fin => self.lose_link(p, link, Disconnect::ClosedByPeer)?,
-                // A core that has stopped ignores the SNAP packet.
-                _ if p.status.is_stopping => break,
+                Message::Snapshot { .. } if p.links[&link].view.has_ignored_snap => {
+                    self.say(p.n, format_args!("ignores a snapshot"));
+                    self.reach(Situation::SnapshotAfterStop);
+                    self.lose_link(p, link, Disconnect::Failed("not a packet".into()))?;
+                }
                 _ => self.fail(p.n, "wants packets, and a snapshot follows"),
             }
         }
