@@ -2,7 +2,9 @@
 //! by sector; names that were not synced come and go; syncs fail and take the bytes with them; room runs out; writes
 //! come back short. Everything follows from a seed. The store's crash tests and the simulator run on it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -74,10 +76,10 @@ struct State {
     random: StdRng,
     faults: Faults,
     counts: FaultCounts,
-    inodes: BTreeMap<InodeId, Inode>,
+    inodes: BTreeMap<InodeId, Box<Inode>>,
     next_inode: InodeId,
-    names: BTreeMap<PathBuf, Entry>,
-    durable_names: BTreeMap<PathBuf, Entry>,
+    names: Names,
+    durable_names: Names,
     /// Changes of names that are not synced, oldest first.
     name_changes: Vec<NameChange>,
     /// Counts power cuts; files opened before the last are dead.
@@ -93,13 +95,47 @@ enum Entry {
     File(InodeId),
 }
 
+/// Paths are compared as bytes, which is several times faster than by components.
+#[derive(Clone, Default)]
+struct Names(BTreeMap<OsString, Entry>);
+
+impl Names {
+    fn get(&self, path: &Path) -> Option<&Entry> {
+        self.0.get(&*key(path))
+    }
+
+    fn set(&mut self, path: impl AsRef<Path>, entry: Option<Entry>) {
+        let path = key(path.as_ref());
+        match entry {
+            Some(entry) => self.0.insert(path.into_owned(), entry),
+            None => self.0.remove(&*path),
+        };
+    }
+
+    fn files(&self) -> impl Iterator<Item = (&Path, InodeId)> {
+        self.0.iter().filter_map(|(path, entry)| match entry {
+            Entry::File(id) => Some((Path::new(path), *id)),
+            Entry::Dir => None,
+        })
+    }
+}
+
+/// The same bytes for all spellings of a path.
+fn key(path: &Path) -> Cow<'_, OsStr> {
+    let bytes = path.as_os_str().as_encoded_bytes();
+    match bytes.ends_with(b"/") || bytes.windows(2).any(|pair| matches!(pair, b"//" | b"/.")) {
+        true => PathBuf::from_iter(path.components()).into_os_string().into(),
+        false => path.as_os_str().into(),
+    }
+}
+
 struct NameChange {
     dir: PathBuf,
     /// Names and what they stand for afterwards; one rename is two of them, and atomic.
     after: Vec<(PathBuf, Option<Entry>)>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Inode {
     /// What a reader sees.
     content: Vec<u8>,
@@ -115,8 +151,8 @@ struct Inode {
 impl SimDisk {
     /// An empty disk without faults. The same seed gives the same faults later.
     pub fn new(seed: u64) -> Self {
-        let mut names = BTreeMap::new();
-        names.insert(PathBuf::from("/"), Entry::Dir);
+        let mut names = Names::default();
+        names.set("/", Some(Entry::Dir));
         let state = State {
             random: StdRng::seed_from_u64(seed),
             faults: Faults::default(),
@@ -164,11 +200,7 @@ impl SimDisk {
         state.lose_names();
         // Some cuts take nothing, some take all, most a part.
         let survives = *[0.0, 0.1, 0.5, 0.9, 1.0].get(state.random.random_range(0..5)).unwrap_or(&0.5);
-        let kept: BTreeSet<InodeId> = state
-            .names
-            .values()
-            .filter_map(|entry| if let Entry::File(id) = entry { Some(*id) } else { None })
-            .collect();
+        let kept: BTreeSet<InodeId> = state.names.files().map(|(_, id)| id).collect();
         state.inodes.retain(|id, _| kept.contains(id));
         for inode in state.inodes.values_mut() {
             state.counts.sectors_lost += inode.power_cut(&mut state.random, survives);
@@ -188,16 +220,8 @@ impl SimDisk {
     /// Another disk with the same content, for looking at what would be.
     pub fn fork(&self) -> SimDisk {
         let state = self.lock();
-        let inodes = state.inodes.iter().map(|(id, inode)| {
-            let copy = Inode {
-                content: inode.content.clone(),
-                durable: inode.durable.clone(),
-                dirty: inode.dirty.clone(),
-                failed_syncs: inode.failed_syncs,
-                read_only: inode.read_only,
-            };
-            (*id, copy)
-        });
+        let named = BTreeSet::from_iter(state.names.files().chain(state.durable_names.files()).map(|(_, id)| id));
+        let inodes = named.into_iter().filter_map(|id| Some((id, state.inodes.get(&id)?.clone())));
         let fork = State {
             random: StdRng::seed_from_u64(0),
             faults: Faults::default(),
@@ -219,12 +243,12 @@ impl SimDisk {
         let mut state = self.lock();
         let parents: Vec<_> = path.ancestors().skip(1).map(Path::to_owned).collect();
         for dir in parents {
-            state.names.insert(dir.clone(), Entry::Dir);
-            state.durable_names.insert(dir, Entry::Dir);
+            state.names.set(&dir, Some(Entry::Dir));
+            state.durable_names.set(dir, Some(Entry::Dir));
         }
         let id = state.new_inode(Inode { durable: content.clone(), content, ..Inode::default() });
-        state.names.insert(path.to_owned(), Entry::File(id));
-        state.durable_names.insert(path.to_owned(), Entry::File(id));
+        state.names.set(path, Some(Entry::File(id)));
+        state.durable_names.set(path, Some(Entry::File(id)));
     }
 
     /// Makes a file read-only, like one that belongs to another user.
@@ -289,17 +313,12 @@ impl State {
 
     fn new_inode(&mut self, inode: Inode) -> InodeId {
         self.next_inode += 1;
-        self.inodes.insert(self.next_inode, inode);
+        self.inodes.insert(self.next_inode, Box::new(inode));
         self.next_inode
     }
 
     fn change_names(&mut self, after: Vec<(PathBuf, Option<Entry>)>) {
-        for (path, entry) in &after {
-            match entry {
-                Some(entry) => self.names.insert(path.clone(), *entry),
-                None => self.names.remove(path),
-            };
-        }
+        after.iter().for_each(|(path, entry)| self.names.set(path, *entry));
         let dir = parent(&after[0].0);
         self.name_changes.push(NameChange { dir, after });
     }
@@ -323,24 +342,18 @@ impl State {
         }
         let names = self.durable_names.clone();
         let is_dir = |path: &Path| names.get(path) == Some(&Entry::Dir);
-        self.durable_names.retain(|path, _| path.ancestors().skip(1).all(is_dir));
+        self.durable_names.0.retain(|path, _| Path::new(path).ancestors().skip(1).all(is_dir));
         self.names = self.durable_names.clone();
     }
 
     /// Bytes of the files that have a name.
     fn used(&self) -> u64 {
-        let ids = self.names.values().filter_map(|entry| if let Entry::File(id) = entry { Some(id) } else { None });
-        ids.filter_map(|id| self.inodes.get(id)).map(|inode| inode.content.len() as u64).sum()
+        self.names.files().filter_map(|(_, id)| self.inodes.get(&id)).map(|inode| inode.content.len() as u64).sum()
     }
 }
 
-fn apply_names(names: &mut BTreeMap<PathBuf, Entry>, change: NameChange) {
-    for (path, entry) in change.after {
-        match entry {
-            Some(entry) => names.insert(path, entry),
-            None => names.remove(&path),
-        };
-    }
+fn apply_names(names: &mut Names, change: NameChange) {
+    change.after.into_iter().for_each(|(path, entry)| names.set(path, entry));
 }
 
 fn parent(path: &Path) -> PathBuf {
@@ -507,9 +520,12 @@ impl Disk for SimDisk {
         if !matches!(state.names.get(dir), Some(Entry::Dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let files =
-            state.names.iter().filter(|(path, entry)| matches!(entry, Entry::File(_)) && path.parent() == Some(dir));
-        Ok(files.filter_map(|(path, _)| Some(path.file_name()?.to_str()?.to_owned())).collect())
+        let prefix = Path::new(&key(dir)).join("");
+        let name = |path: &Path| {
+            let name = path.as_os_str().as_encoded_bytes().strip_prefix(prefix.as_os_str().as_encoded_bytes())?;
+            String::from_utf8(name.to_vec()).ok().filter(|name| !name.contains('/'))
+        };
+        Ok(state.names.files().filter_map(|(path, _)| name(path)).collect())
     }
 
     fn is_dir(&self, dir: &Path) -> bool {
@@ -523,7 +539,7 @@ impl Disk for SimDisk {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.change()?;
-        if state.names.contains_key(dir) {
+        if state.names.get(dir).is_some() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         if !matches!(state.names.get(&parent(dir)), Some(Entry::Dir)) {
