@@ -2,7 +2,7 @@
 //! it has received a leader's snapshot: the operator may still need them. Must not depend on the role of the server.
 
 use super::{LoadTimes, Loaded, Storage};
-use crate::consensus::membership::startup::RESET_FILE;
+use crate::consensus::membership::startup::{RESET_FILE, damaged_membership};
 use crate::store::markers::{self, Committed, Markers, MemberState};
 use crate::store::{self, Disk, EpochFile, Fresh, Recovered, StoreError};
 use crate::wire::proto::Zxid;
@@ -17,6 +17,12 @@ impl<D: Disk> Storage<D> {
     /// The second step of a start, and the last of a TRUNC sync: reads the files into a new tree.
     pub(crate) fn load(&self) -> Result<Loaded, StoreError> {
         let Storage { disk, dirs, .. } = self;
+        if self.heals() {
+            let membership = damaged_membership(disk, dirs).filter(|_| !disk.is_file(&dirs.snapshots.join(RESET_FILE)));
+            for path in membership.into_iter().chain(markers::damaged_state(disk, dirs)) {
+                markers::give_up_for(disk, dirs, &path)?;
+            }
+        }
         let loss = match markers::data_loss(disk, dirs) {
             Some(reason) if self.heals() => reason,
             Some(reason) => {
@@ -28,9 +34,7 @@ impl<D: Disk> Storage<D> {
             }
             None => match self.load_files().and_then(|loaded| self.check_member(loaded)) {
                 Err(error) if self.heals() && error.is_damage() => {
-                    // The member must be able to read its epochs. Other files stay as they are.
-                    if store::examine_epochs(disk, dirs, Zxid(-1)).is_err() || matches!(error, StoreError::Epoch { .. })
-                    {
+                    if matches!(error, StoreError::Epoch { .. }) {
                         markers::mark_data_lost(disk, dirs, &error.cause())?;
                     }
                     error.cause()
@@ -38,6 +42,10 @@ impl<D: Disk> Storage<D> {
                 loaded => return loaded,
             },
         };
+        // The member must be able to read its epochs. Other files stay as they are.
+        if store::examine_epochs(disk, dirs, Zxid(-1)).is_err() {
+            markers::mark_data_lost(disk, dirs, &loss)?;
+        }
         let mut tree = self.empty_tree();
         tree.set_zxid(Zxid(-1));
         let (recovered, times) = (Recovered::nothing(), LoadTimes::default());

@@ -28,6 +28,27 @@ fn member(seed: u64, zxids: &[Zxid]) -> (Storage<SimDisk>, Tree) {
     (storage, tree)
 }
 
+#[test]
+fn a_member_starts_without_data_whichever_small_files_are_damaged() {
+    for names in [&["memberState"][..], &["membership"], &["acceptedEpoch", "currentEpoch", "acceptedEpoch"]] {
+        let (storage, _) = member(0, &[Zxid::new(1, 1)]);
+        for name in names {
+            storage.disk.install(&storage.dirs.snapshots.join(name), vec![0; 4]);
+            assert!(storage.load().unwrap().loss.is_some(), "{name}");
+            assert_eq!(storage.epochs(Zxid(-1)).unwrap().current, 0, "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_member_in_its_first_epoch_notices_a_missing_epoch_file() {
+    let (storage, _) = member(0, &[Zxid::new(1, 1)]);
+    storage
+        .save_member_state(&store::markers::MemberState { accepted: 0..=9, ..store::markers::MemberState::new(0) })
+        .unwrap();
+    assert!(storage.load().unwrap().loss.is_some());
+}
+
 fn stream_of(tree: &Tree) -> Vec<u8> {
     let (mut stream, mut bytes) = (SnapshotStream::default(), Vec::new());
     while stream.step(tree, 1, &mut bytes) {}

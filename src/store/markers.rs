@@ -1,8 +1,8 @@
 //! The marker files with which a member protects committed transactions, in `version-2` of `dataDir`. Apache ZooKeeper
 //! ignores them. What they mean is decided in `member`; this module must not depend on it.
 //!
-//! `memberState` and `committedZxid` are one line of JSON and one with its CRC-32. A file that is missing or invalid
-//! states nothing, and the member then behaves as Apache ZooKeeper does.
+//! `memberState` and `committedZxid` are one line of JSON and one with its CRC-32. A file that is missing states
+//! nothing, and the member then behaves as Apache ZooKeeper does.
 
 use super::dirs::Dirs;
 use super::disk::{Disk, DiskFile, read_small, replace_small};
@@ -13,8 +13,9 @@ use super::watermark;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 
-const STATE: &str = "memberState";
+pub const STATE: &str = "memberState";
 const COMMITTED: &str = "committedZxid";
 /// While it exists and the current epoch is 0, the snapshots and logs are not loaded. It holds the reason.
 pub const DATA_LOST: &str = "dataLost";
@@ -41,13 +42,21 @@ pub struct MemberState {
     pub had_data: bool,
     /// The last transaction before a standalone server was started on the directory.
     pub standalone_after: Option<i64>,
+    /// The member had no data, and has not finished its first sync. What its files hold may be less than it once acknowledged.
+    pub is_joining: bool,
 }
 
 impl MemberState {
     /// Nothing is known of a member whose accepted epoch is this.
     pub fn new(accepted: i64) -> Self {
-        let accepted = accepted..=accepted;
-        MemberState { accepted, server_lists: vec![], never_seen: vec![], had_data: false, standalone_after: None }
+        MemberState {
+            accepted: accepted..=accepted,
+            server_lists: Vec::new(),
+            never_seen: Vec::new(),
+            had_data: false,
+            standalone_after: None,
+            is_joining: false,
+        }
     }
 }
 
@@ -92,8 +101,24 @@ impl Markers {
 
 fn read<T: DeserializeOwned>(disk: &impl Disk, dirs: &Dirs, name: &str) -> Option<T> {
     let bytes = read_small(disk, &dirs.snapshots.join(name), STATE_BYTES_MAX).ok()?;
-    let (json, sum) = str::from_utf8(&bytes).ok()?.trim_end().split_once('\n')?;
-    serde_json::from_str(json).ok().filter(|_| u32::from_str_radix(sum, 16) == Ok(crc32fast::hash(json.as_bytes())))
+    serde_json::from_str(verified(&bytes)?).ok()
+}
+
+fn verified(bytes: &[u8]) -> Option<&str> {
+    let (json, sum) = str::from_utf8(bytes).ok()?.trim_end().split_once('\n')?;
+    (u32::from_str_radix(sum, 16) == Ok(crc32fast::hash(json.as_bytes()))).then_some(json)
+}
+
+/// The path of the state, if its checksum is wrong. The file is replaced atomically, so no crash explains that.
+pub fn damaged_state(disk: &impl Disk, dirs: &Dirs) -> Option<PathBuf> {
+    let path = dirs.snapshots.join(STATE);
+    read_small(disk, &path, STATE_BYTES_MAX).is_ok_and(|bytes| verified(&bytes).is_none()).then_some(path)
+}
+
+/// Gives up the data for a damaged file that only the leader can replace, and sets that file aside.
+pub fn give_up_for(disk: &impl Disk, dirs: &Dirs, path: &Path) -> Result<(), StoreError> {
+    mark_data_lost(disk, dirs, &format!("{}: the checksum is wrong", path.display()))?;
+    set_aside(disk, &dirs.snapshots, &path.file_name().unwrap_or_default().to_string_lossy(), SUPERSEDED)
 }
 
 fn encode(value: &impl Serialize) -> String {
@@ -174,7 +199,6 @@ fn remove_durably(disk: &impl Disk, dirs: &Dirs, name: &str) -> Result<(), Store
 mod tests {
     use super::*;
     use crate::store::SimDisk;
-    use std::path::Path;
 
     fn member() -> (SimDisk, Dirs) {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));

@@ -14,7 +14,7 @@ pub(super) const FILE: &str = "membership";
 /// Addresses of this server that are remembered.
 const OWN_ADDRESSES_MAX: usize = 16;
 
-/// The content of the file: three paragraphs, in the order of these fields.
+/// The content of the file: three paragraphs, in the order of these fields, and a fourth with their CRC-32.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Saved {
     /// The addresses that this server has had, one a line. They tell a restart from data copied to another host.
@@ -38,19 +38,22 @@ pub(super) fn read_text(disk: &impl Disk, path: &Path) -> Result<Option<String>,
     }
 }
 
+fn with_checksum(content: &str) -> String {
+    format!("{content}\n\n{:08x}\n", crc32fast::hash(content.as_bytes()))
+}
+
 impl Saved {
     pub fn path(dirs: &Dirs) -> PathBuf {
         dirs.snapshots.join(FILE)
     }
 
     pub fn parse(text: &str) -> Option<Saved> {
-        let [own, active, last_seen] = text.split("\n\n").collect::<Vec<_>>()[..] else { return None };
-        // The version is the last line of a configuration, so this detects a truncated file.
-        let whole = |text: &str| text.contains("\nversion=").then(|| parse(text.as_bytes()).ok()).flatten();
+        let (content, _) = text.rsplit_once("\n\n").filter(|(content, _)| with_checksum(content) == text)?;
+        let [own, active, last_seen] = content.split("\n\n").collect::<Vec<_>>()[..] else { return None };
         Some(Saved {
             own: own.lines().map(str::to_owned).collect(),
-            active: whole(active)?,
-            last_seen: whole(last_seen.strip_suffix('\n')?)?,
+            active: parse(active.as_bytes()).ok()?,
+            last_seen: parse(last_seen.as_bytes()).ok()?,
         })
     }
 
@@ -66,7 +69,7 @@ impl Saved {
                 own.push(address);
             }
         }
-        let text = format!("{}\n\n{}\n\n{}\n", own.join("\n"), self.active, self.last_seen);
+        let text = with_checksum(&format!("{}\n\n{}\n\n{}", own.join("\n"), self.active, self.last_seen));
         let written = match before {
             // A previous process may have been killed between its rename and its fsync.
             Some(before) if before == text => disk.sync_dir(&dirs.snapshots),

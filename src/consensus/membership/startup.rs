@@ -103,6 +103,12 @@ pub(crate) fn reconfigured(
     Ok(held.filter(is_from_reconfig).max_by_key(|held| held.version))
 }
 
+/// The path of the saved membership, if [`effective_config`] would refuse it.
+pub(crate) fn damaged_membership(disk: &impl Disk, dirs: &Dirs) -> Option<PathBuf> {
+    let path = Saved::path(dirs);
+    matches!(read_text(disk, &path), Ok(Some(text)) if Saved::parse(&text).is_none()).then_some(path)
+}
+
 /// A version with counter 0 comes from no reconfig transaction: a leader gave it to a list from the files.
 pub(crate) fn is_from_reconfig(ensemble: &Ensemble) -> bool {
     ensemble.version as u32 > 0
@@ -339,12 +345,15 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_file_is_reported() {
+    fn a_truncated_or_changed_file_is_reported() {
         let server = Server::reconfigured(&members(&[1, 2, 3], GROWN));
         let whole = std::fs::read(Saved::path(&server.dirs)).unwrap();
         for length in 0..whole.len() {
             std::fs::write(Saved::path(&server.dirs), &whole[..length]).unwrap();
             assert!(matches!(server.start_with(&[1]), Err(Refusal::Damaged(_))), "{length} bytes");
+            let mut changed = whole.clone();
+            changed[length] ^= 1;
+            assert_eq!(Saved::parse(str::from_utf8(&changed).unwrap()), None, "byte {length}");
         }
     }
 
