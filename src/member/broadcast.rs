@@ -5,9 +5,8 @@ use super::dial::is_dialled;
 use super::moves::moved_session;
 use super::pending::Pending;
 use super::role::{Leading, Phase, Role, Stage};
-use super::{Disconnect, Fatal, Job, Member, Output, Process, SharedTree, Step};
+use super::{Disconnect, Fatal, Member, Output, Process, SharedTree, Step};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, kind};
-use crate::store::EpochFile;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 
@@ -216,10 +215,7 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Apply(zxid) => return Some(zxid),
             zab::Output::Send { link, packet } => self.send(link, packet),
             zab::Output::Close { link, why } => self.close_link(link, Some(why)),
-            zab::Output::WriteEpoch(file, epoch) => {
-                self.save_member_state((file == EpochFile::Accepted).then_some(epoch));
-                self.emit(Output::Job(Job::WriteEpoch(file, epoch)));
-            }
+            zab::Output::WriteEpoch(file, epoch) => self.write_epoch(file, epoch),
             zab::Output::Append { zxid, record } => self.append_proposal(zxid, record),
             // The driver syncs every group of appended records without being asked.
             zab::Output::Flush => {}

@@ -6,7 +6,7 @@ use super::lifecycle::REPORT_INTERVAL_MS;
 use super::{Output, SharedTree, Step};
 use crate::mutant::{self, Mutant};
 use crate::state::tree::{Node, Tree};
-use crate::store::markers::Committed;
+use crate::store::markers::{Committed, Markers};
 use crate::wire::proto::Zxid;
 
 /// The average time between two writes of the marker.
@@ -27,10 +27,12 @@ pub(super) struct Commitment {
 }
 
 impl Commitment {
-    /// All that a standalone server wrote is committed, so data of epoch 0 needs no marker.
-    pub fn new(marked: Committed, tree: &Tree) -> Self {
+    /// All that a standalone server wrote is committed, unless it ran on a member's directory. So data of epoch 0 needs
+    /// no marker.
+    pub fn new(Markers { state, committed: marked, .. }: Markers, tree: &Tree) -> Self {
+        let was_member = state.is_some_and(|state| state.standalone_after.is_some());
         let known = match tree.zxid() {
-            last if last.0 > 0 && last.epoch() == 0 && marked.zxid == 0 => describe(tree),
+            last if last.0 > 0 && last.epoch() == 0 && marked.zxid == 0 && !was_member => describe(tree),
             // forceSync=no has lost the end of the log.
             last if last.0 >= 0 && last.0 < marked.zxid => Committed::default(),
             _ => marked,
@@ -64,18 +66,16 @@ fn describe(tree: &Tree) -> Committed {
 /// for something that cannot be in one history. It never accuses a true successor, and may miss a foreign one.
 fn contradicts(known: &Committed, later: &Tree) -> bool {
     let root = &root(later).stat;
-    let (mut kept, mut added) = (0, 0);
-    for (czxid, ctime) in top_level(later) {
-        if known.nodes.contains(&(czxid, ctime)) {
-            kept += 1;
-        } else if czxid > known.zxid {
+    let mut added = 0;
+    for (czxid, ctime) in top_level(later).filter(|node| !known.nodes.contains(node)) {
+        if czxid > known.zxid {
             // The root was read first, and may not count the newest children.
             added += i32::from(czxid <= root.pzxid);
         } else if known.is_complete || known.nodes.iter().any(|(same, _)| *same == czxid) {
             return true;
         }
     }
-    kept < known.nodes.len() && root.cversion.wrapping_sub(known.creations) < added
+    root.cversion.wrapping_sub(known.creations) < added
 }
 
 impl<S: SharedTree> Step<'_, S> {

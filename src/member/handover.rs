@@ -22,10 +22,12 @@ impl Member {
         if leading.leader.reconfigures() {
             return Err("a reconfiguration is in progress; try again".into());
         }
-        let mut followers = leading.leader.voting_followers();
+        let mut followers =
+            leading.leader.voting_followers().filter(|(_, id)| quorum.election.membership().may_lead(*id));
         match wanted {
             Some(id) if id == quorum.me => Err(format!("server.{id} is the leader already")),
             Some(id) if !quorum.election.membership().is_voter(id) => Err(format!("server.{id} is not a voter")),
+            Some(id) if !quorum.election.membership().may_lead(id) => Err(format!("server.{id} has weight 0")),
             Some(id) if followers.any(|(_, other)| other == id) => Ok(id),
             Some(id) => Err(format!("server.{id} is not following this leader; start it, or wait for its sync")),
             None => followers.max().map(|(_, id)| id).ok_or("no other voter is following this leader".into()),

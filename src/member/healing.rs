@@ -14,8 +14,8 @@ use crate::consensus::membership::{Membership, parse};
 use crate::consensus::quorum::{Notification, PeerState};
 use crate::consensus::zab::{Learner, Safeguards, ServerId, Shortfall, Voters};
 use crate::mutant::{self, Mutant};
-use crate::store::Epochs;
 use crate::store::markers::{Markers, MemberState};
+use crate::store::{EpochFile, Epochs};
 use crate::wire::proto::Zxid;
 use std::collections::BTreeSet;
 
@@ -59,6 +59,7 @@ impl Healing {
         let mut state = markers.state.clone().unwrap_or_else(|| MemberState::new(0));
         state.standalone_after.take_if(|after| last.0 <= *after && loss.is_none() || markers.forces_election);
         state.had_data |= last.0 <= 0 && is_from_reconfig(membership.last_seen());
+        state.is_joining &= !markers.forces_election;
         if markers.forces_election || is_from_reconfig(membership.active()) {
             state.server_lists.clear();
         }
@@ -137,7 +138,7 @@ impl Member {
     }
 
     /// What a new leader requires beyond a quorum.
-    pub(super) fn safeguards(&mut self, epochs: Epochs) -> Safeguards {
+    pub(super) fn safeguards(&mut self, epochs: &mut Epochs) -> Safeguards {
         let is_on = self.settings.self_healing;
         let quorum = self.quorum();
         let (healing, active) = (&quorum.healing, quorum.membership.active());
@@ -148,9 +149,14 @@ impl Member {
         let needs_earlier = !is_from_reconfig(active) && !mutant::is(Mutant::EarlierVotersIgnored);
         let earlier = lists.map(|list| Voters::of(&list)).filter(|list| needs_earlier && *list != Voters::of(active));
         let counts_all = healing.is_forced || mutant::is(Mutant::EmptyVoterCounts);
-        let newcomers = match counts_all {
-            true => Some(quorum.election.membership().voters()),
-            false => (epochs.current > 0 || healing.state.had_data).then(|| healing.newcomers.clone()),
+        let newcomers = match healing.distrust {
+            // Votes from before its restart may have elected it. It leads only if no voter has data of the ensemble.
+            Some(Distrust::Standalone(_)) => {
+                epochs.current = 0;
+                Some(BTreeSet::new())
+            }
+            _ if counts_all => Some(quorum.election.membership().voters()),
+            _ => (epochs.current > 0 || healing.state.had_data).then(|| healing.newcomers.clone()),
         };
         Safeguards { earlier: earlier.collect(), newcomers }
     }
@@ -190,7 +196,7 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// Saves the state if it has changed. `accepted` is the epoch that is accepted next, if any.
-    pub(super) fn save_member_state(&mut self, accepted: Option<i64>) {
+    fn save_member_state(&mut self, accepted: Option<i64>) {
         let is_on = self.member.settings.self_healing;
         let healing = self.healing();
         if let Some(epoch) = accepted.filter(|epoch| epoch != healing.state.accepted.end()) {
@@ -202,9 +208,20 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    /// The epochs were read before an election.
-    pub(super) fn epochs_read(&mut self, epochs: Epochs) {
+    /// Zab writes an epoch. With the current one, this member has all of its leader's history.
+    pub(super) fn write_epoch(&mut self, file: EpochFile, epoch: i64) {
+        self.save_member_state((file == EpochFile::Accepted).then_some(epoch));
+        self.emit(Output::Job(Job::WriteEpoch(file, epoch)));
+        self.healing().state.is_joining &= file == EpochFile::Accepted;
+        self.save_member_state(None);
+    }
+
+    /// The epochs were read before an election. A member whose first sync was interrupted still counts as empty.
+    pub(super) fn epochs_read(&mut self, epochs: &mut Epochs) {
         let state = &mut self.healing().state;
+        if state.is_joining {
+            epochs.current = epochs.current.min(0);
+        }
         if *state.accepted.end() != epochs.accepted {
             state.accepted = epochs.accepted..=epochs.accepted;
         }
@@ -249,6 +266,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn restrict(&mut self, learner: &mut Learner, epochs: Epochs, leader: ServerId) {
         let is_on = self.member.settings.self_healing;
         let quorum = self.member.quorum();
+        quorum.healing.state.is_joining |= is_on && epochs.current <= 0;
         let is_founding = quorum.election.vote().epoch <= 0 && !quorum.healing.state.had_data;
         let may_count = is_founding || quorum.election.was_unanimous() || mutant::is(Mutant::EmptyVoterCounts);
         match quorum.healing.distrust {
@@ -296,15 +314,18 @@ impl<S: SharedTree> Step<'_, S> {
     /// The leader's snapshot is about to be installed.
     pub(super) fn set_distrusted_data_aside(&mut self) {
         let healing = self.healing();
+        let had_diverged = matches!(healing.distrust, Some(Distrust::Diverged { .. }));
         let reason = match healing.distrust.take() {
             None => return,
             Some(Distrust::Damaged(why)) => why,
             Some(Distrust::Standalone(after)) => format!("a standalone server wrote to it after {after}"),
             Some(Distrust::Diverged { zxid, .. }) => format!("its digest differed from the leader's after {zxid}"),
         };
-        (healing.guard, healing.state.standalone_after) = (None, None);
+        (healing.guard, healing.state.standalone_after, healing.state.is_joining) = (None, None, true);
         healing.repairs += 1;
-        self.member.digests.repaired();
+        if had_diverged {
+            self.member.digests.repaired();
+        }
         self.emit(Output::Job(Job::SetDataAside(reason)));
         self.save_member_state(None);
     }

@@ -85,8 +85,8 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn lead(&mut self, leaderless: Leaderless) {
         self.leave_read_only(leaderless.read_only);
         let (now_ms, times) = (self.now.ms(), self.member.settings.times);
-        let Leaderless { history, epochs, .. } = leaderless;
-        let safeguards = self.member.safeguards(epochs);
+        let Leaderless { history, mut epochs, .. } = leaderless;
+        let safeguards = self.member.safeguards(&mut epochs);
         self.member.digests.begin_role();
         let (quorum, mut out) = (self.member.quorum(), Vec::new());
         quorum.stale_leaders_since_ms = None;
@@ -228,8 +228,8 @@ impl<S: SharedTree> Step<'_, S> {
                 if mutant::is(Mutant::VoteOfCommitted) {
                     history.reset(committed);
                 }
-                let epochs = epochs.expect("a member of an ensemble reads its epochs");
-                self.epochs_read(epochs);
+                let mut epochs = epochs.expect("a member of an ensemble reads its epochs");
+                self.epochs_read(&mut epochs);
                 self.look(Leaderless { history, epochs, read_only: ReadOnly::Off }, not_before_ms);
             }
             Next::Restore(tree) => self.replace_data(history, tree),

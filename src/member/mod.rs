@@ -152,7 +152,7 @@ impl Quorum {
             me: membership.me(),
             election,
             healing: healing::Healing::new(&markers, loss, tree.zxid(), &membership),
-            commitment: committed::Commitment::new(markers.committed, tree),
+            commitment: committed::Commitment::new(markers, tree),
             membership,
             successor: None,
             wants_snapshot: false,
@@ -218,8 +218,12 @@ impl Member {
                 held.into_iter().for_each(|output| step.emit(output));
                 step.dispatch(input);
             }
-            // The deadline is reported again after the barrier.
-            Input::Timeout if step.member.is_blocked() => {}
+            // Held clients do not wait for the disk. The other deadlines are reported again after the barrier.
+            Input::Timeout if step.member.is_blocked() => {
+                let held = step.member.held.take();
+                step.close_overdue_clients();
+                step.member.held = held;
+            }
             _ if step.member.is_blocked() => step.member.deferred.push_back(input),
             _ => step.dispatch(input),
         }
@@ -232,12 +236,12 @@ impl Member {
 
     /// When [`Input::Timeout`] is next due, in milliseconds of the monotonic clock.
     pub fn next_deadline(&self) -> Option<i64> {
+        let hold = self.hold.as_ref().and_then(hold::Hold::deadline);
         if self.is_blocked() || self.process == Process::Stopped {
-            return None;
+            return hold;
         }
         let election = self.quorum.as_ref().and_then(|quorum| quorum.election.deadline_ms());
         let sweep = self.local_sweep.as_ref().map(|sweep| sweep.resume_ms);
-        let hold = self.hold.as_ref().and_then(hold::Hold::deadline);
         earliest([self.next_tick_ms, self.next_check_ms, election, sweep, hold, self.role.deadline()])
     }
 

@@ -94,6 +94,47 @@ fn writes_of_a_standalone_run_lose_every_election_and_are_set_aside() {
 }
 
 #[test]
+fn writes_of_a_standalone_run_do_not_spread_if_old_votes_elect_their_member() {
+    let mut world =
+        with_data().with(|setup| setup.markers.state.as_mut().unwrap().standalone_after = Some(z(3).0)).lead();
+    connect_learner(&mut world, 2, 1, z(3));
+    connect_learner(&mut world, 3, 1, z(3));
+    assert_eq!((world.epochs.current, world.member.elected()), (1, None));
+}
+
+#[test]
+fn a_member_counts_as_empty_until_its_first_sync_is_complete() {
+    for setup in [damaged(), Setup::ensemble(&[1, 2, 3], &[])] {
+        let mut world = setup.start();
+        offer_epoch(&mut world, 2);
+        world.leader_sends(kind::SNAP, z(9), &[]);
+        world.finish_job(Done::Received(tree_at(z(9))));
+        world.finish_job(Done::Installed);
+        // The installation has raised the file to the epoch of the snapshot.
+        world.epochs.current = 1;
+        world.peer_closes(world.leader_link());
+        assert_eq!(own_vote(&world), (z(9), 0));
+
+        offer_epoch(&mut world, 3);
+        world.leader_sends(kind::DIFF, z(9), &[]);
+        world.leader_sends(kind::NEWLEADER, Zxid::new(3, 0), &[]);
+        world.peer_closes(world.leader_link());
+        assert_eq!(own_vote(&world), (z(9), 3));
+    }
+}
+
+#[test]
+fn writes_of_a_standalone_run_are_set_aside_if_the_member_had_no_transaction() {
+    let mut setup = with_data().with(|setup| setup.markers.state.as_mut().unwrap().standalone_after = Some(0));
+    let header = TxnHeader { client_id: SESSION, cxid: 1, zxid: 1, time_ms: 0, op: OpCode::CREATE.0 };
+    setup.tree.apply(&header, &create_txn("/standalone", CreateKind::Persistent), None);
+    setup.tree.set_zxid(Zxid(1));
+    let mut world = setup.start();
+    offer_epoch(&mut world, 2);
+    take_snapshot(&mut world);
+}
+
+#[test]
 fn a_standalone_run_without_writes_changes_nothing() {
     let world = with_data().with(|setup| setup.markers.state.as_mut().unwrap().standalone_after = Some(z(5).0)).start();
     assert_eq!((own_vote(&world), guard(&world)), ((z(5), 1), None));

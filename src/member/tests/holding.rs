@@ -128,6 +128,18 @@ fn a_held_connection_is_closed_a_third_of_its_timeout_after_the_leader_was_heard
 }
 
 #[test]
+fn a_held_connection_is_closed_in_time_while_an_epoch_write_hangs() {
+    let (mut world, client) = follower_with_client();
+    lose_leader(&mut world);
+    world.connect_to_leader();
+    world.holds_jobs = true;
+    world.leader_sends(kind::LEADERINFO, Zxid::new(2, 0), &[]);
+    world.advance((TIMEOUT_MS / 3).into());
+    world.wake();
+    assert!(world.member.is_blocked() && world.is_closed(client));
+}
+
+#[test]
 fn clients_that_cannot_be_held_are_disconnected() {
     let cases: [fn(&mut World); 6] = [
         |world| {
@@ -210,6 +222,15 @@ fn a_leader_hands_over_once_its_successor_has_everything() {
     assert!(world.has_output(nominates));
     rejoin(&mut world, 2);
     assert_eq!(world.results(client), [(1, ErrorCode::OK)]);
+}
+
+#[test]
+fn a_leader_does_not_hand_over_to_a_voter_of_weight_0() {
+    let servers = format!("group.1=1:2\nweight.1=1\nweight.2=0\n{}", servers(&[1, 2], &[], 0));
+    let mut world = Setup { servers: Some(servers), ..Setup::ensemble(&[1, 2], &[]) }.lead();
+    world.join(2, kind::FOLLOWERINFO);
+    assert!(world.member.successor(Some(2)).unwrap_err().contains("weight 0"));
+    assert!(world.member.successor(None).unwrap_err().contains("no other voter"));
 }
 
 #[test]
