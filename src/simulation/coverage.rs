@@ -40,6 +40,17 @@ counters! {
     ClientMoved = "client moved",
     ClientAway = "client away for about its session timeout",
     FalseElection = "election decided by chance",
+    MoveLeader = "operator moves the leader",
+    BitFlip = "bit flipped in a file",
+    ZeroedSector = "sector zeroed",
+    LostFile = "file lost",
+    Wipe = "disk wiped",
+    Rollback = "directory rolled back to an old copy",
+    StandaloneRun = "standalone run on a member's directory",
+    ServerListChanged = "start with five server lines in place of three",
+    LearnerDiverged = "bit flipped in a learner's tree",
+    LeaderDiverged = "bit flipped in a new leader's tree",
+    MajorityWiped = "all members but one wiped",
 }
 
 counters! {
@@ -74,4 +85,15 @@ counters! {
     SyncLimited = "observer waited for its SNAP sync",
     Backpressure = "learner stopped reading for its log",
     ForeignData = "stay out with another ensemble's data",
+    Held = "connection held through an election",
+    LinearizableRead = "linearizable read",
+    Healed = "member serves again after an accident",
+    DataReplaced = "damaged or diverged data replaced by the leader's",
+    QuorumLost = "ensemble waits, because too many members are damaged",
+    UnnoticedRollback = "undetectable: a quorum needs a member that was rolled back",
+    UnnoticedTail = "undetectable: a quorum needs a member whose log has lost its unrecorded end",
+    FoundedAgain = "undetectable: members without data found a new ensemble",
+    AllCopiesLost = "undetectable: all voters are present, and those that were ahead have lost their data",
+    DivergenceCopied = "undetectable: a SNAP sync copies a corrupted tree before a digest shows it",
+    TakenForNew = "undetectable: a leader that never met a wiped member takes it for new",
 }

@@ -3,6 +3,7 @@
 use super::coverage::Fault;
 use super::driver::{Death, Task};
 use super::world::{Event, World};
+use crate::consensus::zab::ServerId;
 use crate::member::Mode;
 use crate::store::sim_disk::Faults as DiskFaults;
 
@@ -29,6 +30,7 @@ pub enum Kind {
     ClientsMove,
     ClientsAway,
     Shutdown,
+    MoveLeader,
 }
 
 impl Kind {
@@ -56,12 +58,13 @@ impl Kind {
         Kind::ClientsMove,
         Kind::ClientsAway,
         Kind::Shutdown,
+        Kind::MoveLeader,
     ];
 }
 
 impl World {
     /// Any server, but often the leader.
-    fn victim(&mut self) -> usize {
+    pub fn victim(&mut self) -> usize {
         let leader = self.nodes.iter().position(|node| node.process.as_ref().is_some_and(|p| p.role.is_leader));
         match leader {
             Some(leader) if self.chance(0.4) => leader,
@@ -117,6 +120,10 @@ impl World {
                 self.disconnect_clients(Fault::ClientAway, self.plan.session_timeout_ms.into());
             }
             Kind::ClientsAway => {}
+            Kind::MoveLeader => {
+                let successor = self.chance(0.5).then(|| self.index(self.nodes.len()) as ServerId + 1);
+                (0..self.nodes.len()).for_each(|n| self.run_task(n, Task::MoveLeader(successor)));
+            }
             Kind::Shutdown => {
                 let task = if self.chance(0.8) { Task::Shutdown } else { Task::Abort };
                 self.run_task(n, task);

@@ -2,10 +2,11 @@
 //! ([`crate::member`]), reactors and file procedures ([`crate::storage`]), with simulated disks, networks and clocks.
 //! It makes no protocol decision of its own, and must not depend on `server`.
 //!
-//! `plan` draws a run from the seed and `phases` runs it. `driver` does what the server's threads do, `clients` and
-//! `faults` supply the input, and `check` watches. Compiled for tests and with the feature `simulation` only;
+//! `plan` draws a run from the seed and `phases` runs it. `driver` does what the server's threads do, `clients`,
+//! `faults` and `accidents` supply the input, and `check` watches. Compiled for tests and with the feature `simulation` only;
 //! `scripts/simulate` makes long runs.
 
+mod accidents;
 mod check;
 mod clients;
 mod coverage;
@@ -114,6 +115,7 @@ pub fn run(seed: u64, options: Options) -> Result<Report, Failure> {
     mutant::choose(None);
     if let Err(panic) = ran {
         let text = panic.downcast_ref::<String>().map(String::as_str);
+        world.history.is_forked = false;
         world.history.fail(format!("panic: {}", text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("?")));
     }
     match evaluate(world.trace.as_deref().unwrap_or_default()) {

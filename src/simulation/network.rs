@@ -6,7 +6,7 @@ use super::coverage::Fault;
 use super::driver::Task;
 use super::world::{Event, World};
 use crate::consensus::quorum::Notification;
-use crate::consensus::zab::{LinkId, Packet};
+use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::Port;
 use crate::wire::proto::Zxid;
 use std::collections::VecDeque;
@@ -37,6 +37,8 @@ pub struct SnapshotEnd {
     pub fuzzy_until: Zxid,
     /// The sender's transactions.
     pub transactions: Transactions,
+    /// The sender's tree was corrupted.
+    pub is_diverged: bool,
 }
 
 /// One side of a connection.
@@ -180,6 +182,9 @@ impl World {
     pub fn send_vote(&mut self, from: usize, to: usize, notification: Notification) {
         if !self.is_calm && self.chance(self.plan.delay) {
             return self.count(Fault::VoteLost);
+        }
+        if self.nodes[to].process.is_none() && !self.cut.contains(&(from, to)) {
+            self.later(from, 1, 4, Task::Unreachable(to as ServerId + 1));
         }
         // The same latency for all keeps their order.
         self.at(self.now + 2, Event::Vote { from, to, notification: Box::new(notification) });

@@ -1,7 +1,8 @@
 //! The course of a run: faults, recovery, quiet, and the final comparison. The liveness checks are here.
 
-use super::coverage::Situation;
+use super::coverage::{Fault, Situation};
 use super::driver::{Death, Process};
+use super::plan::Finale;
 use super::world::World;
 use crate::consensus::zab::{ServerId, Voters};
 use crate::member::{Guard, Mode};
@@ -19,13 +20,18 @@ impl World {
         self.calm_down();
         self.run_until(self.now + 1_500, |_| false);
         match self.settle() {
-            Ok(()) => self.compare_all(),
-            Err(_) if self.has_failed() => {}
+            Ok(()) => {
+                self.compare_all();
+                match self.plan.finale.filter(|_| !self.is_over()) {
+                    Some(Finale::ForeignData) => self.start_on_foreign_data(),
+                    Some(Finale::MajorityWiped) => self.wipe_majority(),
+                    Some(Finale::Divergence) | None => {}
+                }
+            }
+            Err(_) if self.is_over() => {}
+            Err(_) if self.has_lost_quorum() => self.reach(Situation::QuorumLost),
             Err(_) if self.waits_for_operator() => self.report.unheard += 1,
             Err(what) => self.history.fail(format!("liveness: the faults have ended, but {what}")),
-        }
-        if self.plan.foreign_data && !self.has_failed() && self.report.unheard == 0 {
-            self.start_on_foreign_data();
         }
         if self.verbose && self.has_failed() {
             self.print_memberships();
@@ -37,6 +43,13 @@ impl World {
             world.run_until(world.now + limit_ms, goal).then_some(()).ok_or(what)
         };
         phase(self, RECOVERY_MS, World::commits, "the ensemble does not serve and commit")?;
+        // A tree that is corrupted on a majority, or on the only other voter, cannot be told from the right one.
+        if self.plan.finale == Some(Finale::Divergence) && (0..self.nodes.len()).all(|n| self.is_dispensable(n)) {
+            self.cause_divergence();
+            self.run_until(self.now + 1_500, |_| false);
+            self.corrupts_next_leader = false;
+            phase(self, RECOVERY_MS, World::commits, "the ensemble does not serve after a divergence")?;
+        }
         self.clients.iter_mut().for_each(|client| client.is_stopped = true);
         let is_answered = |world: &World| world.clients.iter().all(|client| !client.waits());
         phase(self, PHASE_MS, is_answered, "a client's request is neither answered nor dropped with its connection")?;
@@ -54,7 +67,9 @@ impl World {
     /// All servers serve in the newest epoch.
     fn serves(&self) -> bool {
         let epoch = self.history.newest_epoch();
-        self.all_processes(|p| p.commits() && !p.status.is_stopping && p.epoch() == epoch)
+        let has_grown =
+            |p: &Process| !self.plan.grows || p.active().is_some_and(|all| all.members.len() == self.nodes.len());
+        self.all_processes(|p| p.commits() && !p.status.is_stopping && p.epoch() == epoch && has_grown(p))
     }
 
     /// And a transaction of that epoch is committed.
@@ -79,6 +94,7 @@ impl World {
         let voters = Voters::of(self.history.configuration());
         let is_dispensable = |n: &usize| {
             self.nodes[*n].process.as_ref().is_some_and(|p| p.status.mode != Mode::Leading)
+                && !self.nodes[*n].files.is_damaged
                 && voters.is_quorum(|id| id != *n as ServerId + 1)
         };
         let Some(n) = (0..self.nodes.len()).rev().find(is_dispensable) else { return };
@@ -96,6 +112,33 @@ impl World {
             self.fail(n, "has caused an election with the data of another ensemble");
         }
         self.reach(Situation::ForeignData);
+    }
+
+    /// The other members lose their disks and found a new ensemble, perhaps with a later epoch, before a member restarts.
+    fn wipe_majority(&mut self) {
+        let (survivor, epoch) = (self.index(self.nodes.len()), self.history.newest_epoch());
+        // Only its top-level znodes tell one history from another.
+        if self.history.tree.get("/").is_some_and(|root| root.children().len() == 1)
+            || self.nodes[survivor].files.is_damaged
+        {
+            return;
+        }
+        self.count(Fault::MajorityWiped);
+        (self.history.is_forked, self.expects_fork, self.nodes[survivor].is_off) = (true, true, true);
+        self.kill(survivor, Death::Kill);
+        let accepted = self.range(0, 2 * epoch);
+        for n in (0..self.nodes.len()).filter(|n| *n != survivor) {
+            self.wipe(n);
+            let storage = &self.nodes[n].storage;
+            let written = storage.open(|_| Ok(())).and_then(|()| storage.write_epoch(EpochFile::Accepted, accepted));
+            written.expect("a disk without faults");
+        }
+        let is_founded =
+            |world: &World| world.nodes.iter().any(|node| node.process.as_ref().is_some_and(|p| p.commits()));
+        self.run_until(self.now + 5_000, is_founded);
+        self.switch_on(survivor);
+        self.run_until(self.now + 4_000, |_| false);
+        self.check_history_kept(survivor);
     }
 
     /// The longest log is that of a server that votes only in a proposed configuration, and members that are needed have

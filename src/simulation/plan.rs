@@ -1,6 +1,7 @@
 //! What a seed decides once: the ensemble, its configuration, the workload and the kinds of faults. Limits are small, so
 //! that a run of a few hundred transactions reaches them.
 
+use super::accidents::Accident;
 use super::clients::SUPER_USER;
 use super::faults::Kind;
 use crate::config::{Config, Ensemble};
@@ -16,6 +17,7 @@ use crate::telemetry::metrics::Provider;
 use crate::wire::proto::JUTE_MAX_BUFFER;
 use rand::Rng;
 use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
 use std::sync::Arc;
 
 pub const TICK_MS: i64 = 200;
@@ -23,6 +25,8 @@ pub const TICK_MS: i64 = 200;
 pub const INIT_MS: i64 = 2_000;
 /// The longest time between two parts of a SNAP sync, as a rule.
 pub const STREAM_PAUSE_MS: i64 = 25;
+/// An ensemble of three that grows by restarts has so many voters in the end.
+pub const GROWN_VOTERS: usize = 5;
 pub const CONFIG_FILE: &str = "/conf/zoo.cfg";
 const OWNER_RULES: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 
@@ -38,6 +42,17 @@ pub enum Sessions {
     Local,
     /// Also `localSessionsUpgradingEnabled`.
     Upgrading,
+}
+
+/// What happens to an ensemble that has recovered from all other faults.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Finale {
+    /// One member restarts with the epochs of another ensemble.
+    ForeignData,
+    /// A bit flips in the tree of one member.
+    Divergence,
+    /// All members but one are wiped, and start before it.
+    MajorityWiped,
 }
 
 #[derive(Debug, Clone)]
@@ -56,12 +71,15 @@ pub struct Plan {
     pub sessions: Sessions,
     /// The first snapshot has an ephemeral node without a session.
     pub has_orphan: bool,
-    /// In the end, one member restarts with the epochs of another ensemble.
-    pub foreign_data: bool,
+    /// Two more voters are added by restarts with a longer server list.
+    pub grows: bool,
+    pub finale: Option<Finale>,
     /// The driver writes a single record on the thread that reads input.
     pub writes_inline: bool,
     /// Closed ports accept a connection and then close it, as behind a proxy.
     pub has_proxy: bool,
+    /// `linearizableReads.prefixes`.
+    pub linearizable: Vec<String>,
     pub settings: Settings,
     pub log: LogOptions,
     config: Config,
@@ -78,6 +96,11 @@ pub struct Plan {
     pub kinds: Vec<Kind>,
     pub fault_pause_ms: i64,
     pub faults_until: i64,
+    /// They happen in turn.
+    pub accidents: Vec<Accident>,
+    pub accident_pause_ms: i64,
+    /// An accident does not wait until the other members are a quorum.
+    pub harms_majority: bool,
     /// The probability that a message is delayed or a vote is lost.
     pub delay: f64,
     /// Servers now and then follow or become a leader that was not elected.
@@ -100,14 +123,24 @@ impl Plan {
             kinds = Kind::ALL.to_vec();
         }
         let (is_standalone, has_oracle, grouped) = (seed % 16 == 3, seed % 16 == 11, seed % 8 == 7);
+        let grows = seed % 4 == 1;
         let voters = match () {
+            () if grows => 3,
             () if is_standalone => 1,
             () if has_oracle => 2,
             () if grouped => 5,
             () => one_of(random, [3, 3, 3, 5]),
         };
-        let reconfigures = voters > 2 && random.random_bool(0.35);
-        let observers = if is_standalone { 0 } else { one_of(random, [0, 0, 0, 0, 1, 2]) };
+        let reconfigures = voters > 2 && !grows && random.random_bool(0.45);
+        let observers = if is_standalone || grows { 0 } else { one_of(random, [0, 0, 0, 0, 1, 1, 2]) };
+        let mut accidents = if voters > 2 && random.random_bool(0.55) { Accident::ALL.to_vec() } else { Vec::new() };
+        accidents.shuffle(random);
+        let finales = [Finale::ForeignData, Finale::Divergence, Finale::Divergence, Finale::MajorityWiped];
+        let finale = (voters > 2 && random.random_bool(0.25)).then(|| one_of(random, finales));
+        // A reconfiguration may leave two voters, and then neither has a majority.
+        let finale = finale.filter(|finale| *finale != Finale::Divergence || !reconfigures);
+        // Only a Java server leaves such a first snapshot, and a DIFF sync from zxid 0 would not bring it to a wiped member.
+        let has_orphan = accidents.is_empty() && finale.is_none() && random.random_bool(0.25);
         let sessions = match is_standalone || random.random_bool(0.75) {
             true => Sessions::Global,
             false => one_of(random, [Sessions::Local, Sessions::Upgrading, Sessions::Upgrading]),
@@ -116,6 +149,7 @@ impl Plan {
         let mut settings = draw_settings(random, &config);
         settings.oracle = has_oracle;
         settings.observer_masters = (observers > 0 || reconfigures) && random.random_bool(0.5);
+        let linearizable = if is_standalone { 0 } else { one_of(random, [0, 0, 3, 6]) };
         let policy = Policy::default();
         let super_digest = Some(policy.digest_algorithm.identity(SUPER_USER));
         Plan {
@@ -127,10 +161,12 @@ impl Plan {
             oracle: has_oracle.then(|| random.random_range(0..2)),
             reconfigures,
             sessions,
-            has_orphan: random.random_bool(0.1),
-            foreign_data: voters > 2 && random.random_bool(0.05),
+            has_orphan,
+            grows,
+            finale,
             writes_inline: random.random_bool(0.4),
             has_proxy: random.random_bool(0.15),
+            linearizable: Vec::from_iter((0..linearizable).map(|node| format!("/n{node}"))),
             settings,
             log: LogOptions {
                 preallocate: one_of(random, [0, 4096]),
@@ -143,11 +179,14 @@ impl Plan {
             clients: random.random_range(2..=4),
             movers: one_of(random, [0, 0, 0, 1, 2]),
             client_pause_ms: random.random_range(20..100),
-            session_timeout_ms: one_of(random, [1_000, 3_000, 3_000]),
+            session_timeout_ms: one_of(random, [1_000, 3_000, 3_000, 6_000]),
             clients_wait: random.random_bool(0.3),
             kinds,
             fault_pause_ms: one_of(random, [150, 300, 600, 1_200]),
             faults_until: random.random_range(6_000..14_000),
+            accidents,
+            accident_pause_ms: one_of(random, [300, 1_000, 2_500]),
+            harms_majority: random.random_bool(0.15),
             delay: one_of(random, [0.0, 0.01, 0.05]),
             false_elections: voters > 2 && random.random_bool(0.3),
             // Now and then a SNAP sync takes longer than `initLimit`.
@@ -158,18 +197,24 @@ impl Plan {
     }
 
     pub fn servers(&self) -> usize {
-        self.voters + self.observers + self.joiners
+        if self.grows { GROWN_VOTERS } else { self.voters + self.observers + self.joiners }
     }
 
     /// The configuration of a server whose files list this ensemble.
     pub fn config(&self, me: ServerId, ensemble: Ensemble) -> Config {
+        let mut config = self.standalone_config(me);
+        if !self.is_standalone {
+            (config.more.my_id, config.more.ensemble) = (Some(me), ensemble);
+        }
+        config
+    }
+
+    /// The configuration of a server without server lines.
+    pub fn standalone_config(&self, me: ServerId) -> Config {
         let mut config = self.config.clone();
         config.data_dir = "/data".into();
         config.data_log_dir = if me % 2 == 0 { "/datalog".into() } else { "/data".into() };
         config.more.file = Some(CONFIG_FILE.into());
-        if !self.is_standalone {
-            (config.more.my_id, config.more.ensemble) = (Some(me), ensemble);
-        }
         config
     }
 
@@ -235,6 +280,7 @@ fn draw_settings(random: &mut StdRng, config: &Config) -> Settings {
     settings.observer_reconnect_delay_ms = one_of(random, [0, 100]);
     settings.observer_election_delay_ms = one_of(random, [0, 200]);
     settings.epoch_timeout_ms = random.random_bool(0.2).then_some(600);
+    settings.holds_clients = random.random_bool(0.8);
     settings.audit = random.random_bool(0.2);
     settings.ack_logging_frequency = one_of(random, [0, 16]);
     settings.force_snapshot_sync = random.random_bool(0.05);

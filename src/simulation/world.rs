@@ -8,7 +8,7 @@ use super::coverage::{FAULTS, Fault, SITUATIONS, Situation};
 use super::driver::{Node, Task};
 use super::ensemble::{Part, first, members};
 use super::network::Wire;
-use super::plan::Plan;
+use super::plan::{GROWN_VOTERS, Plan};
 use crate::consensus::quorum::Notification;
 use crate::store::sim_disk::Faults as DiskFaults;
 use rand::rngs::StdRng;
@@ -45,6 +45,9 @@ pub enum Event {
     /// Bytes arrive at the client of this connection.
     ToClient(u64),
     Fault,
+    Accident,
+    /// The next server gets the longer server list.
+    Grow,
     /// A partition ends in one direction.
     Heal {
         from: usize,
@@ -105,6 +108,9 @@ pub struct World {
     pub checks_rules: bool,
     /// No more faults are injected.
     pub is_calm: bool,
+    /// The run goes on although the history has forked.
+    pub expects_fork: bool,
+    pub corrupts_next_leader: bool,
 }
 
 impl World {
@@ -115,6 +121,10 @@ impl World {
         parts.extend(vec![Part::Observes; plan.observers]);
         parts.extend(vec![Part::Nothing; plan.joiners]);
         let node = |n: usize| {
+            if n >= parts.len() {
+                let lines = members(&[Part::Votes; GROWN_VOTERS], false);
+                return Node { is_off: true, ..Node::new(&plan, n, &lines, random.random()) };
+            }
             // A server that is to join lists the members and itself.
             let mut parts = parts.clone();
             if parts[n] == Part::Nothing {
@@ -141,12 +151,20 @@ impl World {
             verbose: false,
             checks_rules: true,
             is_calm: false,
+            expects_fork: false,
+            corrupts_next_leader: false,
             plan,
         };
         world.report.situations = vec![0; SITUATIONS.len()];
         (0..world.nodes.len()).for_each(|n| world.within(0, 100, Event::Boot(n)));
         (0..world.clients.len()).for_each(|c| world.at(500, Event::Client(c)));
         world.within(800, 1_300, Event::Fault);
+        if !world.plan.accidents.is_empty() {
+            world.within(500, 2_000, Event::Accident);
+        }
+        if world.plan.grows {
+            world.within(500, 4_000, Event::Grow);
+        }
         world
     }
 
@@ -198,6 +216,11 @@ impl World {
         self.history.violation.is_some()
     }
 
+    /// Whether the run has found a violation, or has had an accident that no server could notice.
+    pub fn is_over(&self) -> bool {
+        self.has_failed() || self.history.is_forked && !self.expects_fork
+    }
+
     /// Remembers an important event of server `n` for the failure report.
     pub fn note(&mut self, n: usize, what: &'static str, a: i64, b: i64) {
         self.say(n, format_args!("{what} {a:#x} {b:#x}"));
@@ -226,7 +249,7 @@ impl World {
 
     /// Adds a step to the trace that the model evaluates.
     pub fn model(&mut self, step: impl FnOnce(&World) -> Step) {
-        if self.trace.is_some() {
+        if self.trace.is_some() && !self.history.is_forked {
             let step = step(self);
             self.trace.get_or_insert_default().push(step);
         }
@@ -234,7 +257,7 @@ impl World {
 
     /// Runs events until `goal` is reached, which returns true, or until `end` or a violation.
     pub fn run_until(&mut self, end: i64, goal: impl Fn(&World) -> bool) -> bool {
-        while !self.has_failed() {
+        while !self.is_over() {
             if self.report.events.is_multiple_of(16) && goal(self) {
                 return true;
             }
@@ -263,7 +286,9 @@ impl World {
             Event::Wire { wire, side } => self.messages_arrive(wire, side),
             Event::Client(c) => self.client_acts(c),
             Event::ToClient(connection) => self.client_receives(connection),
-            Event::Fault if self.is_calm => {}
+            Event::Fault | Event::Accident if self.is_calm => {}
+            Event::Accident => self.cause_accident(),
+            Event::Grow => self.grow(),
             Event::Fault => {
                 self.within(1, 1 + 2 * self.plan.fault_pause_ms, Event::Fault);
                 self.inject_fault();

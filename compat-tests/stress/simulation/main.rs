@@ -88,6 +88,8 @@ fn tell(failure: &Failure, mutant: Option<Mutant>, lines: usize) {
 #[derive(Default)]
 struct Sums {
     report: Report,
+    /// For each fault and then each situation, the seeds in which it occurred.
+    seeds_with: Vec<u64>,
     failures: u64,
 }
 
@@ -126,6 +128,7 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
     let mut sums = Sums::default();
     sums.report.faults = vec![0; FAULTS.len()];
     sums.report.situations = vec![0; SITUATIONS.len()];
+    sums.seeds_with = vec![0; FAULTS.len() + SITUATIONS.len()];
     let (mut done, mut told) = (0u64, Instant::now());
     search(arguments, options, None, |_, result| {
         done += 1;
@@ -133,6 +136,8 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
             Ok(report) => {
                 sums.report.faults.iter_mut().zip(&report.faults).for_each(|(sum, count)| *sum += count);
                 sums.report.situations.iter_mut().zip(&report.situations).for_each(|(sum, count)| *sum += count);
+                let counts = report.faults.iter().chain(&report.situations);
+                sums.seeds_with.iter_mut().zip(counts).for_each(|(seeds, count)| *seeds += u64::from(*count > 0));
                 sums.report.fingerprint ^= report.fingerprint;
                 sums.report.events += report.events;
                 sums.report.committed += report.committed;
@@ -171,9 +176,11 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
         sums.report;
     let took = started.elapsed().as_secs_f64();
     let counted = FAULTS.iter().zip(&sums.report.faults).chain(SITUATIONS.iter().zip(&sums.report.situations));
-    counted.clone().for_each(|(name, count)| println!("{count:>12}  {name}"));
-    println!("{:>12}  faults in all", sums.report.faults.iter().sum::<u64>());
-    let absent: Vec<&str> = counted.filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect();
+    println!("{:>12} {:>8}", "times", "seeds");
+    counted.clone().zip(&sums.seeds_with).for_each(|((name, count), seeds)| println!("{count:>12} {seeds:>8}  {name}"));
+    println!("{:>12}           faults in all", sums.report.faults.iter().sum::<u64>());
+    let is_absent = |(name, count): &(&&str, &u64)| **count == 0 && !name.starts_with("undetectable");
+    let absent: Vec<&str> = counted.filter(is_absent).map(|(name, _)| *name).collect();
     // What never happened was not tested.
     let blind = done >= SEEDS_WITH_EVERYTHING && !absent.is_empty();
     if blind {

@@ -1,6 +1,7 @@
 //! Compares a server's files with what it has written and promised: at each load, between roles, and in the end.
 
-use super::history::{dump, read_backup};
+use super::healing::{Harm, Loss, Servers};
+use super::history::{History, dump, read_backup};
 use crate::config::Ensemble;
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Node, Process};
@@ -8,6 +9,7 @@ use crate::simulation::network::SnapshotEnd;
 use crate::simulation::plan::empty_tree;
 use crate::simulation::world::World;
 use crate::state::engine::Replay;
+use crate::state::tree::Tree;
 use crate::storage::Loaded;
 use crate::store::{
     self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError,
@@ -21,7 +23,7 @@ use bytes::Bytes;
 pub type Transactions = Vec<(Zxid, Bytes)>;
 
 /// What a server's files must hold.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Files {
     /// Its whole history, with what is queued for the log.
     pub transactions: Transactions,
@@ -30,14 +32,32 @@ pub struct Files {
     pub accepted_epoch: i64,
     pub current_epoch: i64,
     /// The version of the active configuration.
-    version: i64,
+    pub(super) version: i64,
     /// Up to here the tree may hold parts of transactions that it has not applied.
     pub fuzzy_until: Zxid,
     /// A leader's snapshot, or a backup, that may be on disk after a crash.
-    installing: Option<(Zxid, SnapshotEnd)>,
+    pub(super) installing: Option<(Zxid, SnapshotEnd)>,
     pub restoring: Option<(Zxid, Vec<u8>)>,
     /// Older files do not lead to the newest snapshot: a Java server has left them, or a backup was restored.
-    has_leftovers: bool,
+    pub(super) has_leftovers: bool,
+
+    pub harm: Option<Harm>,
+    /// The end of its log before it lost data.
+    pub(super) acknowledged: Zxid,
+    /// A file was damaged since the last SNAP sync. A start may not need that file.
+    pub is_damaged: bool,
+    /// What `durableZxid` recorded at the last start with damaged files.
+    pub(super) watermark: Zxid,
+    /// The member has found that it cannot use its files.
+    pub(super) is_lost: bool,
+    /// Its tree was corrupted since the last SNAP sync.
+    pub is_diverged: bool,
+    /// A standalone server has written to them since the last SNAP sync.
+    pub has_standalone_writes: bool,
+    /// It has served with this data, and has not given it up.
+    pub has_served: bool,
+    /// The servers that it had heard from while it served.
+    pub(super) contacts: Servers,
 }
 
 impl Files {
@@ -54,10 +74,13 @@ impl Files {
         zxid >= self.fuzzy_until
     }
 
-    /// Describes a snapshot whose last part was read from the tree at `zxid`.
-    pub fn snapshot_end(&self, zxid: Zxid) -> SnapshotEnd {
+    /// Describes a snapshot whose last part was read from this tree.
+    pub fn snapshot_end(&self, tree: &Tree, history: &History) -> SnapshotEnd {
+        let zxid = tree.zxid();
         let transactions = self.transactions[..self.count_until(zxid)].to_vec();
-        SnapshotEnd { fuzzy_until: transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid), transactions }
+        let fuzzy_until = transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        let is_diverged = self.is_diverged && history.digest_at(fuzzy_until) != Some(tree.digest());
+        SnapshotEnd { fuzzy_until, transactions, is_diverged }
     }
 
     /// From here on a start may find the leader's snapshot, or what was there before.
@@ -70,12 +93,15 @@ impl Files {
     pub fn finish_install(&mut self, zxid: Zxid, leaves_old_files: bool) {
         self.adopt_snapshot(zxid);
         (self.durable, self.has_leftovers) = (zxid, leaves_old_files);
+        self.is_damaged &= leaves_old_files;
+        (self.is_lost, self.has_standalone_writes) = (false, false);
     }
 
     /// The files are based on the snapshot of `zxid`, which may be the one that was being installed.
     fn adopt_snapshot(&mut self, zxid: Zxid) {
         if let Some((_, end)) = self.installing.take().filter(|(installed, _)| *installed == zxid) {
             (self.transactions, self.fuzzy_until) = (end.transactions, end.fuzzy_until);
+            self.is_diverged = false;
         }
         self.transactions.truncate(self.count_until(zxid));
     }
@@ -113,14 +139,20 @@ impl World {
 
     /// The files were loaded: nothing that was durable is gone (D1), and the log has no gap (D7).
     pub fn check_loaded(&mut self, n: usize, loaded: &Loaded) {
+        if let Some(why) = &loaded.loss {
+            return self.check_data_given_up(n, why);
+        }
         let (last, snapshot) = (loaded.recovered.last_zxid, loaded.recovered.snapshot.as_ref());
         let base = snapshot.map_or(Zxid::ZERO, |(name, _)| name.zxid);
         self.finish_restore(n, Some(base));
         let Node { disk, storage, files, .. } = &mut self.nodes[n];
-        let durable = std::mem::replace(&mut files.durable, last);
-        if last < durable {
+        let durable = files.durable;
+        if last < durable && files.is_damaged && last >= files.watermark {
+            files.suffer(Loss::Tail);
+        } else if last < durable {
             return self.fail(n, format_args!("D1: had {durable} on disk, and has {last}"));
         }
+        (files.durable, files.is_lost) = (last, false);
         let mut replayed = Replayed::default();
         if let Err(error) = store::examine(&disk.fork(), storage.dirs(), &RecoverOptions::default(), &mut replayed) {
             return self.fail(n, format_args!("D7: its files cannot be read twice: {error}"));
@@ -134,7 +166,7 @@ impl World {
         if self.plan.is_standalone {
             self.history.forget_proposals_after(last);
         }
-        if files.has_leftovers {
+        if files.has_leftovers || files.is_damaged {
             return;
         }
         let is_leaders = snapshot.is_some_and(|(_, summary)| summary.last_zxid.is_none());
@@ -177,6 +209,10 @@ impl World {
 
     /// What a start would find is what is in memory (D8).
     pub fn compare_with_disk(&mut self, p: &Process) {
+        let files = &self.nodes[p.n].files;
+        if files.is_damaged || files.is_diverged || self.history.has_wrong_digests {
+            return;
+        }
         let (disk, dirs, last) = (&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), p.tree().zxid());
         let mut replay = Replay::new(empty_tree());
         let Ok(found) = store::examine(disk, dirs, &RecoverOptions::default(), &mut replay) else { return };
@@ -212,7 +248,7 @@ impl World {
         if let Some(odd) = difference(expected, &dump(&p.tree())) {
             return Err(format!("D11: ends with another tree: {odd}"));
         }
-        if node.files.has_leftovers && !self.plan.is_standalone {
+        if (node.files.has_leftovers || node.files.is_damaged) && !self.plan.is_standalone {
             check_diffs(node, last)?;
         }
         let (mut disk, dirs) = (node.disk.fork(), node.storage.dirs());
@@ -220,6 +256,7 @@ impl World {
             let mut replay = Replay::new(empty_tree());
             let found = match store::recover(&disk, dirs, &RecoverOptions::default(), &mut replay) {
                 Ok(found) => found.last_zxid,
+                Err(error) if node.files.is_damaged && error.is_damage() => break,
                 Err(error) if lost == 0 => return Err(format!("D8: would not start: {error}")),
                 // Without the newest snapshot the logs may have a gap, and recovery says so.
                 Err(_) => break,
@@ -231,10 +268,25 @@ impl World {
             if found < last {
                 return Err(format!("D8: would start at {found} instead of {last}"));
             }
-            let Some(rest) = without_newest(&disk, dirs).filter(|_| !node.files.has_leftovers) else { break };
+            let Some(rest) =
+                without_newest(&disk, dirs).filter(|_| !node.files.has_leftovers && !node.files.is_damaged)
+            else {
+                break;
+            };
             disk = rest;
         }
         Ok(())
+    }
+
+    /// A member that the others have left behind with a new history still has the committed one in its files (H3).
+    pub fn check_history_kept(&mut self, n: usize) {
+        let (node, mut replay) = (&self.nodes[n], Replay::new(empty_tree()));
+        let found = store::examine(&node.disk, node.storage.dirs(), &RecoverOptions::default(), &mut replay);
+        replay.tree.restore_done();
+        let odd = found.map(|_| difference(&dump(&self.history.tree), &dump(&replay.tree)));
+        if let Some(odd) = odd.unwrap_or_else(|error| Some(error.to_string())) {
+            self.history.violation = Some(format!("server {}: H3: has discarded committed transactions: {odd}", n + 1));
+        }
     }
 }
 

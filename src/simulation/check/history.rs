@@ -77,11 +77,17 @@ pub struct History {
     established: BTreeMap<i64, Leader>,
     pub(super) requests: Requests,
     pub(super) sessions: Sessions,
+    /// The server list of each epoch's leader is the configuration of that epoch.
+    grows: bool,
     pub(super) never_used_ms: i64,
     /// The last write that was acknowledged to any client.
     pub acknowledged: Zxid,
     pub reached: Vec<Situation>,
     pub violation: Option<String>,
+    /// A leader's tree has diverged, and its proposals have the digests of that tree.
+    pub has_wrong_digests: bool,
+    /// Servers follow another history, through no fault of theirs. Nothing can be compared any more.
+    pub is_forked: bool,
 }
 
 /// The tree that all servers have on disk at the beginning.
@@ -118,10 +124,13 @@ impl History {
             established: BTreeMap::new(),
             requests: Requests::default(),
             sessions: plan.sessions,
+            grows: plan.grows,
             never_used_ms: plan.settings.reaper.never_used_ms,
             acknowledged: Zxid::ZERO,
             reached: Vec::new(),
             violation: None,
+            has_wrong_digests: false,
+            is_forked: false,
         };
         // A standalone server deletes it at its start, without a transaction.
         if plan.is_standalone {
@@ -133,7 +142,9 @@ impl History {
 
     /// Records a violation. The first one counts.
     pub fn fail(&mut self, what: impl Into<String>) {
-        self.violation.get_or_insert_with(|| what.into());
+        if !self.is_forked {
+            self.violation.get_or_insert_with(|| what.into());
+        }
     }
 
     /// The last configuration that was committed.
@@ -145,7 +156,9 @@ impl History {
     /// transaction is lost: quorums of both configurations have agreed to it.
     pub fn activated(&mut self, epoch: i64, ensemble: &Ensemble) {
         let start = Zxid(epoch << 32);
-        if (self.configuration().version + 1..=start.0).contains(&ensemble.version) && epoch >= self.newest_epoch() {
+        let is_new = (self.configuration().version + 1..=start.0).contains(&ensemble.version)
+            || self.grows && Voters::of(self.configuration()) != Voters::of(ensemble);
+        if is_new && epoch >= self.newest_epoch() {
             self.configurations.insert(start, ensemble.clone());
         }
     }
@@ -182,6 +195,11 @@ impl History {
         self.find(zxid).map(|committed| committed.digest)
     }
 
+    /// Whether this committed transaction tells a learner which digest its tree must have.
+    pub fn has_digest(&self, zxid: Zxid) -> bool {
+        self.find(zxid).is_some_and(|it| TxnRecord::decode(&it.record).is_ok_and(|record| record.digest.is_some()))
+    }
+
     /// I1: an epoch has one leader.
     pub fn leads(&mut self, epoch: i64, leader: Leader) {
         let other = *self.leaders.entry(epoch).or_insert(leader);
@@ -216,7 +234,7 @@ impl History {
     pub fn commit(&mut self, at: usize, zxid: Zxid, record: &Bytes, node: usize, epoch: Option<i64>) {
         let (last, newest) = (self.last(), self.newest_epoch());
         let violation = match (self.committed.get(at), epoch) {
-            _ if self.violation.is_some() => return,
+            _ if self.violation.is_some() || self.is_forked => return,
             (Some(known), _) if known.zxid == zxid && is_same(&known.record, record) => return,
             (Some(known), _) => format!("I3: has {zxid} where {} was committed", known.zxid),
             _ if at > self.committed.len() => format!("I6: skips to {zxid}"),
@@ -250,7 +268,7 @@ impl History {
             self.record_events(change);
         }
         let digest = self.tree.digest();
-        if decoded.digest.is_some_and(|logged| logged.tree_digest as u64 != digest) {
+        if decoded.digest.is_some_and(|logged| logged.tree_digest as u64 != digest) && !self.has_wrong_digests {
             self.fail(format!("D11: after {zxid} the digest differs from the leader's"));
         }
         self.committed.push(Committed { zxid, record: record.clone(), digest, reply });

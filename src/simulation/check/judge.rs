@@ -123,6 +123,11 @@ impl History {
         txn: &Txn<'_>,
     ) -> Result<(usize, bool), String> {
         let executed = self.requests.executed.get(&header.client_id).copied().unwrap_or_default();
+        // With local sessions, a leader cannot tell a closed session from another server's local one, and so takes what an
+        // abandoned connection has still sent. Apache ZooKeeper does the same.
+        let is_closed =
+            self.closing.contains(&header.client_id) && !self.tree.sessions().contains_key(&header.client_id);
+        let executed = if is_closed && self.sessions != Sessions::Global { (0, 0) } else { executed };
         let mut verdict = Err("D14: a write was executed twice, or never sent".to_owned());
         for (at, (issued, is_void)) in open.iter().enumerate() {
             // closeSession is accepted from any connection of the session.

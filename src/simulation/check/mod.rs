@@ -1,12 +1,16 @@
 //! The checkers. They observe inputs, outputs, replies, trees and disks, and never influence a server.
 //!
 //! `history` keeps the one order of committed transactions and its tree, `judge` recomputes each write, `protocol`
-//! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, `report` asks what admin
+//! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, `healing`
+//! watches members that have lost data, `holding` watches held connections,
+//! `report` asks what admin
 //! commands ask, and `model` evaluates a finished trace. What clients check for themselves is in `clients`. Names such as
 //! I1 and D1 are those of `docs/invariants.md`.
 
 mod files;
+mod healing;
 mod history;
+mod holding;
 mod judge;
 mod model;
 mod protocol;
@@ -14,6 +18,7 @@ mod report;
 mod sessions;
 
 pub use files::{Files, Transactions};
+pub use healing::{Loss, Servers};
 pub use history::{Found, History, Seen, first_tree, read_backup};
 pub use judge::Issued;
 pub use model::{Step, Summary, evaluate};

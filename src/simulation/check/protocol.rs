@@ -2,6 +2,7 @@
 //! each other as Zab says. The driver calls these functions as things happen.
 
 use super::Step;
+use super::healing::Servers;
 use super::sessions::Heard;
 use crate::config::Ensemble;
 use crate::consensus::quorum::{Notification, PeerState};
@@ -34,7 +35,11 @@ pub struct RoleView {
     /// How many of its transactions it has applied as committed.
     applied: Option<usize>,
     stop: Option<Stop>,
+    has_stopped: bool,
     pub(super) heard: Heard,
+    /// The learners whose ACKEPOCH may count.
+    pub(super) accepted_by: Servers,
+    pub(super) has_seen_mismatch: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -83,8 +88,11 @@ impl World {
             Some((link, Rejection::Other(_))) if p.links.get(&link).is_none_or(|link| link.side != LEARNER) => {}
             Some((_, rejection)) => self.fail(p.n, format_args!("C2 to C5: rejects a packet: {rejection}")),
         }
-        if p.commits() && !p.role.is_aborted() {
+        if p.is_in_epoch() && !p.role.is_aborted() {
             self.check_applied(p);
+            if p.commits() && !p.member.is_blocked() && !p.status.is_stopping {
+                self.check_healed(p);
+            }
         }
     }
 
@@ -99,7 +107,7 @@ impl World {
             self.history.commit(at, zxid, &record, n, Some(p.epoch()));
             let durable = self.nodes[n].files.durable;
             self.check_rule(n, zxid <= durable, format_args!("D1: applies {zxid}, and its disk ends at {durable}"));
-            let has = |id: ServerId| self.nodes[id as usize - 1].files.durable >= zxid;
+            let has = |id: ServerId| self.nodes[id as usize - 1].files.has_had(zxid);
             if !self.history.has_quorum(zxid, has) {
                 let by_oracle = self.plan.oracle.is_some_and(|granted| has(granted as ServerId + 1));
                 self.check_rule(n, by_oracle, format_args!("D1: commits {zxid}, which no quorum has on disk"));
@@ -109,11 +117,15 @@ impl World {
                 self.reach(Situation::Standalone);
             }
         }
+        if self.nodes[n].files.is_diverged {
+            self.check_diverged(p);
+        }
         self.check_digest(p, count);
     }
 
     fn check_digest(&mut self, p: &Process, count: usize) {
-        if self.nodes[p.n].files.is_whole_at(p.tree().zxid()) {
+        let files = &self.nodes[p.n].files;
+        if files.is_whole_at(p.tree().zxid()) && !files.is_diverged {
             self.report.comparisons += 1;
             self.history.check_digest(p.n, count, p.tree().digest());
         }
@@ -135,7 +147,7 @@ impl World {
                 self.fail(n, "serves read-only, which is not enabled");
             }
         }
-        if !p.commits() {
+        if !p.is_in_epoch() {
             p.role.applied = None;
         } else if p.role.applied.is_none() && !p.role.is_aborted() {
             self.check_begins_to_serve(p);
@@ -144,12 +156,12 @@ impl World {
 
     /// Everything that a member has applied when it begins to serve is committed.
     pub fn check_begins_to_serve(&mut self, p: &mut Process) {
-        let (n, epoch, zxid) = (p.n, p.epoch(), p.tree().zxid());
+        let (n, epoch, zxid) = (p.n, self.nodes[p.n].files.current_epoch, p.tree().zxid());
         self.note(n, "serves epoch", epoch, zxid.0);
         let count = self.nodes[n].files.count_until(zxid);
-        match p.status.mode {
-            Mode::Standalone => self.commit_log(n),
-            Mode::Leading => self.check_established(p),
+        match (self.plan.is_standalone, p.role.is_leader) {
+            (true, _) => self.commit_log(n),
+            (_, true) => self.check_established(p),
             _ => {
                 let transactions = &self.nodes[n].files.transactions[..count];
                 for (at, (zxid, record)) in transactions.iter().enumerate() {
@@ -162,6 +174,15 @@ impl World {
         self.check_digest(p, count);
         if self.nodes[n].files.is_whole_at(zxid) {
             self.history.check_ephemerals(n, &p.tree());
+        }
+    }
+
+    /// The core has resumed the reactors. Held clients get their replies before a barrier lets the new status out.
+    pub fn check_resumed(&mut self, p: &mut Process) {
+        p.leader_heard_ms = self.clock(p.n);
+        let status = p.member.status();
+        if status.serving_since_ms != p.status.serving_since_ms && status.mode != Mode::ReadOnly && !p.is_in_epoch() {
+            self.check_begins_to_serve(p);
         }
     }
 
@@ -188,8 +209,8 @@ impl World {
         transactions.push((zxid, record.clone()));
         if zxid <= before || p.status.mode == Mode::ReadOnly {
             self.fail(p.n, format_args!("D7: appends {zxid} after {before}, as {:?}", p.status.mode));
-        } else if p.status.is_stopping {
-            self.fail(p.n, format_args!("BOUNDED: appends {zxid} while it shuts down"));
+        } else if p.role.has_stopped {
+            self.fail(p.n, format_args!("BOUNDED: appends {zxid} after it has stopped"));
         }
     }
 
@@ -213,6 +234,7 @@ impl World {
                 p.role = RoleView { stop: p.role.stop, ..RoleView::new(self.next_number()) };
             }
             Job::WriteEpoch(EpochFile::Accepted, epoch) if p.role.is_leader => p.role.epoch = Some(*epoch),
+            Job::WriteEpoch(EpochFile::Current, epoch) if p.role.is_leader => self.check_forgotten_promises(p, *epoch),
             Job::SaveMembership(change) => {
                 let MembershipChange::Activate(next) = &**change else { return };
                 self.note(p.n, "activates configuration", next.version, 0);
@@ -229,7 +251,7 @@ impl World {
     fn check_activation(&mut self, n: usize, next: &Ensemble) {
         let (zxid, committed) = (Zxid(next.version), self.history.configuration());
         if next.version > committed.version && zxid.counter() > 0 {
-            let has = |id: ServerId| self.nodes[id as usize - 1].files.durable >= zxid;
+            let has = |id: ServerId| self.nodes[id as usize - 1].files.has_had(zxid);
             let holds = Voters::of(committed).is_quorum(has) && Voters::of(next).is_quorum(has);
             self.check_rule(n, holds, format_args!("D12: activates configuration {zxid}, which is only proposed"));
         }
@@ -269,7 +291,7 @@ impl World {
             self.fail(n, format_args!("D6: had epochs {accepted} and {current}, and has {epochs:?}"));
         }
         // The start of an epoch is not a transaction.
-        if last.counter() != 0 && last != durable {
+        if last.counter() != 0 && last != durable && !self.nodes[n].files.is_lost {
             self.fail(n, format_args!("D9: takes {last} for the end of its log, and its disk ends at {durable}"));
         }
         (p.role.last, p.role.awaits_vote) = (last, true);
@@ -283,6 +305,11 @@ impl World {
         let is_first = state == PeerState::Looking && std::mem::take(&mut p.role.awaits_vote);
         if is_first && vote.leader == p.id() && p.active().is_some_and(|all| all.voters().any(|it| it.id == p.id())) {
             let last = p.role.last;
+            if self.nodes[p.n].files.is_lost {
+                return self.check_rule(p.n, vote.zxid == Zxid(-1), format_args!("H1: votes, and has lost its data"));
+            } else if p.member.guard().is_some() && vote.zxid < last {
+                return;
+            }
             self.check_rule(p.n, vote.zxid == last, format_args!("D9: votes with {}, and has {last}", vote.zxid));
         }
     }
@@ -293,13 +320,19 @@ impl World {
         let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p) } else { 0 };
         let Some(link) = p.links.get_mut(&id) else { return };
         let view = &mut link.view;
-        view.has_ignored_snap |= packet.kind == kind::SNAP && p.status.is_stopping;
+        view.has_ignored_snap |= packet.kind == kind::SNAP && p.role.has_stopped;
         match packet.kind {
             kind::FOLLOWERINFO if p.role.epoch.is_none() => {
                 p.role.reported_epoch = p.role.reported_epoch.max(packet.zxid.epoch().into());
             }
             kind::OBSERVERINFO => view.is_observer = true,
-            kind::ACKEPOCH => view.had_to_wait = snap_syncs >= self.plan.settings.snap_syncs_max,
+            kind::ACKEPOCH => {
+                view.had_to_wait = snap_syncs >= self.plan.settings.snap_syncs_max;
+                if packet.data.as_deref() != Some(&(-1i32).to_be_bytes()) {
+                    // Accepted links have the numbers of their wires.
+                    p.role.accepted_by.insert(self.wires[&id].ends[LEARNER].node);
+                }
+            }
             kind::LEADERINFO => view.epoch = packet.zxid.epoch().into(),
             kind::NEWLEADER => view.has_new_leader = true,
             kind::COMMIT | kind::INFORM | kind::TRUNC | kind::SNAP if !view.has_new_leader => {
@@ -313,7 +346,7 @@ impl World {
             _ => {}
         }
         // A learner that has stopped discards what it reads, as `check_append` verifies.
-        let appends = link.side == LEARNER && !p.status.is_stopping;
+        let appends = link.side == LEARNER && !p.role.has_stopped;
         if appends && p.disk.unlogged_bytes > self.plan.settings.unlogged_bytes_max {
             self.fail(p.n, format_args!("BOUNDED: reads on with {} bytes unlogged", p.disk.unlogged_bytes));
         }
@@ -348,10 +381,12 @@ impl World {
             }
             kind::TRUNC if p.role.epoch == Some(self.history.newest_epoch()) => {
                 // Accepted links have the numbers of their wires.
-                let learner = &self.nodes[self.wires[&id].ends[LEARNER].node].files;
-                let removed = learner.transactions.get(learner.count_until(zxid));
-                let is_connected = !self.wires[&id].ends[LEARNER].is_closed;
-                let holds = !is_connected || removed.is_none_or(|(removed, _)| !self.history.is_committed(*removed));
+                let end = &self.wires[&id].ends[LEARNER];
+                let learner = &self.nodes[end.node].files;
+                let removed = learner.transactions.get(learner.count_until(zxid)).map(|(removed, _)| *removed);
+                // The oracle may have let the leader commit it alone since it decided on the TRUNC.
+                let is_needed = |removed| self.history.is_committed(removed) && self.plan.oracle != Some(n);
+                let holds = end.is_closed || !removed.is_some_and(is_needed);
                 self.check_rule(n, holds, format_args!("D1: TRUNC to {zxid} removes a committed transaction"));
             }
             kind::REQUEST => self.check_forwarded(n, packet.data.as_deref().unwrap_or_default()),
@@ -386,14 +421,15 @@ impl World {
     }
 
     /// A leader that stops before its timeout has committed all that it proposed. An abort has applied all of the log.
-    pub fn check_stopped(&mut self, p: &Process) {
+    pub fn check_stopped(&mut self, p: &mut Process) {
+        p.role.has_stopped = true;
         let Some(Stop { since_ms, aborts }) = p.role.stop else { return self.fail(p.n, "stops unasked") };
         let files = &self.nodes[p.n].files;
         let (zxid, last) = (p.tree().zxid(), files.transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
         let is_early = self.clock(p.n) - since_ms < self.plan.settings.times.tick_ms;
         let leads = p.role.is_established || self.plan.is_standalone;
         let expected = if aborts { p.disk.logged } else { last };
-        if zxid < expected && (aborts || leads && is_early && p.commits()) {
+        if zxid.max(Zxid::ZERO) < expected && (aborts || leads && is_early && p.commits()) {
             self.fail(p.n, format_args!("stops at {zxid}, and its log goes on to {expected}"));
         }
     }

@@ -13,7 +13,10 @@ impl World {
         p.member.readings_into(now, zxid, &mut readings);
         let files = &self.nodes[p.n].files;
         for (zxid, digest) in p.member.digests() {
-            if files.is_whole_at(zxid) && self.history.digest_at(zxid).is_some_and(|known| known as i64 != digest) {
+            if files.is_whole_at(zxid)
+                && files.harm.is_none()
+                && self.history.digest_at(zxid).is_some_and(|known| known as i64 != digest)
+            {
                 self.history.fail(format!("server {}: D11: reports another digest for {zxid}", p.n + 1));
             }
         }

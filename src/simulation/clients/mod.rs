@@ -10,7 +10,7 @@ mod requests;
 mod watches;
 mod workload;
 
-pub use requests::{Write, acl, private_acl};
+pub use requests::{PING_XID, Write, acl, private_acl};
 
 use super::driver::Task;
 use super::plan::Plan;
@@ -61,8 +61,12 @@ pub struct Connection {
     pub number: Option<Number>,
     /// The server has closed it.
     pub is_closed: bool,
-    /// The server's mode and epoch when it first replied.
-    pub served_in: Option<(Mode, i64)>,
+    /// The server's mode when it first replied.
+    pub served_in: Option<Mode>,
+    /// When the server last read from it or answered, by the server's clock.
+    pub heard_ms: i64,
+    /// The pause of the reactors in which it was held, if the server has not answered since.
+    pub held_in: Option<u64>,
     /// With the times of arrival.
     pub to_server: VecDeque<(i64, ToServer)>,
     to_client: VecDeque<(i64, ToClient)>,
@@ -253,9 +257,9 @@ impl World {
             let mut reader = Reader::unlimited(&bytes);
             while !reader.is_empty() && is_current(self) {
                 let frame = reader.buffer().expect("whole frames").expect("a length");
-                let (mode, epoch) = served_in.expect("set before the first reply");
+                let mode = served_in.expect("set before the first reply");
                 match self.clients[c].is_ready {
-                    true => self.receive_reply(c, frame, epoch),
+                    true => self.receive_reply(c, frame),
                     false => self.receive_connect_response(c, frame, mode),
                 }
             }

@@ -66,8 +66,8 @@ impl World {
         }
     }
 
-    /// A reply or a watch event, from a server that serves in `epoch`.
-    pub(super) fn receive_reply(&mut self, c: usize, frame: &[u8], epoch: i64) {
+    /// A reply or a watch event.
+    pub(super) fn receive_reply(&mut self, c: usize, frame: &[u8]) {
         let mut reader = Reader::unlimited(frame);
         let header = ReplyHeader::decode(&mut reader).expect("a server has encoded it");
         let (zxid, error) = (Zxid(header.zxid), ErrorCode(header.err));
@@ -98,14 +98,15 @@ impl World {
             _ => self.shows(c, zxid),
         }
         match &pending.request {
-            // As in Apache ZooKeeper, a deposed leader that does not know it yet answers a sync, too.
-            Request::Sync if self.history.newest_epoch() == epoch => {
-                self.clients[c].synced = Some(pending.acknowledged)
-            }
-            Request::Sync | Request::SetWatches => {}
+            Request::Sync => self.clients[c].synced = Some(pending.acknowledged),
+            Request::SetWatches => {}
             Request::Write(write) => self.check_write(c, write, &pending, error, frame),
             Request::Read { op, path, watch } => {
                 let found = found(*op, error, &mut reader);
+                if self.plan.linearizable.contains(path) {
+                    self.reach(Situation::LinearizableRead);
+                    self.clients[c].synced = Some(pending.acknowledged);
+                }
                 self.check_read(c, path, &found, zxid, before);
                 let kind = match (*op, &found) {
                     (OpCode::GET_CHILDREN2, _) => Some(Kind::Child),
@@ -165,7 +166,7 @@ impl World {
     /// A read-only server refuses writes. It may show the uncommitted end of its log, which the client then forgets.
     fn check_read_only(&mut self, c: usize, request: &Request, zxid: Zxid, error: ErrorCode, reader: &mut Reader<'_>) {
         match (request, error) {
-            (Request::Read { op, path, .. }, _) => {
+            (Request::Read { op, path, .. }, _) if !self.plan.linearizable.contains(path) => {
                 self.reach(Situation::ReadOnlyRead);
                 if self.history.is_committed(zxid) {
                     self.history.check_read(path, &found(*op, error, reader), zxid);

@@ -228,8 +228,20 @@ impl World {
                 Done::Saved
             }
             Job::SaveMemberState(state) => storage.save_member_state(&state).map(|()| Done::Saved)?,
-            Job::SetDataAside(reason) => storage.set_data_aside(&reason).map(|()| Done::Saved)?,
-            Job::Reload => reloaded(storage.load()?, None),
+            Job::SetDataAside(reason) => {
+                if !self.is_calm && self.chance(0.1) {
+                    self.burn_fuse(p.n, 20);
+                }
+                self.check_data_given_up(p.n, &reason);
+                self.reach(Situation::DataReplaced);
+                storage.set_data_aside(&reason)?;
+                Done::Saved
+            }
+            Job::Reload => {
+                let loaded = storage.load()?;
+                self.check_loaded(p.n, &loaded);
+                reloaded(loaded, None)
+            }
             Job::CompleteSync => {
                 storage.complete_sync();
                 Done::Saved
@@ -338,11 +350,13 @@ impl World {
         let end = p.disk.received.take().expect("the snapshot was received whole");
         self.note(p.n, "installs snapshot", zxid.0, end.fuzzy_until.0);
         self.report.copies += 1;
+        self.check_snapshot_source(p.n, &end);
         // A Java server that had this member's place leaves the old files. If they go beyond the snapshot, its own next
         // start is wrong (ZOOKEEPER-4837), so that case is left out. It also leaves no marker of an incomplete sync,
         // without which read-only mode cannot know that the snapshot is fuzzy.
         let may_be_java = !self.is_calm && self.plan.settings.read_only_after_ms.is_none();
-        let as_java = may_be_java && self.nodes[p.n].files.durable < zxid && self.chance(self.plan.java_syncs);
+        let files = &self.nodes[p.n].files;
+        let as_java = may_be_java && files.durable < zxid && !files.is_damaged && self.chance(self.plan.java_syncs);
         if !self.is_calm && self.chance(0.3) {
             self.burn_fuse(p.n, 30);
         }

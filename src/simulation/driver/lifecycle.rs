@@ -7,6 +7,7 @@ use crate::consensus::membership::Membership;
 use crate::consensus::membership::startup::{Refusal, effective_config};
 use crate::consensus::zab::ServerId;
 use crate::member::{Input, Member, Recovered, Stall};
+use crate::simulation::accidents::OldCopy;
 use crate::simulation::check::{Files, RoleView, first_tree};
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::ensemble::{first, read_config};
@@ -44,6 +45,9 @@ pub struct Node {
     pub process: Option<Box<Process>>,
     /// What the checkers expect on its disk.
     pub files: Files,
+    pub old_copy: Option<OldCopy>,
+    /// It does not start.
+    pub is_off: bool,
     pub clock_offset_ms: i64,
     pub wall_offset_ms: i64,
     /// It dies after so many more outputs.
@@ -68,6 +72,8 @@ impl Node {
             incarnation: 0,
             process: None,
             files: Files::default(),
+            old_copy: None,
+            is_off: false,
             clock_offset_ms: 0,
             wall_offset_ms: 0,
             dies_after: None,
@@ -78,6 +84,9 @@ impl Node {
 
 impl World {
     pub fn boot(&mut self, n: usize) {
+        if self.nodes[n].is_off || self.nodes[n].process.is_some() {
+            return;
+        }
         self.nodes[n].incarnation += 1;
         // The monotonic clock begins with the process.
         self.nodes[n].clock_offset_ms = 1 - self.now;
@@ -101,6 +110,7 @@ impl World {
         let (disk, storage, me) = (self.nodes[n].disk.clone(), self.nodes[n].storage.clone(), n as ServerId + 1);
         let config = read_config(&self.plan, &disk, me)?;
         storage.open(|_| Ok(()))?;
+        self.check_watermark(n);
         let mut loaded = storage.load()?;
         self.check_loaded(n, &loaded);
         let mut membership = None;
@@ -134,7 +144,9 @@ impl World {
             member,
             membership,
             shared: Shared::new(loaded.tree, reactors),
-            reactors: (0..reactors).map(|id| ReactorThread::new(id, settings.clone())).collect(),
+            reactors: (0..reactors)
+                .map(|id| ReactorThread::new(id, settings.clone(), &self.plan.linearizable))
+                .collect(),
             disk: DiskThreads::new(storage.open_log(self.plan.log, self.random.random(), started.unsaved)),
             outputs: Vec::new(),
             stall,
@@ -148,6 +160,8 @@ impl World {
             has_backpressure: false,
             sent_votes: Default::default(),
             received_votes: Default::default(),
+            heard_from: Default::default(),
+            leader_heard_ms: 0,
             role: RoleView::new(self.next_number()),
         });
         if p.commits() {
@@ -186,6 +200,9 @@ impl World {
         }
         let is_silent = death == Death::PowerCut && self.chance(0.5);
         self.wires_of(n).into_iter().for_each(|(wire, side)| self.close_wire(wire, side, is_silent));
+        for other in (0..self.nodes.len()).filter(|other| *other != n && !is_silent) {
+            self.later(other, 3, 6, Task::Unreachable(n as ServerId + 1));
+        }
         self.close_client_connections(n);
         drop(p);
         let (min_ms, max_ms) = if self.chance(0.3) { (1_000, 4_000) } else { (20, 600) };

@@ -13,8 +13,9 @@ pub use lifecycle::{Death, Node};
 pub use peers::Link;
 pub use reactors::Shared;
 
-use super::check::RoleView;
+use super::check::{RoleView, Servers};
 use super::coverage::{Fault, Situation};
+use super::network::LEARNER;
 use super::world::{Event, World};
 use crate::config::Ensemble;
 use crate::consensus::membership::Membership;
@@ -40,7 +41,10 @@ pub enum Task {
     /// The timer that was set for this time.
     Timer(i64),
     ReadVotes,
+    /// The election connection to this server has ended, or cannot be made.
+    Unreachable(ServerId),
     FalseElection(ServerId),
+    MoveLeader(Option<ServerId>),
     /// The attempt with this number succeeds or fails.
     Dial(u64),
     Read {
@@ -65,6 +69,7 @@ pub enum Task {
     Restore(Vec<u8>),
     /// An admin command such as `mntr`.
     Report,
+    CorruptTree,
     Shutdown,
     Abort,
     Exit,
@@ -79,7 +84,7 @@ pub struct Process {
     pub membership: Option<Membership<SimDisk>>,
     /// The last [`Output::Status`].
     pub status: Status,
-    shared: Shared,
+    pub shared: Shared,
     reactors: Vec<ReactorThread>,
     pub disk: DiskThreads,
     outputs: Vec<Output>,
@@ -98,6 +103,10 @@ pub struct Process {
     /// The newest notification for each server.
     pub sent_votes: BTreeMap<usize, Notification>,
     pub received_votes: VecDeque<(usize, Notification)>,
+    /// The servers whose notifications it has read.
+    pub heard_from: Servers,
+    /// While it served: when it last read from its leader, or last was the leader.
+    pub leader_heard_ms: i64,
     /// What the checkers remember about the current role.
     pub role: RoleView,
 }
@@ -121,8 +130,17 @@ impl Process {
         self.status.mode.serves() && self.status.mode != Mode::ReadOnly
     }
 
+    /// The same, or it is a leader that hands over.
+    pub fn is_in_epoch(&self) -> bool {
+        self.commits() || self.status.epoch_start != Zxid::ZERO
+    }
+
     pub fn active(&self) -> Option<&Ensemble> {
         self.membership.as_ref().map(Membership::active)
+    }
+
+    pub fn wakes_at_ms(&self) -> Option<i64> {
+        self.timer.map(|(_, planned_ms)| planned_ms)
     }
 
     /// Until when the thread of this task cannot run.
@@ -145,7 +163,7 @@ impl World {
         self.now + self.nodes[n].clock_offset_ms
     }
 
-    fn wall_clock(&self, n: usize) -> i64 {
+    pub fn wall_clock(&self, n: usize) -> i64 {
         WALL_START_MS + self.now + self.nodes[n].wall_offset_ms
     }
 
@@ -179,6 +197,13 @@ impl World {
             Task::Start => self.step(p, Input::Start),
             Task::Timer(planned_ms) => self.fire_timer(p, planned_ms),
             Task::ReadVotes => self.read_votes(p),
+            Task::Unreachable(voter) => self.step(p, Input::VoterUnreachable(voter)),
+            Task::MoveLeader(successor) if p.member.successor(successor).is_ok() => {
+                self.count(Fault::MoveLeader);
+                self.note(p.n, "moves the leader to", successor.unwrap_or(0), 0);
+                self.step(p, Input::MoveLeader(successor))
+            }
+            Task::MoveLeader(_) => Ok(()),
             Task::FalseElection(leader) => self.elect_falsely(p, leader),
             Task::Dial(number) => self.finish_dial(p, number),
             Task::Read { wire, side } => self.read_wire(p, wire, side),
@@ -197,6 +222,10 @@ impl World {
                 self.check_report(p, p.stall.now(self.clock(p.n) * 1_000, self.wall_clock(p.n)));
                 Ok(())
             }
+            Task::CorruptTree => {
+                self.corrupt_tree(p);
+                Ok(())
+            }
             Task::Shutdown => self.shut_down(p, false),
             Task::Abort => self.shut_down(p, true),
             Task::Exit => self.exit(p),
@@ -208,7 +237,16 @@ impl World {
         let n = p.n;
         self.has_power(n)?;
         let mut outputs = std::mem::take(&mut p.outputs);
+        let is_from_leader =
+            matches!(&input, Input::Packets { link, .. } if p.links.get(link).is_some_and(|it| it.side == LEARNER));
+        let (was_paused, pause_changes) = (p.shared.is_paused(), p.shared.pause_changes.get());
+        if (is_from_leader || p.role.is_leader || !p.commits()) && !was_paused {
+            p.leader_heard_ms = self.clock(n);
+        }
         p.member.handle(p.stall.now(self.clock(n) * 1_000, self.wall_clock(n)), input, &p.shared, &mut outputs);
+        if was_paused && p.shared.pause_changes.get() != pause_changes {
+            self.check_resumed(p);
+        }
         self.check_step(p);
         for output in outputs.drain(..) {
             if let Some((left, death)) = &mut self.nodes[n].dies_after {
@@ -253,7 +291,10 @@ impl World {
             Output::Close { link, .. } => self.close_link(p, link),
             Output::Append { zxid, record, since_us } => self.append(p, zxid, record, since_us),
             Output::Job(job) => self.start_job(p, job),
-            Output::SaveCommitted(committed) => self.nodes[p.n].storage.save_committed(&committed),
+            Output::SaveCommitted(committed) => {
+                self.check_committed_marker(p.n, Zxid(committed.zxid));
+                self.nodes[p.n].storage.save_committed(&committed);
+            }
             Output::Wake(reactor) => self.wake(p, reactor),
             Output::Status(status) => {
                 let before = std::mem::replace(&mut p.status, status);

@@ -60,6 +60,7 @@ fn decode(bytes: &[u8]) -> impl Iterator<Item = Packet> + use<> {
 impl World {
     pub(super) fn read_votes(&mut self, p: &mut Process) -> Result<(), Death> {
         while let Some((from, notification)) = p.received_votes.pop_front() {
+            p.heard_from.insert(from);
             self.step(p, Input::Vote { from: from as ServerId + 1, notification })?;
         }
         Ok(())
@@ -67,7 +68,9 @@ impl World {
 
     /// Committed transactions must survive any result of an election.
     pub(super) fn plan_false_election(&mut self, p: &Process) {
-        let Some(active) = p.active().filter(|_| self.plan.false_elections && self.chance(0.4)) else { return };
+        // A member that has forgotten its promises relies on the election to find the current leader.
+        let may_err = self.plan.false_elections && self.nodes[p.n].files.harm.is_none();
+        let Some(active) = p.active().filter(|_| may_err && self.chance(0.4)) else { return };
         let voters: Vec<ServerId> = active.voters().map(|member| member.id).collect();
         let leader =
             if voters.contains(&p.id()) && self.chance(0.4) { p.id() } else { voters[self.index(voters.len())] };
@@ -140,7 +143,7 @@ impl World {
 
     /// Reads what has arrived, for as long as the core wants it.
     pub(super) fn read_wire(&mut self, p: &mut Process, wire: u64, side: usize) -> Result<(), Death> {
-        while let Some(message) = self.peek_message(wire, side).filter(|_| !self.has_failed()) {
+        while let Some(message) = self.peek_message(wire, side).filter(|_| !self.is_over()) {
             let Some(link) = self.wires[&wire].ends[side].link else {
                 self.accept(p, wire)?;
                 continue;
@@ -194,6 +197,13 @@ impl World {
         {
             self.check_received(p, link, &packet);
             packets.push(packet);
+        }
+        if p.role.is_leader
+            && !p.commits()
+            && packets[0].kind == kind::ACK
+            && std::mem::take(&mut self.corrupts_next_leader)
+        {
+            self.corrupt_tree(p);
         }
         if packets.len() > 1 {
             self.reach(Situation::PacketBatch);
@@ -267,7 +277,7 @@ impl World {
             Sending::Snapshot(mut stream) => {
                 let (mut bytes, tree) = (Vec::new(), p.shared.tree.borrow());
                 let has_more = stream.step(&*tree, 1 + self.index(12), &mut bytes);
-                let end = (!has_more).then(|| self.nodes[p.n].files.snapshot_end(tree.zxid()));
+                let end = (!has_more).then(|| self.nodes[p.n].files.snapshot_end(&tree, &self.history));
                 self.transmit(wire, MASTER, Message::Snapshot { bytes, end });
                 if has_more {
                     link.transfer = Some(Sending::Snapshot(stream));

@@ -3,7 +3,7 @@
 
 use super::{Death, Process, Task};
 use crate::member::{Input, LockTimes, Mode, SharedTree};
-use crate::reactor::{self, Delivery, Item, Number, Reactor, Turn};
+use crate::reactor::{self, Delivery, Item, Linearizable, Number, Reactor, Turn};
 use crate::simulation::clients::{ToClient, ToServer, address};
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::world::World;
@@ -28,7 +28,7 @@ impl Mailbox {
 pub struct Shared {
     pub tree: RefCell<Tree>,
     mailboxes: Vec<Mailbox>,
-    pause_changes: Cell<u64>,
+    pub pause_changes: Cell<u64>,
 }
 
 impl Shared {
@@ -38,6 +38,10 @@ impl Shared {
             mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
             pause_changes: Cell::new(0),
         }
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.pause_changes.get() % 2 == 1
     }
 
     fn mailbox(&self, reactor: u16) -> &Mailbox {
@@ -94,9 +98,11 @@ pub struct ReactorThread {
 }
 
 impl ReactorThread {
-    pub fn new(id: u16, settings: Arc<reactor::Settings>) -> Self {
+    pub fn new(id: u16, settings: Arc<reactor::Settings>, linearizable: &[String]) -> Self {
+        let mut reactor = Reactor::new(id, settings);
+        reactor.linearizable = Linearizable::new(linearizable);
         ReactorThread {
-            reactor: Reactor::new(id, settings),
+            reactor,
             turn: Turn::default(),
             connections: BTreeMap::new(),
             is_woken: false,
@@ -142,6 +148,7 @@ impl World {
             });
             match message {
                 ToServer::Bytes(bytes) => {
+                    connection.heard_ms = now_ms;
                     let session = thread.reactor.connection(number).and_then(reactor::Connection::session);
                     self.check_client_input(p, session);
                     self.turn(p, reactor, Some((number, &bytes)))?;
@@ -181,7 +188,7 @@ impl World {
         if input.is_some() {
             self.check_tree_is_whole(p);
         }
-        let (now_ms, epoch, mailbox) = (self.clock(p.n), p.epoch(), p.shared.mailbox(id));
+        let (now_ms, mailbox, mut sent) = (self.clock(p.n), p.shared.mailbox(id), Vec::new());
         let ReactorThread { reactor, turn, connections, is_woken, .. } = &mut p.reactors[usize::from(id)];
         if mailbox.has(|item| matches!(item, Item::SessionOpened { behind: true, .. })) {
             self.reach(Situation::ResumedBehindWrites);
@@ -198,15 +205,25 @@ impl World {
             let bytes = reactor.output(number).map(|output| output.waiting().to_vec()).unwrap_or_default();
             if !bytes.is_empty() {
                 reactor.sent(number, bytes.len(), || now_ms);
-                let connection = connections[&number];
-                self.connections.entry(connection).and_modify(|connection| {
-                    connection.served_in.get_or_insert((p.status.mode, epoch));
-                });
-                self.send_to_client(connection, ToClient::Bytes(bytes));
+                sent.push((connections[&number], bytes));
             }
         }
         turn.close.sort_unstable();
-        std::mem::take(&mut turn.close)
+        let close = std::mem::take(&mut turn.close);
+        for (connection, bytes) in sent {
+            self.check_output(p, connection, &bytes);
+            self.connections.entry(connection).and_modify(|connection| {
+                connection.served_in.get_or_insert(p.status.mode);
+            });
+            self.send_to_client(connection, ToClient::Bytes(bytes));
+        }
+        let thread = &p.reactors[usize::from(id)];
+        for (number, connection) in thread.connections.iter().filter(|_| p.shared.is_paused()) {
+            if thread.reactor.connection(*number).is_some_and(|it| it.session().is_some()) && !close.contains(number) {
+                self.check_held(p, *connection);
+            }
+        }
+        close
     }
 
     fn close_connection(&mut self, p: &mut Process, id: u16, number: Number) -> Result<(), Death> {
