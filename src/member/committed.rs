@@ -67,7 +67,7 @@ fn describe(tree: &Tree) -> Committed {
 fn contradicts(known: &Committed, later: &Tree) -> bool {
     let root = &root(later).stat;
     let mut added = 0;
-    for (czxid, ctime) in top_level(later).filter(|node| !known.nodes.contains(node)) {
+    for (czxid, _) in top_level(later).filter(|node| !known.nodes.contains(node)) {
         if czxid > known.zxid {
             // The root was read first, and may not count the newest children.
             added += i32::from(czxid <= root.pzxid);
@@ -75,7 +75,7 @@ fn contradicts(known: &Committed, later: &Tree) -> bool {
             return true;
         }
     }
-    root.cversion.wrapping_sub(known.creations) < added
+    known.zxid > 0 && root.cversion.wrapping_sub(known.creations) < added
 }
 
 impl<S: SharedTree> Step<'_, S> {

@@ -16,10 +16,10 @@ use crate::state::engine::{ConnectionKey, Rules};
 use crate::storage::{LogEntry, Storage};
 use crate::store::markers::STATE;
 use crate::store::{self, Disk, EpochFile, SUPERSEDED, SimDisk};
+use crate::wire::proto::Zxid;
 use crate::wire::proto::path::CONFIG;
 use crate::wire::proto::session::first_id;
-use crate::wire::proto::txn::{CreateKind, Txn, TxnHeader};
-use crate::wire::proto::{OpCode, Zxid};
+use crate::wire::proto::txn::CreateKind;
 use std::path::{Path, PathBuf};
 
 const SECTOR: usize = 512;
@@ -330,26 +330,13 @@ impl World {
         self.run_task(n, if self.corrupts_next_leader { Task::Shutdown } else { Task::CorruptTree });
     }
 
-    /// A bit of a node's data flips in the memory of a member, where only the digest shows it.
+    /// Bits of a node's data flip in the memory of a member, where only the digest shows it.
     pub fn corrupt_tree(&mut self, p: &Process) {
-        let (n, mut tree, leads) = (p.n, p.shared.tree.borrow_mut(), p.role.is_leader);
-        let Some((stat, mut data)) = tree.get(UNREAD_NODE).and_then(|node| Some((node.stat, node.data()?.to_vec())))
-        else {
-            return;
-        };
-        data[0] ^= 0x40;
-        let (zxid, op) = (tree.zxid(), OpCode::SET_DATA.0);
-        let header = TxnHeader { client_id: 0, cxid: 0, zxid: stat.mzxid, time_ms: stat.mtime, op };
-        tree.apply(
-            &header,
-            &Txn::SetData { path: Some(UNREAD_NODE.into()), data: Some(&data), version: stat.version },
-            None,
-        );
-        tree.set_zxid(zxid);
-        drop(tree);
-        self.count(if leads { Fault::LeaderDiverged } else { Fault::LearnerDiverged });
-        self.note(n, "has a bit flipped in its tree at", zxid.0, 0);
-        self.nodes[n].files.is_diverged = true;
-        self.history.has_wrong_digests |= leads;
+        if p.shared.tree.borrow_mut().corrupt(UNREAD_NODE) {
+            self.count(if p.role.is_leader { Fault::LeaderDiverged } else { Fault::LearnerDiverged });
+            self.note(p.n, "has its tree corrupted at", p.tree().zxid().0, 0);
+            self.nodes[p.n].files.is_diverged = true;
+            self.history.has_wrong_digests |= p.role.is_leader;
+        }
     }
 }

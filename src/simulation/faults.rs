@@ -16,6 +16,8 @@ pub enum Kind {
     PowerCutInDiskCall,
     BrokenConnection,
     Isolation,
+    /// The peers of a server see their connections reset, and the server notices nothing.
+    SilentIsolation,
     OneWayPartition,
     Split,
     FailingSync,
@@ -44,6 +46,7 @@ impl Kind {
         Kind::BrokenConnection,
         Kind::BrokenConnection,
         Kind::Isolation,
+        Kind::SilentIsolation,
         Kind::OneWayPartition,
         Kind::Split,
         Kind::FailingSync,
@@ -95,6 +98,11 @@ impl World {
             Kind::BrokenConnection | Kind::Isolation if self.plan.is_standalone => self.back_up_or_restore(),
             Kind::BrokenConnection => self.break_a_wire(None),
             Kind::Isolation | Kind::OneWayPartition | Kind::Split => self.cut_network(kind, n, until),
+            Kind::SilentIsolation => {
+                self.count(Fault::PartitionOneWay);
+                (0..self.nodes.len()).for_each(|from| self.partition(from, n, until));
+                self.wires_of(n).into_iter().for_each(|(wire, side)| self.reset_wire(wire, 1 - side));
+            }
             Kind::FailingSync => self.damage_disk(n, DiskFaults { sync_error: 0.05, ..DiskFaults::default() }, until),
             Kind::FullDisk => {
                 let capacity = self.nodes[n].disk.used() + self.index(6_000) as u64;

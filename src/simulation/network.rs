@@ -140,6 +140,12 @@ impl World {
         }
     }
 
+    /// One side sees the connection closed, and the other is not told.
+    pub fn reset_wire(&mut self, id: u64, side: usize) {
+        self.wires.entry(id).and_modify(|wire| wire.is_broken = true);
+        self.enqueue(id, side, 1, Message::Fin);
+    }
+
     /// Breaks a connection, of server `of` or of any. A part of what is on its way still arrives.
     pub fn break_a_wire(&mut self, of: Option<usize>) {
         let fits = |wire: &Wire| !wire.is_broken && wire.ends.iter().any(|end| of.is_none_or(|n| end.node == n));

@@ -88,6 +88,8 @@ pub struct Plan {
     pub clients: usize,
     /// How many of the clients do nothing but move between servers with writes in flight.
     pub movers: usize,
+    /// The last client never writes, so a leader that cannot commit does not hold it up.
+    pub has_reader: bool,
     pub client_pause_ms: i64,
     pub session_timeout_ms: i32,
     /// Clients never give up on a request, so one that is not answered shows at the end.
@@ -178,6 +180,7 @@ impl Plan {
             policy: Arc::new(Policy { super_digest, ..policy }),
             clients: random.random_range(2..=4),
             movers: one_of(random, [0, 0, 0, 1, 2]),
+            has_reader: random.random_bool(0.3),
             client_pause_ms: random.random_range(20..100),
             session_timeout_ms: one_of(random, [1_000, 3_000, 3_000, 6_000]),
             clients_wait: random.random_bool(0.3),

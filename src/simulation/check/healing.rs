@@ -59,6 +59,10 @@ impl Files {
         *self = Files { harm: self.harm, acknowledged: self.acknowledged, version: self.version, ..other };
     }
 
+    pub(super) fn is_wiped(&self) -> bool {
+        self.harm.is_some_and(|harm| harm.loss == Loss::Wipe)
+    }
+
     /// Whether the transaction is on disk, or was when the member acknowledged it.
     pub fn has_had(&self, zxid: Zxid) -> bool {
         self.durable.max(self.acknowledged) >= zxid
@@ -85,11 +89,13 @@ impl World {
         Voters::of(self.history.configuration()).is_quorum(|id| id != n as ServerId + 1 && is_intact(id))
     }
 
-    /// A damaged voter has no say, and the voters with trusted data are no quorum. The ensemble must then wait (H5).
+    /// The voters with trusted data are no quorum, and one that may have the newest data cannot lead: it is damaged, or has
+    /// weight 0. The ensemble must then wait (H5).
     pub fn has_lost_quorum(&self) -> bool {
         let is_trusted = |files: &Files| files.has_served && !files.has_standalone_writes;
         let sets = self.voter_sets(self.nodes.iter().filter_map(|node| node.process.as_deref()));
-        sets.iter().flat_map(Voters::ids).any(|id| self.files(id).is_lost)
+        sets.iter().any(|voters| voters.ids().any(|id| self.files(id).is_lost || voters.weight(id) == 0))
+            && self.nodes.iter().any(|node| node.files.harm.is_some())
             && sets.iter().any(|voters| !voters.is_quorum(|id| is_trusted(self.files(id))))
     }
 
@@ -166,6 +172,12 @@ impl World {
         let has_data = |id| self.files(id).has_served && !self.files(id).has_standalone_writes;
         if leader.has_standalone_writes && are_all_present && !sets[0].ids().any(has_data) {
             return self.end_run(p.n, Situation::AllCopiesLost);
+        }
+        // A server that is new in the list counts until the leader has served with that list.
+        let must_know = leader.has_served && !leader.has_standalone_writes && !are_all_present && !self.plan.grows;
+        let counts = |id| present.has(id) && !(p.role.wiped.has(id) && leader.contacts.has(id));
+        if must_know && !sets[0].is_quorum(counts) && self.plan.oracle.is_none() && self.checks_rules {
+            return self.fail(p.n, format_args!("H1: counts a wiped member for epoch {epoch}"));
         }
         // A member that had its data would also know of an earlier server list.
         let lacks_list = self.plan.grows && !leader.has_served;

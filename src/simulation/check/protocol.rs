@@ -39,6 +39,8 @@ pub struct RoleView {
     pub(super) heard: Heard,
     /// The learners whose ACKEPOCH may count.
     pub(super) accepted_by: Servers,
+    /// Those of them that had been wiped.
+    pub(super) wiped: Servers,
     pub(super) has_seen_mismatch: bool,
 }
 
@@ -181,8 +183,13 @@ impl World {
     pub fn check_resumed(&mut self, p: &mut Process) {
         p.leader_heard_ms = self.clock(p.n);
         let status = p.member.status();
-        if status.serving_since_ms != p.status.serving_since_ms && status.mode != Mode::ReadOnly && !p.is_in_epoch() {
-            self.check_begins_to_serve(p);
+        if status.serving_since_ms == p.status.serving_since_ms || status.mode == Mode::ReadOnly || p.is_in_epoch() {
+            return;
+        }
+        match status.mode == Mode::Leading && p.role.epoch.is_none() {
+            // The oracle lets it lead alone, so its own log is committed, although its epoch is not written yet.
+            true => self.commit_log(p.n),
+            false => self.check_begins_to_serve(p),
         }
     }
 
@@ -330,7 +337,11 @@ impl World {
                 view.had_to_wait = snap_syncs >= self.plan.settings.snap_syncs_max;
                 if packet.data.as_deref() != Some(&(-1i32).to_be_bytes()) {
                     // Accepted links have the numbers of their wires.
-                    p.role.accepted_by.insert(self.wires[&id].ends[LEARNER].node);
+                    let learner = self.wires[&id].ends[LEARNER].node;
+                    p.role.accepted_by.insert(learner);
+                    if self.nodes[learner].files.is_wiped() && packet.data.as_deref() == Some(&[0; 4]) {
+                        p.role.wiped.insert(learner);
+                    }
                 }
             }
             kind::LEADERINFO => view.epoch = packet.zxid.epoch().into(),

@@ -47,6 +47,8 @@ impl World {
         }
         (client.is_ready, client.session, client.is_read_only) = (true, session, is_read_only);
         client.is_global |= self.plan.sessions == Sessions::Global;
+        // A read-only server may show transactions that are never committed, so its events cannot be checked.
+        client.watches.retain(|_| !is_read_only);
         if let Some(mover) = &mut client.mover {
             mover.connected(mode);
             client.xid = 0;

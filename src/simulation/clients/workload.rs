@@ -39,7 +39,8 @@ impl World {
         let (path, ephemeral) = (format!("/n{}", self.index(6)), format!("/e{}", self.index(6)));
         // A read-only server may show transactions that are never committed, so its events cannot be checked.
         let may_watch = !self.clients[c].is_read_only;
-        match self.index(140) {
+        let is_reader = self.plan.has_reader && c == self.clients.len() - 1;
+        match self.index(if is_reader { 52 } else { 140 }) {
             0..25 => {
                 let path = if self.chance(0.8) { path } else { ephemeral };
                 let op = if self.chance(0.7) { OpCode::GET_DATA } else { OpCode::EXISTS };

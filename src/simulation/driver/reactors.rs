@@ -150,6 +150,7 @@ impl World {
                 ToServer::Bytes(bytes) => {
                     connection.heard_ms = now_ms;
                     let session = thread.reactor.connection(number).and_then(reactor::Connection::session);
+                    self.say(p.n, format_args!("reads {} bytes of connection {id}", bytes.len()));
                     self.check_client_input(p, session);
                     self.turn(p, reactor, Some((number, &bytes)))?;
                 }

@@ -121,6 +121,15 @@ impl Tree {
         }
     }
 
+    /// Changes a node's data without a transaction, as faulty memory does. Returns whether there is such a node.
+    #[cfg(any(test, feature = "simulation"))]
+    pub(crate) fn corrupt(&mut self, path: &str) -> bool {
+        let Some(id) = self.find(path) else { return false };
+        let flipped = Vec::from_iter(self.node(id).data().unwrap_or_default().iter().map(|byte| byte ^ 0x40));
+        self.store_data(id, path, Some(&flipped), |_| {});
+        true
+    }
+
     /// The last transaction applied.
     pub fn zxid(&self) -> Zxid {
         self.zxid
