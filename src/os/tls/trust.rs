@@ -65,6 +65,14 @@ fn may_sign_between(issuer: &X509Certificate<'_>, between: usize) -> bool {
         })
 }
 
+/// webpki ignores keyUsage (RFC 5280 6.1.4, RFC 8446 4.4.2.2). Returns those of `chain` that may sign certificates.
+fn check_key_usage<'a>(certificate: &[u8], chain: &[CertificateDer<'a>]) -> Result<Vec<CertificateDer<'a>>, Error> {
+    if !parse(certificate)?.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature())) {
+        return Err(refused(CertificateError::InvalidPurpose));
+    }
+    Ok(chain.iter().filter(|issuer| parse(issuer).is_ok_and(|issuer| may_sign(&issuer))).cloned().collect())
+}
+
 fn has_signed(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     issuer.subject().as_raw() == certificate.issuer().as_raw()
         && certificate.verify_signature(Some(issuer.public_key())).is_ok()
@@ -201,7 +209,7 @@ impl ClientCertVerifier for Trust {
         match is_old(certificate) {
             true => self.verify_old(certificate, chain, now).map(|()| ClientCertVerified::assertion()),
             false => match &self.paths {
-                Some(paths) => paths.verify_client_cert(certificate, chain, now),
+                Some(paths) => paths.verify_client_cert(certificate, &check_key_usage(certificate, chain)?, now),
                 None => Err(refused(CertificateError::UnknownIssuer)),
             },
         }
@@ -245,7 +253,8 @@ impl ServerCertVerifier for Trust {
             match is_old(certificate) {
                 true => self.verify_old(certificate, chain, now)?,
                 false => {
-                    let parsed = ParsedCertificate::try_from(certificate)?;
+                    let (parsed, chain) =
+                        (ParsedCertificate::try_from(certificate)?, &check_key_usage(certificate, chain)?);
                     verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all)?;
                 }
             }
@@ -305,6 +314,16 @@ mod tests {
             assert!(!takes(&trust, minted, &[]) && !takes(&trust, minted, &[lone]));
             assert_eq!(trust.hints.len(), store.len(), "it finds its name among those asked for");
         }
+    }
+
+    #[test]
+    fn a_key_is_used_only_as_its_certificate_allows() {
+        let read: Result<Vec<_>, _> =
+            CertificateDer::pem_slice_iter(include_bytes!("testdata/key-usage.pem")).collect();
+        let [root, signer, crl_signer, client, by_crl_signer, for_key_agreement] = &read.unwrap()[..] else { panic!() };
+        let trust = Trust::new(vec![root.clone()], true, &Arc::new(algorithms())).unwrap();
+        assert!(takes(&trust, client, &[crl_signer, signer]));
+        assert!(!takes(&trust, by_crl_signer, &[crl_signer]) && !takes(&trust, for_key_agreement, &[signer]));
     }
 
     #[test]
