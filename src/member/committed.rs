@@ -43,6 +43,7 @@ impl Commitment {
     /// A leader has accepted this member's history, or this member leads.
     pub fn end_refusal(&mut self) {
         (self.refusing_since_ms, self.stays_out) = (None, false);
+        self.known.is_lost_elsewhere = false;
     }
 }
 
@@ -59,7 +60,7 @@ fn top_level(tree: &Tree) -> impl Iterator<Item = (i64, i64)> {
 fn describe(tree: &Tree) -> Committed {
     let nodes = Vec::from_iter(top_level(tree).take(Committed::NODES_MAX));
     let is_complete = top_level(tree).nth(Committed::NODES_MAX).is_none();
-    Committed { zxid: tree.zxid().0, creations: root(tree).stat.cversion, nodes, is_complete }
+    Committed { zxid: tree.zxid().0, creations: root(tree).stat.cversion, nodes, is_complete, is_lost_elsewhere: false }
 }
 
 /// Whether a fuzzy snapshot from after `known` belongs to another history. ZooKeeper has no ensemble id, so this looks
@@ -104,15 +105,18 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// Checks a TRUNC or SNAP to `zxid`. A true leader whose own log lags can send one that is too old, so the member
-    /// tries again.
+    /// tries again. It never lags behind an earlier epoch, so that refusal is final.
     pub(super) fn accepts_sync_to(&mut self, zxid: Zxid) -> bool {
-        let Some(known) = self.protected().map(|known| Zxid(known.zxid)).filter(|known| zxid < *known) else {
-            return true;
+        let lacks = |known: &&Committed| zxid.0 < known.zxid || known.is_lost_elsewhere;
+        let Some(known) = self.protected().filter(lacks).map(|known| Zxid(known.zxid)) else { return true };
+        if self.member.role.as_learner().learner.epoch() > i64::from(known.epoch()) {
+            self.refuse_for_good();
+        }
+        let theirs = match zxid < known {
+            true => format!("its history ends at {zxid}"),
+            false => format!("its history has gone on to {zxid} without them"),
         };
-        let guard = self.foreign_history(
-            format!("its history ends at {zxid}"),
-            format!("this member's is committed up to {known}"),
-        );
+        let guard = self.foreign_history(theirs, format!("this member's is committed up to {known}"));
         self.set_guard(guard);
         self.refuse_leader(self.member.settings.times.tick_ms, 2 * self.member.settings.times.sync_ms);
         false
@@ -124,6 +128,7 @@ impl<S: SharedTree> Step<'_, S> {
         else {
             return true;
         };
+        self.refuse_for_good();
         let guard = self.foreign_history(
             format!("its snapshot of {} has other top-level znodes", tree.zxid()),
             format!("this member's history is committed up to {known}"),
@@ -141,6 +146,14 @@ impl<S: SharedTree> Step<'_, S> {
         );
         self.set_guard(guard);
         self.refuse_leader(self.member.settings.times.sync_ms, 0);
+    }
+
+    fn refuse_for_good(&mut self) {
+        let known = &mut self.member.quorum().commitment.known;
+        if !std::mem::replace(&mut known.is_lost_elsewhere, true) {
+            let known = known.clone();
+            self.emit(Output::SaveCommitted(known));
+        }
     }
 
     fn foreign_history(&mut self, theirs: String, ours: String) -> Guard {

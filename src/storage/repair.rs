@@ -94,6 +94,12 @@ impl<D: Disk> Storage<D> {
         if !config.is_quorum() && config.self_healing_enabled() && epoch(EpochFile::Current) > 0 {
             state.standalone_after.get_or_insert(last.0);
         }
+        if let Some(path) = markers::damaged_committed(disk, dirs) {
+            tracing::warn!(
+                ?path,
+                "the checksum is wrong; until this member serves, it cannot refuse a leader that lacks committed writes"
+            );
+        }
         if state == before { Ok(()) } else { self.save_member_state(&state) }
     }
 

@@ -70,10 +70,12 @@ pub struct Committed {
     pub nodes: Vec<(i64, i64)>,
     /// Whether there were no others.
     pub is_complete: bool,
+    /// A leader of a later epoch has lacked it. The leaders after that one lack it too, although their zxids are higher.
+    pub is_lost_elsewhere: bool,
 }
 
 impl Committed {
-    pub const NODES_MAX: usize = 10;
+    pub const NODES_MAX: usize = 9;
 }
 
 /// All marker files of a member.
@@ -112,6 +114,12 @@ fn verified(bytes: &[u8]) -> Option<&str> {
 /// The path of the state, if its checksum is wrong. The file is replaced atomically, so no crash explains that.
 pub fn damaged_state(disk: &impl Disk, dirs: &Dirs) -> Option<PathBuf> {
     let path = dirs.snapshots.join(STATE);
+    read_small(disk, &path, STATE_BYTES_MAX).is_ok_and(|bytes| verified(&bytes).is_none()).then_some(path)
+}
+
+/// The path of the last committed transaction, if its checksum is wrong.
+pub fn damaged_committed(disk: &impl Disk, dirs: &Dirs) -> Option<PathBuf> {
+    let path = dirs.snapshots.join(COMMITTED);
     read_small(disk, &path, STATE_BYTES_MAX).is_ok_and(|bytes| verified(&bytes).is_none()).then_some(path)
 }
 
@@ -211,7 +219,17 @@ mod tests {
     #[test]
     fn the_largest_committed_marker_fits_into_a_sector() {
         let nodes = vec![(i64::MAX, 9_999_999_999_999); Committed::NODES_MAX];
-        assert!(encode(&Committed { zxid: i64::MAX, creations: i32::MIN, nodes, is_complete: false }).len() <= SECTOR);
+        assert!(
+            encode(&Committed {
+                zxid: i64::MAX,
+                creations: i32::MIN,
+                nodes,
+                is_complete: false,
+                is_lost_elsewhere: false
+            })
+            .len()
+                <= SECTOR
+        );
     }
 
     #[test]

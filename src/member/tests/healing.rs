@@ -200,8 +200,29 @@ fn only_uncommitted_transactions_are_given_up() {
 }
 
 #[test]
+fn a_refused_history_stays_refused_when_it_has_grown_and_after_a_restart() {
+    let mut world = with_data().with(|setup| setup.markers.committed.zxid = z(4).0).start();
+    offer_epoch(&mut world, 2);
+    world.leader_sends(kind::TRUNC, z(3), &[]);
+    let Some(Output::SaveCommitted(saved)) = world.outputs.iter().find(|it| matches!(it, Output::SaveCommitted(_)))
+    else {
+        panic!("the refusal is not saved")
+    };
+    let mut world = with_data().with(|setup| setup.markers.committed = saved.clone()).start();
+    offer_epoch(&mut world, 2);
+    world.leader_sends(kind::SNAP, Zxid::new(2, 1), &[]);
+    assert_eq!((world.member.role.has_file_job(), guard(&world)), (false, Some("foreign_history")));
+}
+
+#[test]
 fn a_newer_snapshot_of_another_history_is_refused() {
-    let known = Committed { zxid: z(4).0, creations: 1, nodes: vec![(z(2).0, 77)], is_complete: true };
+    let known = Committed {
+        zxid: z(4).0,
+        creations: 1,
+        nodes: vec![(z(2).0, 77)],
+        is_complete: true,
+        is_lost_elsewhere: false,
+    };
     let mut world = with_data().with(|setup| setup.markers.committed = known).start();
     offer_epoch(&mut world, 2);
     world.leader_sends(kind::SNAP, z(9), &[]);
