@@ -11,6 +11,8 @@ pub enum Guard {
     Damaged(String),
     /// A standalone server has written after this transaction.
     Standalone(Zxid),
+    /// The member has no database, and `db.autocreate=false` keeps it from voting.
+    NoDatabase,
     /// The member is empty, and does not count towards the quorum of this leader.
     Empty(ServerId),
     /// On a leader: a quorum would need these voters, which have no data.
@@ -33,7 +35,7 @@ impl Guard {
         Guard::LABELS[match self {
             Guard::Damaged(_) => 0,
             Guard::Standalone(_) => 1,
-            Guard::Empty(_) => 2,
+            Guard::NoDatabase | Guard::Empty(_) => 2,
             Guard::EmptyVoters(_) => 3,
             Guard::EarlierVoters(_) => 4,
             Guard::Diverged(..) => 5,
@@ -57,6 +59,11 @@ impl fmt::Display for Guard {
                 out,
                 "a standalone server wrote to this member's directory after {after}. The member sets those writes aside \
                  and takes a snapshot from the leader as soon as the other members have one. {IF_LOST}"
+            ),
+            Guard::NoDatabase => write!(
+                out,
+                "this member has no data and does not vote (db.autocreate=false). It takes a snapshot from the leader as \
+                 soon as a quorum of the other members has one; a new ensemble needs `oxkeeper init`. {IF_LOST}"
             ),
             Guard::Empty(leader) => write!(
                 out,

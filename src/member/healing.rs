@@ -19,6 +19,9 @@ use crate::store::{EpochFile, Epochs};
 use crate::wire::proto::Zxid;
 use std::collections::BTreeSet;
 
+/// How long an empty member may take to join before that is logged as an error.
+const JOIN_MS: i64 = 5_000;
+
 /// Why the data must be replaced by a leader's snapshot.
 enum Distrust {
     Damaged(String),
@@ -173,7 +176,9 @@ impl<S: SharedTree> Step<'_, S> {
         let is_new = healing.guard.as_ref().is_none_or(|old| old.label() != guard.label());
         match guard {
             // Every new member passes through this state.
-            Guard::Empty(_) if is_new => healing.reported_ms = Some(now_ms),
+            Guard::NoDatabase | Guard::Empty(_) if is_new => {
+                healing.reported_ms = Some(now_ms - REPORT_INTERVAL_MS + JOIN_MS);
+            }
             _ if is_new || healing.reported_ms.is_none_or(|at_ms| now_ms - at_ms >= REPORT_INTERVAL_MS) => {
                 healing.reported_ms = Some(now_ms);
                 tracing::error!("not serving: {guard}");
@@ -186,11 +191,17 @@ impl<S: SharedTree> Step<'_, S> {
     /// Runs with the periodic checks.
     pub(super) fn check_guard(&mut self) {
         let shortfall = self.member.role.leading().and_then(|leading| leading.leader.guarded(self.now.ms()));
+        let lacks_database = self.member.settings.self_healing
+            && matches!(&self.member.role, Role::Looking(leaderless, _) if leaderless.history.last() < Zxid::ZERO);
         let healing = self.healing();
         let guard = match shortfall {
             Some(Shortfall::Empty(ids)) => Some(Guard::EmptyVoters(ids)),
             Some(Shortfall::Earlier(ids)) => Some(Guard::EarlierVoters(ids)),
-            None => healing.guard.clone().or_else(|| healing.distrust_guard()),
+            None => healing
+                .guard
+                .clone()
+                .or_else(|| healing.distrust_guard())
+                .or(lacks_database.then_some(Guard::NoDatabase)),
         };
         guard.into_iter().for_each(|guard| self.set_guard(guard));
     }

@@ -77,6 +77,13 @@ fn a_damaged_member_abstains_and_takes_a_snapshot() {
 }
 
 #[test]
+fn a_member_without_a_database_says_why_it_waits() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.tree.set_zxid(Zxid(-1))).start();
+    world.advance(TIMES.tick_ms);
+    assert_eq!(world.member.guard(), Some(&Guard::NoDatabase));
+}
+
+#[test]
 fn a_damaged_member_neither_leads_nor_serves_read_only_clients() {
     let mut world = damaged().with(|setup| setup.member.read_only_after_ms = Some(1_000)).start();
     world.input(Input::FalseElection(1));
