@@ -379,6 +379,10 @@ methods {
         "Serve the web page at the root of the admin port. Its tree browser applies the visitor's ACL permissions. \
          Without a plaintext clientPort, the tree is shown only if this key is set explicitly.";
 }
+methods {
+    admin_move_leader_enabled: bool = Key::prop("admin.moveLeader.enabled", Truth, "true", Now),
+        "Enable the admin command move_leader.";
+}
 "TLS for clients" {
     client_cert_reload: bool = Key::prop("client.certReload", Truth, "false", JvmOnly),
         "Reload changed key stores and trust stores at run time. Oxkeeper always does.";

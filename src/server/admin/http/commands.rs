@@ -104,6 +104,14 @@ async fn run_move_leader(shared: &Shared, post: bool, request: Request) -> Respo
         return not_allowed("POST");
     }
     let parameters = query::parameters(request.uri().query());
+    let refuse = |status, why| document(status, &json::refusal(move_leader::NAME, why));
+    if !shared.settings.move_leader_enabled {
+        return refuse(StatusCode::SERVICE_UNAVAILABLE, "admin.moveLeader.enabled is off");
+    }
+    // A misspelt `id` would hand over to any member.
+    if parameters.keys().any(|name| name != "id") {
+        return refuse(StatusCode::BAD_REQUEST, "the only parameter is id");
+    }
     move_leader::run(running, parameters.get("id")).await
 }
 

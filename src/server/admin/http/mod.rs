@@ -55,6 +55,7 @@ pub struct Settings {
     idle: Option<Duration>,
     /// `admin.snapshot.enabled`.
     snapshot_enabled: bool,
+    move_leader_enabled: bool,
     /// `admin.restore.enabled`.
     restore_enabled: bool,
     /// `serializeLastProcessedZxid.enabled`: without it the original takes no snapshots here.
@@ -239,6 +240,7 @@ impl Settings {
             page: config.admin_page_enabled,
             visitors: Visitors::of(config),
             idle: Some(Duration::from_millis(millis(config.admin_idle_timeout_ms))).filter(|idle| !idle.is_zero()),
+            move_leader_enabled: config.admin_move_leader_enabled(),
             snapshot_enabled: config.admin_snapshot_enabled,
             restore_enabled: config.admin_restore_enabled,
             last_zxid: config.serialize_last_processed_zxid_enabled,
