@@ -34,6 +34,9 @@ fn reintroduced_bugs_are_found() {
         Mutant::EphemeralsSurvive,
         Mutant::RequestSurvivesRoleChange,
         Mutant::ExpiredBeforeClose,
+        Mutant::DamagedMemberVotes,
+        Mutant::HeldPastExpiry,
+        Mutant::UncommittedResultsDelivered,
     ] {
         let mut seeds = 0..100;
         let found = seeds.any(|seed| run(seed, Options { mutant: Some(mutant), ..Options::default() }).is_err());
