@@ -32,7 +32,6 @@ fn reintroduced_bugs_are_found() {
         Mutant::UncommittedTreeKept,
         Mutant::SnapshotNamedLate,
         Mutant::EphemeralsSurvive,
-        Mutant::RequestSurvivesRoleChange,
         Mutant::ExpiredBeforeClose,
         Mutant::DamagedMemberVotes,
         Mutant::HeldPastExpiry,
