@@ -2,6 +2,7 @@
 
 use super::{Finding, Level, Report};
 use crate::commands::tools::output::Failure;
+use crate::commands::tools::recover::{UNDO, data_set_aside};
 use crate::store::markers::{self, Markers};
 use crate::store::{Dirs, EpochFile, MEMBER_REMEDY, RealDisk, examine_epochs, folder_of, read_epoch};
 use crate::wire::proto::Zxid;
@@ -37,6 +38,10 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         }
     }
     check_markers(dirs, last, report);
+    for dir in data_set_aside(dirs) {
+        let text = format!("{}: data that `oxkeeper recover` has set aside. {UNDO}", dir.display());
+        report.findings.push(Finding::new(Level::Fine, text));
+    }
     let my_id = folder_of(&dirs.snapshots).join("myid");
     if let Ok(text) = crate::config::text::read(&my_id)
         && text.trim_start().lines().next().unwrap_or_default().trim().parse::<u64>().is_err()

@@ -16,12 +16,18 @@ use clap::Args;
 use super::output::{Failure, Output};
 use super::{folders, is_there, live, no_log, unreadable};
 use crate::config::{Config, Ensemble, SystemProperties};
-use crate::store::markers::{self, FORCE_ELECTION, Markers};
+use crate::store::markers::{self, Committed, FORCE_ELECTION, Markers};
 use crate::store::{Dirs, Disk, EpochFile, FolderLock, RealDisk, WATERMARK, read_epoch};
 use crate::wire::proto::Zxid;
 use change::Journal;
 use history::{Files, History};
 use plan::Plan;
+
+/// How the names of the subdirectories for old files begin.
+const ASIDE: &str = "before-recovery-";
+/// How to go back to the data in such a subdirectory.
+pub(super) const UNDO: &str =
+    "To use this data again, run `oxkeeper recover --rejoin`, and move these files back up one level";
 
 /// Arguments of `recover`.
 #[derive(Debug, Args)]
@@ -57,8 +63,11 @@ struct Member {
     heals: bool,
     /// Why it has marked its data as lost.
     loss: Option<String>,
-    /// The last transaction before a standalone server was started on its data.
+    /// The last transaction of the ensemble, if a standalone server has written after it.
     standalone_after: Option<Zxid>,
+    committed: Committed,
+    /// Where earlier runs have put its data.
+    set_aside: Vec<PathBuf>,
     /// `None` for a file that is missing or damaged.
     accepted_epoch: Option<i64>,
     current_epoch: Option<i64>,
@@ -155,11 +164,15 @@ fn examine(name: &Path, dirs: Dirs) -> Result<Member, Failure> {
     {
         history.problems.push(format!("{} is missing: check that its disk is mounted", dirs.logs.display()));
     }
+    let Markers { state, committed, .. } = Markers::read(&RealDisk, &dirs);
+    let has_more = |after: &Zxid| current.as_ref().is_ok_and(|history| *after < history.last);
     Ok(Member {
         name: name.to_owned(),
         heals: config.as_ref().is_none_or(Config::self_healing_enabled),
         loss: markers::data_loss(&RealDisk, &dirs),
-        standalone_after: Markers::read(&RealDisk, &dirs).state.and_then(|state| state.standalone_after).map(Zxid),
+        standalone_after: state.and_then(|state| state.standalone_after).map(Zxid).filter(has_more),
+        committed,
+        set_aside: data_set_aside(&dirs),
         configured: config.map(|config| config.more.ensemble),
         accepted_epoch: epoch(EpochFile::Accepted),
         current_epoch: epoch(EpochFile::Current),
@@ -168,6 +181,17 @@ fn examine(name: &Path, dirs: Dirs) -> Result<Member, Failure> {
         pending: Journal::pending(&dirs)?,
         dirs,
     })
+}
+
+/// The subdirectories into which earlier runs have moved snapshots, the oldest first.
+pub(super) fn data_set_aside(dirs: &Dirs) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(&dirs.snapshots).into_iter().flatten().flatten();
+    let ours = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ASIDE)).map(|entry| entry.path());
+    let has_data =
+        |dir: &PathBuf| names_in(dir).is_ok_and(|names| names.iter().any(|name| name.starts_with("snapshot.")));
+    let mut found = Vec::from_iter(ours.filter(has_data));
+    found.sort();
+    found
 }
 
 /// The files of a directory; none if it is missing.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::change::{self, JOURNAL, Journal};
 use super::history::History;
-use super::{Member, Recover};
+use super::{ASIDE, Member, Recover};
 use crate::commands::tools::doctor::OWNERS;
 use crate::commands::tools::output::Failure;
 use crate::config::{Config, Ensemble};
@@ -58,7 +58,7 @@ impl Choice<'_> {
 
 impl<'a> Plan<'a> {
     pub fn new(members: &'a [Member], args: &Recover) -> Result<Plan<'a>, Failure> {
-        let aside = format!("before-recovery-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ"));
+        let aside = format!("{ASIDE}{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ"));
         let mut plan = Plan { start: None, emptied: members.iter().collect(), aside, warnings: Vec::new() };
         if args.rejoin {
             plan.warnings.push(
@@ -85,10 +85,12 @@ impl<'a> Plan<'a> {
             members.iter().flat_map(|member| member.superseded.iter().map(move |history| (member, history)));
         let (current, superseded) = (Vec::from_iter(current), Vec::from_iter(superseded));
         let candidates = if is_superseded { &superseded } else { &current };
-        // As in an election. Among equals, the first that needs no repair.
+        let standalone_after = |member: &Member| member.standalone_after.filter(|_| !is_superseded);
+        // As in an election, without standalone writes. Among equals, the first that has none and needs no repair.
         let rank = |(member, history): &&(&Member, &History)| {
-            let is_whole = (history.partial_up_to.is_none(), history.problems.is_empty());
-            (current_epoch(member, history, is_superseded), history.last, is_whole)
+            let after = standalone_after(member);
+            let is_whole = (after.is_none(), history.partial_up_to.is_none(), history.problems.is_empty());
+            (current_epoch(member, history, is_superseded), after.unwrap_or(history.last), is_whole)
         };
         let Some(&(member, history)) = candidates.iter().rev().max_by_key(rank) else {
             return Err(Failure::new(match (is_superseded, superseded.is_empty()) {
@@ -100,7 +102,7 @@ impl<'a> Plan<'a> {
         self.warnings.extend(history.lost_up_to.map(|lost| {
             format!("{}: its transactions after {} up to {lost} cannot be used", member.name.display(), history.last)
         }));
-        if let Some(after) = member.standalone_after.filter(|after| !is_superseded && *after < history.last) {
+        if let Some(after) = standalone_after(member) {
             self.warnings.push(format!(
                 "{}: a standalone server wrote its transactions after {after}; they become part of the new ensemble",
                 member.name.display()
@@ -135,7 +137,13 @@ impl<'a> Plan<'a> {
         (other, theirs): (&Member, &History),
         is_superseded: bool,
     ) -> Result<(), Failure> {
-        let (name, ours) = (other.name.display(), chosen.files.header_up_to(theirs.last.min(chosen.last)));
+        let (name, common) = (other.name.display(), theirs.last.min(chosen.last));
+        if let Some(after) = other.standalone_after {
+            self.warnings
+                .push(format!("{name}: what a standalone server wrote after {after} is not in the chosen data"));
+            return Ok(());
+        }
+        let ours = chosen.files.header_up_to(common);
         let shared = ours.as_ref().map(|header| header.zxid());
         let same_zxid = shared.and_then(|zxid| theirs.files.header_up_to(zxid).filter(|header| header.zxid() == zxid));
         let differs = same_zxid.is_some() && same_zxid != ours;
@@ -226,6 +234,10 @@ impl<'a> Plan<'a> {
             store::write_epoch(&RealDisk, staging, EpochFile::Current, choice.current_epoch)?;
             // It makes the override expire if another server uses the directory first.
             markers::write_member_state(&RealDisk, staging, &MemberState::new(choice.accepted_epoch))?;
+            // If the operator has chosen a lagging member too, this one must not give up its writes for it.
+            if !choice.is_superseded && (1..=choice.history.last.0).contains(&start.member.committed.zxid) {
+                markers::write_committed(&RealDisk, staging, &start.member.committed)?;
+            }
             let markers = [FORCE_ELECTION].into_iter().chain(choice.resets_membership.then_some(RESET_FILE));
             markers.into_iter().try_for_each(|name| touch(&staging.snapshots.join(name)))
         })

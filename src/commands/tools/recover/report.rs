@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::history::History;
 use super::plan::{Plan, Start, Work};
-use super::{Member, Recover};
+use super::{Member, Recover, UNDO};
 use crate::commands::tools::output::{Failure, Output, rfc3339};
 
 /// The steps of the plan, in words.
@@ -59,7 +59,13 @@ pub fn text(members: &[Member], plan: Option<&Plan<'_>>, out: &mut Output) -> Re
                 problems.iter().try_for_each(|problem| writeln!(out, "    {problem}"))?;
             }
         }
+        if let Some(after) = member.standalone_after {
+            writeln!(out, "    a standalone server wrote its transactions after {after}; the ensemble never had them")?;
+        }
         member.superseded.iter().try_for_each(|history| describe("superseded data", history, out))?;
+        for dir in &member.set_aside {
+            writeln!(out, "  not compared: {}. {UNDO}", dir.display())?;
+        }
     }
     if let Some(plan) = plan {
         writeln!(out, "plan:")?;
@@ -86,7 +92,8 @@ pub fn conclusion(args: &Recover, out: &mut Output) -> Result<(), Failure> {
         (false, _) => "Nothing was changed. To carry out this plan, run the command again with --yes",
         (true, true) => "Done. Start the member; it takes its data from the leader",
         (true, false) => {
-            "Done. Run `oxkeeper recover --rejoin` on each member that is not named here. Then start the members"
+            "Done. Run `oxkeeper recover --rejoin` on each member that is not named here. Then start the chosen member, \
+             and the others once it answers"
         }
     };
     Ok(writeln!(out, "{text}")?)

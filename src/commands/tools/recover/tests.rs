@@ -167,6 +167,36 @@ fn what_only_the_markers_show_is_reported() {
 }
 
 #[test]
+fn standalone_writes_do_not_make_a_member_the_newest() {
+    let (stray, right) = (Made::new(1).log(1, 1..=2, 0).log(1, 3..=9, 1), Made::new(1).log(1, 1..=4, 0));
+    let state = MemberState { standalone_after: Some(0x1_0000_0002), ..MemberState::new(1) };
+    stray.storage().save_member_state(&state).unwrap();
+    let plan = recover(&[stray.name(), right.name()]);
+    assert!(plan["chosen"] == right.name() && plan["warnings"].to_string().contains("standalone"), "{plan}");
+}
+
+#[test]
+fn the_chosen_member_still_knows_what_is_committed() {
+    let (made, committed) = (Made::new(1).log(1, 1..=3, 0), Committed { zxid: 0x1_0000_0003, ..Committed::default() });
+    made.storage().save_member_state(&MemberState::new(1)).unwrap();
+    made.storage().save_committed(&committed);
+    recover(&[made.name(), "--yes"]);
+    assert_eq!(made.storage().markers().committed, committed);
+}
+
+#[test]
+fn data_that_was_set_aside_is_named_and_can_be_moved_back() {
+    let made = Made::new(1).log(1, 1..=3, 0);
+    recover(&[made.name(), "--rejoin", "--yes"]);
+    let aside = data_set_aside(&made.dirs).pop().unwrap();
+    for tool in ["doctor", "recover"] {
+        assert!(text(&[tool, made.name()]).1.contains(aside.to_str().unwrap()), "{tool}");
+    }
+    names_in(&aside).unwrap().iter().for_each(|name| fs::rename(aside.join(name), made.file(name)).unwrap());
+    assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x100000003");
+}
+
+#[test]
 fn damage_that_other_files_cover_loses_nothing() {
     let made = Made::new(1).log(1, 1..=3, 0);
     made.flip("snapshot.0", 100);
