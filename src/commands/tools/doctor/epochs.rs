@@ -66,6 +66,12 @@ fn check_markers(dirs: &Dirs, last: Zxid, report: &mut Report) {
         let text = format!("the data ends at {last}, but the member had transaction {}", Zxid(committed.zxid));
         report.findings.push(risk(text));
     }
+    let has_wrong_checksum = |path: std::path::PathBuf| format!("{}: the checksum is wrong", path.display());
+    report.findings.extend(markers::damaged_state(&RealDisk, dirs).map(has_wrong_checksum).map(risk));
+    if let Some(text) = markers::damaged_committed(&RealDisk, dirs).map(has_wrong_checksum) {
+        let remedy = "Until the member serves, it cannot refuse a leader that lacks committed writes: start it last";
+        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
+    }
     if let Some(after) = state.and_then(|state| state.standalone_after).map(Zxid).filter(|after| *after < last) {
         let text = format!("a standalone server wrote to this member's data after {after}");
         let remedy = "If it starts as a member again, it sets those writes aside and takes a snapshot from the leader";

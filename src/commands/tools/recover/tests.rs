@@ -142,7 +142,10 @@ fn damaged_data_counts_up_to_its_last_good_transaction() {
     damaged.flip("log.100000001", 20);
     fs::write(damaged.file("currentEpoch"), "0").unwrap();
     fs::write(damaged.file(DATA_LOST), "").unwrap();
-    assert!(text(&["doctor", damaged.name()]).1.contains("marked its data as lost"));
+    let doctor = text(&["doctor", damaged.name()]).1;
+    for finding in ["marked its data as lost", "memberState: the checksum is wrong", "committedZxid: the checksum is"] {
+        assert!(doctor.contains(finding), "{doctor}");
+    }
     let before = contents(damaged.dir.path());
     let done = recover(&[lagging.name(), damaged.name(), "--yes"]);
     assert_eq!(done["members"][1]["data"]["lostUpTo"], "0x200000002");
