@@ -108,7 +108,8 @@ impl Cursor {
         if !std::mem::take(&mut self.is_behind) {
             return (End::Complete, 0);
         }
-        let Some(restored) = restored(request) else {
+        // A client that has had no reply has missed nothing, and must not get the whole history.
+        let Some(restored) = restored(request).filter(|_| self.since > 0) else {
             batch.counts.incomplete += 1;
             return (End::Incomplete, 0);
         };

@@ -120,6 +120,12 @@ fn watch_4_a_long_catch_up_runs_in_batches_and_includes_what_is_written_meanwhil
 }
 
 #[test]
+fn a_client_without_a_zxid_gets_no_past_events() {
+    let (mut world, _, watcher, _) = start(1 << 20);
+    assert_eq!(world.restore_watches(watcher, 0, RECURSIVE_A), []);
+}
+
+#[test]
 fn watch_4_overlapping_watches_in_two_requests_get_an_event_once() {
     let (mut world, writer, watcher, since) = start(1 << 20);
     world.create_many(writer, 0..1);
