@@ -170,7 +170,7 @@ pub fn mark_data_lost(disk: &impl Disk, dirs: &Dirs, reason: &str) -> Result<(),
     let path = dirs.snapshots.join(DATA_LOST);
     replace_small(disk, &path, format!("{reason}\n").as_bytes()).map_err(StoreError::io(&path, "write the file"))?;
     if !matches!(read_epoch(disk, dirs, EpochFile::Accepted), Ok(Some(0..))) {
-        let accepted = Markers::read(disk, dirs).state.map_or(0, |state| *state.accepted.end());
+        let accepted = Markers::read(disk, dirs).state.map_or(0, |state| 0.max(*state.accepted.end()));
         write_epoch(disk, dirs, EpochFile::Accepted, accepted)?;
     }
     write_epoch(disk, dirs, EpochFile::Current, 0)
@@ -256,6 +256,15 @@ mod tests {
             disk.install(&path, damaged);
             assert!(Markers::read(&disk, &dirs).state.is_none_or(|state| state == MemberState::new(3)), "byte {at}");
         }
+    }
+
+    #[test]
+    fn a_loss_leaves_valid_epochs_on_a_member_that_had_no_database() {
+        let (disk, dirs) = member();
+        write_epoch(&disk, &dirs, EpochFile::Accepted, -1).unwrap();
+        write_member_state(&disk, &dirs, &MemberState::new(-1)).unwrap();
+        mark_data_lost(&disk, &dirs, "a snapshot is damaged").unwrap();
+        assert_eq!(read_epoch(&disk, &dirs, EpochFile::Accepted).unwrap(), Some(0));
     }
 
     #[test]
