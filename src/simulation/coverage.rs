@@ -79,7 +79,6 @@ counters! {
     Shutdown = "graceful shutdown",
     ShutdownWithWrites = "graceful shutdown with writes in flight",
     Abort = "abort",
-    SnapshotAfterStop = "snapshot ignored by a learner that has stopped",
     NoAuth = "write refused by an ACL",
     UnfitRequest = "undecodable write answered",
     SyncLimited = "observer waited for its SNAP sync",
@@ -95,5 +94,6 @@ counters! {
     FoundedAgain = "undetectable: members without data found a new ensemble",
     AllCopiesLost = "undetectable: all voters are present, and those that were ahead have lost their data",
     DivergenceCopied = "undetectable: a SNAP sync copies a corrupted tree before a digest shows it",
+    DivergenceUnseen = "undetectable: no transaction with a digest follows the corruption of a tree",
     TakenForNew = "undetectable: a leader that never met a wiped member takes it for new",
 }

@@ -46,9 +46,14 @@ impl World {
         // A tree that is corrupted on a majority, or on the only other voter, cannot be told from the right one.
         if self.plan.finale == Some(Finale::Divergence) && (0..self.nodes.len()).all(|n| self.is_dispensable(n)) {
             self.cause_divergence();
+            let count = self.history.committed.len();
             self.run_until(self.now + 1_500, |_| false);
             self.corrupts_next_leader = false;
             phase(self, RECOVERY_MS, World::commits, "the ensemble does not serve after a divergence")?;
+            if !self.history.committed[count..].iter().any(|committed| self.history.has_digest(committed.zxid)) {
+                self.end_run(0, Situation::DivergenceUnseen);
+                return Err("nothing has shown the divergence");
+            }
         }
         self.clients.iter_mut().for_each(|client| client.is_stopped = true);
         let is_answered = |world: &World| world.clients.iter().all(|client| !client.waits());

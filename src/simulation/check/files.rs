@@ -147,7 +147,10 @@ impl World {
         self.finish_restore(n, Some(base));
         let Node { disk, storage, files, .. } = &mut self.nodes[n];
         let durable = files.durable;
-        if last < durable && files.is_damaged && last >= files.watermark {
+        if last < durable && files.is_lost && last == Zxid::ZERO {
+            // The files were set aside, and the marker of that is lost too.
+            files.replace(Files::default(), Loss::Wipe);
+        } else if last < durable && files.is_damaged && last >= files.watermark {
             files.suffer(Loss::Tail);
         } else if last < durable {
             return self.fail(n, format_args!("D1: had {durable} on disk, and has {last}"));

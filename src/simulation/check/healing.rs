@@ -113,7 +113,10 @@ impl World {
         let files = &mut self.nodes[n].files;
         // A later write may have repaired the leader whose digest differed.
         let may_differ = files.is_diverged || files.has_standalone_writes || self.history.has_wrong_digests;
-        if !files.is_damaged && !may_differ {
+        // A Java server leaves no marker of an incomplete SNAP sync, so the digests of its fuzzy range look wrong.
+        let looks_damaged = files.has_leftovers
+            && !files.is_whole_at(files.transactions.last().map_or(Zxid::ZERO, |it| it.0).min(files.durable));
+        if !files.is_damaged && !may_differ && !looks_damaged {
             return self.fail(n, format_args!("H2: gives up its files, which are intact: {why}"));
         }
         files.suffer(Loss::Damage);
@@ -156,7 +159,7 @@ impl World {
         }
     }
 
-    fn end_run(&mut self, n: usize, case: Situation) {
+    pub fn end_run(&mut self, n: usize, case: Situation) {
         self.note(n, SITUATIONS[case as usize], 0, 0);
         self.reach(case);
         self.history.is_forked = true;

@@ -27,7 +27,7 @@ impl World {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let mut reader = Reader::unlimited(frames);
         let mut frames = std::iter::from_fn(|| reader.buffer().ok().flatten());
-        if !is_paused {
+        if !is_paused || connection.served_in.is_none() {
             connection.heard_ms = now_ms;
             if connection.held_in.take().is_some() {
                 self.reach(Situation::Held);

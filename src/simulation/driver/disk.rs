@@ -272,8 +272,9 @@ impl World {
             p.disk.logged = Zxid::ZERO;
         }
         p.disk.is_syncing &= !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed);
+        let is_deferred = p.member.is_blocked();
         self.step(p, Input::JobDone(*done))?;
-        if is_flush && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {
+        if is_flush && !is_deferred && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {
             self.compare_with_disk(p);
         }
         if is_flush {

@@ -164,7 +164,6 @@ impl World {
                 Message::Fin => self.lose_link(p, link, Disconnect::ClosedByPeer)?,
                 Message::Snapshot { .. } if p.links[&link].view.has_ignored_snap => {
                     self.say(p.n, format_args!("ignores a snapshot"));
-                    self.reach(Situation::SnapshotAfterStop);
                     self.lose_link(p, link, Disconnect::Failed("not a packet".into()))?;
                 }
                 _ => self.fail(p.n, "wants packets, and a snapshot follows"),
