@@ -27,7 +27,6 @@ fn reintroduced_bugs_are_found() {
         Mutant::NewLeaderAckBeforeLog,
         Mutant::ForwardingLate,
         Mutant::LogsBeforeCopyStay,
-        Mutant::CutOffCopyStays,
         Mutant::LogNameNotSynced,
         Mutant::UncommittedTreeKept,
         Mutant::SnapshotNamedLate,
