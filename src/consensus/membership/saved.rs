@@ -48,7 +48,10 @@ impl Saved {
     }
 
     pub fn parse(text: &str) -> Option<Saved> {
-        let (content, _) = text.rsplit_once("\n\n").filter(|(content, _)| with_checksum(content) == text)?;
+        let checked = text.rsplit_once("\n\n").map(|(content, _)| content).filter(|it| with_checksum(it) == text);
+        // Some builds wrote no checksum. The version is the last line of a configuration, so it shows a complete file.
+        let is_complete = |content: &&str| content.rsplit('\n').next().is_some_and(|line| line.starts_with("version="));
+        let content = checked.or_else(|| text.strip_suffix('\n').filter(is_complete))?;
         let [own, active, last_seen] = content.split("\n\n").collect::<Vec<_>>()[..] else { return None };
         Some(Saved {
             own: own.lines().map(str::to_owned).collect(),
