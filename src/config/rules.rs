@@ -273,7 +273,7 @@ impl Config {
         self.note(Loudness::Warn, unification, None, format!("needs {store}; only plaintext connections are accepted"));
     }
 
-    /// Ignoring such a key could admit somebody whom the operator meant to keep out.
+    /// Ignoring such a key could admit clients or members that the operator meant to keep out.
     fn check_unknown_security_keys(&self) -> Result<(), ConfigError> {
         let matters = |key: &&String| match key.as_str() {
             // Kafka's switch for its own client.

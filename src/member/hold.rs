@@ -1,6 +1,6 @@
 //! Keeps clients connected while this member has no leader.
 //!
-//! The reactors are paused, so nothing is answered and nobody reads the tree. The log is applied as usual, although it
+//! The reactors are paused, so nothing is answered and no client reads the tree. The log is applied as usual, although it
 //! may not all be committed; the replies and watch events that follow from it are kept here. When the member serves
 //! again they are delivered, and the requests that the new history lacks are submitted again.
 //!

@@ -500,7 +500,7 @@ impl Election {
         if !possible || !self.membership.is_quorum(agrees) {
             search.final_at_ms = None;
         } else if self.current.round > 0 && self.membership.voters().into_iter().all(is_decided) {
-            // Nobody better can come. The first election does wait: members that start together refuse each other for a moment.
+            // No better vote can arrive. The first election does wait: members that start together refuse each other for a moment.
             search.final_at_ms = Some(now_ms);
         } else if search.final_at_ms.is_none() {
             search.final_at_ms = Some(now_ms.saturating_add(FINALIZE_WAIT_MS));
