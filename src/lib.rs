@@ -59,6 +59,8 @@ mod telemetry;
 mod wire;
 
 // The layers are private. These are the public paths of their modules.
+#[doc(hidden)]
+pub use commands::command_line::run as run_command_line;
 pub use commands::{bench, cli, client, dev, tools, top};
 pub use consensus::{membership, quorum, zab};
 pub use os::{clock, signals, tls};

@@ -1,7 +1,5 @@
 //! The `oxkeeper` program: arguments, logging, signals, exit codes.
 
-use clap::Parser;
-use oxkeeper::admin::version::BANNER;
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::server::{Server, ServerError};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -13,69 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-const USAGE: &str = "\
-Oxkeeper is a drop-in replacement for the Apache ZooKeeper server.
-
-Usage: oxkeeper [server] zoo.cfg [-Dkey=value ...]
-       oxkeeper [server] port dataDir [tickTime] [maxClientCnxns]
-       oxkeeper [-Dkey=value ...]
-       oxkeeper COMMAND [arguments]
-
-The first three forms run a server in the foreground. Without a configuration, it is a standalone server on
-127.0.0.1:2181 that stores its data in ./data.
-
-Commands:
-  cli [-server host:port] [command]  Run the ZooKeeper shell (compatible with zkCli.sh)
-  4lw host port command              Send a four-letter word, such as srvr or mntr
-  top [host:port]                    Show which clients and paths cause the load on a server
-  dev [--servers 3]                  Run an ensemble on this machine
-  bench                              Generate load and measure any ZooKeeper server
-  version                            Print the version
-
-Commands for data directories:
-  doctor                             Check a data directory and recommend repairs
-  backup, verify, restore            Create, verify and restore backups
-  recover                            Recover from quorum loss, or let a member rejoin empty
-  snapshot                           Inspect and compare snapshots
-  txnlog                             Inspect, verify and repair transaction logs
-  purge                              Delete old snapshots and transaction logs
-  init                               Create the data directories of a new server
-
-For the options of a command, run it with --help, for example: oxkeeper doctor --help
-
-Environment:
-  OXKEEPER_LOG               Log level (error, warn, info, debug, trace) or a filter (info,oxkeeper::store=debug)
-  OXKEEPER_LOG_FORMAT        Log format: text (default) or json
-  SERVER_JVMFLAGS, JVMFLAGS  -Dkey=value flags set system properties; other JVM flags are ignored.
-                             JAVA_TOOL_OPTIONS, JDK_JAVA_OPTIONS and _JAVA_OPTIONS are also read, as by a JVM.
-";
-
 fn main() -> ExitCode {
-    let environment = |name: &str| std::env::var(name).ok();
-    let words = match texts(std::env::args_os()) {
-        Ok(words) => words,
+    match texts(std::env::args_os()) {
+        Ok(arguments) => oxkeeper::run_command_line(&arguments, serve),
         Err(why) => {
             complain(&why);
-            return ExitCode::from(2);
-        }
-    };
-    let from = |at: usize| words.iter().skip(at).cloned();
-    match words.get(1).map(String::as_str) {
-        Some("-h" | "--help" | "help") => say(USAGE),
-        Some("version") if words.get(2).is_some_and(|word| word == "zookeeper") => say(BANNER),
-        Some("-V" | "--version" | "version") => say(concat!("oxkeeper ", env!("CARGO_PKG_VERSION"), "\n")),
-        Some("cli") => ExitCode::from(oxkeeper::cli::run(from(2), environment)),
-        Some("4lw") => ExitCode::from(oxkeeper::cli::four_letter::run(from(2), environment)),
-        Some("dev") => oxkeeper::dev::run(from(1)),
-        Some("top") => ExitCode::from(oxkeeper::top::run(from(1), environment)),
-        Some("bench") => oxkeeper::bench::run(&oxkeeper::bench::Args::parse_from(from(1))),
-        Some(word) if oxkeeper::tools::knows(word) => oxkeeper::tools::run(from(0)),
-        _ => {
-            let (system, mut words) = SystemProperties::collect(from(1), "SERVER_JVMFLAGS", environment);
-            if words.first().is_some_and(|word| word == "server") {
-                words.remove(0);
-            }
-            serve(&words, &system)
+            ExitCode::from(2)
         }
     }
 }
@@ -84,13 +25,6 @@ fn main() -> ExitCode {
 fn texts(words: impl Iterator<Item = OsString>) -> Result<Vec<String>, String> {
     let text = |word: OsString| word.into_string().map_err(|word| format!("{word:?}: the argument is not valid UTF-8"));
     words.map(text).collect()
-}
-
-fn say(text: &str) -> ExitCode {
-    match std::io::stdout().write_all(text.as_bytes()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(_) => ExitCode::FAILURE,
-    }
 }
 
 /// A failed write to the terminal is no reason to stop a server: `eprintln!` would panic.

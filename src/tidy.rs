@@ -45,9 +45,17 @@ const RULES: &[(&str, &str)] = &[
     ("commands::client", "wire os::tls"),
     ("commands::bench", "wire commands::client"),
     ("commands::cli", "wire config os::clock os::tls telemetry::admin commands::terminal commands::client"),
-    ("commands::top", "wire os::tls telemetry::admin telemetry::talkers commands::cli"),
+    ("commands::connect", "config os::tls commands::client commands::cli"),
+    ("commands::top", "wire os::tls telemetry::admin telemetry::talkers commands::cli commands::connect"),
     ("commands::dev", "wire config os::signals server commands::cli"),
-    ("commands::tools", "wire config store telemetry::admin consensus::membership state storage commands::terminal"),
+    (
+        "commands::tools",
+        "wire config store telemetry::admin consensus::membership state storage commands::terminal commands::client commands::connect",
+    ),
+    (
+        "commands::command_line",
+        "config os::tls telemetry::admin commands::bench commands::cli commands::connect commands::top commands::dev commands::tools",
+    ),
 ];
 
 /// The modules and layers that run unchanged in the simulator.

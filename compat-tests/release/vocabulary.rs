@@ -102,7 +102,7 @@ fn check_help(command: &[&str], found: &mut Vec<String>) {
     assert!(help.contains("Usage: oxkeeper"), "{origin} printed: {help}");
     found.extend(findings(&origin, &help));
     for section in help.split("\n\n").filter(|section| section.starts_with("Commands")) {
-        for names in regex(r"(?m)^  (\w+(?:, \w+)*)").captures_iter(section) {
+        for names in regex(r"(?m)^  ([\w-]+(?:, \w+)*)").captures_iter(section) {
             for name in names[1].split(", ").filter(|name| !["help", "version"].contains(name)) {
                 check_help(&[command, &[name]].concat(), found);
             }

@@ -6,6 +6,8 @@
 pub mod bench;
 pub mod cli;
 pub mod client;
+pub(crate) mod command_line;
+pub(crate) mod connect;
 pub mod dev;
 pub(crate) mod terminal;
 pub mod tools;

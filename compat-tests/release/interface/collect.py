@@ -22,8 +22,6 @@ from free_ports import free_ports
 PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 CREDENTIALS = {"Authorization": "digest user:password"}
 # The server has no index of these, so a new one is added here.
-COMMANDS = ["dev", "cli", "4lw", "top", "bench", "snapshot", "txnlog", "doctor", "backup", "restore", "verify", "purge", "recover",
-            "init", "version"]
 ROUTES = ["/", "/commands", "/livez", "/readyz", "/metrics", "/api/overview", "/api/connections", "/api/watches", "/api/top",
           "/api/node?path=/node"]
 ALIASES = ["conf", "config", "crst", "cons", "env", "envi", "gtmk", "icfg", "isro", "lsnp", "lead", "mntr", "orst", "obsr",
@@ -64,8 +62,6 @@ def command_names(program: str, command: list[str]) -> set[str]:
     """A command, its flags and their values, and the same for its subcommands, as --help lists them."""
     result = run(program, *command, "--help")
     text, name = result.stdout + result.stderr, " ".join(command)
-    if "Invalid config" in text:
-        return set()
     names = {f"command {name}"}
     for line in re.findall(r"^ {2,6}(-[\w-]+(?:, --[\w-]+)?)", text, re.MULTILINE):
         names |= {f"flag {name} {flag}" for flag in line.split(", ")}
@@ -73,7 +69,7 @@ def command_names(program: str, command: list[str]) -> set[str]:
     values += [value for line in re.findall(r"\[possible values: (.*)\]", text) for value in line.split(", ")]
     names |= {f"flag {name} value {value}" for value in values}
     for block in re.findall(r"^Commands:\n((?: .*\n)+)", text, re.MULTILINE):
-        for inner in set(re.findall(r"^  (\w+)", block, re.MULTILINE)) - {"help"}:
+        for inner in set(re.findall(r"^  ([\w-]+)", block, re.MULTILINE)) - {"help"}:
             names |= command_names(program, [*command, inner])
     return names
 
@@ -188,8 +184,7 @@ def use(server: Server) -> socket.socket:
 
 def collect(program: str, sample: Path, scratch: Path) -> set[str]:
     names = key_names(sample)
-    for command in COMMANDS:
-        names |= command_names(program, [command])
+    names |= {name for name in command_names(program, []) if name != "command " and not name.startswith("flag  ")}
     ports = free_ports(6)
     members = "".join(f"server.{n}=127.0.0.1:{ports[2 * n - 2]}:{ports[2 * n - 1]}\n" for n in (1, 2, 3))
     with contextlib.ExitStack() as stack:

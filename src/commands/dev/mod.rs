@@ -52,9 +52,12 @@ pub struct Args {
 /// Runs until a signal comes or no member is left. The exit code is that of the signal, 1 when the members are gone, and
 /// 2 when the ensemble cannot be started as it was asked for.
 pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
-    let args = Args::parse_from(arguments);
+    execute(&Args::parse_from(arguments))
+}
+
+pub(crate) fn execute(args: &Args) -> ExitCode {
     let console = report::Console::to_stdout();
-    let started = plan::Plan::make(&args).and_then(|plan| ensemble::Ensemble::start(plan, &args, console));
+    let started = plan::Plan::make(args).and_then(|plan| ensemble::Ensemble::start(plan, args, console));
     match started {
         Ok(ensemble) => ExitCode::from(ensemble.run()),
         Err(refusal) => {

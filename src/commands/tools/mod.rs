@@ -42,22 +42,26 @@ struct Cli {
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+pub(crate) enum Command {
     /// Inspect and compare snapshots.
     #[command(subcommand)]
     Snapshot(snapshot::Command),
     /// Inspect, verify and repair transaction logs.
     #[command(subcommand)]
     Txnlog(txnlog::Command),
-    /// Create a consistent backup of a server's data. The server may be running.
+    /// Create a consistent backup of a server's data, also while it runs.
     Backup(backup::Backup),
     /// Restore a backup into a data directory: completely, up to a zxid, or up to a point in time.
     Restore(backup::RestoreArgs),
-    /// Verify a backup by replaying it. Exit code 0: intact, 1: digest mismatch, 2: cannot be restored.
+    /// Verify a backup by replaying it.
+    ///
+    /// Exit code 0: intact, 1: digest mismatch, 2: cannot be restored.
     Verify(backup::Verify),
     /// Delete old snapshots and transaction logs that recovery no longer needs.
     Purge(purge::Purge),
-    /// Check a data directory and recommend repairs. Exit code 0: healthy, 1: warnings, 2: data is at risk.
+    /// Check a data directory and recommend repairs.
+    ///
+    /// Exit code 0: healthy, 1: warnings, 2: data is at risk.
     Doctor(doctor::Doctor),
     /// Create the data directories of a new server.
     Init(init::Init),
@@ -148,8 +152,13 @@ pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
         Ok(cli) => cli,
         Err(error) => error.exit(),
     };
+    finish(|out| execute(cli.command, out))
+}
+
+/// Runs a command on standard output, reports its failure, and returns its exit code.
+pub(crate) fn finish(command: impl FnOnce(&mut Output) -> Result<u8, Failure>) -> ExitCode {
     let mut out = Output::to_stdout();
-    let result = execute(cli.command, &mut out);
+    let result = command(&mut out);
     let result = result.and_then(|code| out.flush().map(|()| code));
     match result {
         Ok(code) => ExitCode::from(code),
@@ -163,7 +172,7 @@ pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
 }
 
 /// Runs a command; the result is the exit code.
-fn execute(command: Command, out: &mut Output) -> Result<u8, Failure> {
+pub(crate) fn execute(command: Command, out: &mut Output) -> Result<u8, Failure> {
     match command {
         Command::Snapshot(command) => snapshot::run(command, out),
         Command::Txnlog(command) => txnlog::run(command, out),

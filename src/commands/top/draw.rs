@@ -13,8 +13,31 @@ use std::fmt::Write;
 
 const KEYS: &str = " 1-6 or Tab: list   r b t: sort by requests, bytes, time   p: pause   q: quit ";
 
-/// Puts the model on a screen.
-pub fn draw(model: &Model, frame: &mut Frame<'_>) {
+/// Draws one line for each server, if there are several, and below them the details of the selected one.
+pub fn draw_servers(models: &[Model], selected: usize, frame: &mut Frame<'_>) {
+    let height = if models.len() > 1 { u16::try_from(models.len() + 2).unwrap_or(u16::MAX) } else { 0 };
+    let [servers, details] = Layout::vertical([Constraint::Length(height), Constraint::Min(0)]).areas(frame.area());
+    let width = models.iter().map(|model| model.server().len()).max().unwrap_or(0);
+    let lines = models.iter().enumerate().map(|(index, model)| {
+        let marker = if index == selected { '>' } else { ' ' };
+        let name = format!("{marker} {:width$}", model.server());
+        match (model.trouble(), model.latest()) {
+            (None, Some((top, step))) => Line::from(format!(
+                "{name}  {:<10} {:>6} requests/s {:>8.2} ms {:>6} connections",
+                top.mode,
+                amount(step.received_per_s),
+                step.latency_ms,
+                top.connections
+            )),
+            (trouble, _) => Line::from(format!("{name}  {}", trouble.unwrap_or_default())).red(),
+        }
+    });
+    let block = Block::bordered().title(" servers (Up, Down: select) ");
+    frame.render_widget(Paragraph::new(lines.collect::<Vec<_>>()).block(block), servers);
+    draw(&models[selected], frame, details);
+}
+
+fn draw(model: &Model, frame: &mut Frame<'_>, area: Rect) {
     let [head, figures, chart, tabs, list, foot] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Length(3),
@@ -23,7 +46,7 @@ pub fn draw(model: &Model, frame: &mut Frame<'_>) {
         Constraint::Min(3),
         Constraint::Length(1),
     ])
-    .areas(frame.area());
+    .areas(area);
     let Some((top, step)) = model.latest() else { return };
     frame.render_widget(Paragraph::new(title(model, top)).reversed(), head);
     frame.render_widget(Paragraph::new(figure_lines(top, step).map(Line::from).to_vec()), figures);
@@ -281,8 +304,12 @@ pub mod tests {
     }
 
     fn screen(model: &Model, width: u16, height: u16) -> String {
+        screen_of(std::slice::from_ref(model), width, height)
+    }
+
+    fn screen_of(models: &[Model], width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-        terminal.draw(|frame| draw(model, frame)).unwrap();
+        terminal.draw(|frame| draw_servers(models, 0, frame)).unwrap();
         let buffer = terminal.backend().buffer();
         let line = |y| (0..width).map(|x| buffer[(x, y)].symbol()).collect::<String>();
         (0..height).map(line).collect::<Vec<_>>().join("\n")
@@ -348,6 +375,16 @@ pub mod tests {
         model.pause();
         let shown = screen(&model, 110, 30);
         assert!(shown.contains("connection refused") && shown.contains("[paused]"), "{shown}");
+    }
+
+    #[test]
+    fn several_servers_get_one_line_each() {
+        let mut down = Model::new("zk2:2181".into(), Dimension::Sessions, Measure::Requests);
+        down.failed("connection refused".into());
+        let shown = screen_of(&[model(), down], 110, 30);
+        for wanted in ["> zk1:2181  leader      1.50k requests/s", "  zk2:2181  connection refused", "0x100000a"] {
+            assert!(shown.contains(wanted), "{wanted} is missing in\n{shown}");
+        }
     }
 
     #[test]

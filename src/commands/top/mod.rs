@@ -9,6 +9,7 @@ mod draw;
 mod model;
 
 use crate::commands::cli::{Configuration, four_letter};
+use crate::commands::connect::server_list;
 use crate::os::tls::Dialler;
 use crate::telemetry::admin::top::Top;
 use crate::telemetry::talkers::Measure;
@@ -31,12 +32,15 @@ use std::time::Duration;
                   OXKEEPER_ADMIN_AUTH='digest user:password'."
 )]
 pub struct Args {
-    /// Client address of the server, host:port; 4lw.commands.whitelist must allow otop
-    #[arg(default_value = "127.0.0.1:2181")]
-    server: String,
-    /// Query the admin server at this host:port instead
-    #[arg(long)]
-    admin: Option<String>,
+    /// Client addresses, host:port; 4lw.commands.whitelist must allow otop [default: $OXKEEPER_SERVER, or 127.0.0.1:2181]
+    #[arg(value_name = "SERVER")]
+    servers: Vec<String>,
+    /// The same as SERVER
+    #[arg(long, value_name = "HOST:PORT,...")]
+    server: Vec<String>,
+    /// Query these admin servers instead
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    admin: Vec<String>,
     /// Seconds between samples
     #[arg(long, default_value_t = 1.0)]
     interval: f64,
@@ -85,41 +89,74 @@ enum Format {
 
 /// Runs it; the exit code is 0, or 1 when the server does not answer. `variable` looks a variable of the environment up.
 pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
-    let mut args = Args::parse_from(words);
-    args.authorization = variable("OXKEEPER_ADMIN_AUTH");
-    args.tls = match Configuration::of(&four_letter::properties(variable)) {
-        Ok(configuration) => configuration.tls,
-        Err(why) => {
-            let _ = writeln!(std::io::stderr(), "oxkeeper top: {why}");
-            return 2;
-        }
+    execute(Args::parse_from(words), variable)
+}
+
+pub(crate) fn execute(mut args: Args, variable: impl Fn(&str) -> Option<String>) -> u8 {
+    let fail = |code, why: &dyn std::fmt::Display| {
+        let _ = writeln!(std::io::stderr(), "oxkeeper top: {why}");
+        code
     };
-    let shown = if args.once { once(&args) } else { watch(&args) };
-    match shown {
-        Ok(()) => 0,
-        Err(error) => {
-            let _ = writeln!(std::io::stderr(), "oxkeeper top: {error}");
-            1
-        }
+    if let Err(why) = args.complete(variable) {
+        return fail(2, &why);
     }
+    let shown = if args.once { once(&args) } else { watch(&args) };
+    shown.map_or_else(|error| fail(1, &error), |()| 0)
 }
 
 impl Args {
+    /// Reads the environment, and leaves in `servers` the addresses to poll.
+    fn complete(&mut self, variable: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+        let named = Some([&self.servers[..], &self.server].concat().join(",")).filter(|named| !named.is_empty());
+        let named = named.or_else(|| variable("OXKEEPER_SERVER")).unwrap_or_else(|| "127.0.0.1:2181".into());
+        self.servers = if self.admin.is_empty() { server_list(&named)? } else { self.admin.clone() };
+        self.authorization = variable("OXKEEPER_ADMIN_AUTH");
+        self.tls = Configuration::of(&four_letter::properties(variable))?.tls;
+        Ok(())
+    }
+
     fn interval(&self) -> Duration {
         Duration::try_from_secs_f64(self.interval.clamp(0.1, 3600.0)).unwrap_or(Duration::from_secs(1))
     }
 
-    fn look(&self) -> Result<Top, ask::AskError> {
-        match &self.admin {
-            Some(admin) => ask::admin(admin, self.authorization.as_deref()),
-            None => ask::word(&self.server, self.tls.as_ref()),
+    fn look(&self, server: &str) -> Result<Top, ask::AskError> {
+        match self.admin.is_empty() {
+            true => ask::word(server, self.tls.as_ref()),
+            false => ask::admin(server, self.authorization.as_deref()),
         }
     }
 
-    fn model(&self) -> Model {
-        let name = self.admin.clone().unwrap_or_else(|| self.server.clone());
-        Model::new(name, self.by, self.sort.into())
+    /// One model for each server, with a first sample. Fails if no server responds.
+    fn models(&self) -> Result<Vec<Model>, String> {
+        let model = |server: &String| Model::new(server.clone(), self.by, self.sort.into());
+        let mut models: Vec<_> = self.servers.iter().map(model).collect();
+        self.sample(&mut models);
+        if models.iter().all(|model| model.trouble().is_some()) {
+            all_responded(&models)?;
+        }
+        Ok(models)
     }
+
+    /// Polls all servers at the same time.
+    fn sample(&self, models: &mut [Model]) {
+        std::thread::scope(|scope| {
+            for model in models {
+                scope.spawn(move || record(self.look(model.server()), model));
+            }
+        });
+    }
+}
+
+fn record(sample: Result<Top, ask::AskError>, model: &mut Model) {
+    match sample {
+        Ok(top) => model.take(top),
+        Err(error) => model.failed(error.to_string()),
+    }
+}
+
+fn all_responded(models: &[Model]) -> Result<(), String> {
+    let failures: Vec<_> = models.iter().filter_map(Model::trouble).collect();
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
 }
 
 /// What `--once --format json` prints: the server's own datum, and what two of them say of the time between.
@@ -131,43 +168,50 @@ struct Once<'a> {
     top: &'a Top,
 }
 
+/// Prints one report for each server that responds.
 fn once(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
-    let mut model = args.model();
-    model.take(args.look()?);
+    let mut models = args.models()?;
     std::thread::sleep(args.interval());
-    model.take(args.look()?);
-    let text = match (args.format, model.latest()) {
-        (Format::Json, Some((top, step))) => {
-            let once = Once { server: model.server(), step, top };
-            format!("{}\n", printable::escape_json(&serde_json::to_string_pretty(&once)?))
-        }
-        _ => draw::text(&model),
-    };
-    Ok(std::io::stdout().write_all(text.as_bytes())?)
+    args.sample(&mut models);
+    let mut reports = Vec::new();
+    for model in models.iter().filter(|model| model.trouble().is_none()) {
+        reports.push(match (args.format, model.latest()) {
+            (Format::Json, Some((top, step))) => {
+                let once = Once { server: model.server(), step, top };
+                format!("{}\n", printable::escape_json(&serde_json::to_string_pretty(&once)?))
+            }
+            _ => draw::text(model),
+        });
+    }
+    std::io::stdout().write_all(reports.join("\n").as_bytes())?;
+    Ok(all_responded(&models)?)
 }
 
 /// What happens while somebody looks.
 enum Happening {
     Key(KeyCode, KeyModifiers),
     Redraw,
-    Looked(Box<Result<Top, ask::AskError>>),
+    /// A sample of the server with this index.
+    Looked(usize, Box<Result<Top, ask::AskError>>),
 }
 
 fn watch(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
-    // A server that does not answer at all is an error message, not a screen.
-    let mut model = args.model();
-    model.take(args.look()?);
+    let mut models = args.models()?;
     let (to, happenings) = channel();
     std::thread::scope(|scope| {
-        let (keys, looks) = (to.clone(), to);
-        let (stop_keys, stopped_keys) = channel::<()>();
-        let (stop_looks, stopped_looks) = channel::<()>();
+        let (keys, (stop_keys, stopped_keys)) = (to.clone(), channel::<()>());
         scope.spawn(move || read_keys(&keys, &stopped_keys));
-        scope.spawn(move || look_again(args, &looks, &stopped_looks));
+        let mut stops = vec![stop_keys];
+        // One thread for each server, so that a server that hangs does not delay the others.
+        for index in 0..models.len() {
+            let (looks, (stop, stopped)) = (to.clone(), channel());
+            scope.spawn(move || look_again(args, index, &looks, &stopped));
+            stops.push(stop);
+        }
         let mut terminal = ratatui::init();
-        let ended = show(&mut terminal, &mut model, &happenings);
+        let ended = show(&mut terminal, &mut models, &happenings);
         ratatui::restore();
-        drop((stop_keys, stop_looks));
+        drop(stops);
         ended
     })?;
     Ok(())
@@ -175,20 +219,20 @@ fn watch(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
 
 fn show(
     terminal: &mut ratatui::DefaultTerminal,
-    model: &mut Model,
+    models: &mut [Model],
     happenings: &Receiver<Happening>,
 ) -> std::io::Result<()> {
+    let mut selected = models.iter().position(|model| model.trouble().is_none()).unwrap_or(0);
     loop {
-        terminal.draw(|frame| draw::draw(model, frame))?;
+        terminal.draw(|frame| draw::draw_servers(models, selected, frame))?;
         match happenings.recv() {
             Ok(Happening::Key(KeyCode::Char('c'), KeyModifiers::CONTROL)) => return Ok(()),
             Ok(Happening::Key(KeyCode::Char('q') | KeyCode::Esc, _)) | Err(_) => return Ok(()),
-            Ok(Happening::Key(key, _)) => press(model, key),
+            Ok(Happening::Key(KeyCode::Down, _)) => selected = (selected + 1) % models.len(),
+            Ok(Happening::Key(KeyCode::Up, _)) => selected = (selected + models.len() - 1) % models.len(),
+            Ok(Happening::Key(key, _)) => models.iter_mut().for_each(|model| press(model, key)),
             Ok(Happening::Redraw) => {}
-            Ok(Happening::Looked(looked)) => match *looked {
-                Ok(top) => model.take(top),
-                Err(error) => model.failed(error.to_string()),
-            },
+            Ok(Happening::Looked(index, sample)) => record(*sample, &mut models[index]),
         }
     }
 }
@@ -235,9 +279,9 @@ fn read_keys(to: &Sender<Happening>, stopped: &Receiver<()>) {
     }
 }
 
-fn look_again(args: &Args, to: &Sender<Happening>, stopped: &Receiver<()>) {
+fn look_again(args: &Args, index: usize, to: &Sender<Happening>, stopped: &Receiver<()>) {
     while goes_on(stopped, args.interval()) {
-        if to.send(Happening::Looked(Box::new(args.look()))).is_err() {
+        if to.send(Happening::Looked(index, Box::new(args.look(&args.servers[index])))).is_err() {
             return;
         }
     }

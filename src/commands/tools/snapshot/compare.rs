@@ -60,7 +60,7 @@ fn compare(args: &Compare, input: &mut dyn BufRead, out: &mut Output) -> Result<
         totals(&left, out)?;
         totals(&right, out)?;
     }
-    if args.interactive {
+    if args.interactive && !args.json {
         return Explorer::new(args, [&left_tree, &right_tree]).run(input, out);
     }
     if !args.json {

@@ -1,0 +1,194 @@
+//! The command line of the program: one clap tree with all commands, from which the help, the suggestions, the shell
+//! completions and the man pages are generated. No other module may depend on this one.
+//!
+//! `server` and `cli` keep the argument syntax of Apache ZooKeeper's programs, which clap cannot parse. The tree
+//! describes them, and their arguments are passed on unchanged.
+
+mod four_letter;
+mod generate;
+#[cfg(test)]
+mod tests;
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueHint};
+use serde_json::json;
+
+use super::tools::{self, Failure, Output};
+use super::{bench, cli, dev, top};
+use crate::config::{self, SystemProperties};
+use crate::telemetry::admin::version;
+
+const ENVIRONMENT: &str = "\
+Environment:
+  OXKEEPER_LOG               Log level (error, warn, info, debug, trace) or a filter (info,oxkeeper::store=debug)
+  OXKEEPER_LOG_FORMAT        Log format: text (default) or json
+  OXKEEPER_SERVER            The default of --server
+  OXKEEPER_AUTH              The default of --auth
+  SERVER_JVMFLAGS, JVMFLAGS  -Dkey=value flags set system properties; other JVM flags are ignored
+  CLIENT_JVMFLAGS            The same for the commands that connect to a server, for TLS and SASL
+
+For the options of a command, run it with --help. The manual is in /usr/share/doc/oxkeeper/docs.";
+
+/// A drop-in replacement for the Apache ZooKeeper server
+///
+/// Oxkeeper is a drop-in replacement for the Apache ZooKeeper server. Without a command, it runs a server.
+#[derive(Debug, Parser)]
+#[command(name = "oxkeeper", bin_name = "oxkeeper", version, after_help = ENVIRONMENT)]
+#[command(override_usage = "oxkeeper <COMMAND> [ARGUMENTS]\n       oxkeeper [zoo.cfg] [-Dkey=value ...]")]
+struct CommandLine {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a server in the foreground
+    ///
+    /// Without a configuration, it is a standalone server on 127.0.0.1:2181 that stores its data in ./data.
+    /// It logs to standard output, and shuts down on SIGTERM, SIGINT or SIGHUP.
+    ///
+    /// Exit code 1: unexpected error, 2: invalid configuration or data directory in use, 3: unusable data directory,
+    /// 4: the admin server cannot start, 128+n: stopped by signal n.
+    #[command(override_usage = "oxkeeper server [zoo.cfg] [-Dkey=value ...]\n       \
+                                oxkeeper server port dataDir [tickTime] [maxClientCnxns]")]
+    Server(ServerArgs),
+    /// Run the ZooKeeper shell (compatible with zkCli.sh)
+    Cli(ShellArgs),
+    /// Send a four-letter word, such as srvr or mntr
+    #[command(name = "4lw")]
+    FourLetter(four_letter::Args),
+    /// Show which clients and paths cause the load on one or more servers
+    Top(top::Args),
+    #[command(flatten)]
+    Tools(tools::Command),
+    /// Run an ensemble on this machine for development and tests
+    Dev(dev::Args),
+    /// Generate load and measure any ZooKeeper server
+    Bench(bench::Args),
+    /// Print a zoo.cfg that lists every key with its default
+    SampleConfig,
+    /// Print the completion script for a shell
+    Completions {
+        /// The shell that loads the script
+        shell: generate::Shell,
+    },
+    /// Write the man pages of all commands into a directory
+    Man {
+        /// The directory, which is created if it is missing
+        dir: PathBuf,
+    },
+    /// Print the version
+    Version {
+        /// With "zookeeper", print the line of zkServer.sh version
+        of: Option<String>,
+        /// Print one JSON object
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+struct ServerArgs {
+    /// The configuration file, or: port dataDir [tickTime] [maxClientCnxns]
+    #[arg(value_name = "zoo.cfg", value_hint = ValueHint::FilePath)]
+    configuration: Vec<String>,
+    /// Set a system property, as for a JVM. Other JVM flags are ignored
+    #[arg(short = 'D', value_name = "key=value")]
+    properties: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+struct ShellArgs {
+    /// Connect string, with an optional chroot [default: localhost:2181]
+    #[arg(long, value_name = "HOST:PORT,...")]
+    server: Option<String>,
+    /// Client properties for TLS and SASL
+    #[arg(long, value_name = "FILE")]
+    client_configuration: Option<PathBuf>,
+    /// Authenticate, for example with digest:user:password
+    #[arg(long, value_name = "SCHEME:CREDENTIALS")]
+    auth: Option<String>,
+    /// Print results as JSON, one object per line
+    #[arg(long)]
+    json: bool,
+    /// Do not print the banner or connection state changes
+    #[arg(short)]
+    quiet: bool,
+    /// Allow connecting to a server in read-only mode
+    #[arg(short)]
+    read_only: bool,
+    /// The command to run, which `help` lists. Without one, commands are read from the terminal or standard input
+    command: Vec<String>,
+}
+
+fn tree() -> clap::Command {
+    with_format(CommandLine::command())
+}
+
+/// Gives `--format text|json` to every command that has the flag `--json`.
+fn with_format(command: clap::Command) -> clap::Command {
+    let command = command.mut_subcommands(with_format);
+    if !command.get_arguments().any(|arg| arg.get_id() == "json") {
+        return command;
+    }
+    let format = Arg::new("format").long("format").value_name("FORMAT").value_parser(["text", "json"]);
+    command
+        .mut_args(|arg| if arg.get_id() == "json" { arg.default_value_if("format", "json", "true") } else { arg })
+        .arg(format.conflicts_with("json").help("Output format; --format json is the same as --json"))
+}
+
+/// Whether the arguments, without the program's name, start a server.
+fn starts_server(tree: &clap::Command, arguments: &[String]) -> bool {
+    let (_, arguments) = SystemProperties::collect(arguments.iter().cloned(), "SERVER_JVMFLAGS", |_| None);
+    match arguments.first().map(String::as_str) {
+        None => true,
+        Some("server") => !arguments.iter().any(|argument| argument == "-h" || argument == "--help"),
+        Some(first) if tree.find_subcommand(first).is_some() || first.starts_with("--") => false,
+        // Anything but a port or a file is a mistyped command.
+        Some(first) => first.parse::<i64>().is_ok() || first.contains(['/', '.']) || Path::new(first).is_file(),
+    }
+}
+
+/// Runs the command that `arguments` name; the first of them is the program's name. For a server, it calls `serve` with
+/// the configuration's arguments and the system properties.
+pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties) -> ExitCode) -> ExitCode {
+    let environment = |name: &str| std::env::var(name).ok();
+    let (tree, rest) = (tree(), arguments.get(1..).unwrap_or_default());
+    if starts_server(&tree, rest) {
+        let (system, rest) = SystemProperties::collect(rest.iter().cloned(), "SERVER_JVMFLAGS", environment);
+        return serve(&rest[usize::from(rest.first().is_some_and(|first| first == "server"))..], &system);
+    }
+    if rest[0] == "cli" {
+        return ExitCode::from(cli::run(rest[1..].iter().cloned(), environment));
+    }
+    let parsed = CommandLine::from_arg_matches(&tree.get_matches_from(arguments));
+    match parsed.unwrap_or_else(|error| error.exit()).command {
+        // Only `oxkeeper -- cli` and the like get here.
+        Command::Server(_) | Command::Cli(_) => tools::finish(|_| Err(Failure::with_code(2, "put the command first"))),
+        Command::FourLetter(args) => tools::finish(|out| four_letter::run(&args, out)),
+        Command::Top(args) => ExitCode::from(top::execute(args, environment)),
+        Command::Tools(command) => tools::finish(|out| tools::execute(command, out)),
+        Command::Dev(args) => dev::execute(&args),
+        Command::Bench(args) => bench::run(&args),
+        Command::SampleConfig => tools::finish(|out| print(config::sample().as_bytes(), out)),
+        Command::Completions { shell } => tools::finish(|out| print(&generate::completions(shell), out)),
+        Command::Man { dir } => tools::finish(|_| generate::man_pages(&dir).map(|()| 0)),
+        Command::Version { of, json } => tools::finish(|out| print(version_text(of.as_deref(), json).as_bytes(), out)),
+    }
+}
+
+fn version_text(of: Option<&str>, json: bool) -> String {
+    match of {
+        _ if json => format!("{}\n", json!({"oxkeeper": version::OXKEEPER, "zookeeper": version::FULL})),
+        Some("zookeeper") => version::BANNER.to_owned(),
+        _ => format!("oxkeeper {}\n", version::OXKEEPER),
+    }
+}
+
+fn print(text: &[u8], out: &mut Output) -> Result<u8, Failure> {
+    out.write_all(text)?;
+    Ok(0)
+}

@@ -1,0 +1,75 @@
+use clap::error::ErrorKind;
+
+use super::*;
+
+fn arguments(line: &str) -> Vec<String> {
+    line.split_whitespace().map(str::to_owned).collect()
+}
+
+fn parse(line: &str) -> Result<clap::ArgMatches, clap::Error> {
+    tree().try_get_matches_from(arguments(&format!("oxkeeper {line}")))
+}
+
+/// Each command of the tree, as the arguments that name it.
+fn commands(command: &clap::Command) -> Vec<String> {
+    let inner = command.get_subcommands().flat_map(|inner| {
+        let name = inner.get_name();
+        commands(inner).into_iter().map(move |rest| format!("{name} {rest}"))
+    });
+    std::iter::once(String::new()).chain(inner).collect()
+}
+
+#[test]
+fn the_released_forms_start_a_server() {
+    let forms =
+        ["", "server", "zoo.cfg", "conf/zoo", "2181 data 2000", "-Da=b", "-Xmx1g -server server zoo", "LICENSE"];
+    for line in forms {
+        assert!(starts_server(&tree(), &arguments(line)), "{line}");
+    }
+}
+
+#[test]
+fn a_mistyped_command_gets_a_suggestion() {
+    for (line, suggestion) in [("docter data", "doctor"), ("sever zoo.cfg", "server"), ("verison", "version")] {
+        assert!(!starts_server(&tree(), &arguments(line)), "{line}");
+        let error = parse(line).unwrap_err().to_string();
+        assert!(error.contains(&format!("'{suggestion}'")), "{error}");
+    }
+}
+
+#[test]
+fn every_command_has_help_and_a_man_page() {
+    tree().debug_assert();
+    let dir = tempfile::tempdir().unwrap();
+    generate::man_pages(dir.path()).unwrap();
+    for command in commands(&tree()) {
+        let line = format!("{command} --help");
+        assert!(!starts_server(&tree(), &arguments(&line)), "{line}");
+        assert_eq!(parse(&line).unwrap_err().kind(), ErrorKind::DisplayHelp, "{line}");
+        let page = arguments(&format!("oxkeeper {command}")).join("-");
+        assert!(dir.path().join(format!("{page}.1")).is_file(), "{page}");
+    }
+}
+
+#[test]
+fn format_json_sets_the_json_flag() {
+    let json = |line: &str| {
+        let mut matches = &parse(line).unwrap();
+        while let Some((_, inner)) = matches.subcommand() {
+            matches = inner;
+        }
+        matches.get_flag("json")
+    };
+    for command in ["doctor data", "txnlog dump log.1", "bench get", "4lw srvr", "version"] {
+        let flags = ["", "--format text", "--format json", "--json"].map(|format| json(&format!("{command} {format}")));
+        assert_eq!(flags, [false, false, true, true], "{command}");
+    }
+}
+
+#[test]
+fn completions_name_commands_and_options() {
+    for shell in [generate::Shell::Bash, generate::Shell::Zsh, generate::Shell::Fish] {
+        let script = String::from_utf8(generate::completions(shell)).unwrap();
+        assert!(["sample-config", "4lw", "log-dir"].iter().all(|name| script.contains(name)), "{shell:?}");
+    }
+}

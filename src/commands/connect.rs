@@ -1,0 +1,171 @@
+//! The options with which a command reaches a running ensemble, and the connections that they describe. Must not
+//! depend on the server's modules.
+
+#![allow(dead_code)]
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::commands::cli::{Configuration, four_letter};
+use crate::commands::client::{self, Client, Options};
+use crate::config::Properties;
+use crate::os::tls::Dialler;
+
+const DEFAULT_SERVER: &str = "127.0.0.1:2181";
+/// How long one server may take to open a session.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The options that all commands for a running ensemble share.
+#[derive(Debug, Clone, clap::Args)]
+#[command(about = None, long_about = None)]
+pub(crate) struct ConnectArgs {
+    /// Client addresses of one or more servers [default: $OXKEEPER_SERVER, or 127.0.0.1:2181]
+    #[arg(long, value_name = "HOST:PORT,...")]
+    server: Option<String>,
+    /// Client properties for TLS and SASL; they override the -D flags in CLIENT_JVMFLAGS
+    #[arg(long, value_name = "FILE")]
+    client_configuration: Option<PathBuf>,
+    /// Authenticate, for example with digest:user:password. Other users can read a command line, so prefer $OXKEEPER_AUTH
+    #[arg(long, value_name = "SCHEME:CREDENTIALS")]
+    auth: Option<String>,
+}
+
+/// Opens connections as the options say.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    /// Each as `host:port`. Never empty.
+    pub servers: Vec<String>,
+    /// The TLS and SASL settings.
+    pub configuration: Configuration,
+    /// The scheme and the credentials of `--auth`.
+    pub auth: Option<(String, String)>,
+}
+
+impl ConnectArgs {
+    /// Validates the options and loads the files that they name. Opens no connection.
+    pub(crate) fn connector(&self) -> Result<Connector, String> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let mut system = four_letter::properties(variable);
+        if let Some(file) = &self.client_configuration {
+            let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
+            let bytes = crate::config::text::read_bytes(file).map_err(|error| failed(&error))?;
+            for property in &Properties::parse(&bytes).map_err(|error| failed(&error))?.entries {
+                system.set(&property.key, &property.value, "--client-configuration");
+            }
+        }
+        let servers = self.server.clone().or_else(|| variable("OXKEEPER_SERVER"));
+        let auth = self.auth.clone().or_else(|| variable("OXKEEPER_AUTH"));
+        Ok(Connector {
+            servers: server_list(servers.as_deref().unwrap_or(DEFAULT_SERVER))?,
+            configuration: Configuration::of(&system)?,
+            auth: auth.as_deref().map(credentials).transpose()?,
+        })
+    }
+}
+
+/// The servers of a connect string, each as `host:port`.
+pub(crate) fn server_list(connect: &str) -> Result<Vec<String>, String> {
+    if connect.contains('/') {
+        return Err(format!("{connect}: expected host:port[,host:port...], without a scheme or a chroot"));
+    }
+    let servers = connect.split(',').map(str::trim).filter(|server| !server.is_empty());
+    let servers = servers.map(|server| client::split(server).map(|(host, port)| address(host, port)));
+    let servers = servers.collect::<io::Result<Vec<_>>>().map_err(|error| error.to_string())?;
+    if servers.is_empty() { Err("no server address was given".into()) } else { Ok(servers) }
+}
+
+/// `host:port`, with an IPv6 address in brackets.
+pub(crate) fn address(host: &str, port: u16) -> String {
+    if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// Splits `digest:user:password`. A space may follow the scheme too, as in the shell's `addauth`.
+fn credentials(auth: &str) -> Result<(String, String), String> {
+    match auth.split_once([':', ' ']) {
+        Some((scheme, credentials)) if !scheme.is_empty() && !auth.contains(char::is_control) => {
+            Ok((scheme.to_owned(), credentials.to_owned()))
+        }
+        _ => Err("--auth and OXKEEPER_AUTH take scheme:credentials, for example digest:user:password".into()),
+    }
+}
+
+impl Connector {
+    /// Opens an authenticated session on the first server that grants one.
+    pub(crate) async fn connect(&self) -> Result<Client, String> {
+        let mut failures = Vec::new();
+        for server in &self.servers {
+            match self.connect_to(server).await {
+                Ok(client) => return Ok(client),
+                Err(why) => failures.push(why),
+            }
+        }
+        Err(failures.join("; "))
+    }
+
+    /// Opens an authenticated session on `server`. The error names the server.
+    pub(crate) async fn connect_to(&self, server: &str) -> Result<Client, String> {
+        let (host, _) = client::split(server).map_err(|error| error.to_string())?;
+        let addresses = client::addresses(server).map_err(|error| error.to_string())?;
+        let tls = self.configuration.tls.as_ref().map(|tls| tls.to(host));
+        let options = Options { connect_timeout: CONNECT_TIMEOUT, tls, ..Options::default() };
+        let connected = Client::connect(&addresses, &options).await;
+        let (client, _events) = connected.map_err(|error| format!("cannot open a session on {server}: {error}"))?;
+        if let Some((scheme, credentials)) = &self.auth {
+            let added = client.add_auth(scheme, credentials.as_bytes()).await;
+            added.map_err(|error| format!("{server} rejected the {scheme} credentials: {error}"))?;
+        }
+        Ok(client)
+    }
+
+    /// Sends a four-letter word to `server` and returns the response.
+    pub(crate) fn four_letter(&self, server: &str, word: &str) -> io::Result<String> {
+        let (host, port) = client::split(server)?;
+        let tls = self.configuration.tls.clone().map(Dialler::for_words);
+        Ok(String::from_utf8_lossy(&four_letter::ask(host, port, word, tls.as_ref())?).into_owned())
+    }
+}
+
+/// The names and values in the response to `srvr`, `mntr`, `conf` or `envi`.
+pub(crate) fn fields(response: &str) -> impl Iterator<Item = (&str, &str)> {
+    response.lines().filter_map(|line| {
+        let at = [line.find('\t'), line.find('='), line.find(": ")].into_iter().flatten().min()?;
+        Some((line[..at].trim(), line[at + 1..].trim())).filter(|(name, _)| !name.is_empty())
+    })
+}
+
+/// A runtime on the calling thread, for [`Connector::connect`] and the client.
+pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| format!("cannot set up the runtime: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_list_gets_default_ports_and_rejects_what_is_no_address() {
+        assert_eq!(server_list("a, b:1,::1").unwrap(), ["a:2181", "b:1", "[::1]:2181"]);
+        for wrong in ["", ",", "a:port", "a:2181/chroot", "http://a:8080"] {
+            assert!(server_list(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn credentials_are_split_after_the_scheme_and_never_quoted() {
+        for auth in ["digest:bob:se cret", "digest bob:se cret"] {
+            assert_eq!(credentials(auth), Ok(("digest".into(), "bob:se cret".into())));
+        }
+        for wrong in ["secret", ":secret", "digest:secret\r\nHost: x"] {
+            assert!(!credentials(wrong).unwrap_err().contains("secret"));
+        }
+    }
+
+    #[test]
+    fn each_response_has_its_own_separator() {
+        let response = "Mode: leader\nzk_version\t3.9.5, built: x\nserver.1=a:1:2;0.0.0.0:3\nClients:\n";
+        let expected = [("Mode", "leader"), ("zk_version", "3.9.5, built: x"), ("server.1", "a:1:2;0.0.0.0:3")];
+        assert_eq!(fields(response).collect::<Vec<_>>(), expected);
+    }
+}
