@@ -85,5 +85,5 @@ if [ -z "${OXKEEPER:-}" ]; then
 fi
 [ -x "$OXKEEPER" ] || { echo "Error: the program oxkeeper was not found; set OXKEEPER to its path" >&2; exit 1; }
 
-# setting KEY FILE: the value of a key of zoo.cfg, blanks around it left out.
-setting() { grep -s "^[[:space:]]*$1[[:space:]]*=" "$2" | tail -n 1 | sed -e 's/^[^=]*=[[:space:]]*//' -e 's/[[:space:]]*$//'; }
+# setting KEY FILE: the value of a key of zoo.cfg, as the server reads it; nothing without the file.
+setting() { [ ! -e "$2" ] || "$OXKEEPER" setting -- "$2" "$1"; }

@@ -115,15 +115,18 @@ find_client_port() {
     if ! [[ $clientPort =~ ^[0-9]+$ ]]; then
         clientPort=""
         data_dir="$ZOO_DATADIR"
-        myid="$(cat "$data_dir/myid" 2>/dev/null)"
+        myid="$("$OXKEEPER" setting -- "$data_dir/myid" 2>/dev/null)"
         if ! [[ $myid =~ ^[0-9]+$ ]]; then
             echo "myid could not be determined, will not able to locate clientPort in the server configs."
         else
-            found="$(setting "server[.]$myid" "$ZOOCFG" | grep ';' | sed -e 's/.*;//')"
+            found="$(setting "server.$myid" "$ZOOCFG" | cut -s -d ';' -f 2-)"
             if [ -z "$found" ]; then
                 echo "Client port not found in static config file. Looking in dynamic config file."
-                found="$(setting "server[.]$myid" "$(setting dynamicConfigFile "$ZOOCFG")" | grep ';' | sed -e 's/.*;//')"
+                found="$(setting "server.$myid" "$(setting dynamicConfigFile "$ZOOCFG")" | cut -s -d ';' -f 2-)"
             fi
+            # The line may end with ;client;secure or with ;;secure.
+            if [[ $found == \;?* ]]; then isSSL=true found="${found#;}"; fi
+            found="${found%%;*}"
             if [ -z "$found" ]; then
                 echo "Client port not found in the server configs"
             elif [[ $found =~ ^\[?([^]]*)\]?:([0-9]+) ]]; then

@@ -42,6 +42,7 @@
 mod commands;
 pub mod config;
 mod consensus;
+mod login;
 mod member;
 #[doc(hidden)]
 pub mod mutant;
@@ -63,6 +64,8 @@ mod wire;
 pub use commands::command_line::run as run_command_line;
 pub use commands::{bench, cli, client, dev, tools, top};
 pub use consensus::{membership, quorum, zab};
+#[doc(hidden)]
+pub use login::fuzz_login_files;
 pub use os::{clock, signals, tls};
 pub use policy::{auth, guard, throttle};
 pub use state::{engine, tree};

@@ -109,7 +109,8 @@ impl Connector {
         let addresses = client::addresses(server).map_err(|error| error.to_string())?;
         let tls = self.configuration.tls.as_ref().map(|tls| tls.to(host));
         let options = Options { connect_timeout: CONNECT_TIMEOUT, tls, ..Options::default() };
-        let connected = Client::connect(&addresses, &options).await;
+        let connected =
+            Client::connect_as(&addresses, &options, self.configuration.login().map(|login| login.to(host))).await;
         let (client, _events) = connected.map_err(|error| format!("cannot open a session on {server}: {error}"))?;
         if let Some((scheme, credentials)) = &self.auth {
             let added = client.add_auth(scheme, credentials.as_bytes()).await;

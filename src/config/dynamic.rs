@@ -6,9 +6,10 @@
 //! so that both servers leave the same file. Different on purpose: what needs an escape keeps it, where the original
 //! writes a value that means something else when it is read again; and clientPortListenBacklog stays.
 
+use super::families::{GROUP, SERVER, WEIGHT};
 use super::properties::Properties;
 use super::servers::Ensemble;
-use super::table::{GROUP, SERVER, WEIGHT, name};
+use super::table::name;
 use super::{ConfigError, Property};
 use std::path::Path;
 

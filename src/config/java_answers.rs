@@ -19,7 +19,6 @@ const DIFFERENT: &[(&str, &str)] = &[
 
 const DIFFERENT_LINES: &[(&str, &str)] = &[
     ("[::1]2888:3888", "a missing colon is refused here; there a digit of the port is lost"),
-    ("1:2:3", "a number is a host name here; there it is 0.0.0.1"),
     ("h:5:1|h:1:5", "addresses keep their pairs of ports here; there both kinds of ports are sorted apart"),
     ("h:10:1|h:9:2", "the same"),
     ("h:10:1|h:9:1", "the same: there, two equal ports of a kind are one"),

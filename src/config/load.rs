@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::error::{ConfigError, ExitCode, Loudness, Note};
+use super::families::{AUTH_PROVIDER, METRICS, SUPER_USER};
 use super::keys::{Applies, Bound, Entry, Key, Source};
 use super::properties::{Properties, Property};
 use super::servers::Ensemble;
 use super::system::{NO_JMX, SystemProperties};
-use super::table::{AUTH_PROVIDER, Config, ENTRIES, METRICS, SUPER_USER, name};
+use super::table::{Config, ENTRIES, name};
 use super::value::{Reading, Secret, Value, exit_unresolved, shown};
 use super::{mistakes, text};
 

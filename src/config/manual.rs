@@ -1,8 +1,9 @@
 //! Generates the key reference in `docs/configuration.md` from the key table, and tests that the page is current.
 //! Everything above the marker line is written by hand. To update: `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
+use super::families::FAMILIES;
 use super::keys::{Applies, Bound, Key, Source};
-use super::table::{ENTRIES, FAMILIES};
+use super::table::ENTRIES;
 use super::value::Reading;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/configuration.md");

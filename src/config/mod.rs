@@ -6,6 +6,7 @@
 
 pub mod dynamic;
 mod error;
+mod families;
 pub mod jaas;
 mod keys;
 mod load;
@@ -29,6 +30,7 @@ mod manual;
 mod tests;
 
 pub use error::{ConfigError, ExitCode, Loudness, Note};
+pub use families::FAMILIES;
 pub use jaas::LoginModule;
 pub use keys::{Applies, Bound, Entry, Family, Key, Source, Unit};
 pub use load::{More, Origin, Setting};
@@ -37,5 +39,6 @@ pub use rules::scheme_of_class;
 pub use sample::sample;
 pub use servers::{ClientAddress, Ensemble, Flaw, Host, Member, MemberAddress, java_address};
 pub use system::{SystemProperties, SystemProperty};
-pub use table::{Config, ENTRIES, FAMILIES};
+pub use table::{Config, ENTRIES};
+pub(crate) use value::address_literal;
 pub use value::{AuditFormat, ClientAuth, PeerType, Reading, Secret, SnapshotCompression, StoreType};

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 
 use super::dynamic::NEXT;
 use super::error::{ConfigError, ExitCode, Loudness, Note};
+use super::families::{AUTH_PROVIDER, SERVER};
 use super::load::read_file;
 use super::mistakes::nearest_key;
 use super::properties::Properties;
 use super::servers::{ClientAddress, Ensemble};
-use super::table::{AUTH_PROVIDER, Config, SERVER, name};
+use super::table::{Config, name};
 use super::text::normalize;
 use super::value::{PeerType, exit_unresolved, resolve, shown, whole_number};
 
@@ -29,6 +30,7 @@ pub fn scheme_of_class(class: &str) -> Option<&'static str> {
         "SASLAuthenticationProvider" => Some("sasl"),
         "X509AuthenticationProvider" => Some("x509"),
         "EnsembleAuthenticationProvider" => Some("ensemble"),
+        "KeyAuthenticationProvider" => Some("key"),
         _ => None,
     }
 }

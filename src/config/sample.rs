@@ -4,8 +4,9 @@
 
 use std::fmt::Write;
 
+use super::families::FAMILIES;
 use super::keys::{Applies, Family, Key, Source};
-use super::table::{ENTRIES, FAMILIES, name};
+use super::table::{ENTRIES, name};
 
 const HEAD: &str = "\
 # A sample configuration: copy it to zoo.cfg and change what you need.

@@ -7,9 +7,9 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use super::error::ConfigError;
+use super::families::{GROUP, SERVER, WEIGHT};
 use super::keys::Entry;
 use super::properties::Property;
-use super::table::{GROUP, SERVER, WEIGHT};
 use super::value::{PeerType, shown, whole_number};
 
 /// What is wrong with a line of members.
@@ -48,10 +48,10 @@ impl Host {
     fn parse(text: &str) -> Self {
         // An IPv6 address may name the interface that leads to it.
         let (address, interface) = text.split_at(text.find('%').unwrap_or(text.len()));
-        match address.parse::<IpAddr>() {
-            Ok(address) => Self(java_address(address) + interface),
-            Err(_) if text.is_empty() => Self("localhost".into()),
-            Err(_) => Self(text.to_owned()),
+        match super::address_literal(address) {
+            Some(address) => Self(java_address(address) + interface),
+            None if text.is_empty() => Self("localhost".into()),
+            None => Self(text.to_owned()),
         }
     }
 

@@ -2,10 +2,11 @@
 //! without passwords. Knows no server and no socket.
 
 use super::dynamic::put_line;
+use super::families::AUTH_PROVIDER;
 use super::keys::Entry;
 use super::properties::{Properties, Property};
 use super::servers::Ensemble;
-use super::table::{AUTH_PROVIDER, Config, name};
+use super::table::{Config, name};
 use super::value::Reading;
 
 /// Stands for a secret.

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use super::keys::Applies::{ClientOnly, Fixed, JvmOnly, Now, Security};
 use super::keys::Bound::{AtLeast, Only, RaisedTo};
 use super::keys::Unit::{Bytes, Hours, Kilobytes, Milliseconds, Minutes, Seconds, Ticks};
-use super::keys::{Family, Key, config_keys};
+use super::keys::{Key, config_keys};
 use super::value::Reading::*;
 use super::value::{AuditFormat, ClientAuth, PeerType, Secret as SecretText, SnapshotCompression, StoreType};
 
@@ -26,58 +26,6 @@ const METRICS_PROVIDERS: &[&str] = &[
     "org.apache.zookeeper.metrics.impl.NullMetricsProvider",
     "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
 ];
-
-/// `authProvider.<name>`.
-pub(super) const AUTH_PROVIDER: Family = Family {
-    prefix: "authProvider.",
-    example: "authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-    topic: "Access control",
-    applies: Now,
-    doc: "Enables an authentication provider by its Apache ZooKeeper class name. The part after the dot is any name.",
-};
-/// `superUser`, `superUser.<name>`.
-pub(super) const SUPER_USER: Family = Family {
-    prefix: "superUser",
-    example: "superUser.ops=admin@EXAMPLE.COM",
-    topic: "SASL and Kerberos",
-    applies: Now,
-    doc: "A SASL id that bypasses all ACLs. Add more as superUser.<name>.",
-};
-/// `metricsProvider.<name>`.
-pub(super) const METRICS: Family = Family {
-    prefix: "metricsProvider.",
-    example: "metricsProvider.<name>=<value>",
-    topic: "Commands, metrics and audit",
-    applies: JvmOnly,
-    doc: "Any other setting of a metrics provider.",
-};
-/// `server.<id>`.
-pub(super) const SERVER: Family = Family {
-    prefix: "server.",
-    example: "server.1=zk1.example.com:2888:3888:participant;2181",
-    topic: "Ensemble",
-    applies: Now,
-    doc: "A member: host, quorum port, election port, role, and after the semicolon its client address.",
-};
-/// `group.<id>`.
-pub(super) const GROUP: Family = Family {
-    prefix: "group",
-    example: "group.1=1:2:3",
-    topic: "Ensemble",
-    applies: Now,
-    doc: "Members of a group; with groups, a quorum is a majority of groups.",
-};
-/// `weight.<id>`.
-pub(super) const WEIGHT: Family = Family {
-    prefix: "weight",
-    example: "weight.1=2",
-    topic: "Ensemble",
-    applies: Now,
-    doc: "Weight of a member's vote in its group; 1 by default.",
-};
-
-/// Every family.
-pub static FAMILIES: &[Family] = &[AUTH_PROVIDER, METRICS, SUPER_USER, SERVER, GROUP, WEIGHT];
 
 config_keys! {
 "Directories" {
@@ -167,6 +115,10 @@ config_keys! {
         "Rate limits for subtrees, such as /app=1000. A request counts towards the longest matching path.";
 }
 methods {
+    multi_read_max_ops: i32 = Key::prop("multiRead.maxOps", IntOrDefault, "1000", Now),
+        "Maximum number of operations in a multiRead; 0 or less means unlimited.";
+    multi_read_max_response_bytes: i64 = Key::prop("multiRead.maxResponseBytes", IntOrDefault, "67108864", Now).unit(Bytes),
+        "Maximum size of the data and the child names in the reply to a multiRead; 0 or less means 1 GB.";
     set_watches_max_bytes: i32 = Key::prop("setWatches.maxBytes", IntOrDefault, "16777216", Now).unit(Bytes)
         .bound(AtLeast(0)),
         "Maximum size of a setWatches request, if it is larger than jute.maxbuffer. Some clients restore all their \
@@ -311,8 +263,9 @@ methods {
     allow_sasl_failed_clients: bool = Key::prop("allowSaslFailedClients", Truth, "false", Now),
         "Whether a client whose SASL authentication failed keeps its connection.";
     ip_auth_use_x_forwarded_for: bool =
-        Key::prop("IPAuthenticationProvider.usexforwardedfor", Truth, "false", Fixed),
-        "Take the client's address from X-Forwarded-For in the admin server. Oxkeeper never trusts that header.";
+        Key::prop("IPAuthenticationProvider.usexforwardedfor", Truth, "false", Now),
+        "In the admin server, take the caller's address from the last entry of X-Forwarded-For. Set this only if all \
+         callers come through a proxy that appends to that header.";
     ensemble_auth_names: Vec<String> = Key::prop("ensembleAuthName", List, "", Now).otherwise("none"),
         "Names of this ensemble, checked by the ensemble authentication scheme.";
 }
@@ -449,7 +402,7 @@ methods {
     jaas_config_file: Option<PathBuf> = Key::system("java.security.auth.login.config", Path, "", Now),
         "JAAS configuration file.";
     krb5_config_file: PathBuf = Key::system("java.security.krb5.conf", Path, "/etc/krb5.conf", Now),
-        "Kerberos configuration file: the default realm and, for quorum authentication, the KDCs.";
+        "Kerberos configuration file: realms, KDCs, encryption types and the clock skew.";
     krb5_realm: Option<String> = Key::system("java.security.krb5.realm", Text, "", Now)
         .otherwise("default_realm in krb5.conf"),
         "The default realm of Kerberos.";
@@ -768,6 +721,11 @@ methods {
         .unit(Milliseconds),
         "Time to wait for the Prometheus provider's workers at shutdown.";
 }
+methods {
+    kerberos_shutdown_timeout_ms: Option<i64> = Key::prop("kerberos.shutdownTimeoutMs", IntOrDefault, "", JvmOnly)
+        .unit(Milliseconds).otherwise("Java's default"),
+        "Time to wait for the thread that renews Kerberos tickets at shutdown.";
+}
 "Accepted, for clients only" {
     client_secure: bool = Key::prop("client.secure", Truth, "false", ClientOnly),
         "Whether a client connects with TLS.";
@@ -787,5 +745,14 @@ methods {
         "Whether a client looks the server's canonical name up.";
     server_principal: Option<String> = Key::prop("server.principal", Text, "", ClientOnly),
         "The server's Kerberos principal, as clients expect it.";
+}
+methods {
+    sasl_client_allow_reverse_dns: bool = Key::prop("sasl.client.allowReverseDnsLookup", Truth, "false", ClientOnly),
+        "Whether a client that is given an IP address looks up its name for the server's Kerberos principal.";
+    shuffle_dns_response: bool = Key::prop("shuffleDnsResponse", Truth, "false", ClientOnly),
+        "Whether a Java client shuffles the addresses of a host name.";
+    dns_srv_refresh_interval_s: Option<i64> = Key::prop("hostProvider.dnsSrvRefreshIntervalSeconds", IntOrDefault, "", ClientOnly)
+        .unit(Seconds).otherwise("Java's default"),
+        "Interval at which a Java client looks up its servers in DNS SRV records.";
 }
 }

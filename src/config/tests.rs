@@ -259,11 +259,11 @@ fn mistakes_in_names_are_pointed_out() {
 #[test]
 fn keys_of_later_parts_are_accepted_aloud() {
     let config = load(
-        "secureClientPort=2281\nadmin.forceHttps=true\nIPAuthenticationProvider.usexforwardedfor=true\ninitLimit=10\nobserverMaster.sizeLimit=6000\nnio.numWorkerThreads=4\nsasl.client=false",
+        "secureClientPort=2281\nadmin.forceHttps=true\nssl.quorum.handshakeDetectionTimeoutMillis=9\ninitLimit=10\nobserverMaster.sizeLimit=6000\nnio.numWorkerThreads=4\nsasl.client=false",
     );
     assert_eq!(notes(&config, "secureClientPort"), [], "it has an effect by now");
     assert_eq!(
-        notes(&config, "IPAuthenticationProvider.usexforwardedfor"),
+        notes(&config, "ssl.quorum.handshakeDetectionTimeoutMillis"),
         [(Loudness::Warn, "accepted, never has an effect: this behaviour is fixed in Oxkeeper")]
     );
     assert!(notes(&config, "admin.forceHttps")[0].1.contains("HTTPS"));
@@ -284,11 +284,10 @@ fn authentication_schemes_come_from_the_classes_of_the_original() {
         "authProvider.1={PREFIX}.SASLAuthenticationProvider\nauthProvider.x=foo.Bar\nauthProvider.2={PREFIX}.KeyAuthenticationProvider\nsuperUser=a\nsuperUser.b=c\n\
         sessionRequireClientSASLAuth=true"
     ));
-    assert_eq!(Vec::from_iter(config.auth_schemes()), ["digest", "ip", "sasl"]);
+    assert_eq!(Vec::from_iter(config.auth_schemes()), ["digest", "ip", "key", "sasl"]);
     assert_eq!(config.enforced_auth_schemes(), ["sasl"]);
     assert_eq!(Vec::from_iter(config.more.super_users.values()), ["a", "c"]);
     warns(&config, "authProvider.x", "not built in");
-    warns(&config, "authProvider.2", "not built in");
     assert_eq!(notes(&config, "authProvider.1"), []);
     let system = [("zookeeper.authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")];
     assert!(with_system("", &system).auth_schemes().contains("sasl"));

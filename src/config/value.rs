@@ -212,7 +212,7 @@ pub fn resolve(host: &str) -> Result<IpAddr, String> {
     if bare.is_empty() {
         return Ok(IpAddr::from([127, 0, 0, 1]));
     }
-    if let Ok(address) = bare.parse::<IpAddr>() {
+    if let Some(address) = address_literal(bare) {
         return Ok(address);
     }
     if bare.contains(':') {
@@ -225,6 +225,22 @@ pub fn resolve(host: &str) -> Result<IpAddr, String> {
         .collect();
     let first = found.iter().find(|address| address.is_ipv4()).or_else(|| found.first());
     first.copied().ok_or_else(|| format!("host {} has no address", shown(host)))
+}
+
+/// An address in a form that `InetAddress.getByName` takes without a lookup. An IPv6 address loses its zone. An IPv4 address
+/// has one to four parts, which are decimal even with leading zeros; the last one fills the remaining bytes.
+pub(crate) fn address_literal(text: &str) -> Option<IpAddr> {
+    if text.contains(':') {
+        return text.split('%').next()?.parse().ok();
+    }
+    let part = |part: &str| part.parse::<u32>().ok().filter(|_| !part.starts_with('+'));
+    let parts: Vec<u32> = text.splitn(4, '.').map(part).collect::<Option<_>>()?;
+    let (last, leading) = parts.split_last()?;
+    let mut bytes = last.to_be_bytes();
+    for (byte, part) in bytes.iter_mut().zip(leading) {
+        *byte = u8::try_from(*part).ok().filter(|_| *byte == 0)?;
+    }
+    Some(bytes.into())
 }
 
 /// The exit code when [`resolve`] fails: a name server that does not answer yet is no wrong configuration, and who starts

@@ -189,10 +189,11 @@ impl<S: SharedTree> Step<'_, S> {
             tree.keep_changes(self.member.settings.changes_bytes_max);
         }
         let mut changes = (0..self.member.settings.reactors).any(|id| self.is_watching(id)).then(Vec::new);
+        let ttl_nodes = tree.ttl_count();
         let mut outcome = tree.apply(&record.header, &record.txn, changes.as_mut());
         let has_moved = outcome.says(ErrorCode::SESSION_MOVED);
         let closes = matches!(record.txn, Txn::CloseSession { .. }) && !matches!(outcome, Outcome::Failed(_));
-        count_written(&mut self.member.metrics.readings, &record.txn, &outcome);
+        count_written(&mut self.member.metrics.readings, &record.txn, &outcome, tree.ttl_count() - ttl_nodes);
         if let Some(requester) = requester.filter(|requester| requester.opens.is_none()) {
             if let (Outcome::Failed(error), Some(known)) = (&mut outcome, requester.error) {
                 *error = known;

@@ -148,8 +148,10 @@ impl Member {
     }
 }
 
-/// The bytes that a transaction wrote to each namespace (`DataTree.updateWriteStat`).
-pub(super) fn count_written(readings: &mut Readings, txn: &Txn<'_>, outcome: &Outcome<'_>) {
+/// The bytes that a transaction wrote to each namespace (`DataTree.updateWriteStat`), and the TTL nodes that it created
+/// and deleted. `ttl_growth` is the change in their number.
+pub(super) fn count_written(readings: &mut Readings, txn: &Txn<'_>, outcome: &Outcome<'_>, ttl_growth: i64) {
+    let mut ttl_created = 0;
     let mut written = |path: Option<&str>, data: Option<&[u8]>| {
         let path = path.unwrap_or_default();
         if let Some(namespace) = namespace_of(path) {
@@ -158,7 +160,10 @@ pub(super) fn count_written(readings: &mut Readings, txn: &Txn<'_>, outcome: &Ou
         }
     };
     let mut count = |txn: &Txn<'_>| match txn {
-        Txn::Create(create) => written(create.path.as_deref(), create.data),
+        Txn::Create(create) => {
+            ttl_created += i64::from(matches!(create.kind, crate::wire::proto::txn::CreateKind::Ttl(_)));
+            written(create.path.as_deref(), create.data);
+        }
         Txn::Delete { path } => written(path.as_deref(), None),
         Txn::SetData { path, data, .. } => written(path.as_deref(), *data),
         Txn::CloseSession { paths } => paths.iter().flatten().for_each(|path| written(path.as_deref(), None)),
@@ -171,6 +176,8 @@ pub(super) fn count_written(readings: &mut Readings, txn: &Txn<'_>, outcome: &Ou
         Txn::Multi(parts) => parts.iter().for_each(|(_, part)| count(part)),
         one => count(one),
     }
+    readings.add(metrics::TTL_NODE_CREATED_COUNT, ttl_created);
+    readings.add(metrics::TTL_NODE_DELETED_COUNT, ttl_created - ttl_growth);
 }
 
 /// Sums over one hold of the write lock, which stands for one round of Apache ZooKeeper's `CommitProcessor`.

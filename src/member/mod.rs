@@ -181,7 +181,7 @@ impl Member {
             Role::Leading(Leading::standalone(tree, &settings, now))
         };
         let mut member = Member {
-            engine: sessions::new_engine(rules, tree, settings.times.tick_ms, now),
+            engine: sessions::new_engine(rules, tree, &settings, now),
             throttle: ConnectionThrottle::new(settings.throttle, now.ms()),
             metrics: metrics::Metrics::new(settings.provider),
             settings,

@@ -40,14 +40,16 @@ impl Revalidator {
 }
 
 /// An engine in which every session of the tree has its full timeout.
-pub(super) fn new_engine(rules: Rules, tree: &Tree, tick_ms: i64, now: Now) -> Engine {
+pub(super) fn new_engine(rules: Rules, tree: &Tree, settings: &super::Settings, now: Now) -> Engine {
     // As in Apache ZooKeeper, the session ids of a standalone server carry server id 1.
     let server = rules.member.map_or(1, |member| member.me);
-    let mut sessions = SessionTable::new(tick_ms, session::first_id(server, now.wall_ms as u64));
+    let mut sessions = SessionTable::new(settings.times.tick_ms, session::first_id(server, now.wall_ms as u64));
     for (id, timeout_ms) in tree.sessions() {
         sessions.track(*id, *timeout_ms, now.ms());
     }
-    Engine::new(rules, sessions, tree)
+    let mut engine = Engine::new(rules, sessions, tree);
+    engine.has_key_scheme = settings.has_key_scheme;
+    engine
 }
 
 /// The answer to a REVALIDATE packet. Apache ZooKeeper ignores its zxid.
@@ -62,8 +64,8 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn reset_sessions(&mut self) {
         let member = &mut *self.member;
         member.engine.count_into(&mut member.metrics.readings);
-        let (rules, tick_ms) = (member.engine.rules().clone(), member.settings.times.tick_ms);
-        let engine = self.shared.read(|tree| new_engine(rules, tree, tick_ms, self.now));
+        let rules = member.engine.rules().clone();
+        let engine = self.shared.read(|tree| new_engine(rules, tree, &member.settings, self.now));
         let old = std::mem::replace(&mut member.engine, engine);
         if member.hold.is_some() {
             let Engine { sessions, local_sessions, .. } = &mut member.engine;

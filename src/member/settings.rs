@@ -42,6 +42,8 @@ pub struct Settings {
     pub oracle: bool,
     /// Whether the audit log is on.
     pub audit: bool,
+    /// Whether `KeyAuthenticationProvider` is configured.
+    pub has_key_scheme: bool,
     /// `selfHealing.enabled`.
     pub self_healing: bool,
     /// `holdClients.enabled`.
@@ -108,6 +110,7 @@ impl Settings {
             observer_masters: config.observer_master_port > 0,
             oracle: config.oracle_path.is_some(),
             audit: config.audit_enable,
+            has_key_scheme: config.auth_schemes().contains(crate::policy::auth::key::SCHEME),
             self_healing: config.self_healing_enabled(),
             holds_clients: config.hold_clients_enabled(),
             leader_serves: config.leader_serves,

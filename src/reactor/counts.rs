@@ -135,6 +135,40 @@ pub(super) fn count_answer(
         _ => answer,
     };
     count_reply(readings, stats, op, reply.len(), latency_ms, now_ms);
+    count_operation(readings, op);
+}
+
+/// Counts an operation that was executed for a client of this server. As in Apache ZooKeeper 3.10, that includes failed reads
+/// and failed multis, and no other failed write.
+pub(super) fn count_operation(readings: &mut Readings, op: OpCode) {
+    let counter = match op {
+        OpCode::ADD_WATCH => metrics::OP_COUNT_ADD_WATCH,
+        OpCode::CHECK => metrics::OP_COUNT_CHECK,
+        OpCode::CHECK_WATCHES => metrics::OP_COUNT_CHECK_WATCHES,
+        OpCode::CLOSE_SESSION => metrics::OP_COUNT_CLOSE_SESSION,
+        OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => metrics::OP_COUNT_CREATE,
+        OpCode::CREATE_SESSION => metrics::OP_COUNT_CREATE_SESSION,
+        OpCode::DELETE => metrics::OP_COUNT_DELETE,
+        OpCode::EXISTS => metrics::OP_COUNT_EXISTS,
+        OpCode::GET_ACL => metrics::OP_COUNT_GET_ACL,
+        OpCode::GET_ALL_CHILDREN_NUMBER => metrics::OP_COUNT_GET_ALL_CHILDREN_NUMBER,
+        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => metrics::OP_COUNT_GET_CHILDREN,
+        OpCode::GET_DATA => metrics::OP_COUNT_GET_DATA,
+        OpCode::GET_EPHEMERALS => metrics::OP_COUNT_GET_EPHEMERALS,
+        OpCode::MULTI => metrics::OP_COUNT_MULTI,
+        OpCode::MULTI_READ => metrics::OP_COUNT_MULTI_READ,
+        OpCode::PING => metrics::OP_COUNT_PING,
+        OpCode::RECONFIG => metrics::OP_COUNT_RECONFIG,
+        OpCode::REMOVE_WATCHES => metrics::OP_COUNT_REMOVE_WATCHES,
+        OpCode::SET_ACL => metrics::OP_COUNT_SET_ACL,
+        OpCode::SET_DATA => metrics::OP_COUNT_SET_DATA,
+        OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => metrics::OP_COUNT_SET_WATCHES,
+        OpCode::SYNC => metrics::OP_COUNT_SYNC,
+        OpCode::WHO_AM_I => metrics::OP_COUNT_WHO_AM_I,
+        _ => return,
+    };
+    readings.add(counter, 1);
+    readings.add(metrics::OP_COUNT_TOTAL, 1);
 }
 
 /// Counts the events of a batch of a setWatches that has no reply yet.

@@ -55,7 +55,7 @@ impl Reactor {
         let judged = if of_parent { path::split(path)?.0 } else { path };
         let (policy, identities) = (&self.settings.policy, &connection.identities);
         // A list that is none is refused as such, whoever sends it.
-        if let Some(Err(flaw)) = new_list.map(|list| policy.fix_acl(&list, identities)) {
+        if let Some(Err(flaw)) = new_list.map(|list| policy.fix_acl_with(&list, identities, self.has_key_scheme)) {
             return Some(flaw);
         }
         let acl = tree.indexed_acl(tree.get(judged)?.acl())?;

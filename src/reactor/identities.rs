@@ -3,20 +3,37 @@
 
 use super::read::{begin_reply, end_reply};
 use super::{Number, Reactor, Turn};
-use crate::policy::auth::AuthOutcome;
 use crate::policy::auth::sasl::Step;
+use crate::policy::auth::{AuthOutcome, key};
+use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::records::{AuthPacket, SaslToken};
 
 impl Reactor {
-    pub(super) fn authenticate(&mut self, number: Number, xid: i32, body: &[u8], now_ms: i64, turn: &mut Turn) {
+    pub(super) fn authenticate(
+        &mut self,
+        tree: &Tree,
+        number: Number,
+        xid: i32,
+        body: &[u8],
+        now_ms: i64,
+        turn: &mut Turn,
+    ) {
         let Some(connection) = self.connections.get(&number) else { return };
         let packet = AuthPacket::decode(&mut Reader::new(body, self.settings.field_max));
         let Ok(AuthPacket { scheme, auth, .. }) = packet else { return self.hang_up(number, turn) };
         let policy = &self.settings.policy;
-        let outcome = policy.authenticate(scheme.as_deref(), auth, connection.remote.ip(), &connection.identities);
+        let outcome = match scheme.as_deref() {
+            Some(key::SCHEME) if self.has_key_scheme => {
+                key::authenticate(tree.get(key::NODE).and_then(|node| node.data()), auth, &connection.identities)
+            }
+            scheme => Some(policy.authenticate(scheme, auth, connection.remote.ip(), &connection.identities)),
+        };
+        let Some(outcome) = outcome else {
+            return self.refuse_identity(number, xid, (key::SCHEME, &"wrong key"), now_ms, turn);
+        };
         if scheme.as_deref() == Some("ensemble") {
             // As `EnsembleAuthenticationProvider` does.
             let skips = auth.is_none_or(<[u8]>::is_empty) || policy.ensemble_names.is_none();
@@ -40,12 +57,7 @@ impl Reactor {
                 turn.flush.push(number);
             }
             AuthOutcome::Refused(why) => {
-                self.stats.identities_refused += 1;
-                if let Some(withheld) = self.complaints.identity.pass(now_ms) {
-                    let scheme = scheme.as_deref().unwrap_or("null");
-                    tracing::warn!(peer = %connection.remote, scheme, %why, withheld, "authentication failed");
-                }
-                self.last_words(number, xid, 0, ErrorCode::AUTH_FAILED, turn);
+                self.refuse_identity(number, xid, (scheme.as_deref().unwrap_or("null"), &why), now_ms, turn);
             }
             AuthOutcome::WrongEnsemble => {
                 self.stats.identities_refused += 1;
@@ -55,6 +67,23 @@ impl Reactor {
                 self.hang_up(number, turn);
             }
         }
+    }
+
+    fn refuse_identity(
+        &mut self,
+        number: Number,
+        xid: i32,
+        (scheme, why): (&str, &dyn std::fmt::Display),
+        now_ms: i64,
+        turn: &mut Turn,
+    ) {
+        self.stats.identities_refused += 1;
+        if let Some(connection) = self.connections.get(&number)
+            && let Some(withheld) = self.complaints.identity.pass(now_ms)
+        {
+            tracing::warn!(peer = %connection.remote, scheme, %why, withheld, "authentication failed");
+        }
+        self.last_words(number, xid, 0, ErrorCode::AUTH_FAILED, turn);
     }
 
     pub(super) fn sasl(&mut self, number: Number, xid: i32, body: &[u8], now_ms: i64, turn: &mut Turn) {

@@ -8,6 +8,7 @@
 mod auditing;
 mod buffer;
 mod catch_up;
+mod closing;
 mod complaints;
 mod connection;
 mod counts;
@@ -49,6 +50,7 @@ pub(crate) use catch_up::CatchUps;
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, STALL_MS, WRITE_WORK_MAX};
 pub(crate) use linearizable::Linearizable;
+pub(crate) use read::MultiReadLimits;
 pub(crate) use watched_paths::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::TURN_WORK;
 
@@ -181,6 +183,9 @@ pub struct Reactor {
     pub(crate) set_watches_max: usize,
     /// `oversizeRequest.reply`.
     pub(crate) answers_oversize: bool,
+    pub(crate) multi_read: MultiReadLimits,
+    /// Whether `KeyAuthenticationProvider` is configured.
+    pub(crate) has_key_scheme: bool,
     pub(crate) catch_ups: CatchUps,
     /// Who may hear of changes, while these are told.
     verdicts: Verdicts,
@@ -245,6 +250,8 @@ impl Reactor {
             send_queue: SendQueue::default(),
             set_watches_max: 0,
             answers_oversize: false,
+            multi_read: MultiReadLimits::DEFAULT,
+            has_key_scheme: false,
             catch_ups: CatchUps::default(),
             work: 0,
             work_max: TURN_WORK,
@@ -414,6 +421,9 @@ impl Reactor {
                         let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
                         self.stats.count(latency);
                         counts::count_reply(&mut self.readings, &mut self.stats, op, reply.len(), latency, now_ms);
+                        if counts::is_good(reply) {
+                            counts::count_operation(&mut self.readings, op);
+                        }
                         if let Some(ledger) = &mut self.ledger {
                             let time_us = latency.unsigned_abs() * 1_000;
                             let tally = Tally { requests: 0, bytes: reply.len() as u64, time_us };
@@ -538,7 +548,7 @@ impl Reactor {
             self.work += work::of_authentication(body, &connection.identities);
         }
         match op {
-            OpCode::AUTH => return self.authenticate(number, header.xid, body, now_ms, turn),
+            OpCode::AUTH => return self.authenticate(tree, number, header.xid, body, now_ms, turn),
             OpCode::SASL => return self.sasl(number, header.xid, body, now_ms, turn),
             _ => {}
         }
@@ -643,7 +653,7 @@ impl Reactor {
             silence_max_ms: i64::from(connection.timeout_ms) / 3,
         };
         let (zxid_floor, batch) = (connection.zxid_floor, Some((batch, &mut connection.set_watches)));
-        let room = Room { reply_max, zxid_floor, batch };
+        let room = Room { reply_max, zxid_floor, batch, multi_read: self.multi_read };
         let (policy, out) = (&self.settings.policy, connection.output.end());
         if !is_last && out.capacity() <= buffer::KEEP {
             out.reserve(PIPELINED_OUTPUT);
@@ -722,7 +732,8 @@ impl Reactor {
                     if let Some(connection) = self.connections.get_mut(&number) {
                         let size = connection.reply(xid, zxid.0, error);
                         let latency = connection.stats.last_latency_ms;
-                        let op = OpCode::CHECK_WATCHES;
+                        let op = if remove { OpCode::REMOVE_WATCHES } else { OpCode::CHECK_WATCHES };
+                        counts::count_operation(&mut self.readings, op);
                         counts::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);
                     }
                 }
@@ -765,31 +776,5 @@ impl Reactor {
             counts::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);
         }
         ran
-    }
-
-    /// An error reply, then the end.
-    fn last_words(&mut self, number: Number, xid: i32, zxid: i64, error: ErrorCode, turn: &mut Turn) {
-        if let Some(connection) = self.connections.get_mut(&number) {
-            connection.output.reply(xid, zxid, error);
-            connection.stats.sent += 1;
-            self.stats.sent += 1;
-            self.end_behind_output(number, turn);
-        }
-    }
-
-    /// Nothing more is heard; what was said is still sent.
-    fn end_behind_output(&mut self, number: Number, turn: &mut Turn) {
-        if let Some(connection) = self.connections.get_mut(&number) {
-            connection.state = State::Closing;
-            turn.flush.push(number);
-            turn.close.push(number);
-        }
-    }
-
-    fn hang_up(&mut self, number: Number, turn: &mut Turn) {
-        if let Some(connection) = self.connections.get_mut(&number) {
-            connection.state = State::Closing;
-            turn.close.push(number);
-        }
     }
 }

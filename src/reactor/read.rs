@@ -22,8 +22,8 @@ use std::cell::Cell;
 /// The original's watch tables take a null path like any other; no node ever matches it. A text that nobody sends.
 pub(super) const NULL_PATH: &str = "\u{0}\u{fffe}null";
 
-/// The longest reply to a multiRead or getEphemerals, unless longer requests are allowed. Both can be far larger than the data in the
-/// tree: one by naming a large node many times, the other by repeating a long parent path. A client accepts 1 MB by default.
+/// The longest reply to getEphemerals, unless longer requests are allowed. It can be far larger than the data in the tree, because
+/// it repeats a long parent path. A client accepts 1 MB by default.
 const REPLY_MAX: usize = 16 << 20;
 /// getEphemerals sorts up to this many paths. The protocol promises no order, and sorting would dominate a long list.
 const SORTED_MAX: usize = 1_000;
@@ -106,6 +106,26 @@ pub fn execute(
     execute_within(tree, policy, request, Room::whole(usize::MAX), listings, out, actions);
 }
 
+/// `multiRead.maxOps` and `multiRead.maxResponseBytes`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MultiReadLimits {
+    ops_max: usize,
+    /// Of the data, and of the child names with their lengths.
+    bytes_max: usize,
+}
+
+impl MultiReadLimits {
+    pub(crate) const DEFAULT: Self = MultiReadLimits { ops_max: 1000, bytes_max: 64 << 20 };
+    /// The length of a frame has 31 bits.
+    const BYTES_MAX: usize = 1 << 30;
+
+    /// A limit of 0 or less is none.
+    pub(crate) fn new(ops_max: i64, bytes_max: i64) -> Self {
+        let limit = |limit| usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        MultiReadLimits { ops_max: limit(ops_max), bytes_max: limit(bytes_max).min(Self::BYTES_MAX) }
+    }
+}
+
 /// What one call may use.
 pub(super) struct Room<'a> {
     /// The largest reply.
@@ -114,11 +134,12 @@ pub(super) struct Room<'a> {
     pub zxid_floor: i64,
     /// For a setWatches: this batch, and where the last one ended. Without it, the request is one batch and does not catch up.
     pub batch: Option<(Batch<'a>, &'a mut Option<Box<Cursor>>)>,
+    pub multi_read: MultiReadLimits,
 }
 
 impl Room<'_> {
     pub(super) fn whole(reply_max: usize) -> Self {
-        Room { reply_max, zxid_floor: i64::MIN, batch: None }
+        Room { reply_max, zxid_floor: i64::MIN, batch: None, multi_read: MultiReadLimits::DEFAULT }
     }
 }
 
@@ -149,8 +170,15 @@ pub(super) fn execute_within(
         return (Progress::Done, 0);
     }
     let (start, before, is_set_watches) = (out.len(), actions.len(), is_set_watches(request.op));
-    let read =
-        Read { tree, policy, request, verdicts: Verdicts::default(), reply_max: room.reply_max, nodes: Cell::new(0) };
+    let read = Read {
+        tree,
+        policy,
+        request,
+        verdicts: Verdicts::default(),
+        reply_max: room.reply_max,
+        multi_read: room.multi_read,
+        nodes: Cell::new(0),
+    };
     let restored = if is_set_watches { read.set_watches(room, out, actions) } else { Ok(true) };
     let work = |out: &[u8]| out.len() - start + read.nodes.get() * NODE_WORK;
     if matches!(restored, Ok(false)) {
@@ -234,6 +262,7 @@ struct Read<'r, 'a> {
     request: &'r ReadRequest<'a>,
     verdicts: Verdicts,
     reply_max: usize,
+    multi_read: MultiReadLimits,
     /// Nodes and ACL entries visited.
     nodes: Cell<usize>,
 }
@@ -503,18 +532,33 @@ impl<'a> Read<'_, 'a> {
         }
         let start = out.len();
         self.visit(parts.len());
-        for (op, path) in parts {
-            self.may_grow(out.len() - start)?;
-            let Some(path) = path else {
+        if parts.len() > self.multi_read.ops_max {
+            return Err(ErrorCode::BAD_ARGUMENTS.into());
+        }
+        // The data is measured first, so that a refused request allocates no reply.
+        let parts: Vec<_> = parts.into_iter().map(|(op, path)| (op, path.map(|path| self.readable(&path)))).collect();
+        let data = parts.iter().map(|part| match part {
+            (OpCode::GET_DATA, Some(Ok((_, node)))) => node.data_len(),
+            _ => 0,
+        });
+        let spend = |left: usize, bytes| left.checked_sub(bytes).ok_or(ErrorCode::BAD_ARGUMENTS);
+        let mut left = spend(self.multi_read.bytes_max, data.sum::<usize>())?;
+        for (op, found) in parts {
+            self.part_fits(out.len() - start)?;
+            let Some(found) = found else {
                 MULTI_END.encode(out);
                 return Err(Failure::Midway);
             };
-            match self.readable(&path) {
+            match found {
                 Ok((id, node)) => {
                     MultiHeader { op: op.0, done: false, err: 0 }.encode(out);
                     match op {
                         OpCode::GET_DATA => self.part_fits(node.data_len()).map(|()| self.put_data(node, out))?,
-                        _ => self.put_children(id, listings, out)?,
+                        _ => {
+                            let names_at = out.len() + size_of::<i32>();
+                            self.put_children(id, listings, out)?;
+                            left = spend(left, out.len() - names_at)?;
+                        }
                     }
                 }
                 Err(Failure::Code(code)) => {

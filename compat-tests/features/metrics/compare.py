@@ -186,7 +186,7 @@ def main():
                 want, got = compared(name, theirs), compared(name, our_page.get(name, {None: "missing"}))
                 verdict(want == got, name, "" if want == got else difference(want, got))
             beyond = [name for name in our_page if name not in java_page
-                      and not name.startswith(("oxkeeper_", "jvm_", "process_"))]
+                      and not name.startswith(("oxkeeper_", "jvm_", "process_", "op_count_", "ttl_node_"))]
             verdict(not beyond, "nothing-else", f"{beyond or ''}")
             for client in kept:
                 client.drop()

@@ -1,8 +1,10 @@
 //! One session of the load generator: a non-blocking socket, the requests under way in their order, frames parsed where
 //! they were read. Knows no workload; the loop that drives it is `engine`.
 
-use crate::commands::client::{Options, Session, connect_request, session_of};
+use crate::commands::client::{Login, Options, Session, connect_request, session_of};
+use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::OpCode;
+use crate::wire::proto::records::{ReplyHeader, RequestHeader, SaslToken};
 use mio::net::TcpStream;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -11,6 +13,8 @@ use std::time::Duration;
 
 /// The longest answer that is believed.
 const FRAME_MAX: usize = 1 << 30;
+/// The longest reply to a handshake or a SASL token.
+const HANDSHAKE_MAX: usize = 4096;
 /// Bytes of length, xid, zxid and error code in front of a reply's record.
 const REPLY_HEAD: usize = 20;
 const XID_NOTIFICATION: i32 = -1;
@@ -82,22 +86,45 @@ fn invalid(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
+fn read_handshake(socket: &mut std::net::TcpStream) -> io::Result<Vec<u8>> {
+    let mut head = [0; 4];
+    socket.read_exact(&mut head)?;
+    let length = u32::from_be_bytes(head) as usize;
+    if length > HANDSHAKE_MAX {
+        return Err(invalid(format!("{}: this is not a ZooKeeper server", socket.peer_addr()?)));
+    }
+    let mut body = vec![0; length];
+    socket.read_exact(&mut body).map(|()| body)
+}
+
+fn log_in(socket: &mut std::net::TcpStream, login: &Login) -> io::Result<()> {
+    let (mut exchange, first) = login.begin(socket.peer_addr()?.ip())?;
+    let mut next = Some(first);
+    while let Some(token) = next {
+        let mut request = RequestHeader { xid: 0, op: OpCode::SASL.0 }.to_bytes();
+        SaslToken { token: Some(&token) }.encode(&mut request);
+        socket.write_all(&[&(request.len() as u32).to_be_bytes()[..], &request].concat())?;
+        let reply = read_handshake(socket)?;
+        let mut reader = Reader::unlimited(&reply);
+        let is_accepted = ReplyHeader::decode(&mut reader).is_ok_and(|header| header.err == 0);
+        let token = SaslToken::decode(&mut reader).ok().filter(|_| is_accepted);
+        next = exchange.next(token.map(|reply| reply.token).ok_or(()))?;
+    }
+    Ok(())
+}
+
 impl Connection {
-    /// Connects, shakes hands and leaves the socket non-blocking.
-    pub fn open(address: SocketAddr, options: &Options) -> io::Result<Self> {
+    /// Connects, shakes hands, logs in and leaves the socket non-blocking.
+    pub(crate) fn open(address: SocketAddr, options: &Options, login: Option<&Login>) -> io::Result<Self> {
         let mut socket = std::net::TcpStream::connect_timeout(&address, options.connect_timeout)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(options.connect_timeout))?;
         socket.write_all(&connect_request(options))?;
-        let mut head = [0; 4];
-        socket.read_exact(&mut head)?;
-        let length = u32::from_be_bytes(head) as usize;
-        if length > 1024 {
-            return Err(invalid(format!("{address}: this is not a ZooKeeper server")));
-        }
-        let mut body = vec![0; length];
-        socket.read_exact(&mut body)?;
+        let body = read_handshake(&mut socket)?;
         let (session, _) = session_of(&body).map_err(|error| invalid(format!("{address}: {error}")))?;
+        if let Some(login) = login {
+            log_in(&mut socket, login)?;
+        }
         socket.set_nonblocking(true)?;
         Ok(Connection {
             socket: TcpStream::from_std(socket),

@@ -2,11 +2,10 @@
 //! parsed in place. Knows no workload but through [`Workload`], and no output; `run` starts it and reads its outcome.
 
 use super::connection::{Connection, Frame, Tag};
+use super::run::Place;
 use super::stats::{Class, Outcome};
-use crate::commands::client::Options;
 use mio::{Events, Interest, Poll, Token};
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -111,11 +110,12 @@ pub struct Engine {
 
 impl Engine {
     /// Opens `sessions` sessions, spread over the addresses.
-    pub fn open(addresses: &[SocketAddr], sessions: usize, options: &Options) -> io::Result<Self> {
+    pub fn open(place: &Place, sessions: usize) -> io::Result<Self> {
+        let Place { addresses, options, login } = place;
         let poll = Poll::new()?;
         let mut connections = Vec::with_capacity(sessions);
         for index in 0..sessions {
-            let mut connection = Connection::open(addresses[index % addresses.len()], options)?;
+            let mut connection = Connection::open(addresses[index % addresses.len()], options, login.as_ref())?;
             let interest = Interest::READABLE | Interest::WRITABLE;
             poll.registry().register(&mut connection.socket, Token(index), interest)?;
             connections.push(connection);

@@ -24,7 +24,8 @@ mod workloads;
 pub use args::{Args, Workload};
 pub use report::Report;
 
-use crate::commands::client::{Error, Options, addresses};
+use crate::commands::client::{Error, Login, Options, addresses, split};
+use crate::config::SystemProperties;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -62,10 +63,17 @@ pub fn measure(workload: Workload, args: &Args) -> Result<Report, Error> {
         let dir = args.data_dir.as_deref().unwrap_or(Path::new("."));
         let replicas = (workload == Workload::CalibrateWrites).then(|| replicas::Replicas::start(dir)).transpose()?;
         let server = null::NullServer::start(replicas)?;
-        let place = run::Place { addresses: vec![server.address], options };
+        let place = run::Place { addresses: vec![server.address], options, login: None };
         return run::bare(workload, args, &place);
     }
-    let place = run::Place { addresses: addresses(&args.server)?, options };
+    let (system, _) = SystemProperties::collect([], "CLIENT_JVMFLAGS", |name| std::env::var(name).ok());
+    let mut login = Login::or_warn(Login::of(&system));
+    // Of several servers, each is known by the name of its address.
+    if !args.server.contains(',') {
+        let (host, _) = split(args.server.trim())?;
+        login = login.map(|login| login.to(host));
+    }
+    let place = run::Place { addresses: addresses(&args.server)?, options, login };
     run::run(workload, args, &place)
 }
 
@@ -80,7 +88,7 @@ mod tests {
 
     fn against_null(workload: Workload, words: &str) -> Report {
         let server = null::NullServer::start(None).unwrap();
-        let place = run::Place { addresses: vec![server.address], options: Options::default() };
+        let place = run::Place { addresses: vec![server.address], options: Options::default(), login: None };
         run::bare(workload, &args(words), &place).unwrap()
     }
 

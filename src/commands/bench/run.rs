@@ -12,7 +12,7 @@ use super::stats::{Class, Outcome};
 use super::storm::{self, Storm};
 use super::watch::{Fanout, WatchKind};
 use super::workloads::{FILL_DIRECTORY, Fill, Keyed, KeyedKind, Listing, Nodes, NodesKind, Random};
-use crate::commands::client::{Client, Error, Options};
+use crate::commands::client::{Client, Error, Login, Options};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -32,6 +32,8 @@ pub struct Place {
     pub addresses: Vec<SocketAddr>,
     /// How sessions are opened.
     pub options: Options,
+    /// The SASL login of sessions that send requests.
+    pub(crate) login: Option<Login>,
 }
 
 impl Place {
@@ -39,7 +41,7 @@ impl Place {
     pub fn with_client<T>(&self, work: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> Result<T, Error> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
-            let (client, _events) = Client::connect(&self.addresses, &self.options).await?;
+            let (client, _events) = Client::connect_as(&self.addresses, &self.options, self.login.clone()).await?;
             let result = work(&client).await;
             // The outcome of the work matters more than that of the farewell.
             let _ = client.close().await;
@@ -195,7 +197,7 @@ fn measure(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
     let mut first = 0;
     for thread in 0..threads {
         let count = sessions / threads + usize::from(thread < sessions % threads);
-        let engine = Engine::open(&place.addresses, count, &place.options)?;
+        let engine = Engine::open(place, count)?;
         parts.push((engine, workload(kind, args, first, count, &taken)));
         first += count;
     }
@@ -304,8 +306,8 @@ fn snapshot(args: &Args, place: &Place) -> Result<Report, Error> {
         depth: args.depth as usize,
         progress: Arc::default(),
     };
-    let readers = Engine::open(&place.addresses, args.sessions as usize, &place.options)?;
-    let writer = Engine::open(&place.addresses, 1, &place.options)?;
+    let readers = Engine::open(place, args.sessions as usize)?;
+    let writer = Engine::open(place, 1)?;
     let mut reads =
         Reads { keyed: keyed(Kind::Snapshot, KeyedKind::Get, args, 0), during: Arc::clone(&lookout.during) };
     let mut writes = keyed(Kind::Snapshot, KeyedKind::Set, args, 1);

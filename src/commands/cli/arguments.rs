@@ -4,14 +4,15 @@
 use super::console::Format;
 use super::path::check;
 use super::session::Settings;
-use crate::config::{Properties, SystemProperties};
+use crate::commands::client::Login;
+use crate::config::{Properties, SystemProperties, text};
 use crate::os::tls::Dialler;
 use std::time::Duration;
 
 /// What is shown for --help.
 pub const HELP: &str = "\
 Usage: oxkeeper cli [-server host:port[,host:port...][/chroot]] [-timeout ms] [-r] [-waitforconnection]
-                    [-client-configuration file] [--format text|json] [-q] [command [arguments]]
+                    [-client-configuration file] [-Dkey=value ...] [--format text|json] [-q] [command [arguments]]
 
 The ZooKeeper shell, compatible with zkCli.sh. With a command, it runs that command and exits. Without one, it reads
 commands from the terminal or from standard input. The command `help` lists all commands.
@@ -22,6 +23,8 @@ commands from the terminal or from standard input. The command `help` lists all 
   -waitforconnection     Wait for the connection before running the command, up to the session timeout
   -client-configuration  Properties file that overrides the -D flags in CLIENT_JVMFLAGS. It can set
                          zookeeper.request.timeout and, for TLS, zookeeper.client.secure=true and zookeeper.ssl.*
+  -Dkey=value            System property; overrides CLIENT_JVMFLAGS. For SASL, set java.security.auth.login.config to a
+                         JAAS file with a section Client
   --format json          Print results as JSON, one object per line, and errors as JSON on standard error
   -q                     Do not print the banner, prompts for piped input, or connection state changes
 
@@ -46,6 +49,8 @@ pub struct Arguments {
     pub wait: bool,
     /// A properties file.
     configuration: Option<String>,
+    /// The `-Dkey=value` arguments, without `-D`.
+    properties: Vec<String>,
     /// How results are printed.
     pub format: Format,
     /// No news of the connection.
@@ -67,6 +72,7 @@ impl Arguments {
             read_only: false,
             wait: false,
             configuration: None,
+            properties: Vec::new(),
             format: Format::Text,
             quiet: false,
             help: false,
@@ -96,6 +102,7 @@ impl Arguments {
                 "-waitforconnection" => found.wait = true,
                 "-q" => found.quiet = true,
                 "--help" => found.help = true,
+                _ if word.starts_with("-D") => found.properties.push(word[2..].to_owned()),
                 _ if word.starts_with('-') => {}
                 _ => {
                     found.command = std::iter::once(word).chain(words).collect();
@@ -121,16 +128,22 @@ pub struct Configuration {
     request_timeout: Option<Duration>,
     /// `zookeeper.client.secure`
     pub tls: Option<Dialler>,
-    /// The client of the original would log in by SASL.
+    /// A JAAS file is given, and SASL is not turned off.
     pub wants_sasl: bool,
+    /// The SASL credentials, or why they cannot be loaded.
+    login: Option<Result<Login, String>>,
 }
 
 impl Configuration {
     /// Reads the file, which overrules the system properties.
     pub fn load(arguments: &Arguments, mut system: SystemProperties) -> Result<Self, String> {
+        for property in &arguments.properties {
+            let (key, value) = property.split_once('=').unwrap_or((property, ""));
+            system.set(key, value, "the command line");
+        }
         if let Some(file) = &arguments.configuration {
             let wrong = |why: String| format!("Error while processing {file}: {why}");
-            let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
+            let bytes = text::read_bytes(file.as_ref()).map_err(|error| wrong(error.to_string()))?;
             let said = Properties::parse(&bytes).map_err(|error| wrong(error.to_string()))?;
             for property in &said.entries {
                 system.set(&property.key, &property.value, "-client-configuration");
@@ -156,7 +169,12 @@ impl Configuration {
         };
         let wants_sasl = value("java.security.auth.login.config").is_some()
             && value("zookeeper.sasl.client").is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        Ok(Configuration { request_timeout, tls, wants_sasl })
+        Ok(Configuration { request_timeout, tls, wants_sasl, login: Login::of(system).transpose() })
+    }
+
+    /// The SASL login for a session. Warns if the credentials cannot be loaded.
+    pub(crate) fn login(&self) -> Option<Login> {
+        Login::or_warn(self.login.clone().transpose())
     }
 
     /// What a session to `server`, a connect string, is opened with (`ConnectStringParser`).
@@ -178,6 +196,7 @@ impl Configuration {
             read_only: arguments.read_only,
             request_timeout: self.request_timeout,
             tls: self.tls.clone(),
+            login: self.login(),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! `oxkeeper cli`: the ZooKeeper shell. It has the commands, options, messages and exit codes of zkCli.sh 3.9.5
+//! `oxkeeper cli`: the ZooKeeper shell. It has the commands, options, messages and exit codes of zkCli.sh 3.9.7
 //! (`org.apache.zookeeper.ZooKeeperMain` and `org.apache.zookeeper.cli`), and some additions. Must not depend on the
 //! server, the data tree or `store`.
 //!
@@ -53,9 +53,6 @@ pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> O
             return INVALID_INVOCATION;
         }
     };
-    if configuration.wants_sasl {
-        let _ = writeln!(err, "This shell does not support SASL: java.security.auth.login.config is ignored");
-    }
     match Shell::new(arguments, configuration) {
         Ok(shell) => shell.run(),
         Err(failure) => {

@@ -4,7 +4,7 @@
 
 use super::error::Failure;
 use super::watches::{Received, Watches, event_name, lists};
-use crate::commands::client::{self, Client, Error, Events, Options, addresses};
+use crate::commands::client::{self, Client, Error, Events, Login, Options, addresses};
 use crate::os::tls::Dialler;
 use crate::wire::proto::ErrorCode;
 use rand::Rng;
@@ -89,6 +89,8 @@ pub struct Settings {
     pub request_timeout: Option<Duration>,
     /// What locks its connections, if anything does.
     pub tls: Option<Dialler>,
+    /// The SASL login for each connection.
+    pub(crate) login: Option<Login>,
 }
 
 /// The present of a session.
@@ -389,6 +391,12 @@ impl Shared {
                     self.tell_state("Expired");
                     return;
                 }
+                Err(error) if error.is_rejected_login() => {
+                    self.life.send_modify(|life| life.trouble = Some(error.to_string()));
+                    self.tell_state("AuthFailed");
+                    self.become_state(State::AuthFailed, None);
+                    return;
+                }
                 Err(error) => self.life.send_modify(|life| {
                     life.failed_rounds += 1;
                     life.trouble = Some(error.to_string());
@@ -403,10 +411,11 @@ impl Shared {
         }
     }
 
-    /// With TLS, a server's certificate has to name it.
-    fn locked_for(&self, server: &str, options: &Options) -> Options {
+    /// The server's certificate and its Kerberos principal depend on the name by which the user calls it.
+    async fn connect(&self, server: &str, found: &[SocketAddr], options: &Options) -> Result<(Client, Events), Error> {
         let host = client::split(server).map_or(server, |(host, _)| host);
-        Options { tls: self.settings.tls.as_ref().map(|tls| tls.to(host)), ..options.clone() }
+        let options = Options { tls: self.settings.tls.as_ref().map(|tls| tls.to(host)), ..options.clone() };
+        Client::connect_as(found, &options, self.settings.login.as_ref().map(|login| login.to(host))).await
     }
 
     /// The first of the servers that takes us.
@@ -414,9 +423,10 @@ impl Shared {
         let mut last = Error::Closed;
         for server in order {
             match resolve(server).await {
-                Ok(found) => match Client::connect(&found, &self.locked_for(server, options)).await {
+                Ok(found) => match self.connect(server, &found, options).await {
                     Ok(opened) => return Ok(opened),
                     Err(Error::SessionRefused) => return Err(Error::SessionRefused),
+                    Err(error) if error.is_rejected_login() => return Err(error),
                     Err(error) => last = error,
                 },
                 Err(error) => last = error.into(),
@@ -449,6 +459,9 @@ impl Shared {
         // Told first: what a command prints comes after the news of the connection.
         if self.is_alive() {
             self.tell_state(told);
+            if self.settings.login.is_some() {
+                (self.listener)(&Notice { state: "SaslAuthenticated", kind: "None", path: None, zxid: -1 });
+            }
         }
         self.become_state(state, Some(client.clone()));
         let earlier = received.clone();

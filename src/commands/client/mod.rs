@@ -1,20 +1,23 @@
 //! A small asynchronous ZooKeeper client: one session on one connection, pipelined requests, and watch events as a
 //! stream. It does not reconnect: after a lost connection, every call returns an error.
 //!
-//! `handshake` encodes the session handshake, and `driver` is the task that owns the socket. Must not depend on the
-//! server's modules.
+//! `handshake` encodes the session handshake, `login` produces SASL tokens, and `driver` is the task that owns the socket.
+//! Must not depend on the server's modules.
 
 mod address;
 mod driver;
 mod handshake;
+mod login;
 mod requests;
 
 pub use address::{DEFAULT_PORT, addresses, split};
 pub use handshake::{Session, connect_request, session_of};
+pub(crate) use login::Login;
 pub use requests::{CreateMode, Op, OpResult, WatchMode, Watches, multi_results};
 
 use crate::os::tls::Dialler;
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader};
+use crate::wire::proto::records::SaslToken;
 use crate::wire::proto::{ErrorCode, OpCode};
 use std::io;
 use std::net::SocketAddr;
@@ -55,6 +58,11 @@ impl Error {
             Error::Server(code) => Some(*code),
             _ => None,
         }
+    }
+
+    /// Whether a SASL login was rejected, by a KDC or by the server.
+    pub(crate) fn is_rejected_login(&self) -> bool {
+        matches!(self, Error::Io(error) if error.get_ref().is_some_and(|inner| inner.is::<login::Rejected>()))
     }
 }
 
@@ -126,6 +134,7 @@ pub struct Client {
     read_only: bool,
     address: SocketAddr,
     tls: Option<Dialler>,
+    login: Option<Login>,
     last_zxid: Arc<AtomicI64>,
 }
 
@@ -162,13 +171,50 @@ impl Client {
         Err(last)
     }
 
+    /// As [`Client::connect`], and then logs in with SASL if there is a login.
+    pub(crate) async fn connect_as(
+        addresses: &[SocketAddr],
+        options: &Options,
+        login: Option<Login>,
+    ) -> Result<(Client, Events), Error> {
+        let (client, events) = Self::connect(addresses, options).await?;
+        let Some(login) = login else { return Ok((client, events)) };
+        match client.log_in(login.clone(), options.connect_timeout).await {
+            Ok(()) => Ok((Client { login: Some(login), ..client }, events)),
+            Err(error) => {
+                if options.resume.is_none() {
+                    // The reason matters more than whether the session could be closed.
+                    let _ = tokio::time::timeout(options.connect_timeout, client.close()).await;
+                }
+                Err(error)
+            }
+        }
+    }
+
+    async fn log_in(&self, login: Login, timeout: Duration) -> Result<(), Error> {
+        let address = self.address.ip();
+        let begun = tokio::task::spawn_blocking(move || login.begin(address)).await;
+        let (mut exchange, first) = begun.map_err(io::Error::from)??;
+        let mut next = Some(first);
+        while let Some(token) = next {
+            let request = SaslToken { token: Some(&token) };
+            let reply = tokio::time::timeout(timeout, self.call(OpCode::SASL, &request)).await;
+            next = match reply.map_err(io::Error::from)? {
+                Ok(reply) => exchange.next(Ok(reply.decode::<SaslToken<'_>>()?.token))?,
+                Err(Error::Server(_)) => exchange.next(Err(()))?,
+                Err(error) => return Err(error),
+            };
+        }
+        Ok(())
+    }
+
     fn start(opened: driver::Opened, tls: Option<Dialler>) -> (Client, Events) {
         let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
         let (events, stream) = mpsc::channel(EVENTS_MAX);
         let (session, read_only, address) = (opened.session, opened.read_only, opened.address);
         let last_zxid = Arc::new(AtomicI64::new(0));
         tokio::spawn(driver::run(opened, inbox, events, last_zxid.clone()));
-        (Client { requests, session, read_only, address, tls, last_zxid }, stream)
+        (Client { requests, session, read_only, address, tls, login: None, last_zxid }, stream)
     }
 
     /// The session, with which it can be resumed.
@@ -188,7 +234,8 @@ impl Client {
 
     /// A session of its own on the same server.
     pub async fn another(&self) -> Result<(Client, Events), Error> {
-        Self::connect(&[self.address], &Options { tls: self.tls.clone(), ..Options::default() }).await
+        let options = Options { tls: self.tls.clone(), ..Options::default() };
+        Self::connect_as(&[self.address], &options, self.login.clone()).await
     }
 
     /// The highest zxid that a reply of this connection carried, 0 before the first: with it a session is resumed.

@@ -6,6 +6,7 @@
 
 mod four_letter;
 mod generate;
+mod setting;
 #[cfg(test)]
 mod tests;
 
@@ -70,6 +71,8 @@ enum Command {
     Bench(bench::Args),
     /// Print a zoo.cfg that lists every key with its default
     SampleConfig,
+    /// Print one value of a configuration file, as the server reads it
+    Setting(setting::Args),
     /// Print the completion script for a shell
     Completions {
         /// The shell that loads the script
@@ -174,6 +177,7 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
         Command::Dev(args) => dev::execute(&args),
         Command::Bench(args) => bench::run(&args),
         Command::SampleConfig => tools::finish(|out| print(config::sample().as_bytes(), out)),
+        Command::Setting(args) => tools::finish(|out| setting::run(&args, out)),
         Command::Completions { shell } => tools::finish(|out| print(&generate::completions(shell), out)),
         Command::Man { dir } => tools::finish(|_| generate::man_pages(&dir).map(|()| 0)),
         Command::Version { of, json } => tools::finish(|out| print(version_text(of.as_deref(), json).as_bytes(), out)),

@@ -227,10 +227,11 @@ fn bounded_a_turn_ends_after_its_work_however_small_the_replies() {
     world.send(a, 3, OpCode::MULTI, &multi(OpCode::CREATE, names.iter().map(|name| create_request(name, 1))));
     world.settle();
     world.take(a);
-    let parts = (0..20).map(|_| PathWatchRequest { path: Some("/a".into()), watch: false });
+    world.reactors[0].multi_read = crate::reactor::MultiReadLimits::new(0, 16 << 20);
+    let parts = (0..3_000).map(|_| PathWatchRequest { path: Some("/a".into()), watch: false });
     for heavy in [
         request(1, OpCode::GET_EPHEMERALS, &PathRequest { path: Some("/none".into()) }),
-        request(1, OpCode::MULTI_READ, &multi(OpCode::GET_DATA, parts)),
+        request(1, OpCode::MULTI_READ, &multi(OpCode::GET_CHILDREN, parts)),
     ] {
         let mut turns = 0;
         world.turn(0, Some((a.number, &heavy.repeat(4))));
@@ -433,7 +434,7 @@ fn bounded_the_text_of_a_quota_is_short_because_every_write_below_it_parses_it()
     let (mut world, a) = with_a_node_of(0);
     let (stats, long) = ("/zookeeper/quota/a/zookeeper_stats", "a=1,".repeat(1_000));
     world.create(a, 3, "/zookeeper/quota/a", 0);
-    world.create(a, 4, stats, 0);
+    world.send(a, 4, OpCode::CREATE, &CreateRequest { data: Some(b""), ..create_request(stats, 0) });
     world.set(a, 5, stats, b"count=1,bytes=2");
     world.set(a, 6, stats, long.as_bytes());
     let limits = create_request("/zookeeper/quota/a/zookeeper_limits", 0);

@@ -144,14 +144,14 @@ fn each_written_node_counts_for_its_namespace() {
     let mut readings = Readings::new(Provider::Default);
     let create = create_txn("/a", CreateKind::Persistent);
     let set = Txn::SetData { path: Some("/b/c".into()), data: None, version: 1 };
-    count_written(&mut readings, &create, &Outcome::Done);
-    count_written(&mut readings, &create, &Outcome::Failed(ErrorCode::NO_NODE));
-    count_written(&mut readings, &Txn::Delete { path: Some("/a/x".into()) }, &Outcome::Done);
-    count_written(&mut readings, &set, &Outcome::Done);
+    count_written(&mut readings, &create, &Outcome::Done, 0);
+    count_written(&mut readings, &create, &Outcome::Failed(ErrorCode::NO_NODE), 0);
+    count_written(&mut readings, &Txn::Delete { path: Some("/a/x".into()) }, &Outcome::Done, 0);
+    count_written(&mut readings, &set, &Outcome::Done, 0);
     let failed = Txn::Multi(vec![(OpCode::SET_DATA, set.clone()), (OpCode::ERROR, Txn::Error { err: -101 })]);
-    count_written(&mut readings, &failed, &Outcome::Done);
+    count_written(&mut readings, &failed, &Outcome::Done, 0);
     let close = Txn::CloseSession { paths: Some(vec![Some("/a/e".into()), Some("/b/e".into())]) };
-    count_written(&mut readings, &close, &Outcome::Done);
+    count_written(&mut readings, &close, &Outcome::Done, 0);
     assert_eq!(summed(&readings, metrics::WRITE_PER_NAMESPACE, "a"), (3, 2 + 1 + 4 + 4));
     assert_eq!(summed(&readings, metrics::WRITE_PER_NAMESPACE, "b"), (2, 4 + 4));
 }

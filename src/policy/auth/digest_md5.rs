@@ -5,6 +5,7 @@ use super::sasl::Refusal;
 use md5::{Digest as _, Md5};
 use std::collections::HashMap;
 use std::fmt::Write as _;
+use subtle::ConstantTimeEq as _;
 
 /// Directives of a message at most, and bytes (RFC 2831, 2.1.1 and 2.1.2: 2048 and 4096).
 const MESSAGE_MAX: usize = 4096;
@@ -76,12 +77,15 @@ pub fn judge<'p>(
     if !same(get("response")?.as_bytes(), proof.response("AUTHENTICATE").as_bytes()) {
         return Err(Refusal::Unproven);
     }
+    if proof.authzid.is_some_and(|id| id != user) {
+        return Err(Refusal::OTHER_IDENTITY);
+    }
     Ok((user.to_owned(), format!("rspauth={}", proof.response(""))))
 }
 
 /// Compares without telling by its time where the difference is.
 pub(super) fn same(one: &[u8], other: &[u8]) -> bool {
-    one.len() == other.len() && one.iter().zip(other).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
+    one.ct_eq(other).into()
 }
 
 /// Everything a proof is made of.
@@ -238,6 +242,17 @@ mod tests {
             let other = said.replace(old, new);
             assert!(other != said && judge(CLIENTS, "n", other.as_bytes(), |_| Some("p")) == Err(Refusal::Malformed));
         }
+    }
+
+    #[test]
+    fn a_user_cannot_ask_to_act_as_another() {
+        let (realm, uri, authzid) = (CLIENTS.server, "zookeeper/zk-sasl-md5", Some("super"));
+        let proof = Proof { user: "bob", realm, password: "p", nonce: "n", cnonce: "c", authzid, uri };
+        let response = proof.response("AUTHENTICATE");
+        let said = format!(
+            "username=bob,realm={realm},nonce=n,nc=00000001,cnonce=c,digest-uri={uri},response={response},authzid=super"
+        );
+        assert_eq!(judge(CLIENTS, "n", said.as_bytes(), |_| Some("p")), Err(Refusal::OTHER_IDENTITY));
     }
 
     #[test]

@@ -88,7 +88,7 @@ impl Index {
             Some(Provider::Sasl) if id.id == "super" => self.any_sasl,
             Some(Provider::Sasl) => named(&id.id) | policy.let_any_sasl_user.as_deref().map_or(0, named),
             Some(Provider::X509) if policy.x509_super_user.as_deref() == Some(&id.id) => self.any_x509,
-            Some(Provider::Digest | Provider::X509) => named(&id.id),
+            Some(Provider::Digest | Provider::X509 | Provider::Key) => named(&id.id),
             Some(Provider::Ensemble) | None => 0,
         }
     }

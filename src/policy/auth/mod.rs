@@ -9,6 +9,7 @@ mod index;
 mod ip;
 mod java_regex;
 pub mod kerberos;
+pub(crate) mod key;
 pub mod names;
 pub mod sasl;
 mod verdicts;
@@ -137,6 +138,7 @@ enum Provider {
     Sasl,
     X509,
     Ensemble,
+    Key,
 }
 
 impl Policy {
@@ -158,7 +160,7 @@ impl Policy {
     }
 
     /// The provider of a scheme, if this server has it (`ProviderRegistry`). `world`, `auth` and `super` have none.
-    /// The sample provider `key` is left out: it judges by data in the tree, and exists to be copied, not used.
+    /// `key` is always known here. Whether it is configured matters only where its identities and ACL entries are created.
     fn provider(&self, scheme: &str) -> Option<Provider> {
         match scheme {
             "ip" => Some(Provider::Ip),
@@ -166,6 +168,7 @@ impl Policy {
             "sasl" if self.sasl => Some(Provider::Sasl),
             "x509" if self.x509 => Some(Provider::X509),
             "ensemble" if self.ensemble => Some(Provider::Ensemble),
+            key::SCHEME => Some(Provider::Key),
             _ => None,
         }
     }
@@ -201,7 +204,7 @@ impl Policy {
     fn matches(&self, provider: Provider, id: &str, expression: &str) -> bool {
         match provider {
             Provider::Ip => ip::matches(id, expression),
-            Provider::Digest => id == expression,
+            Provider::Digest | Provider::Key => id == expression,
             Provider::Sasl => {
                 id == expression || id == "super" || self.let_any_sasl_user.as_deref() == Some(expression)
             }
@@ -214,6 +217,16 @@ impl Policy {
     /// duplicates, judged entry by entry, `auth` replaced by the connection's own identities.
     /// A null id is `INVALID_ACL` only where nobody looks at it; else the original falls over it: `MARSHALLING_ERROR`.
     pub fn fix_acl(&self, acl: &Option<Vec<AclEntry<'_>>>, ids: &[Id]) -> Result<Vec<Acl>, ErrorCode> {
+        self.fix_acl_with(acl, ids, false)
+    }
+
+    /// The same, on a server that may have the scheme `key`.
+    pub(crate) fn fix_acl_with(
+        &self,
+        acl: &Option<Vec<AclEntry<'_>>>,
+        ids: &[Id],
+        has_key_scheme: bool,
+    ) -> Result<Vec<Acl>, ErrorCode> {
         let sent = acl.as_deref().unwrap_or_default();
         if sent.is_empty() {
             return Err(ErrorCode::INVALID_ACL);
@@ -223,6 +236,7 @@ impl Policy {
         for entry in without_duplicates(sent)? {
             let Some(scheme) = entry.scheme.as_deref() else { return Err(ErrorCode::INVALID_ACL) };
             match scheme {
+                key::SCHEME if !has_key_scheme => return Err(ErrorCode::INVALID_ACL),
                 "auth" => expansion.expand(entry.perms, &mut fixed)?,
                 _ => {
                     let id = self.valid_id(scheme, entry.id.as_deref())?;
@@ -252,6 +266,7 @@ impl Policy {
             Provider::Digest => digest::is_valid(id),
             Provider::Sasl => names::is_kerberos_name(id),
             Provider::X509 => x500::is_valid(id),
+            Provider::Key => true,
             Provider::Ensemble => false,
         };
         if valid { Ok(id) } else { Err(ErrorCode::INVALID_ACL) }
@@ -260,15 +275,20 @@ impl Policy {
     /// The identities that `auth` stands for: those of providers that prove something. An address proves nothing,
     /// and `super` has no provider.
     fn proven<'a>(&self, ids: &'a [Id]) -> Vec<&'a Id> {
-        let proves =
-            |id: &&Id| matches!(self.provider(&id.scheme), Some(Provider::Digest | Provider::Sasl | Provider::X509));
+        let proves = |id: &&Id| {
+            matches!(
+                self.provider(&id.scheme),
+                Some(Provider::Digest | Provider::Sasl | Provider::X509 | Provider::Key)
+            )
+        };
         ids.iter().filter(proves).collect()
     }
 
     /// Judges an auth packet of a connection from `remote` that holds `ids`.
     pub fn authenticate(&self, scheme: Option<&str>, data: Option<&[u8]>, remote: IpAddr, ids: &[Id]) -> AuthOutcome {
         let added = match scheme.and_then(|scheme| self.provider(scheme)) {
-            None => Err(Refusal::UnknownScheme),
+            // `key::authenticate` needs the tree.
+            None | Some(Provider::Key) => Err(Refusal::UnknownScheme),
             Some(Provider::Ip) => Ok(vec![ip_identity(remote)]),
             Some(Provider::Digest) => data.ok_or(Refusal::NoData).map(|data| self.digest_ids(data)),
             Some(Provider::Sasl) => Err(Refusal::SaslPacket),

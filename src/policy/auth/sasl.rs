@@ -17,9 +17,15 @@ pub enum Refusal {
     /// The user is unknown, or the password another.
     #[error("unknown user or wrong password")]
     Unproven,
-    /// Kerberos has another reason.
+    /// Another reason, mostly of Kerberos.
     #[error("{0}")]
     Kerberos(&'static str),
+}
+
+impl Refusal {
+    /// As in Apache ZooKeeper 3.9.7, a client cannot act as another user.
+    pub(crate) const OTHER_IDENTITY: Refusal =
+        Refusal::Kerberos("the authorization id differs from the authentication id");
 }
 
 /// How clients prove who they are. A server has one way: they do not ask which.

@@ -135,20 +135,7 @@ pub fn names(query: &str) -> HashSet<String> {
 
 /// Without its percent signs; what is no UTF-8 is no name.
 fn decoded(text: &str) -> String {
-    let (mut out, mut rest) = (Vec::new(), text.as_bytes());
-    while let Some((byte, behind)) = rest.split_first() {
-        rest = behind;
-        let hex = behind.first_chunk::<2>().filter(|hex| hex.iter().all(u8::is_ascii_hexdigit));
-        match (byte, hex.and_then(|hex| std::str::from_utf8(hex).ok())) {
-            (b'%', Some(hex)) => {
-                out.push(u8::from_str_radix(hex, 16).unwrap_or(b'%'));
-                rest = &behind[2..];
-            }
-            (b'+', _) => out.push(b' '),
-            (byte, _) => out.push(*byte),
-        }
-    }
-    String::from_utf8(out).unwrap_or_default()
+    percent_encoding::percent_decode_str(&text.replace('+', " ")).decode_utf8().unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]

@@ -15,8 +15,7 @@ use crate::config::{ClientAddress, Config};
 use crate::policy::auth::Policy;
 use crate::policy::guard::{Budget, PrefixRates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
-use crate::reactor::Linearizable;
-use crate::reactor::Settings;
+use crate::reactor::{Linearizable, MultiReadLimits, Settings};
 use crate::telemetry::talkers;
 use client_port::{ClientPort, Listeners};
 use reactor_thread::ReactorShared;
@@ -69,6 +68,11 @@ impl Ports {
             }),
             reads_trace_mask: config.four_letter_word_allowed("stmk"),
             answers_oversize: config.oversize_request_reply(),
+            multi_read: MultiReadLimits::new(
+                config.multi_read_max_ops().into(),
+                config.multi_read_max_response_bytes(),
+            ),
+            has_key_scheme: config.auth_schemes().contains(crate::policy::auth::key::SCHEME),
             decides: self.secure.as_ref().map(|(port, _)| port.clone()).filter(|_| config.client_port_unification),
             complaints: Default::default(),
         });

@@ -1,6 +1,7 @@
 //! Resolves names, binds and connects. A name is looked up each time, because a member may come back with another
 //! address; while the name server does not answer, the last addresses are used. Must not depend on a protocol.
 
+use crate::config::address_literal;
 use crate::server::net::log_limit::LogLimit;
 use crate::server::thread;
 use socket2::{Domain, Socket, Type};
@@ -36,9 +37,10 @@ fn names() -> MutexGuard<'static, HashMap<String, Cached>> {
 
 /// The addresses of a name, IPv4 before IPv6, as the original prefers them: of `localhost` both sides mean the same.
 pub(in crate::server) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
-    let mut addresses = match host.parse::<IpAddr>() {
-        Ok(address) => vec![SocketAddr::new(address, 0)],
-        Err(_) => resolve(host, |host| {
+    let mut addresses = match address_literal(host) {
+        // Only a link-local address needs its zone, which the C library translates.
+        Some(address) if !(is_link_local(address) && host.contains('%')) => vec![SocketAddr::new(address, 0)],
+        _ => resolve(host, |host| {
             let mut found: Vec<SocketAddr> = (host, 0).to_socket_addrs().into_iter().flatten().collect();
             found.sort_by_key(SocketAddr::is_ipv6);
             found.dedup();
@@ -47,6 +49,22 @@ pub(in crate::server) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
     };
     addresses.iter_mut().for_each(|address| address.set_port(port));
     addresses
+}
+
+fn is_link_local(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
+}
+
+/// A link-local address can be bound only together with its interface, which the configuration does not keep.
+fn with_interface(address: SocketAddr) -> SocketAddr {
+    let SocketAddr::V6(mut scoped) = address else { return address };
+    if is_link_local(address.ip()) && scoped.scope_id() == 0 {
+        let interfaces = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+        let digits = format!("{:032x}", scoped.ip().to_bits());
+        let index = interfaces.lines().find_map(|line| line.strip_prefix(&digits)?.split_whitespace().next());
+        scoped.set_scope_id(index.and_then(|index| u32::from_str_radix(index, 16).ok()).unwrap_or(0));
+    }
+    scoped.into()
 }
 
 /// Asks for a name on a thread of its own: an answer can take longer than an election. Who has an old one does not wait for it.
@@ -112,7 +130,7 @@ pub(in crate::server) fn socket_at(address: SocketAddr) -> io::Result<Socket> {
         Ok(socket)
     };
     if !address.ip().is_unspecified() {
-        return open(address);
+        return open(with_interface(address));
     }
     let [all, of_ipv4] = anywhere(address.port());
     match open(all) {
@@ -203,6 +221,22 @@ mod tests {
     fn numbers_are_no_names_and_localhost_is_ipv4_first() {
         assert_eq!(look_up("::1", 7), ["[::1]:7".parse().unwrap()]);
         assert_eq!(look_up("localhost", 7)[0], "127.0.0.1:7".parse().unwrap());
+    }
+
+    #[test]
+    fn addresses_have_every_form_that_java_takes() {
+        for (text, address) in [
+            ("127.1", "127.0.0.1"),
+            ("127.000.000.010", "127.0.0.10"),
+            ("2130706433", "127.0.0.1"),
+            ("0", "0.0.0.0"),
+            ("::1%lo", "::1"),
+        ] {
+            assert_eq!(look_up(text, 7)[0].ip().to_string(), address);
+        }
+        for name in ["", "1.2.3.256", "256.1", "1.2.3.4.5", "1..2", "+1", "zk1"] {
+            assert_eq!(address_literal(name), None, "{name}");
+        }
     }
 
     #[test]

@@ -1,14 +1,14 @@
 //! What members prove to each other before they talk: TLS first, then SASL (`QuorumAuth`). Where neither is configured, a connection
 //! stays as it is.
 
-use super::kerberos::{Tickets, canonical, fresh};
+use super::kerberos::{Tickets, canonical};
 use super::logins::{self, Admission, Identity};
 use super::tls::Members;
 use crate::config::Config;
+use crate::login::{fresh, nonce};
 use crate::policy::auth::digest_md5::{self, MEMBERS};
 use crate::policy::auth::kerberos::{self, Initiator, Surroundings};
 use crate::server::ServerError;
-use base64::Engine as _;
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -217,10 +217,6 @@ fn ask_ticket(socket: &TcpStream, world: &dyn Surroundings, is_member: impl Fn(&
             context.client
         ))),
     }
-}
-
-fn nonce() -> String {
-    base64::engine::general_purpose::STANDARD.encode(rand::random::<[u8; 30]>())
 }
 
 /// With another patience for reading than before, and after.

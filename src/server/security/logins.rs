@@ -2,21 +2,13 @@
 //! Kerberos.
 
 use super::kerberos::{self, Tickets};
-use crate::config::{Config, LoginModule, Secret, jaas, text};
+use crate::config::{Config, LoginModule};
+use crate::login::jaas::{self, USER};
 use crate::policy::auth::kerberos::Surroundings;
 use crate::policy::auth::sasl::{Logins, Mechanism};
 use crate::server::ServerError;
-use crate::telemetry::admin::environment::{Environment, NOTHING};
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
-
-/// The module that has names and passwords as options.
-const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
-/// The one that has a keytab.
-const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
-/// What the option of a user begins with.
-const USER: &str = "user_";
 
 /// Names and passwords of a section, as `user_name="password"`.
 fn users(modules: Vec<LoginModule>) -> HashMap<String, String> {
@@ -50,71 +42,36 @@ pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), Serv
         })
     };
     let modules = modules_of(&config.quorum_auth_server_login_context)?;
-    let admission = match with_keytab(&modules) {
+    let admission = match jaas::kerberos(&modules) {
         Some(module) => Admission::Tickets(kerberos::of_members(config, module)?),
         None => Admission::Passwords(users(modules)),
     };
     let modules = modules_of(&config.quorum_auth_learner_login_context)?;
-    let identity = match with_keytab(&modules) {
+    let identity = match jaas::kerberos(&modules) {
         // It needs no KDC, then.
         Some(_) if !config.quorum_auth_learner_require_sasl => None,
         Some(module) => Some(Identity::Tickets(Tickets::new(config, module)?.into())),
-        None => modules.iter().find_map(|module| {
-            Some(Identity::Password(module.options.get("username")?.clone(), module.options.get("password")?.clone()))
-        }),
+        None => jaas::password(&modules).map(|(user, password)| Identity::Password(user, password)),
     };
+    if matches!(&admission, Admission::Passwords(users) if users.is_empty()) && config.quorum_auth_server_require_sasl {
+        let section = &config.quorum_auth_server_login_context;
+        tracing::error!(section, "no member can log in: the JAAS section has no {USER}NAME option");
+    }
+    if identity.is_none() && config.quorum_auth_learner_require_sasl {
+        let section = &config.quorum_auth_learner_login_context;
+        tracing::error!(section, "this member cannot log in: the JAAS section lacks the options username and password");
+    }
     Ok((admission, identity))
 }
 
-fn with_keytab(modules: &[LoginModule]) -> Option<&LoginModule> {
-    modules.iter().find(|module| module.class == KERBEROS)
-}
-
-/// The JAAS file. As in Java, a second `=` in front of it means this file alone, and it may be a URL.
-fn file(config: &Config) -> Option<PathBuf> {
-    let written = config.jaas_config_file.as_ref()?.to_string_lossy();
-    let place = written.strip_prefix('=').unwrap_or(&written);
-    let path = place.strip_prefix("file:").map(|path| path.strip_prefix("//").unwrap_or(path));
-    Some(path.unwrap_or(place).into())
-}
-
-/// The modules of a section; `None` without a file, or without the section in it.
 fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, ServerError> {
-    let Some(file) = file(config) else { return Ok(None) };
-    let flawed = |why: String| ServerError::Unsupported(format!("the JAAS file {}: {why}", file.display()));
-    let text = text::read(&file).map_err(|error| flawed(error.to_string()))?;
-    let mut sections = jaas::parse(&text).map_err(|line| {
-        flawed(format!("syntax error in the section that begins on line {line}; expected `Name {{ Module required name=\"value\"; }};`"))
-    })?;
-    let Some(mut modules) = sections.remove(name) else { return Ok(None) };
-    // What a JVM knows by itself: user.home, java.io.tmpdir and so on.
-    let machine = Environment::of_this_process().entries;
-    let known_by_itself = |name: &str| machine.iter().find(|(key, value)| *key == name && value != NOTHING);
-    let property = |name: &str| {
-        let given = config.more.system.get(name).map(Secret::expose);
-        given.or_else(|| known_by_itself(name).map(|(_, value)| value.as_str()))
-    };
-    for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
-        *value = jaas::expand(value, property).map_err(|named| {
-            flawed(format!("cannot expand {named}: the system property is empty or not set (-Dname=value)"))
-        })?;
-    }
-    // Apache ZooKeeper reads names and passwords from the options of any module, such as Kafka's PlainLoginModule.
-    let has_passwords =
-        |module: &LoginModule| module.options.keys().any(|name| name.starts_with(USER) || name == "password");
-    match modules.iter().find(|module| ![DIGEST, KERBEROS].contains(&module.class.as_str()) && !has_passwords(module)) {
-        Some(other) => Err(flawed(format!(
-            "the section {name} uses the unsupported login module {}; use {KERBEROS}, or any module with {USER}NAME options",
-            other.class
-        ))),
-        None => Ok(Some(modules)),
-    }
+    jaas::section(config, name).map_err(ServerError::Unsupported)
 }
 
 /// Who may log in as a client; `None` when nobody has to.
 pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
     let Some(modules) = section(config, &config.sasl_server_config)? else {
-        if let Some(file) = file(config) {
+        if let Some(file) = jaas::file(config) {
             tracing::warn!(
                 ?file,
                 section = config.sasl_server_config,
@@ -132,7 +89,7 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
         return Ok(None);
     };
     let tolerant = config.allow_sasl_failed_clients;
-    if let Some(module) = with_keytab(&modules) {
+    if let Some(module) = jaas::kerberos(&modules) {
         return Ok(Some(Arc::new(Logins::new(kerberos::mechanism(config, module)?, tolerant))));
     }
     let mut users = users(modules);
@@ -146,6 +103,11 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
             "no client can log in: the JAAS section has no {USER}NAME option"
         );
     }
+    if config.fips_mode && config.is_said("fips-mode") {
+        tracing::warn!(
+            "DIGEST-MD5 is not approved by FIPS; unlike Apache ZooKeeper 3.9.7, this server offers it with fips-mode=true"
+        );
+    }
     tracing::info!(users = users.len(), "SASL DIGEST-MD5 authentication is enabled");
     Ok(Some(Arc::new(Logins::new(Mechanism::Passwords { users, seed: rand::random() }, tolerant))))
 }
@@ -154,6 +116,7 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
 mod tests {
     use super::*;
     use crate::config::SystemProperties;
+    use crate::login::jaas::{DIGEST, KERBEROS};
 
     fn logins(text: &str, more: &str) -> Result<Option<Arc<Logins>>, String> {
         logins_at("", text, more)

@@ -4,3 +4,6 @@ pub(super) mod credentials;
 pub(super) mod kerberos;
 pub(super) mod logins;
 pub(super) mod tls;
+
+#[cfg(test)]
+mod tests;

@@ -86,6 +86,8 @@ pub struct Engine {
     pub local_sessions: SessionTable,
     /// The ensemble, on a leader.
     pub configurations: Option<Configurations>,
+    /// Whether `KeyAuthenticationProvider` is configured.
+    pub(crate) has_key_scheme: bool,
     outstanding: Outstanding,
     /// The last zxid given out.
     zxid: Zxid,
@@ -106,6 +108,7 @@ impl Engine {
             local_sessions: SessionTable::new(sessions.tick_ms(), 0),
             sessions,
             configurations: None,
+            has_key_scheme: false,
             outstanding: Outstanding::default(),
             zxid: tree.zxid(),
             digest: tree.digest(),

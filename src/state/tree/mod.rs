@@ -298,6 +298,10 @@ impl Tree {
         self.ttls.iter().copied()
     }
 
+    pub(crate) fn ttl_count(&self) -> i64 {
+        self.ttls.len() as i64
+    }
+
     /// Whether an id, maybe of an earlier visit, is one of a container or TTL node.
     pub fn may_be_reaped(&self, id: NodeId) -> bool {
         self.containers.contains(&id) || self.ttls.contains(&id)

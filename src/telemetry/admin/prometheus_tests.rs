@@ -115,7 +115,7 @@ fn every_family_of_the_original_is_there_or_listed_with_the_reason() {
     let captured = captured();
     // On a leader the original registers it too, and the captured one had no sync to show yet.
     let beyond: Vec<_> = ours.keys().filter(|name| !captured.contains_key(*name)).collect();
-    assert!(beyond.iter().all(|name| name.starts_with("oxkeeper_")), "{beyond:?}");
+    assert!(beyond.iter().all(|name| name.starts_with("oxkeeper_") || super::tests::is_of_3_10(name)), "{beyond:?}");
     for own in Own::all() {
         assert_eq!(ours[own.name()].help, own.help());
         assert_eq!(ours[own.name()].labels, own.label().map(str::to_owned).into_iter().collect());

@@ -396,7 +396,7 @@ fn again(golden: &str, mode: Mode, peer_state: Option<&str>) -> String {
         }
     }
     for counter in Counter::all().filter(|counter| !counter.form().is_keyed()) {
-        readings.add(counter, number(counter.name()).unwrap());
+        readings.add(counter, if is_of_3_10(counter.name()) { 0 } else { number(counter.name()).unwrap() });
     }
     for summary in Summary::all() {
         let plain: &[&str] = &[""];
@@ -409,7 +409,16 @@ fn again(golden: &str, mode: Mode, peer_state: Option<&str>) -> String {
         }
     }
     let statistics = Statistics { mode, peer_state: peer_state.map(str::to_owned), ..Statistics::default() };
-    word("mntr").text(&View { serving: true, statistics, metrics: readings, ..View::not_serving() })
+    without_3_10(&word("mntr").text(&View { serving: true, statistics, metrics: readings, ..View::not_serving() }))
+}
+
+/// Whether a metric is newer than the recorded output.
+pub(super) fn is_of_3_10(name: &str) -> bool {
+    name.contains("op_count_") || name.contains("ttl_node_")
+}
+
+fn without_3_10(text: &str) -> String {
+    text.split_inclusive('\n').filter(|line| !is_of_3_10(line)).collect()
 }
 
 /// The lines without order (the original has none); percentiles cannot be read back and are masked.
@@ -488,7 +497,7 @@ fn mntr_under_the_prometheus_provider() {
         }
     }
     readings.set(crate::telemetry::metrics::AVG_LATENCY, number("avg_latency"));
-    for counter in Counter::all().filter(|counter| !counter.form().is_keyed()) {
+    for counter in Counter::all().filter(|counter| !counter.form().is_keyed() && !is_of_3_10(counter.name())) {
         readings.add(counter, number(counter.name()) as i64);
     }
     for summary in Summary::all() {
@@ -512,7 +521,7 @@ fn mntr_under_the_prometheus_provider() {
         };
         lines(text).iter().map(shown).collect()
     };
-    let (ours, theirs) = (comparable(&text), comparable(&golden));
+    let (ours, theirs) = (comparable(&without_3_10(&text)), comparable(&golden));
     assert_eq!(ours.symmetric_difference(&theirs).collect::<Vec<_>>(), [""; 0]);
 }
 

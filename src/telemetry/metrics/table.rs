@@ -152,6 +152,32 @@ kind! {
     UNSUCCESSFUL_HANDSHAKE = "unsuccessful_handshake", Plain;
     WATCH_BYTES = "watch_bytes", Plain;
     QUOTA_EXCEEDED_ERROR_PER_NAMESPACE = "quota_exceeded_error_per_namespace", Keyed;
+    OP_COUNT_ADD_WATCH = "op_count_add_watch", Plain;
+    OP_COUNT_CHECK = "op_count_check", Plain;
+    OP_COUNT_CHECK_WATCHES = "op_count_check_watches", Plain;
+    OP_COUNT_CLOSE_SESSION = "op_count_close_session", Plain;
+    OP_COUNT_CREATE = "op_count_create", Plain;
+    OP_COUNT_CREATE_SESSION = "op_count_create_session", Plain;
+    OP_COUNT_DELETE = "op_count_delete", Plain;
+    OP_COUNT_EXISTS = "op_count_exists", Plain;
+    OP_COUNT_GET_ACL = "op_count_get_acl", Plain;
+    OP_COUNT_GET_ALL_CHILDREN_NUMBER = "op_count_get_all_children_number", Plain;
+    OP_COUNT_GET_CHILDREN = "op_count_get_children", Plain;
+    OP_COUNT_GET_DATA = "op_count_get_data", Plain;
+    OP_COUNT_GET_EPHEMERALS = "op_count_get_ephemerals", Plain;
+    OP_COUNT_MULTI = "op_count_multi", Plain;
+    OP_COUNT_MULTI_READ = "op_count_multi_read", Plain;
+    OP_COUNT_PING = "op_count_ping", Plain;
+    OP_COUNT_RECONFIG = "op_count_reconfig", Plain;
+    OP_COUNT_REMOVE_WATCHES = "op_count_remove_watches", Plain;
+    OP_COUNT_SET_ACL = "op_count_set_acl", Plain;
+    OP_COUNT_SET_DATA = "op_count_set_data", Plain;
+    OP_COUNT_SET_WATCHES = "op_count_set_watches", Plain;
+    OP_COUNT_SYNC = "op_count_sync", Plain;
+    OP_COUNT_WHO_AM_I = "op_count_who_am_i", Plain;
+    OP_COUNT_TOTAL = "op_count_total", Plain;
+    TTL_NODE_CREATED_COUNT = "ttl_node_created_count", Plain;
+    TTL_NODE_DELETED_COUNT = "ttl_node_deleted_count", Plain;
 }
 
 kind! {

@@ -151,6 +151,8 @@ pub static COMMANDS: &[Command] = &[
 
 /// The command of a name.
 pub fn find(name: &str) -> Option<&'static Command> {
+    // As in Apache ZooKeeper 3.10.
+    let name = if name == "exit" { "quit" } else { name };
     COMMANDS.iter().find(|command| command.name == name)
 }
 

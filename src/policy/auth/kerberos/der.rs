@@ -1,68 +1,70 @@
-//! As much of DER as the messages of Kerberos need (RFC 4120, section 5): records whose fields have numbers.
+//! The shapes of Kerberos messages (RFC 4120, section 5), on top of the crate `der`: records whose fields have numbers.
 
 use super::Key;
-use x509_parser::asn1_rs::{Any, Class, FromDer};
+use ::der::asn1::AnyRef;
+use ::der::{Decode, Encode, Tag, TagNumber, Tagged};
 
 /// `KerberosTime`.
 const TIME: &str = "%Y%m%d%H%M%SZ";
 
-pub fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = content.len().to_be_bytes();
-    let long = &length[length.iter().take_while(|byte| **byte == 0).count()..];
-    let mut out = vec![tag];
-    match content.len() {
-        short @ 0..0x80 => out.push(short as u8),
-        _ => {
-            out.push(0x80 | long.len() as u8);
-            out.extend_from_slice(long);
-        }
-    }
-    out.extend_from_slice(content);
-    out
+pub fn der(tag: Tag, content: &[u8]) -> Vec<u8> {
+    AnyRef::new(tag, content).and_then(|value| value.to_der()).expect("files and replies are limited to far less")
+}
+
+/// The value that a text begins with, and what follows it.
+fn first(text: &[u8]) -> Option<(AnyRef<'_>, &[u8])> {
+    AnyRef::from_der_partial(text).ok()
+}
+
+/// A content under an application tag.
+pub fn tagged(tag: u32, content: &[u8]) -> Vec<u8> {
+    der(TagNumber(tag).application(true), content)
+}
+
+/// The content of a value that has this application tag.
+pub fn untagged(text: &[u8], tag: u32) -> Option<&[u8]> {
+    first(text).filter(|(value, _)| value.tag() == TagNumber(tag).application(true)).map(|(value, _)| value.value())
 }
 
 /// A SEQUENCE of numbered fields; those that are empty are left out.
 pub fn record(fields: &[(u8, &[u8])]) -> Vec<u8> {
     let fields = fields.iter().filter(|(_, text)| !text.is_empty());
-    der(0x30, &fields.flat_map(|(number, text)| der(0xa0 + number, text)).collect::<Vec<_>>())
+    list(fields.map(|(number, text)| der(TagNumber((*number).into()).context_specific(true), text)))
 }
 
 /// The same as a message of Kerberos, of this type.
 pub fn message(kind: u8, fields: &[(u8, &[u8])]) -> Vec<u8> {
-    der(0x60 + kind, &record(fields))
+    tagged(kind.into(), &record(fields))
 }
 
 /// A SEQUENCE OF.
 pub fn list(elements: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
-    der(0x30, &elements.into_iter().flatten().collect::<Vec<_>>())
+    der(Tag::Sequence, &elements.into_iter().flatten().collect::<Vec<_>>())
 }
 
-/// One that is not negative.
 pub fn integer(number: i64) -> Vec<u8> {
-    let bytes = number.to_be_bytes();
-    let skipped = bytes.windows(2).take_while(|two| two[0] == 0 && two[1] < 0x80).count();
-    der(2, &bytes[skipped..])
+    number.to_der().expect("every integer has an encoding")
 }
 
 pub fn octets(bytes: &[u8]) -> Vec<u8> {
-    der(4, bytes)
+    der(Tag::OctetString, bytes)
 }
 
 /// Options or flags of which none is set.
 pub fn no_flags() -> Vec<u8> {
-    der(3, &[0; 5])
+    der(Tag::BitString, &[0; 5])
 }
 
 /// Of seconds since 1970.
 pub fn time(seconds: i64) -> Vec<u8> {
     let at = jiff::Timestamp::from_second(seconds).unwrap_or_default();
-    der(24, at.strftime(TIME).to_string().as_bytes())
+    der(Tag::GeneralizedTime, at.strftime(TIME).to_string().as_bytes())
 }
 
 /// The realm and the name, of this type, of `first/second@REALM`.
 pub fn principal(kind: i64, principal: &str) -> (Vec<u8>, Vec<u8>) {
     let (name, realm) = principal.rsplit_once('@').unwrap_or((principal, ""));
-    let word = |word: &str| der(27, word.as_bytes());
+    let word = |word: &str| der(Tag::GeneralString, word.as_bytes());
     (word(realm), record(&[(0, &integer(kind)), (1, &list(name.split('/').map(word)))]))
 }
 
@@ -70,26 +72,19 @@ pub fn principal(kind: i64, principal: &str) -> (Vec<u8>, Vec<u8>) {
 pub struct Fields<'a>(Vec<(u32, &'a [u8])>);
 
 pub fn sequence(text: &[u8]) -> Option<Fields<'_>> {
-    let (_, sequence) = Any::from_der(text).ok()?;
-    let (mut rest, mut fields) = (sequence.data, Vec::new());
-    while !rest.is_empty() {
-        let (behind, field) = Any::from_der(rest).ok()?;
-        fields.push((field.tag().0, field.data));
-        rest = behind;
-    }
-    Some(Fields(fields))
+    let field = |text| first(text).map(|(field, _)| (field.tag().number().value(), field.value()));
+    elements(text)?.into_iter().map(field).collect::<Option<_>>().map(Fields)
 }
 
 pub fn application(text: &[u8], tag: u32) -> Option<Fields<'_>> {
-    let (_, message) = Any::from_der(text).ok()?;
-    if message.class() == Class::Application && message.tag().0 == tag { sequence(message.data) } else { None }
+    sequence(untagged(text, tag)?)
 }
 
 /// What a SEQUENCE OF holds.
 pub fn elements(text: &[u8]) -> Option<Vec<&[u8]>> {
     let (mut rest, mut found) = (content(text)?, Vec::new());
     while !rest.is_empty() {
-        let (behind, _) = Any::from_der(rest).ok()?;
+        let (_, behind) = first(rest)?;
         found.push(&rest[..rest.len() - behind.len()]);
         rest = behind;
     }
@@ -98,13 +93,11 @@ pub fn elements(text: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// What a string of any kind holds.
 pub fn content(text: &[u8]) -> Option<&[u8]> {
-    Some(Any::from_der(text).ok()?.1.data)
+    Some(first(text)?.0.value())
 }
 
 pub fn number(text: &[u8]) -> Option<i64> {
-    let bytes = content(text).filter(|bytes| (1..=8).contains(&bytes.len()))?;
-    let sign = if bytes[0] >= 0x80 { -1 } else { 0 };
-    Some(bytes.iter().fold(sign, |number, byte| number << 8 | i64::from(*byte)))
+    i64::from_der(text).ok()
 }
 
 impl<'a> Fields<'a> {

@@ -38,6 +38,8 @@ impl Fresh {
 pub struct Ticket {
     /// Who has it, as `name@REALM`.
     pub(super) client: String,
+    /// What it is for, as `name/host@REALM`.
+    pub(super) service: String,
     /// As it came: only its service can read it.
     pub(super) sealed: Vec<u8>,
     pub(super) session: Key,
@@ -46,6 +48,19 @@ pub struct Ticket {
 }
 
 impl Ticket {
+    pub(crate) fn new(client: String, service: String, sealed: Vec<u8>, session: Key, until_s: i64) -> Self {
+        Ticket { client, service, sealed, session, until_s }
+    }
+
+    pub(crate) fn client(&self) -> &str {
+        &self.client
+    }
+
+    /// For a ticket-granting ticket: the realm whose KDC accepts it.
+    pub(crate) fn granting_realm(&self) -> Option<&str> {
+        Some(self.service.strip_prefix("krbtgt/")?.rsplit_once('@')?.0)
+    }
+
     /// AP-REQ: the ticket, and a proof for this use with a checksum of this type, and maybe a key and a sequence number.
     pub(super) fn show(
         &self,

@@ -6,7 +6,7 @@ use super::der::{
     application, content, elements, integer, list, message, no_flags, number, octets, principal, record, sequence, time,
 };
 use super::initiator::{CLIENT, Fresh, Ticket};
-use super::{Fields, Key, VERSION};
+use super::{AES_ENCTYPES, Fields, Key, VERSION};
 use picky_krb::constants::key_usages::{
     AS_REP_ENC, AS_REQ_TIMESTAMP, TGS_REP_ENC_SESSION_KEY, TGS_REQ_PA_DATA_AP_REQ_AUTHENTICATOR as PROOF,
     TGS_REQ_PA_DATA_AP_REQ_AUTHENTICATOR_CKSUM as CHECKSUM,
@@ -29,17 +29,21 @@ const PREAUTH_REQUIRED: i64 = 25;
 pub enum Denial {
     /// The login has to come again, proven with a key of one of these types.
     #[error(
-        "the KDC requires pre-authentication with one of the encryption types {0:?}, and the keytab has no such AES key"
+        "the KDC requires pre-authentication with one of the encryption types {0:?}, and the keytab has no such key that krb5.conf permits"
     )]
     WantsProof(Vec<i64>),
     /// An error of RFC 4120, 7.5.9.
     #[error("{} (Kerberos error {})", meaning(*.0), .0)]
     Refused(i64),
     /// The reply is for somebody with another key.
-    #[error("no key in the keytab decrypts the KDC's reply: the KDC has newer keys than the keytab")]
+    #[error(
+        "no key in the keytab decrypts the KDC's reply: the KDC has newer keys, or the keytab was made with another salt"
+    )]
     Unopened,
     /// A key is of no cipher that is known here.
-    #[error("unsupported encryption type: the keys must be AES keys")]
+    #[error(
+        "no key has an encryption type that is supported and that krb5.conf permits: use AES keys, or set allow_weak_crypto = true for RC4"
+    )]
     OldCipher,
     /// Garbage, or the reply to another request.
     #[error("the KDC's reply is malformed or does not match the request")]
@@ -54,7 +58,7 @@ impl Denial {
 
     /// Whether this KDC is out of order, and another may know better.
     pub fn is_of_kdc(&self) -> bool {
-        matches!(self, Denial::Malformed | Denial::Refused(29))
+        matches!(self, Denial::Malformed | Denial::Refused(29 | 52))
     }
 }
 
@@ -62,11 +66,15 @@ fn meaning(code: i64) -> &'static str {
     match code {
         1 | 18 | 23 => "the principal is expired or locked in the KDC",
         6 => "the KDC does not know this principal",
-        7 => "the KDC does not know that service (quorum.auth.kerberos.servicePrincipal)",
-        14 => "the KDC has no AES keys for this principal or for the service",
-        24 | 31 => "pre-authentication failed: the KDC has other keys than the keytab",
+        7 => "the KDC does not know that service",
+        14 => "the KDC has no key of a permitted encryption type for this principal or for the service",
+        24 | 31 => {
+            "pre-authentication failed: the KDC has other keys than the keytab, or the keytab was made with another salt"
+        }
         29 => "the KDC is unavailable",
+        32 => "the ticket has expired",
         37 => "the clock skew between this machine and the KDC is too great",
+        52 => "the reply is too large for UDP",
         68 => "the KDC serves another realm",
         _ => "the KDC rejected the request",
     }
@@ -86,8 +94,20 @@ pub struct Request {
 impl Request {
     /// The login of `name@REALM`, whose keys these are, newest first. `wanted` is what [`Denial::WantsProof`] has said.
     pub fn login(client: &str, keys: &[Key], wanted: Option<&[i64]>, fresh: &Fresh) -> Result<Self, Denial> {
-        let key_of = |kind: &i64| keys.iter().find(|key| key.kind == *kind && Cipher::KINDS.contains(kind));
-        let kinds: Vec<i64> = Cipher::KINDS.into_iter().filter(|kind| key_of(kind).is_some()).collect();
+        Self::login_with(client, keys, &AES_ENCTYPES, wanted, fresh)
+    }
+
+    /// The same, with these encryption types only.
+    pub(crate) fn login_with(
+        client: &str,
+        keys: &[Key],
+        kinds: &[i64],
+        wanted: Option<&[i64]>,
+        fresh: &Fresh,
+    ) -> Result<Self, Denial> {
+        let keys: Vec<Key> = keys.iter().filter(|key| kinds.contains(&key.kind)).cloned().collect();
+        let key_of = |kind: &i64| keys.iter().find(|key| key.kind == *kind);
+        let kinds: Vec<i64> = kinds.iter().copied().filter(|kind| key_of(kind).is_some()).collect();
         if kinds.is_empty() {
             return Err(Denial::OldCipher);
         }
@@ -101,13 +121,23 @@ impl Request {
         let realm = client.rsplit('@').next().unwrap_or_default();
         let (service, nonce) = (format!("krbtgt/{realm}@{realm}"), fresh.small_number());
         let body = body(&principal(CLIENT, client).1, &service, nonce, &kinds);
-        Ok(Request { message: request(AS_REQ, proof, &body), kind: AS_REQ, nonce, service, keys: keys.to_vec() })
+        Ok(Request { message: request(AS_REQ, proof, &body), kind: AS_REQ, nonce, service, keys })
     }
 
     /// For a ticket for `name/host@REALM`, by the one that the login has brought.
     pub fn for_service(granting: &Ticket, service: &str, fresh: &Fresh) -> Result<Self, Denial> {
+        Self::for_service_with(granting, service, &AES_ENCTYPES, fresh)
+    }
+
+    /// The same, for a session key of one of these encryption types.
+    pub(crate) fn for_service_with(
+        granting: &Ticket,
+        service: &str,
+        kinds: &[i64],
+        fresh: &Fresh,
+    ) -> Result<Self, Denial> {
         let (session, nonce) = (&granting.session, fresh.small_number());
-        let body = body(&[], service, nonce, &Cipher::KINDS);
+        let body = body(&[], service, nonce, kinds);
         let cipher = Cipher::of(session.kind).ok_or(Denial::OldCipher)?;
         let checksum = cipher.sign(&session.bytes, CHECKSUM, &body).ok_or(Denial::Malformed)?;
         let proof =
@@ -120,7 +150,7 @@ impl Request {
     pub fn read(&self, reply: &[u8]) -> Result<Ticket, Denial> {
         if let Some(error) = application(reply, KRB_ERROR) {
             return Err(match error.get(6).and_then(number).ok_or(Denial::Malformed)? {
-                PREAUTH_REQUIRED => Denial::WantsProof(wanted(&error).unwrap_or(Cipher::KINDS.into())),
+                PREAUTH_REQUIRED => Denial::WantsProof(wanted(&error).unwrap_or(AES_ENCTYPES.into())),
                 code => Denial::Refused(code),
             });
         }
@@ -137,10 +167,13 @@ impl Request {
     fn ticket(&self, reply: &Fields<'_>, opened: &[u8]) -> Option<Ticket> {
         // Some give both replies the second type.
         let part = application(opened, 25).or_else(|| application(opened, 26))?;
+        let service = part.name(9, 10)?;
+        // A KDC without a direct trust to the wanted realm grants a ticket for a realm on the way.
+        let is_step = self.kind == TGS_REQ && [&service, &self.service].iter().all(|name| name.starts_with("krbtgt/"));
         let answers =
-            number(part.get(2)?)? == i64::from(self.nonce) && part.name(9, 10)?.eq_ignore_ascii_case(&self.service);
+            number(part.get(2)?)? == i64::from(self.nonce) && (is_step || service.eq_ignore_ascii_case(&self.service));
         let (client, sealed) = (reply.name(3, 4)?, reply.get(5)?.to_vec());
-        answers.then_some(Ticket { client, sealed, session: part.within(0)?.key()?, until_s: part.time(7)? })
+        answers.then_some(Ticket { client, service, sealed, session: part.within(0)?.key()?, until_s: part.time(7)? })
     }
 }
 

@@ -35,6 +35,10 @@ impl Surroundings for World {
     }
 }
 
+fn der(tag: u8, content: &[u8]) -> Vec<u8> {
+    der::der(::der::Decode::from_der(&[tag]).unwrap(), content)
+}
+
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
     der(0xa0 + number, content)
 }
@@ -87,8 +91,12 @@ fn token_with(claims: &str, mutual: bool, flags: u8) -> Vec<u8> {
 
 /// What a client says to the server's offer.
 fn choice(layer: u8, turned: u16) -> Vec<u8> {
+    choice_as("bob@A.COM", layer, turned)
+}
+
+fn choice_as(authorization_id: &str, layer: u8, turned: u16) -> Vec<u8> {
     let mut header = [5, 4, 0, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0];
-    let text = [&[layer, 0, 0, 0][..], b"root"].concat();
+    let text = [&[layer, 0, 0, 0][..], authorization_id.as_bytes()].concat();
     let signature = Cipher::of(18).unwrap().sign(&OWN, INITIATOR_SEAL, &[&text[..], &header].concat()).unwrap();
     header[5] = signature.len() as u8;
     header[6..8].copy_from_slice(&turned.to_be_bytes());
@@ -103,16 +111,16 @@ fn who_has_a_ticket_is_who_it_was_given_to() {
     assert_eq!((&offer[..2], &offer[HEADER..HEADER + 4]), (&WRAP_TOKEN_ID[..], &NO_LAYER[..]));
     assert_eq!(context.clone().receive(&choice(1, 5)), Ok(None), "the body may be turned");
     assert!(matches!(context.clone().receive(&choice(2, 0)), Err(Refusal::Kerberos(_))), "it wants a layer");
-    assert_eq!(context.receive(&choice(1, 0)), Ok(None));
-    assert_eq!(context.client, "bob@A.COM", "whatever else it calls itself");
+    assert_eq!(context.clone().receive(&choice_as("root", 1, 0)), Err(Refusal::OTHER_IDENTITY));
+    assert_eq!(context.receive(&choice_as("", 1, 0)), Ok(None));
+    assert_eq!(context.client, "bob@A.COM");
     assert!(!format!("{context:?}").contains('3'), "no key");
 }
 
 #[test]
 fn a_client_that_asks_for_it_gets_a_proof_of_the_server() {
     let (mut context, proof) = accept(&token("bob", true), &World::at(NOW_S)).unwrap();
-    let (_, frame) = Any::from_der(&proof).unwrap();
-    let reply = application(&frame.data[MECHANISM.len() + 2..], 15).unwrap();
+    let reply = application(framed(AP_REP_TOKEN_ID, &proof).unwrap(), 15).unwrap();
     let text = content(reply.within(2).unwrap().get(2).unwrap()).unwrap();
     let text = Cipher::of(18).unwrap().open(&SESSION, AP_REP_ENC, text).unwrap();
     let said = application(&text, 27).unwrap();
@@ -148,7 +156,7 @@ fn key(bytes: [u8; 32]) -> Key {
 /// What a KDC answers to a request of this type and nonce: a ticket of bob's for a service of A.COM.
 fn granted(kind: u8, (key, usage): ([u8; 32], i32), nonce: u8, service: &[&str]) -> Vec<u8> {
     let token = token("bob", false);
-    let ticket = application(framed(&token).unwrap(), 14).unwrap().get(3).unwrap();
+    let ticket = application(framed(AP_REQ_TOKEN_ID, &token).unwrap(), 14).unwrap().get(3).unwrap();
     let (session, realm) = (record(&[(0, &integer(18)), (1, &octets(&SESSION))]), der(27, b"A.COM"));
     let (nonce, until) = (integer(nonce.into()), der(24, NOW.as_bytes()));
     let part = message(26, &[(0, &session), (2, &nonce), (7, &until), (9, &realm), (10, &name(service))]);

@@ -3,8 +3,8 @@
 
 use super::super::words::Viewer;
 use super::routes::{ASTRAY, Peer, body, is_led_astray, text};
-use super::{Running, Shared, move_leader, query, restore, snapshot};
-use crate::policy::auth::{self, AuthOutcome, Policy};
+use super::{Running, Shared, move_leader, query, restore, shed, snapshot};
+use crate::policy::auth::{self, AuthOutcome};
 use crate::telemetry::admin::commands::{COMMANDS, named};
 use crate::telemetry::admin::json::{self, Fields};
 use crate::telemetry::admin::{Command, View, Work, jackson};
@@ -60,8 +60,8 @@ pub(super) fn document(status: StatusCode, fields: &Fields) -> Response {
 }
 
 async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -> Response {
-    if called == move_leader::NAME {
-        return run_move_leader(shared, post, request).await;
+    if called == move_leader::NAME || shed::NAMES.contains(&called) {
+        return run_action(shared, called, post, request).await;
     }
     let Some(command) = named(called) else {
         return document(StatusCode::OK, &json::refusal(called, &format!("Unknown command: {called}")));
@@ -91,17 +91,20 @@ async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -
     }
 }
 
-/// Apache ZooKeeper lacks this command, so it is not in the table.
-async fn run_move_leader(shared: &Shared, post: bool, request: Request) -> Response {
+/// The commands that Apache ZooKeeper 3.9 lacks are not in the table. They need POST and every permission on the root node.
+async fn run_action(shared: &Shared, called: &str, post: bool, request: Request) -> Response {
     let Some(running) = shared.serving() else {
-        return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(move_leader::NAME));
+        return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(called));
     };
     if let Err((status, why)) = authorize(shared, running, &request) {
-        tracing::warn!(command = move_leader::NAME, why, "rejected an admin command");
-        return document(status, &json::refusal(move_leader::NAME, why));
+        tracing::warn!(command = called, why, "rejected an admin command");
+        return document(status, &json::refusal(called, why));
     }
     if !post {
         return not_allowed("POST");
+    }
+    if called != move_leader::NAME {
+        return shed::run(running, request.into_body()).await;
     }
     let parameters = query::parameters(request.uri().query());
     let refuse = |status, why| document(status, &json::refusal(move_leader::NAME, why));
@@ -155,8 +158,8 @@ async fn fields(
 /// The caller, with the identities of its address and of its `Authorization` header. Invalid credentials add no identity.
 pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
     let policy = shared.settings.policy.clone();
-    let mut identities = proven(&policy, request).unwrap_or_default();
-    identities.extend(peer(request).map(auth::ip_identity));
+    let mut identities = proven(shared, request).unwrap_or_default();
+    identities.extend(peer(shared, request).map(auth::ip_identity));
     let moved_to = shared.running.get().and_then(|running| running.words.moved_to());
     let may_connect = shared.settings.visitors.include(request.extensions().get(), moved_to) && !is_led_astray(request);
     Viewer { policy, identities, may_connect }
@@ -171,19 +174,24 @@ fn authorize(shared: &Shared, running: &Running, request: &Request) -> Result<()
         return Err((StatusCode::UNAUTHORIZED, "Auth info is missing for the command"));
     }
     let policy = &shared.settings.policy;
-    let identities = proven(policy, request).ok_or((StatusCode::UNAUTHORIZED, "Not authenticated"))?;
+    let identities = proven(shared, request).ok_or((StatusCode::UNAUTHORIZED, "Not authenticated"))?;
     let list = running.driver.tree.read(|tree| tree.get("/").and_then(|root| tree.acl(root.acl())).cloned());
     let permitted = policy.permits_each(list.as_deref(), acl::ALL, &identities);
     if permitted { Ok(()) } else { Err((StatusCode::FORBIDDEN, "Not authorized")) }
 }
 
-/// Where the caller is: the other end of the connection, whatever headers say.
-fn peer(request: &Request) -> Option<IpAddr> {
-    request.extensions().get::<Peer>().map(|peer| peer.address)
+/// The caller's address. Behind a proxy it is the last entry of X-Forwarded-For, because the caller can set all others.
+fn peer(shared: &Shared, request: &Request) -> Option<IpAddr> {
+    match request.headers().get_all("x-forwarded-for").iter().next_back() {
+        Some(header) if shared.settings.trusts_forwarded_for => {
+            header.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()
+        }
+        _ => request.extensions().get::<Peer>().map(|peer| peer.address),
+    }
 }
 
 /// What the header `Authorization: scheme [credentials]` proves; at least one identity.
-pub(super) fn proven(policy: &Policy, request: &Request) -> Option<Vec<Id>> {
+pub(super) fn proven(shared: &Shared, request: &Request) -> Option<Vec<Id>> {
     let header = String::from_utf8_lossy(request.headers().get(header::AUTHORIZATION)?.as_bytes());
     // As Java splits: empty pieces at the end do not count.
     let mut words: Vec<&str> = header.split(' ').collect();
@@ -195,7 +203,7 @@ pub(super) fn proven(policy: &Policy, request: &Request) -> Option<Vec<Id>> {
         [scheme, credentials] => (scheme, Some(credentials.as_bytes())),
         _ => return None,
     };
-    match policy.authenticate(Some(scheme), credentials, peer(request)?, &[]) {
+    match shared.settings.policy.authenticate(Some(scheme), credentials, peer(shared, request)?, &[]) {
         AuthOutcome::Accepted(identities) if !identities.is_empty() => Some(identities),
         _ => None,
     }

@@ -11,6 +11,7 @@ mod page;
 mod query;
 mod restore;
 mod routes;
+mod shed;
 mod snapshot;
 mod upload;
 
@@ -47,6 +48,8 @@ const CONNECTIONS_OF_ADDRESS_MAX: usize = 64;
 /// What the operator decides about the admin server.
 pub struct Settings {
     policy: Arc<Policy>,
+    /// `IPAuthenticationProvider.usexforwardedfor`.
+    trusts_forwarded_for: bool,
     command_url: String,
     /// `admin.page.enabled`.
     page: bool,
@@ -237,6 +240,7 @@ impl Settings {
         Settings {
             policy,
             command_url: if url.starts_with('/') || url.is_empty() { url.to_owned() } else { format!("/{url}") },
+            trusts_forwarded_for: config.ip_auth_use_x_forwarded_for,
             page: config.admin_page_enabled,
             visitors: Visitors::of(config),
             idle: Some(Duration::from_millis(millis(config.admin_idle_timeout_ms))).filter(|idle| !idle.is_zero()),

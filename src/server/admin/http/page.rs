@@ -191,7 +191,7 @@ async fn node(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     if !viewer.may_connect {
         return text(StatusCode::FORBIDDEN, NO_VISITOR);
     }
-    if request.headers().contains_key(header::AUTHORIZATION) && proven(&viewer.policy, &request).is_none() {
+    if request.headers().contains_key(header::AUTHORIZATION) && proven(&shared, &request).is_none() {
         return text(StatusCode::UNAUTHORIZED, "authentication failed: check the scheme and the credentials\n");
     }
     if !viewer.policy.admits(&viewer.identities) {

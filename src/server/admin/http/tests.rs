@@ -21,6 +21,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 mod exposure;
+mod newer;
 mod page;
 
 fn config(data: &Path, more: &str) -> Config {

@@ -68,6 +68,9 @@ pub struct ReactorShared {
     pub reads_trace_mask: bool,
     /// `oversizeRequest.reply`.
     pub answers_oversize: bool,
+    pub multi_read: crate::reactor::MultiReadLimits,
+    /// Whether `KeyAuthenticationProvider` is configured.
+    pub has_key_scheme: bool,
     /// `client.portUnification`: detects TLS on the plaintext port.
     pub decides: Option<Arc<SecurePort>>,
     /// Rate limits for log lines.
@@ -175,6 +178,7 @@ pub fn run(
     reactor.reads_trace_mask = shared.reads_trace_mask;
     reactor.linearizable = shared.linearizable.clone();
     reactor.answers_oversize = shared.answers_oversize;
+    (reactor.multi_read, reactor.has_key_scheme) = (shared.multi_read, shared.has_key_scheme);
     let sockets = RefCell::new(Sockets::new(id, shared.driver.clone(), reactor));
     let event_loop = Rc::new(EventLoop {
         id,

@@ -1,23 +1,20 @@
 //! What Kerberos needs of this machine: the keytab, the default realm, the clock, and which proofs have come before. A member
 //! that logs in to others also needs a KDC (`tickets`).
 
-mod conf;
-mod keytab;
 mod tickets;
 
 pub use tickets::Tickets;
 
 use crate::config::{Config, LoginModule};
-use crate::policy::auth::kerberos::{Fresh, Key, SKEW_S, Surroundings};
+use crate::login::{Keytab, Krb5Conf, Krb5Source, now_s};
+use crate::policy::auth::kerberos::{Key, Surroundings};
 use crate::policy::auth::names::NameRules;
 use crate::policy::auth::sasl::Mechanism;
 use crate::server::ServerError;
 use crate::server::net::addresses::look_up;
-use conf::Krb5Conf;
-use keytab::Keytab;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Hosts of which something is remembered: who greets may name any as its own.
 const HOSTS_MAX: usize = 512;
@@ -26,44 +23,50 @@ fn refused(why: impl std::fmt::Display) -> ServerError {
     ServerError::Unsupported(format!("Kerberos: {why}"))
 }
 
-/// The keytab that a `Krb5LoginModule` names, and the default realm, which is empty where there is none.
-fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, String), ServerError> {
-    let file = &config.krb5_config_file;
-    let conf = Krb5Conf::read(file);
-    for (file, error) in &conf.unread {
-        tracing::warn!(?file, %error, "cannot read a Kerberos configuration file; without its default_realm, ids keep their realm");
+/// The keytab that a `Krb5LoginModule` names, and krb5.conf.
+fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, Krb5Conf), ServerError> {
+    let (conf, file) = (Krb5Source::new(config).read(), &config.krb5_config_file);
+    for problem in &conf.problems {
+        tracing::warn!(problem, "problem in the Kerberos configuration");
     }
-    let realm = config.krb5_realm.as_deref().or_else(|| conf.default_of("default_realm"));
-    if realm.is_none() && config.require_kerberos_config {
+    if conf.default_realm().is_none() && config.require_kerberos_config {
         return Err(refused(format!("{} has no default_realm, which requireKerberosConfig requires", file.display())));
     }
-    let realm = realm.unwrap_or_default().to_owned();
-    let path = module.options.get("keyTab").map(String::as_str).or_else(|| conf.default_of("default_keytab_name"));
-    let path = path.ok_or_else(|| refused("the JAAS login module needs the option keyTab"))?;
-    // Without one, a ticket for any other service that has a key here would do. The login of the original fails.
+    // Without one, a ticket for any other service that has a key here would do. The login of Apache ZooKeeper fails.
     let principal = module.options.get("principal").filter(|principal| *principal != "*");
     let unnamed = || refused("the JAAS option principal must name the service, for example zookeeper/host@REALM");
-    let principal = principal.ok_or_else(unnamed)?;
-    let principal = if principal.contains('@') { principal.clone() } else { format!("{principal}@{realm}") };
-    let path =
-        path.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("FILE")).map_or(path, |(_, path)| path);
-    Ok((Keytab::open(path.into(), principal).map_err(refused)?, realm))
+    let principal = conf.qualified(principal.ok_or_else(unnamed)?).map_err(refused)?;
+    let keytab = Keytab::of(module, &conf, principal).map_err(refused)?;
+    let permitted = conf.permitted_enctypes();
+    if !keytab.current().iter().any(|key| permitted.contains(&key.kind)) {
+        tracing::error!(
+            keytab = ?keytab.path,
+            principal = keytab.principal,
+            "no client can log in: the keytab has no key of a supported encryption type that krb5.conf permits; add AES keys, \
+             or set allow_weak_crypto = true for RC4"
+        );
+    }
+    Ok((keytab, conf))
 }
 
 /// The mechanism for clients that a `Krb5LoginModule` asks for.
 pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, ServerError> {
-    let (keytab, realm) = login(config, module)?;
-    let (names, removes) =
-        (&config.kerberos_auth_to_local, (config.kerberos_remove_host, config.kerberos_remove_realm));
-    let names = NameRules::new(names, realm, removes.0, removes.1)
+    let (keytab, conf) = login(config, module)?;
+    let (removes_host, removes_realm) = (config.kerberos_remove_host, config.kerberos_remove_realm);
+    if conf.default_realm().is_none() && (removes_host || removes_realm) {
+        tracing::warn!(file = ?config.krb5_config_file, "krb5.conf has no default_realm, so the rule DEFAULT shortens no principal");
+    }
+    let realm = conf.default_realm().unwrap_or_default().to_owned();
+    let names = NameRules::new(&config.kerberos_auth_to_local, realm, removes_host, removes_realm)
         .map_err(|rule| refused(format!("invalid rule in security.auth_to_local, starting at: {rule}")))?;
     tracing::info!(keytab = %keytab.path.display(), keys = keytab.current().len(), "Kerberos authentication is enabled");
-    Ok(Mechanism::Kerberos { world: Arc::new(World(keytab)), names })
+    Ok(Mechanism::Kerberos { world: Arc::new(World::new(keytab, &conf)), names })
 }
 
-/// What the tickets of members are judged by.
+/// What the tickets of members are checked with.
 pub fn of_members(config: &Config, module: &LoginModule) -> Result<Box<dyn Surroundings>, ServerError> {
-    Ok(Box::new(World(login(config, module)?.0)))
+    let (keytab, conf) = login(config, module)?;
+    Ok(Box::new(World::new(keytab, &conf)))
 }
 
 /// The name that the address of a host has, if that name has the address (`InetAddress.getCanonicalHostName`); else the host. One
@@ -85,16 +88,17 @@ pub fn canonical(host: &str) -> String {
     name
 }
 
-/// The time and chance for one message.
-pub fn fresh() -> Fresh {
-    Fresh { now_us: since_1970().as_micros() as i64, number: rand::random(), bytes: rand::random() }
+struct World {
+    keytab: Keytab,
+    skew_s: i64,
+    permitted: Vec<i64>,
 }
 
-fn since_1970() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+impl World {
+    fn new(keytab: Keytab, conf: &Krb5Conf) -> Self {
+        World { keytab, skew_s: conf.clock_skew_s(), permitted: conf.permitted_enctypes() }
+    }
 }
-
-struct World(Keytab);
 
 /// One for all ports: clients and members may come to the same principal, and what was overheard at one port must not count at another.
 static SEEN: LazyLock<Mutex<Seen>> = LazyLock::new(Mutex::default);
@@ -110,21 +114,29 @@ struct Seen {
 
 impl Surroundings for World {
     fn keys(&self) -> Arc<[Key]> {
-        self.0.current()
+        self.keytab.current()
     }
 
     fn now_s(&self) -> i64 {
-        since_1970().as_secs() as i64
+        now_s()
     }
 
     fn is_new(&self, proof: [u8; 32]) -> bool {
-        SEEN.lock().unwrap_or_else(PoisonError::into_inner).is_new(proof, Instant::now())
+        SEEN.lock().unwrap_or_else(PoisonError::into_inner).is_new(proof, self.skew_s, Instant::now())
+    }
+
+    fn skew_s(&self) -> i64 {
+        self.skew_s
+    }
+
+    fn permits(&self, kind: i64) -> bool {
+        self.permitted.contains(&kind)
     }
 }
 
 impl Seen {
-    fn is_new(&mut self, proof: [u8; 32], now: Instant) -> bool {
-        let period = Duration::from_secs(2 * SKEW_S.unsigned_abs());
+    fn is_new(&mut self, proof: [u8; 32], skew_s: i64, now: Instant) -> bool {
+        let period = Duration::from_secs(2 * skew_s.unsigned_abs());
         if self.since.is_none_or(|since| now.duration_since(since) > period) {
             (self.since, self.before) = (Some(now), std::mem::take(&mut self.now));
         }
@@ -139,7 +151,7 @@ mod tests {
     #[test]
     fn a_proof_counts_at_one_port_only() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, [&[5, 2][..], &keytab::tests::entry(&["zk", "h"], 1, None)].concat()).unwrap();
+        std::fs::write(&file, [&[5, 2][..], &crate::login::keytab_entry(&["zk", "h"], 1, None)].concat()).unwrap();
         let config = Config::embedded(&crate::config::SystemProperties::default()).unwrap();
         // As Java reads them.
         let options = [("keyTab", format!("file:{}", file.path().display())), ("principal", "ZK/H@A.COM".into())];
@@ -153,9 +165,9 @@ mod tests {
     #[test]
     fn a_proof_counts_once_as_long_as_it_could() {
         let (mut seen, begin) = (Seen::default(), Instant::now());
-        assert!(seen.is_new([1; 32], begin) && !seen.is_new([1; 32], begin));
-        assert!(!seen.is_new([1; 32], begin + Duration::from_secs(601)));
-        assert!(seen.is_new([2; 32], begin + Duration::from_secs(1203)));
+        assert!(seen.is_new([1; 32], 300, begin) && !seen.is_new([1; 32], 300, begin));
+        assert!(!seen.is_new([1; 32], 300, begin + Duration::from_secs(601)));
+        assert!(seen.is_new([2; 32], 300, begin + Duration::from_secs(1203)));
         assert_eq!((seen.now.len(), seen.before.len()), (1, 0), "the first is forgotten");
     }
 }

@@ -2,28 +2,20 @@
 //! time is over, so that a fail-over does not need the KDC. Members dial each other again and again: what the KDC has refused
 //! is not asked for at once.
 
-use super::conf::{self, Krb5Conf};
-use super::keytab::Keytab;
-use super::{HOSTS_MAX, fresh, login, refused, since_1970};
+use super::{HOSTS_MAX, login, refused};
 use crate::config::{Config, LoginModule};
-use crate::policy::auth::kerberos::{Denial, Key, Request, Ticket};
+use crate::login::{Failure, Kdcs, Keytab, Krb5Conf, Krb5Source, now_s, realm_of};
+use crate::policy::auth::kerberos::{Denial, Key, Ticket};
 use crate::server::net::addresses::look_up;
 use crate::server::{ServerError, locked};
 use std::collections::HashMap;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// How long one KDC may take for an answer.
-const PATIENCE: Duration = Duration::from_secs(3);
 /// Between two requests for the same ticket, when it is needed.
 const PAUSE: Duration = Duration::from_secs(2);
 /// The same at most, when nobody waits for it: the pause doubles with each failure.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
-/// Longest reply of a KDC.
-const REPLY_MAX: usize = 1 << 17;
 
 /// What there is for a service.
 #[derive(Clone)]
@@ -40,40 +32,23 @@ struct Kept {
 }
 
 /// What one has who talks to the KDC.
-#[derive(Default)]
 struct Login {
     /// When the KDC has not taken which keys, and why.
     denied: Option<(Instant, Arc<[Key]>, Denial)>,
-    /// The KDC that has answered last is asked first.
-    answering: Option<(String, u16)>,
+    kdcs: Kdcs,
 }
 
 /// Those of one principal.
 pub struct Tickets {
     keytab: Keytab,
-    realm: String,
-    /// `quorum.auth.kerberos.servicePrincipal`, without its realm.
+    conf: Krb5Conf,
+    /// `quorum.auth.kerberos.servicePrincipal`.
     service: String,
-    /// krb5.conf, which is read whenever a KDC is needed, and what `java.security.krb5.kdc` says in its place.
-    kdcs: (PathBuf, Option<String>),
     /// `kerberos.minReLoginTimeMs`.
     login_pause: Duration,
     /// Never held while a KDC is waited for.
     kept: Mutex<HashMap<String, Kept>>,
     login: Mutex<Login>,
-}
-
-/// Why there is no ticket.
-#[derive(Debug, thiserror::Error)]
-enum Failure {
-    #[error(transparent)]
-    Denied(#[from] Denial),
-    #[error("no KDC is reachable over TCP: {0}")]
-    Unreached(String),
-}
-
-fn now_s() -> i64 {
-    since_1970().as_secs() as i64
 }
 
 fn is_valid(ticket: &Ticket) -> bool {
@@ -83,30 +58,22 @@ fn is_valid(ticket: &Ticket) -> bool {
 impl Tickets {
     /// As a `Krb5LoginModule` says. No KDC is asked yet.
     pub fn new(config: &Config, module: &LoginModule) -> Result<Self, ServerError> {
-        let (keytab, _) = login(config, module)?;
-        let realm = keytab.principal.rsplit('@').next().unwrap_or_default().to_owned();
-        let service = &config.quorum_auth_kerberos_service_principal;
-        let (service, of) = service.split_once('@').unwrap_or((service, &realm));
-        if of != realm {
-            let own = &keytab.principal;
-            return Err(refused(format!("quorum.auth.kerberos.servicePrincipal must be in the same realm as {own}")));
-        }
-        let tickets = Tickets {
-            service: service.to_owned(),
-            keytab,
-            realm,
-            kdcs: (config.krb5_config_file.clone(), config.krb5_kdc.clone()),
-            login_pause: Duration::from_millis(config.kerberos_min_re_login_time_ms.try_into().unwrap_or(0)),
-            kept: Mutex::default(),
-            login: Mutex::default(),
-        };
-        if tickets.kdcs().is_empty() {
-            let (file, realm) = (config.krb5_config_file.display(), &tickets.realm);
+        let (keytab, conf) = login(config, module)?;
+        let realm = realm_of(&keytab.principal);
+        if conf.kdcs(realm).is_empty() && !conf.looks_up_kdcs() {
+            let file = config.krb5_config_file.display();
             return Err(refused(format!(
-                "quorum authentication needs a KDC, and DNS discovery is not supported: add `kdc = host` for {realm} under [realms] in {file}"
+                "quorum authentication needs a KDC, and dns_lookup_kdc is false: add `kdc = host` for {realm} under [realms] in {file}"
             )));
         }
-        Ok(tickets)
+        Ok(Tickets {
+            service: config.quorum_auth_kerberos_service_principal.clone(),
+            keytab,
+            conf,
+            login_pause: Duration::from_millis(config.kerberos_min_re_login_time_ms.try_into().unwrap_or(0)),
+            kept: Mutex::default(),
+            login: Mutex::new(Login { denied: None, kdcs: Kdcs::new(Krb5Source::new(config), look_up) }),
+        })
     }
 
     /// Who this member is.
@@ -116,13 +83,13 @@ impl Tickets {
 
     /// Who the member at this host is.
     pub fn service_at(&self, host: &str) -> String {
-        match self.service.split_once('/') {
-            Some((name, named)) => {
-                let host = if named == "_HOST" { host } else { named };
-                format!("{name}/{}@{}", host.to_lowercase(), self.realm)
-            }
-            None => format!("{}@{}", self.service, self.realm),
-        }
+        let (name, realm) =
+            self.service.split_once('@').map_or((&*self.service, None), |(name, realm)| (name, Some(realm)));
+        let own_realm = realm_of(self.principal());
+        let Some((name, named)) = name.split_once('/') else { return format!("{name}@{}", realm.unwrap_or(own_realm)) };
+        let host = if named == "_HOST" { host } else { named };
+        let realm = realm.or_else(|| self.conf.realm_of_host(host)).unwrap_or(own_realm);
+        format!("{name}/{}@{realm}", host.to_lowercase())
     }
 
     /// A ticket for this service, from the KDC if it has to be.
@@ -185,7 +152,7 @@ impl Tickets {
     /// With a login of its own: a ticket lasts no longer than the one that has granted it.
     fn grant(&self, login: &mut Login, service: &str) -> Result<Ticket, Failure> {
         let granting = self.log_in(login)?;
-        self.ask(login, &Request::for_service(&granting, service, &fresh())?)
+        login.kdcs.service_ticket(&granting, service)
     }
 
     fn log_in(&self, login: &mut Login) -> Result<Ticket, Failure> {
@@ -196,70 +163,12 @@ impl Tickets {
         {
             return Err(why.clone().into());
         }
-        let mut with =
-            |wanted: Option<&[i64]>| self.ask(login, &Request::login(self.principal(), &keys, wanted, &fresh())?);
-        let granting = match with(None) {
-            Err(Failure::Denied(Denial::WantsProof(kinds))) => with(Some(&kinds)),
-            other => other,
-        };
+        let granting = login.kdcs.log_in(self.principal(), &keys);
         if let Err(Failure::Denied(why)) = &granting
             && why.is_of_keys()
         {
             login.denied = Some((Instant::now(), keys, why.clone()));
         }
         granting
-    }
-
-    fn kdcs(&self) -> Vec<(String, u16)> {
-        match &self.kdcs {
-            (_, Some(hosts)) => hosts.split(':').filter_map(conf::kdc).collect(),
-            (file, None) => Krb5Conf::read(file).kdcs(&self.realm),
-        }
-    }
-
-    /// One KDC after the other, until one answers.
-    fn ask(&self, login: &mut Login, request: &Request) -> Result<Ticket, Failure> {
-        let (mut kdcs, mut silent) = (self.kdcs(), Vec::new());
-        kdcs.sort_by_key(|kdc| Some(kdc) != login.answering.as_ref());
-        for (host, port) in kdcs {
-            let mut why = "cannot resolve the host name".to_owned();
-            for address in look_up(&host, port) {
-                match talk(address, &request.message).map(|reply| request.read(&reply)) {
-                    Ok(Err(denial)) if denial.is_of_kdc() => why = denial.to_string(),
-                    Ok(answer) => {
-                        login.answering = Some((host, port));
-                        return Ok(answer?);
-                    }
-                    Err(error) => why = error.to_string(),
-                }
-            }
-            silent.push(format!("{host}:{port}: {why}"));
-        }
-        Err(Failure::Unreached(silent.join("; ")))
-    }
-}
-
-/// A message and its reply, each behind its length (RFC 4120, 7.2.2).
-fn talk(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
-    let deadline = Instant::now() + PATIENCE;
-    let late = || io::Error::other(format!("no response within {PATIENCE:?}"));
-    let mut socket = TcpStream::connect_timeout(&address, PATIENCE)?;
-    socket.set_write_timeout(Some(PATIENCE))?;
-    socket.write_all(&[&(message.len() as u32).to_be_bytes(), message].concat())?;
-    let (mut reply, mut chunk) = (Vec::new(), [0; 4096]);
-    loop {
-        match reply.split_first_chunk().map(|(length, rest)| (u32::from_be_bytes(*length) as usize, rest)) {
-            Some((length, _)) if length > REPLY_MAX => return Err(io::Error::other(Denial::Malformed)),
-            Some((length, rest)) if rest.len() >= length => return Ok(rest[..length].to_vec()),
-            _ => {}
-        }
-        let left = deadline.saturating_duration_since(Instant::now());
-        socket.set_read_timeout(Some(Some(left).filter(|left| !left.is_zero()).ok_or_else(late)?))?;
-        match socket.read(&mut chunk) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(count) => reply.extend_from_slice(&chunk[..count]),
-            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
-            Err(error) => return Err(error),
-        }
     }
 }

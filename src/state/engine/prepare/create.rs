@@ -2,7 +2,7 @@
 //! ephemeral and sequential.
 
 use super::fatal::is_fatal_to_create;
-use super::{AclOf, Engine, NodeView, Refusal, Request, Txnal, Undecodable, new_stat, quota_text_fits};
+use super::{AclOf, Engine, NodeView, Refusal, Request, Txnal, Undecodable, new_stat, validate_quota_text};
 use crate::policy::auth::IndexedAcl;
 use crate::state::tree::{CONTAINER_OWNER, Owner, TTL_MAX_MS, TTL_OWNER};
 use crate::wire::jute::{Buffer, Decode, List, Reader, Text};
@@ -102,7 +102,7 @@ impl Engine {
         if wanted.contains('\0') {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
-        let acl = self.rules.policy.fix_acl(&create.acl, at.request.identities)?;
+        let acl = self.rules.policy.fix_acl_with(&create.acl, at.request.identities, self.has_key_scheme)?;
         let parent = self.node(at, parent_path)?;
         self.permit(at, &parent, acl::CREATE)?;
         let full = match mode.sequential {
@@ -119,7 +119,7 @@ impl Engine {
             return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
         }
         let data_len = create.data.map_or(0, <[u8]>::len);
-        quota_text_fits(&full, data_len)?;
+        validate_quota_text(&full, create.data)?;
         self.within_quota(at, &full, 1, data_len as i64)?;
 
         let (kind, owner) = match create.op {

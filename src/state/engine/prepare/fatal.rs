@@ -28,7 +28,7 @@ pub(super) fn is_fatal_to_set(full: &str, data: Option<&[u8]>) -> bool {
 }
 
 /// Whether `org.apache.zookeeper.StatsTrack` can read it. Java's `split` forgets what is empty at the end.
-fn is_statistics(text: &[u8]) -> bool {
+pub(super) fn is_statistics(text: &[u8]) -> bool {
     let text = String::from_utf8_lossy(text);
     let is_pair = |pair: &str| {
         let value = pair.trim_end_matches('=').split('=').nth(1);

@@ -317,10 +317,18 @@ impl Engine {
 /// Bytes of a quota's limits or statistics; all four values at their longest take 130. Every write below the quota parses them.
 const QUOTA_TEXT_MAX: usize = 256;
 
-fn quota_text_fits(full: &str, data_len: usize) -> Result<(), Refusal> {
-    let name = || full.strip_prefix(path::QUOTA).filter(|below| below.starts_with('/'))?.rsplit('/').next();
-    let is_too_long = data_len > QUOTA_TEXT_MAX && matches!(name(), Some(path::QUOTA_LIMITS | path::QUOTA_STATS));
-    if is_too_long { Err(ErrorCode::BAD_ARGUMENTS) } else { Ok(()) }
+/// As in Apache ZooKeeper 3.9.7, a quota's limits and statistics must be pairs of a name and a number.
+fn validate_quota_text(full: &str, data: Option<&[u8]>) -> Result<(), Refusal> {
+    let name = full
+        .strip_prefix(path::QUOTA)
+        .filter(|below| below.starts_with('/'))
+        .and_then(|below| below.rsplit('/').next());
+    let has_names = |text: &[u8]| !text.split(|byte| b",;".contains(byte)).any(|pair| pair.starts_with(b"="));
+    let is_valid = |text: &[u8]| text.len() <= QUOTA_TEXT_MAX && fatal::is_statistics(text) && has_names(text);
+    match name {
+        Some(path::QUOTA_LIMITS | path::QUOTA_STATS) if !data.is_some_and(is_valid) => Err(ErrorCode::BAD_ARGUMENTS),
+        _ => Ok(()),
+    }
 }
 
 /// Only -1 is a wildcard.

@@ -1,7 +1,7 @@
 //! setData, setACL, and check, which sets nothing and stands only inside a multi.
 
 use super::fatal::is_fatal_to_set;
-use super::{AclOf, Engine, NodeView, Refusal, Txnal, next_version, quota_text_fits};
+use super::{AclOf, Engine, NodeView, Refusal, Txnal, next_version, validate_quota_text};
 use crate::policy::auth::IndexedAcl;
 use crate::wire::proto::records::{PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::proto::txn::Txn;
@@ -21,7 +21,7 @@ impl Engine {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         let data_len = request.data.map_or(0, <[u8]>::len);
-        quota_text_fits(full, data_len)?;
+        validate_quota_text(full, request.data)?;
         self.within_quota(at, full, 0, data_len as i64 - node.data_len as i64)?;
         let version = next_version(node.stat.version, request.version)?;
         let mut after = node.clone();
@@ -43,7 +43,7 @@ impl Engine {
     ) -> Result<(), Refusal> {
         self.alive(&at.request)?;
         let full = valid(request.path.as_deref())?;
-        let list = self.rules.policy.fix_acl(&request.acl, at.request.identities)?;
+        let list = self.rules.policy.fix_acl_with(&request.acl, at.request.identities, self.has_key_scheme)?;
         let node = self.node(at, full)?;
         self.permit(at, &node, acl::ADMIN)?;
         let version = next_version(node.stat.aversion, request.version)?;

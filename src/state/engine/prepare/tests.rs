@@ -209,8 +209,9 @@ fn what_ends_servers_of_the_original_is_refused_also_by_a_leader() {
     let set = |data| SetDataRequest { path: Some(stats.into()), data, version: -1 }.to_bytes();
     assert_eq!(says(OpCode::CREATE, &create("/zookeeper/zookeeper_limits", 1, "world")), ErrorCode::BAD_ARGUMENTS);
     assert_eq!(says(OpCode::CREATE, &create("/zookeeper/quota/a", 0, "world")), ErrorCode::OK);
-    // Whatever it is made with is replaced by what is counted.
-    assert_eq!(says(OpCode::CREATE, &create(stats, 0, "world")), ErrorCode::OK);
+    let acl = Some(vec![AclEntry { perms: 31, scheme: Some("world".into()), id: Some("anyone".into()) }]);
+    let empty = CreateRequest { path: Some(stats.into()), data: Some(b""), acl, flags: 0 };
+    assert_eq!(says(OpCode::CREATE, &empty.to_bytes()), ErrorCode::OK);
     assert_eq!(says(OpCode::SET_DATA, &set(Some(b"x"))), ErrorCode::BAD_ARGUMENTS);
     assert_eq!(says(OpCode::SET_DATA, &set(None)), ErrorCode::BAD_ARGUMENTS);
     assert_eq!(says(OpCode::SET_DATA, &set(Some(b"count=1,bytes=2"))), ErrorCode::OK);

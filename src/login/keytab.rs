@@ -1,12 +1,14 @@
 //! The file with the keys of a principal.
 
+use super::{Krb5Conf, without_file_type};
+use crate::config::{LoginModule, text};
 use crate::policy::auth::kerberos::Key;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 /// A keytab. Who changes the keys of a service writes them there, and nobody has to start a server again.
-pub struct Keytab {
+pub(crate) struct Keytab {
     pub path: PathBuf,
     /// Whose keys count.
     pub principal: String,
@@ -15,8 +17,10 @@ pub struct Keytab {
 }
 
 impl Keytab {
-    /// One that has keys of this principal.
-    pub fn open(path: PathBuf, principal: String) -> Result<Keytab, String> {
+    /// The keytab of a `Krb5LoginModule`. It must have keys of this principal.
+    pub fn of(module: &LoginModule, conf: &Krb5Conf, principal: String) -> Result<Keytab, String> {
+        let name = module.options.get("keyTab").map(String::as_str).or_else(|| conf.default_of("default_keytab_name"));
+        let path = without_file_type(name.ok_or("the JAAS login module needs the option keyTab")?).into();
         let keytab = Keytab { path, principal, read: Mutex::default() };
         keytab.load()?;
         Ok(keytab)
@@ -38,20 +42,21 @@ impl Keytab {
         if let Some((_, keys)) = read.as_ref().filter(|(at, _)| *at == changed) {
             return Ok(keys.clone());
         }
-        let keys = keys_in(&std::fs::read(&self.path).map_err(flawed)?, &self.principal, &self.path)?;
+        let keys = keys_in(&text::read_bytes(&self.path).map_err(flawed)?, &self.principal, &self.path)?;
         *read = Some((changed, keys.clone()));
         Ok(keys)
     }
 }
 
 /// The keys of a principal in a keytab, newest first. To Java it does not matter which letters are capitals.
-fn keys_in(bytes: &[u8], principal: &str, path: &Path) -> Result<Arc<[Key]>, String> {
+pub(super) fn keys_in(bytes: &[u8], principal: &str, path: &Path) -> Result<Arc<[Key]>, String> {
     let path = path.display();
     let entries = entries(bytes).ok_or_else(|| format!("{path} is not a keytab, or is damaged"))?;
     let (mut fitting, others): (Vec<_>, Vec<_>) =
         entries.into_iter().partition(|entry| entry.principal.eq_ignore_ascii_case(principal));
     if fitting.is_empty() {
         let mut others: Vec<_> = others.into_iter().map(|entry| entry.principal).collect();
+        others.sort_unstable();
         others.dedup();
         return Err(format!("{path} has no key for {principal}; it has keys for {}", others.join(", ")));
     }
@@ -93,8 +98,8 @@ fn read_entry(mut rest: &[u8]) -> Option<Entry> {
         Some(taken)
     }
     let parts = u16::from_be_bytes(*take(&mut rest)?);
-    let realm = std::str::from_utf8(text(&mut rest)?).ok()?;
-    let words: Option<Vec<&str>> = (0..parts).map(|_| std::str::from_utf8(text(&mut rest)?).ok()).collect();
+    let realm = String::from_utf8_lossy(text(&mut rest)?);
+    let words: Option<Vec<_>> = (0..parts).map(|_| text(&mut rest).map(String::from_utf8_lossy)).collect();
     let principal = format!("{}@{realm}", words?.join("/"));
     // The kind of the name, and when it was written.
     take::<8>(&mut rest)?;
@@ -131,7 +136,7 @@ pub(super) mod tests {
             keys_in(&file, principal, "k".as_ref()).map(|keys| keys.iter().map(|key| key.bytes[0]).collect())
         };
         assert_eq!(keys("zookeeper/h@A.COM"), Ok(vec![1, 2]));
-        assert!(keys("x@A.COM").unwrap_err().contains("keys for zookeeper/h@A.COM, bob@A.COM"));
+        assert!(keys("x@A.COM").unwrap_err().contains("keys for bob@A.COM, zookeeper/h@A.COM"));
         for length in 0..file.len() {
             let _ = keys_in(&file[..length], "x@A.COM", "k".as_ref());
         }

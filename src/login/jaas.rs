@@ -1,0 +1,65 @@
+//! Loads one section of the JAAS file (`java.security.auth.login.config`). The syntax is in `config::jaas`.
+
+use crate::config::{Config, LoginModule, Secret, jaas, text};
+use crate::telemetry::admin::environment::{Environment, NOTHING};
+use std::path::PathBuf;
+
+/// The module that has names and passwords as options.
+pub(crate) const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+/// The module for Kerberos.
+pub(crate) const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
+/// The prefix of an option that defines a user.
+pub(crate) const USER: &str = "user_";
+
+/// The JAAS file. As in Java, a second `=` in front of it means this file alone, and it may be a URL.
+pub(crate) fn file(config: &Config) -> Option<PathBuf> {
+    let written = config.jaas_config_file.as_ref()?.to_string_lossy();
+    let place = written.strip_prefix('=').unwrap_or(&written);
+    let path = place.strip_prefix("file:").map(|path| path.strip_prefix("//").unwrap_or(path));
+    Some(path.unwrap_or(place).into())
+}
+
+/// The modules of a section; `None` without a file, or without the section in it.
+pub(crate) fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, String> {
+    let Some(file) = file(config) else { return Ok(None) };
+    let invalid = |why: String| format!("the JAAS file {}: {why}", file.display());
+    let text = text::read(&file).map_err(|error| invalid(error.to_string()))?;
+    let mut sections = jaas::parse(&text).map_err(|line| {
+        invalid(format!("syntax error in the section that begins on line {line}; expected `Name {{ Module required name=\"value\"; }};`"))
+    })?;
+    let Some(mut modules) = sections.remove(name) else { return Ok(None) };
+    // What a JVM knows by itself: user.home, java.io.tmpdir and so on.
+    let machine = Environment::of_this_process().entries;
+    let known_by_itself = |name: &str| machine.iter().find(|(key, value)| *key == name && value != NOTHING);
+    let property = |name: &str| {
+        let given = config.more.system.get(name).map(Secret::expose);
+        given.or_else(|| known_by_itself(name).map(|(_, value)| value.as_str()))
+    };
+    for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
+        *value = jaas::expand(value, property).map_err(|named| {
+            invalid(format!("cannot expand {named}: the system property is empty or not set (-Dname=value)"))
+        })?;
+    }
+    // Apache ZooKeeper reads names and passwords from the options of any module, such as Kafka's PlainLoginModule.
+    let has_passwords =
+        |module: &LoginModule| module.options.keys().any(|name| name.starts_with(USER) || name == "password");
+    match modules.iter().find(|module| ![DIGEST, KERBEROS].contains(&module.class.as_str()) && !has_passwords(module)) {
+        Some(other) => Err(invalid(format!(
+            "the section {name} uses the unsupported login module {}; use {KERBEROS}, or any module with {USER}NAME options",
+            other.class
+        ))),
+        None => Ok(Some(modules)),
+    }
+}
+
+/// The Kerberos module of a section.
+pub(crate) fn kerberos(modules: &[LoginModule]) -> Option<&LoginModule> {
+    modules.iter().find(|module| module.class == KERBEROS)
+}
+
+/// The options `username` and `password`, with which a client or a learner logs in.
+pub(crate) fn password(modules: &[LoginModule]) -> Option<(String, String)> {
+    modules
+        .iter()
+        .find_map(|module| Some((module.options.get("username")?.clone(), module.options.get("password")?.clone())))
+}
