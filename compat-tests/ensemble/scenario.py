@@ -541,6 +541,11 @@ SCENARIOS = [
     ("java38-empty-member", empty_member_joins, {1: "java38", 2: "ox", 3: "ox"}),
     ("ox-empty-joins-java38", empty_member_joins, {1: "ox", 2: "java38", 3: "java38"}),
     ("rolling-migration-java38", rolling_migration, {1: "java38", 2: "java38", 3: "java38"}),
+    # With servers of 3.10, which needs Java 17.
+    ("java310-leads", members_and_sessions, {1: "ox", 2: "ox", 3: "java310"}),
+    ("ox-leads-java310", members_and_sessions, {1: "java310", 2: "ox", 3: "ox"}),
+    ("mixed-leader-dies-java310", leader_dies, {1: "java310", 2: "ox", 3: "java310"}),
+    ("rolling-migration-java310", rolling_migration, {1: "java310", 2: "java310", 3: "java310"}),
 ]
 
 
@@ -582,5 +587,6 @@ def absolute(command):
 
 COMMANDS = {"ox": absolute(sys.argv[1]), "java": absolute(sys.argv[2]) if len(sys.argv) > 2 else "-"}
 COMMANDS["java38"] = f"env JAVA_POM=zookeeper-3.8 {COMMANDS['java']}"
+COMMANDS["java310"] = f"env JAVA_POM=zookeeper-3.10 {COMMANDS['java']}"
 if __name__ == "__main__":
     sys.exit(main())

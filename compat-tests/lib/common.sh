@@ -17,7 +17,7 @@ if [[ ${SERVER_CMD:-} == */* && $SERVER_CMD != /* ]]; then export SERVER_CMD="$P
 NAME=compat PASSED=0 FAILED=0 SKIPPED=0 PIDS=() STARTED=$SECONDS
 # Small and quiet JVMs: the machine may have two cores, and most of them live for a second.
 JVM=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true)
-ZK_VERSION=3.9.5
+ZK_VERSION=3.9.7
 
 note() { printf '%s [%s] %s\n' "$(date +%H:%M:%S)" "$NAME" "$*" >&2; }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Every operation of the public Java client 3.9.5, and bare frames for the rest, against the server under test: the
+# Every operation of the public Java client 3.9.7, and bare frames for the rest, against the server under test: the
 # transcript is compared with expected.txt, which the Java server answered. `run.sh --record` writes that anew.
 # Arguments: names of sections, whose transcript is then printed only.
 . "$(dirname "$0")/../../lib/common.sh"

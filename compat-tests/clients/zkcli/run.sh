@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The shell of Apache ZooKeeper 3.9.5 (ZooKeeperMain, what zkCli.sh runs) against the server under test: transcripts,
+# The shell of Apache ZooKeeper 3.9.7 (ZooKeeperMain, what zkCli.sh runs) against the server under test: transcripts,
 # normalized, compared with expected/*.txt, which the Java server answered. `run.sh --record` writes those anew.
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"

@@ -7,7 +7,8 @@ PATH="$PATH:/usr/sbin"
 PYTHON=/usr/bin/python3 # Debian's, which has kazoo with what it needs for Kerberos.
 for tool in krb5kdc kadmin.local kinit; do command -v $tool >/dev/null || give_up "$tool is missing"; done
 resolve zookeeper || give_up "Java's server cannot be had"
-PORT="$(free_ports 9)" || give_up "no free ports"
+PORT="$(free_ports 10)" || give_up "no free ports"
+KDC_PORT=$PORT
 export KRB5_CONFIG="$WORK/krb5.conf" KRB5_KDC_PROFILE="$WORK/kdc.conf"
 
 cat >"$KRB5_CONFIG" <<CONF
@@ -31,6 +32,10 @@ cat >"$KRB5_KDC_PROFILE" <<CONF
     database_name = $WORK/principal
     key_stash_file = $WORK/stash
     supported_enctypes = aes256-cts:normal aes128-cts:normal aes256-sha2:normal aes128-sha2:normal
+  }
+  OTHER.COM = {
+    database_name = $WORK/other-principal
+    key_stash_file = $WORK/other-stash
   }
 CONF
 {
@@ -102,12 +107,41 @@ for setting in plain short other; do
         fi
     done
 done
-# Where no rule has a short name for a client, Java's server takes it for whoever it wishes to be. Here it is who its ticket says.
+# A client cannot act as another user.
 who bob "${PORT_OF[java-strict]}" zookeeper >"$WORK/up" # waits until that server is there
-theirs="$(who kazoo "${PORT_OF[java-strict]}" zookeeper root)"
-found="$(who kazoo "${PORT_OF[ours-strict]}" zookeeper root)"
-if [ "$found" = "sasl: bob@EXAMPLE.COM" ] && [ "$theirs" = "sasl: root" ]; then
-    pass kerberos/wish "$found"
+theirs="$(who kazoo "${PORT_OF[java-strict]}" zookeeper root | grep '^sasl: ')"
+found="$(who kazoo "${PORT_OF[ours-strict]}" zookeeper root | grep '^sasl: ')"
+if [ -z "$found$theirs" ] && { [ -z "${SERVER_CMD:-}" ] || grep -q "authorization id differs" "$WORK/ours-strict/server.log"; }; then
+    pass kerberos/wish
 else
     fail kerberos/wish "is '$found' here, and '$theirs' to Java's server"
 fi
+
+# The commands of Oxkeeper log in to both servers: with a keytab, with a ticket cache, over UDP, and from a trusted realm.
+[[ ${SERVER_CMD:-} == *\ server ]] || exit
+{
+    kadmin.local -q "addprinc -pw trust krbtgt/EXAMPLE.COM@OTHER.COM"
+    kdb5_util create -s -r OTHER.COM -P secret
+    kadmin.local -r OTHER.COM -q "addprinc -pw trust krbtgt/EXAMPLE.COM@OTHER.COM"
+    kadmin.local -r OTHER.COM -q "addprinc -randkey +requires_preauth eve@OTHER.COM"
+    kadmin.local -r OTHER.COM -q "ktadd -k $WORK/eve.keytab eve@OTHER.COM"
+} >>"$WORK/kdc.log" 2>&1
+PORT=$((PORT + 1))
+sed -e "s/= $KDC_PORT/= $PORT/" "$KRB5_KDC_PROFILE" >"$WORK/other-kdc.conf"
+KRB5_KDC_PROFILE="$WORK/other-kdc.conf" spawn "$WORK/kdc.log" krb5kdc -n -r OTHER.COM
+{ sed 's/udp_preference_limit = 1/&465/' "$KRB5_CONFIG"; printf 'OTHER.COM = {\n kdc = 127.0.0.1:%s\n}\n' $PORT; } >"$WORK/udp.conf"
+for _ in {1..50}; do KRB5_CONFIG="$WORK/udp.conf" kinit -k -t "$WORK/eve.keytab" -c "$WORK/eve.tickets" eve@OTHER.COM 2>/dev/null && break; sleep 0.1; done
+login Client eve | sed s/EXAMPLE.COM/OTHER.COM/ >"$WORK/eve.jaas"
+echo 'Client { com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true; };' >"$WORK/cache.jaas"
+for side in java ours; do
+    while read -r name setting jaas conf expected; do
+        found="$(KRB5CCNAME="FILE:$WORK/tickets" CLIENT_JVMFLAGS="-Djava.security.auth.login.config=$WORK/$jaas.jaas" timeout 40 \
+            "${SERVER_CMD% server}" cli "-Djava.security.krb5.conf=$WORK/$conf.conf" "-Dzookeeper.sasl.client.username=${SERVICE[$setting]}" \
+            -server "localhost:${PORT_OF[$side-$setting]}" whoami 2>&1 </dev/null)"
+        if grep -qx "sasl: $expected" <<<"$found"; then pass "kerberos/cli-$name-$side"; else fail "kerberos/cli-$name-$side" "$found"; fi
+    done <<CASES
+keytab plain bob krb5 bob@EXAMPLE.COM
+ticket-cache short cache udp bob
+trusted-realm plain eve udp eve@OTHER.COM
+CASES
+done

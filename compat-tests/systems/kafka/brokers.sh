@@ -42,7 +42,8 @@ listeners=PLAINTEXT://127.0.0.1:$((PORT + $1 - 1)),SASL_PLAINTEXT://127.0.0.1:$(
 inter.broker.listener.name=PLAINTEXT
 sasl.enabled.mechanisms=SCRAM-SHA-256
 listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
-zookeeper.connect=$ZK
+zookeeper.connect=${BROKER_ZK_CONNECT:-$ZK_CONNECT}$CHROOT
+${BROKER_PROPERTIES:-}
 zookeeper.session.timeout.ms=${SESSION_MS:-6000}
 zookeeper.connection.timeout.ms=20000
 authorizer.class.name=kafka.security.authorizer.AclAuthorizer
@@ -66,6 +67,6 @@ log.segment.bytes=16777216
 auto.create.topics.enable=false
 PROPERTIES
     spawn "$folder/out.log" java "${JVM[@]}" -Xms64m -Xmx256m "-Dlog4j.configuration=file:$LIB/conf/log4j-info.properties" \
-        -cp "$JARS" kafka.Kafka "$folder/server.properties"
+        ${BROKER_JVMFLAG:+"$BROKER_JVMFLAG"} -cp "$JARS" kafka.Kafka "$folder/server.properties"
     BROKER[$1]=$SPAWNED
 }

@@ -14,3 +14,7 @@ step flow 800 flow "$1"
 # What ZooKeeper's client and Kafka say of a session that is over.
 expired="$(grep -ahE 'session 0x[0-9a-f]+ has expired|Session expired' "$WORK"/broker?/out.log)"
 if [ -z "$expired" ]; then pass kafka/no-session-expired; else fail kafka/no-session-expired "$(wc -l <<<"$expired") times: $expired"; fi
+if [ -n "${BROKER_PROPERTIES:-}" ]; then
+    acl="$(zk getAcl "$CHROOT/brokers/ids/1" | tr '\n' ' ')"
+    if [[ $acl == *"'sasl,'kafka"* && $acl == *"'x509,'CN=kafka"* ]]; then pass kafka/acls; else fail kafka/acls "$acl"; fi
+fi
