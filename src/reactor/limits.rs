@@ -290,7 +290,7 @@ impl Reactor {
     /// the memory for the watches of the other reactors.
     pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
         self.limits.other_watches = other_watches;
-        let (limits, mut stalled) = (&self.limits, Vec::new());
+        let (is_paused, limits, mut stalled) = (self.is_paused(), &self.limits, Vec::new());
         for (number, connection) in &mut self.connections {
             let blocks = |resource: Resource| {
                 let pool = limits.pool(resource);
@@ -316,7 +316,8 @@ impl Reactor {
                 stalled.extend(reason.map(|reason| (*number, reason)));
             }
             // Its pings are not read while it waits.
-            if let (true, State::Open { touch, .. }) = (waits && is_servers_move, &connection.state) {
+            let is_unread = is_servers_move && (waits || connection.held_back && !is_paused);
+            if let (true, State::Open { touch, .. }) = (is_unread, &connection.state) {
                 touch.touch(now_ms);
                 connection.heard_ms = connection.heard_ms.max(now_ms);
             }

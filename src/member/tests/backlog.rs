@@ -36,6 +36,27 @@ fn bounded_a_full_request_queue_pauses_reading_until_it_empties() {
 }
 
 #[test]
+fn a_session_whose_requests_wait_for_the_server_does_not_expire() {
+    for is_read in [false, true] {
+        let mut world = World::new();
+        let a = world.connect(0);
+        world.settle();
+        let session = world.session(a);
+        world.create(a, 1, "/a", 0);
+        (0..=LANE_MAX as i32).for_each(|n| world.get(a, 10 + n, "/a", false));
+        for _ in 0..2 * TIMEOUT_MS / 1_000 {
+            world.advance(1_000);
+            match is_read {
+                true => world.send(a, -2, OpCode::PING, &Raw(Vec::new())),
+                false => world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default()),
+            }
+        }
+        world.settle();
+        assert!(world.tree().sessions().contains_key(&session), "{is_read}");
+    }
+}
+
+#[test]
 fn bounded_a_client_that_does_not_read_gets_no_more_replies() {
     let mut world = World::new();
     let a = world.connect(0);
