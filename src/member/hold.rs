@@ -139,6 +139,9 @@ impl<S: SharedTree> Step<'_, S> {
         // The order of a hash table must not reach the outputs.
         unfinished.sort_unstable();
         unfinished.into_iter().for_each(|(session, connection)| self.drop_client(session, connection));
+        if let Role::Leading(leading) = &mut self.member.role {
+            leading.leader.take_unrefused().into_iter().for_each(|client| self.refuse_session(client, false));
+        }
 
         let engine = &self.member.engine;
         let sessions = engine.sessions.connected(THIS_SERVER).chain(engine.local_sessions.connected(THIS_SERVER));

@@ -225,6 +225,17 @@ fn a_leader_hands_over_once_its_successor_has_everything() {
 }
 
 #[test]
+fn a_handshake_that_waits_for_a_ping_round_is_closed_when_the_other_clients_are_held() {
+    let mut world = World::leader();
+    let (held, waiting) = (world.connect_with_quorum(), world.begin_handshake(0, SESSION + 1, 0));
+    world.wake();
+    assert!(!world.is_closed(waiting));
+    world.input(Input::MoveLeader(Some(2)));
+    world.wake();
+    assert_eq!([held, waiting].map(|client| world.is_closed(client)), [false, true]);
+}
+
+#[test]
 fn a_leader_does_not_hand_over_to_a_voter_of_weight_0() {
     let servers = format!("group.1=1:2\nweight.1=1\nweight.2=0\n{}", servers(&[1, 2], &[], 0));
     let mut world = Setup { servers: Some(servers), ..Setup::ensemble(&[1, 2], &[]) }.lead();

@@ -99,6 +99,11 @@ impl Leader {
         self.settle_doubts(out);
     }
 
+    /// Takes the clients that still wait for [`Output::Refuse`].
+    pub(crate) fn take_unrefused(&mut self) -> Vec<Client> {
+        self.doubts.clients.drain(..).map(|(_, client, _)| client).collect()
+    }
+
     /// Puts out what a quorum has answered for, and begins the next round when none is on its way.
     pub(super) fn settle_doubts(&mut self, out: &mut Vec<Output>) {
         while let Some(round) = self.doubts.first() {
