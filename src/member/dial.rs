@@ -12,6 +12,7 @@ const ATTEMPTS_MAX: u32 = 20;
 /// The first pause is short: both servers have just finished the election, and the leader opens its port a moment later.
 const FIRST_PAUSE_MS: i64 = 10;
 /// How long an observer tries the followers, which may still be synchronizing. After that it learns from the leader.
+/// A pending reconfiguration may make the leader wait for this observer, so it is at most half of `initLimit`.
 const OBSERVER_MASTERS_TIMEOUT_MS: i64 = 2_000;
 /// How long a leader is dialled again after connections that were accepted and then closed before its first packet.
 /// A proxy in front of a port that is not open yet does that, where a direct connection would be refused.
@@ -25,7 +26,8 @@ const FIRST_DIALLED_LINK: LinkId = 1 << 63;
 /// The attempts to reach one elected leader.
 pub(super) struct Dial {
     pub leader: ServerId,
-    elected_ms: i64,
+    /// When the election ended, or an observer gave up on the observer masters.
+    began_ms: i64,
     /// The connections that were accepted and then closed before the first packet.
     closed_early: u32,
     target: Target,
@@ -69,9 +71,9 @@ pub(super) fn is_dialled(link: LinkId) -> bool {
 impl<S: SharedTree> Step<'_, S> {
     /// Another server was elected.
     pub(super) fn follow(&mut self, leaderless: Leaderless, leader: ServerId) {
-        let elected_ms = self.now.ms();
-        let (target, attempt) = self.first_target(elected_ms);
-        self.member.role = Role::Connecting(leaderless, Dial { leader, elected_ms, closed_early: 0, target, attempt });
+        let began_ms = self.now.ms();
+        let (target, attempt) = self.first_target(began_ms);
+        self.member.role = Role::Connecting(leaderless, Dial { leader, began_ms, closed_early: 0, target, attempt });
         self.dial_if_due();
     }
 
@@ -83,7 +85,7 @@ impl<S: SharedTree> Step<'_, S> {
             return self.leader_as_target(at_ms);
         }
         voters.shuffle(&mut self.member.random);
-        let until_ms = at_ms + OBSERVER_MASTERS_TIMEOUT_MS;
+        let until_ms = at_ms + OBSERVER_MASTERS_TIMEOUT_MS.min(self.member.settings.times.init_ms / 2);
         (Target::ObserverMasters { voters, failures: 0, until_ms }, Attempt::DueAt(at_ms))
     }
 
@@ -122,6 +124,10 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn dial_failed(&mut self, reason: Disconnect) {
         match reason {
             Disconnect::Unreachable(error) => self.unreachable(&error),
+            // Behind a proxy, that is how the port of a follower that does not serve refuses a connection.
+            Disconnect::ClosedByPeer if matches!(self.dial().target, Target::ObserverMasters { .. }) => {
+                self.unreachable("it closed the connection");
+            }
             Disconnect::ClosedByPeer => self.closed_early(),
             Disconnect::Failed(error) => self.end_role(format!("the handshake on its quorum port failed: {error}")),
         }
@@ -140,7 +146,7 @@ impl<S: SharedTree> Step<'_, S> {
                 // Apache ZooKeeper's observer does not go to the leader when it can reach no follower.
                 if has_tried_all && now_ms >= *until_ms {
                     let (target, attempt) = self.leader_as_target(now_ms);
-                    (self.dial().target, self.dial().attempt) = (target, attempt);
+                    (self.dial().target, self.dial().attempt, self.dial().began_ms) = (target, attempt, now_ms);
                 }
             }
             Target::Leader { since_ms, failures } => {
@@ -170,7 +176,7 @@ impl<S: SharedTree> Step<'_, S> {
     fn closed_early(&mut self) {
         let (now_ms, redial_ms) = (self.now.ms(), self.member.settings.redial_delay_ms);
         let dial = self.dial();
-        if now_ms - dial.elected_ms >= CLOSED_REDIAL_TIMEOUT_MS {
+        if now_ms - dial.began_ms >= CLOSED_REDIAL_TIMEOUT_MS {
             return self.end_role(
                 "the connection to its quorum port was accepted and then closed: the leader is not listening behind a \
                  proxy, or it rejects this server (see its log)",
@@ -179,7 +185,7 @@ impl<S: SharedTree> Step<'_, S> {
         dial.closed_early += 1;
         let pause_ms =
             if dial.closed_early == 1 { redial_ms.min(FIRST_PAUSE_MS) } else { redial_ms.max(FIRST_PAUSE_MS) };
-        let (target, attempt) = self.first_target(now_ms + pause_ms);
+        let (target, attempt) = self.leader_as_target(now_ms + pause_ms);
         (self.dial().target, self.dial().attempt) = (target, attempt);
     }
 

@@ -89,6 +89,23 @@ fn an_observer_tries_every_observer_master_before_the_leader() {
     assert_eq!(leader[0], (2_000, 2, Port::Quorum));
 }
 
+#[test]
+fn an_observer_behind_a_proxy_reaches_the_leader_within_init_limit() {
+    let mut world = with_observer_masters(&[2, 3], &[1]).with(|setup| setup.member.times.init_ms = 1_000).start();
+    world.elect(2);
+    let mut closed = 0;
+    while let (link, _, Port::ObserverMaster) = world.last_dial() {
+        assert!(world.now_ms < 1_000);
+        if std::mem::replace(&mut closed, link) == link {
+            world.advance(10);
+        } else {
+            world.input(Input::PeerOpened(link));
+            world.peer_closes(link);
+        }
+    }
+    assert_eq!(world.member.elected(), Some(2));
+}
+
 /// The follower's leader may be waiting for this very observer.
 #[test]
 fn an_observer_whose_master_did_not_synchronize_it_dials_the_leader_next() {
