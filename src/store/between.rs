@@ -1,11 +1,16 @@
-//! What a member lacks, from the log files of another one.
+//! Reads the transactions of a DIFF sync from the log files.
 
-use super::{Dirs, Disk, LogReader, ReadOptions};
+use super::log_reader::HEADER;
+use super::watermark::Watermark;
+use super::{Dirs, Disk, LogReader, LogRecord, ReadOptions};
 use crate::wire::proto::Zxid;
 use std::io;
 
-/// Shows `each` transaction of the log files behind `peer` up to `until`; an error if one is not there. Where a snapshot stands without
-/// its transaction, a copy was installed, and what is before it belongs to another history.
+/// Passes `each` transaction after `peer` up to `until`. Fails if one is missing, or may be.
+///
+/// A snapshot whose transaction is in no log came from a SNAP sync, and the logs before it belong to another history.
+/// Zxids do not show a gap between two epochs, so a log that begins an epoch counts only if `durableZxid` links it to the
+/// previous one.
 pub fn between<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -18,15 +23,19 @@ pub fn between<D: Disk>(
     let mut reader = LogReader::open(disk, dirs, peer, Some(before), options).map_err(io::Error::other)?;
     let mut unseen = dirs.snapshots_within(disk, peer, until).map_err(io::Error::other)?;
     let known_from = dirs.copies_known_from(disk).map_err(io::Error::other)?;
-    let follows = |zxid: Zxid, last: Zxid| zxid == last.next() || zxid.follows(last) && last >= known_from;
+    let watermark = Watermark::read(disk, dirs);
+    let follows = |record: &LogRecord<'_>, last: Zxid| {
+        let is_linked = || record.offset > HEADER.len() as u64 || watermark.links(last, record.zxid);
+        record.zxid == last.next() || record.zxid.follows(last) && last >= known_from && is_linked()
+    };
     let mut last = None;
     while let Some(record) = reader.next_record().map_err(io::Error::other)? {
         match last {
             // It must be the learner's last: otherwise that never became history here.
             None if record.zxid == peer => {}
-            // The start of an epoch is nobody's transaction.
+            // The start of an epoch is not a transaction.
             None if peer.counter() == 0 && record.zxid == peer.next() => each(record.zxid, record.body)?,
-            Some(last) if follows(record.zxid, last) => each(record.zxid, record.body)?,
+            Some(last) if follows(&record, last) => each(record.zxid, record.body)?,
             _ => break,
         }
         last = Some(record.zxid);

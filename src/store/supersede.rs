@@ -438,6 +438,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn no_diff_goes_on_to_the_log_of_a_new_epoch_unless_nothing_can_be_missing_before_it() {
+        for (loses_log, loses_watermark) in [(false, false), (true, false), (true, true)] {
+            let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+            dirs.open(&disk, true).expect("an empty disk");
+            snapshot(&disk, &dirs, Zxid::ZERO);
+            [Zxid::new(4, 1), Zxid::new(4, 2), Zxid::new(6, 1)].into_iter().for_each(|zxid| log(&disk, &dirs, &[zxid]));
+            let lost = [(loses_log, dirs.log_path(Zxid::new(4, 2))), (loses_watermark, watermark::path_in(&dirs))];
+            lost.iter().filter(|(is_lost, _)| *is_lost).for_each(|(_, path)| disk.remove(path).expect("it exists"));
+            let (peer, last) = (Zxid::new(4, 1), Zxid::new(6, 1));
+            let found = super::super::between(&disk, &dirs, Default::default(), peer, last, |_, _| Ok(()));
+            assert_eq!(found.is_ok(), !loses_log, "{loses_log} {loses_watermark}");
+        }
+    }
+
     /// A server of Apache's has run there meanwhile, which knows nothing of the mark.
     #[test]
     fn what_was_logged_behind_a_copy_stays() {

@@ -130,6 +130,11 @@ impl Watermark {
         zxid == after.next() || (zxid.epoch() > after.epoch() && zxid.counter() <= 1 && !is_gap())
     }
 
+    /// Whether `first`, which begins an epoch and a log, is known to follow `before` directly.
+    pub(super) fn links(&self, before: Zxid, first: Zxid) -> bool {
+        self.links.contains(&(first, before))
+    }
+
     /// How the log that begins with `first` was written.
     pub(crate) fn writer_of(&self, first: Zxid) -> Writer {
         match self.log {
