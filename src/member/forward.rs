@@ -8,7 +8,7 @@ use super::role::Role;
 use super::sessions::Revalidator;
 use super::{SharedTree, Step};
 use crate::consensus::zab::{LEADER, LinkId, Packet, kind};
-use crate::state::engine::{Before, ConnectionKey, Standing, unfit};
+use crate::state::engine::{Before, ConnectionKey, unfit};
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
@@ -163,10 +163,6 @@ impl Forwarding {
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn forward(&mut self, Write { session, mut requester }: Write) {
         let (xid, op, field_max) = (requester.xid, requester.op, self.member.settings.field_max);
-        // The close of a local session waits for earlier requests only. A later one would overtake it.
-        if self.member.engine.local_sessions.standing(session) == Standing::Closing {
-            return;
-        }
         match self.member.engine.before(session, op, &requester.body, field_max) {
             Before::Nothing => {}
             // The leader refuses the request, because it does not know the session.

@@ -7,7 +7,7 @@ use super::{Mode, Process, SharedTree, Step};
 use crate::mutant::{self, Mutant};
 use crate::policy::throttle::SessionKind;
 use crate::reactor::{Delivery, Item, Submission, WaitingRead, Wanted, put_write_reply};
-use crate::state::engine::ConnectionKey;
+use crate::state::engine::{ConnectionKey, Standing};
 use crate::state::tree::{Outcome, Tree};
 use crate::telemetry::metrics;
 use crate::wire::jute::Encode;
@@ -89,6 +89,9 @@ impl<S: SharedTree> Step<'_, S> {
             Wanted::Write { session, op, .. } if self.is_abandoned(session, connection, op) => {
                 self.disconnect(connection)
             }
+            // The close of a local session is no transaction, so nothing else would refuse a request that follows it.
+            Wanted::Write { session, .. }
+                if self.member.engine.local_sessions.standing(session) == Standing::Closing => {}
             Wanted::Write { session, xid, op, body, identities, reads } => {
                 let requester = self.requester(connection, (xid, op, body), identities, reads, since_us);
                 return Some(Write { session, requester });

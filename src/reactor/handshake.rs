@@ -55,8 +55,9 @@ impl Reactor {
             }
             return self.hang_up(number, turn);
         }
-        if request.last_zxid_seen > tree.zxid().0 {
-            connection.zxid_floor = request.last_zxid_seen;
+        // The start of an epoch is no transaction, so a TRUNC sync may take the tree behind it before the session is open.
+        if request.last_zxid_seen > tree.zxid().0 || Zxid(request.last_zxid_seen).counter() == 0 {
+            connection.zxid_floor = request.last_zxid_seen.max(0);
         }
         let timeout_ms =
             request.timeout_ms.clamp(self.settings.min_session_timeout_ms, self.settings.max_session_timeout_ms);

@@ -15,10 +15,10 @@ use crate::state::engine::{ConnectionKey, SessionTable};
 use crate::store::{Epochs, SimDisk};
 use crate::telemetry::metrics::Provider;
 use crate::wire::jute::{Encode, put_bytes};
-use crate::wire::proto::Zxid;
 use crate::wire::proto::records::ConnectRequest;
 use crate::wire::proto::session::{SessionId, first_id, password};
 use crate::wire::proto::txn::CreateKind;
+use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 
 const WALL_MS: i64 = 1_700_000_000_000;
@@ -89,6 +89,27 @@ impl Server {
         assert_eq!(self.member.status().mode, Mode::Following);
     }
 
+    fn receive(&mut self, packet: Packet) {
+        self.step(Input::Packets { link: 1, packets: vec![packet] });
+    }
+
+    /// Is elected, and server 2 connects with this accepted epoch.
+    fn greet(&mut self, accepted: u32) {
+        self.step(Input::FalseElection(1));
+        self.step(Input::PeerOpened(1));
+        let info = [2i64.to_bytes(), 0x10000i32.to_bytes(), 0i64.to_bytes()].concat();
+        self.receive(Packet::with(kind::FOLLOWERINFO, Zxid::new(accepted, 0), info));
+    }
+
+    /// Leads server 2 in epoch 1.
+    fn lead(&mut self) {
+        self.greet(0);
+        self.receive(Packet::with(kind::ACKEPOCH, Zxid::ZERO, 0i32.to_bytes()));
+        self.step(Input::Timeout);
+        self.receive(Packet::bare(kind::ACK, Zxid::new(1, 0)));
+        assert_eq!(self.member.status().mode, Mode::Leading);
+    }
+
     /// One batch of the connection with this number. The first role of a member is generation 0.
     fn submit(&mut self, number: u64, requests: impl IntoIterator<Item = Wanted>) -> Vec<Output> {
         let connection = ConnectionKey { reactor: 0, number };
@@ -138,6 +159,24 @@ fn order_2_a_follower_forwards_nothing_after_the_close_of_a_local_session() {
 }
 
 #[test]
+fn order_2_a_leader_proposes_nothing_after_the_close_of_a_local_session() {
+    let mut server = Server::start(&plan(false, Sessions::Local));
+    server.lead();
+    server.submit(1, [Wanted::NewSession { timeout_ms: TIMEOUT_MS }]);
+    let write = create("/a", CreateKind::Persistent);
+    assert_eq!(appends(&server.write(1, &[write.clone(), Write::CloseSession, write])), 1);
+}
+
+#[test]
+fn a_leader_without_data_steps_down_for_a_voter_that_has_some() {
+    let mut server = Server::start(&plan(false, Sessions::Global));
+    server.greet(2);
+    assert_eq!(server.member.elected(), Some(1));
+    server.receive(Packet::with(kind::ACKEPOCH, Zxid::new(2, 7), 2i32.to_bytes()));
+    assert_eq!(server.member.elected(), None);
+}
+
+#[test]
 fn the_reaper_spares_a_container_that_a_pending_transaction_has_created_again() {
     for is_created_again in [false, true] {
         let mut server = Server::start(&plan(true, Sessions::Global));
@@ -176,4 +215,29 @@ fn a_client_gets_no_session_if_read_only_mode_has_begun_since_its_handshake() {
     reactor.run(&tree, vec![Delivery { items, bytes: Vec::new() }], None, 0, 0, &mut turn);
     assert_eq!(turn.close, [number]);
     assert!(reactor.output(number).unwrap().is_empty());
+}
+
+#[test]
+fn monotone_no_reply_goes_behind_the_start_of_an_epoch_that_is_truncated_during_the_handshake() {
+    let (mut tree, mut turn, seen) = (empty_tree(), Turn::default(), Zxid::new(7, 0));
+    let mut reactor = Reactor::new(0, plan(false, Sessions::Global).reactor_settings());
+    let number = reactor.open(address(0), 0);
+    let request = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: seen.0,
+        timeout_ms: 5_000,
+        session_id: 0,
+        password: None,
+    };
+    let (mut handshake, mut ping) = (Vec::new(), Vec::new());
+    put_bytes(&mut handshake, &request.to_bytes());
+    tree.set_zxid(Zxid::new(7, 8));
+    reactor.run(&tree, Vec::new(), Some((number, &handshake)), 0, 0, &mut turn);
+
+    tree.set_zxid(Zxid::new(6, 5));
+    let touch = SessionTable::new(1_000, 1).track(1, 5_000, 0);
+    let items = vec![Item::SessionOpened { number, session: 1, timeout_ms: 5_000, touch, behind: false }];
+    put_bytes(&mut ping, &[(-2i32).to_bytes(), OpCode::PING.0.to_bytes()].concat());
+    reactor.run(&tree, vec![Delivery { items, bytes: Vec::new() }], Some((number, &ping)), 0, 0, &mut turn);
+    assert!(reactor.output(number).unwrap().waiting().ends_with(&[seen.0.to_bytes(), 0i32.to_bytes()].concat()));
 }
