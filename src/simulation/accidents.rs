@@ -218,16 +218,25 @@ impl World {
     fn is_undetectable(&self, n: usize, path: &Path, damaged: Option<&[u8]>) -> bool {
         let node = &self.nodes[n];
         let Some(bytes) = damaged else {
-            // It alone tells of a standalone run and of an earlier server list.
-            let is_needed =
-                self.plan.grows || node.storage.markers().state.is_some_and(|it| it.standalone_after.is_some());
-            return name_of(path) == STATE && is_needed;
+            // It alone tells of a standalone run, of an earlier server list, and that there were epoch files.
+            let state = node.storage.markers().state;
+            let is_needed = self.plan.grows || state.as_ref().is_some_and(|it| it.standalone_after.is_some());
+            let lacks = |file| matches!(store::read_epoch(&node.disk, node.storage.dirs(), file), Ok(None));
+            return match name_of(path) {
+                STATE => is_needed || lacks(EpochFile::Accepted) || lacks(EpochFile::Current),
+                name if name.ends_with("Epoch") => state.is_none(),
+                // After a Java server's SNAP sync, it alone shows that the older logs do not lead up to the newer ones.
+                name => name.starts_with("snapshot.") && node.files.has_leftovers,
+            };
         };
         let copy = node.disk.fork();
         copy.install(path, bytes.to_vec());
         let epoch = |file| store::read_epoch(&copy, node.storage.dirs(), file).ok().flatten();
-        let epochs = epoch(EpochFile::Accepted).zip(epoch(EpochFile::Current));
-        name_of(path).ends_with("Epoch") && epochs.is_some_and(|(accepted, current)| accepted >= current)
+        match (name_of(path), epoch(EpochFile::Accepted), epoch(EpochFile::Current)) {
+            ("acceptedEpoch", Some(accepted), current) => current.is_none_or(|current| accepted >= current),
+            ("currentEpoch", Some(accepted), Some(current)) => accepted >= current,
+            _ => false,
+        }
     }
 
     /// The operator starts a standalone server on the data of a member, and a client writes to it. On a directory that

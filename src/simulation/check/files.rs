@@ -39,7 +39,7 @@ pub struct Files {
     pub(super) installing: Option<(Zxid, SnapshotEnd)>,
     pub restoring: Option<(Zxid, Vec<u8>)>,
     /// Older files do not lead to the newest snapshot: a Java server has left them, or a backup was restored.
-    pub(super) has_leftovers: bool,
+    pub has_leftovers: bool,
 
     pub harm: Option<Harm>,
     /// The end of its log before it lost data.
@@ -157,7 +157,11 @@ impl World {
         }
         (files.durable, files.is_lost) = (last, false);
         let mut replayed = Replayed::default();
-        if let Err(error) = store::examine(&disk.fork(), storage.dirs(), &RecoverOptions::default(), &mut replayed) {
+        // Once an empty last log is removed, a start reads the log before it, of which the snapshot has everything.
+        let needs_logs = loaded.recovered.replayed > 0 || !files.is_damaged;
+        if let Err(error) = store::examine(&disk.fork(), storage.dirs(), &RecoverOptions::default(), &mut replayed)
+            && needs_logs
+        {
             return self.fail(n, format_args!("D7: its files cannot be read twice: {error}"));
         }
         let zxids = || replayed.0.iter().map(|(zxid, _)| *zxid);
@@ -213,7 +217,7 @@ impl World {
     /// What a start would find is what is in memory (D8).
     pub fn compare_with_disk(&mut self, p: &Process) {
         let files = &self.nodes[p.n].files;
-        if files.is_damaged || files.is_diverged || self.history.has_wrong_digests {
+        if files.is_damaged || files.is_diverged || self.history.has_wrong_digests || p.status.is_stopping {
             return;
         }
         let (disk, dirs, last) = (&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), p.tree().zxid());

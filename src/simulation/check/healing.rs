@@ -63,6 +63,10 @@ impl Files {
         self.harm.is_some_and(|harm| harm.loss == Loss::Wipe)
     }
 
+    pub(super) fn has_lost_tail(&self) -> bool {
+        self.harm.is_some_and(|harm| harm.loss == Loss::Tail)
+    }
+
     /// Whether the transaction is on disk, or was when the member acknowledged it.
     pub fn has_had(&self, zxid: Zxid) -> bool {
         self.durable.max(self.acknowledged) >= zxid
@@ -143,8 +147,9 @@ impl World {
 
     /// A learner whose tree differs stops serving in the step that shows it (H4). A leader cannot know.
     pub(super) fn check_diverged(&mut self, p: &mut Process) {
-        let differs = self.history.digest_at(p.tree().zxid()).is_some_and(|digest| digest != p.tree().digest());
-        let can_know = p.status.mode.forwards() && self.history.has_digest(p.tree().zxid());
+        let zxid = p.tree().zxid();
+        let differs = self.history.digest_at(zxid).is_some_and(|digest| digest != p.tree().digest());
+        let can_know = p.status.mode.forwards() && self.history.has_digest(zxid) && zxid > p.role.synced;
         if differs && can_know && std::mem::replace(&mut p.role.has_seen_mismatch, true) {
             self.fail(p.n, "H4: serves on after a digest mismatch");
         }
@@ -186,10 +191,17 @@ impl World {
         let lacks_list = self.plan.grows && !leader.has_served;
         let objection = |id| {
             let refuses = |harm: &Harm| {
-                lacks_list || harm.accepted_epoch >= epoch || harm.history > (leader.current_epoch, leader.durable)
+                lacks_list && harm.accepted_epoch > 0 && harm.loss != Loss::Damage
+                    || self.plan.grows && harm.loss == Loss::Rollback
+                    || harm.accepted_epoch >= epoch
+                    || harm.history > (leader.current_epoch, leader.durable)
             };
             self.files(id).harm.filter(|harm| present.has(id) && refuses(harm))
         };
+        // Its epoch makes its log look newer than those that have what it has lost.
+        if leader.has_lost_tail() && objection(p.id()).is_some() {
+            return self.end_run(p.n, Situation::UnnoticedTail);
+        }
         let excuse = |id| match objection(id)?.loss {
             Loss::Damage => None,
             Loss::Rollback => Some(Situation::UnnoticedRollback),

@@ -42,6 +42,8 @@ pub struct RoleView {
     /// Those of them that had been wiped.
     pub(super) wiped: Servers,
     pub(super) has_seen_mismatch: bool,
+    /// The end of the log when it began to serve. After a SNAP sync, digests are compared only from there on.
+    pub(super) synced: Zxid,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -136,7 +138,8 @@ impl World {
     /// A snapshot from a SNAP sync shows parts of later transactions. No client may read it before they have come.
     pub fn check_tree_is_whole(&mut self, p: &Process) {
         let zxid = p.tree().zxid();
-        if p.status.mode.serves() && !self.nodes[p.n].files.is_whole_at(zxid) {
+        let files = &self.nodes[p.n].files;
+        if p.status.mode.serves() && !files.is_whole_at(zxid) && !files.has_lost_tail() {
             self.fail(p.n, format_args!("ATOMIC: serves a fuzzy snapshot at {zxid}"));
         }
     }
@@ -173,6 +176,7 @@ impl World {
             }
         }
         p.role.applied = Some(count);
+        p.role.synced = self.nodes[n].files.transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         self.check_digest(p, count);
         if self.nodes[n].files.is_whole_at(zxid) {
             self.history.check_ephemerals(n, &p.tree());
@@ -330,16 +334,18 @@ impl World {
         view.has_ignored_snap |= packet.kind == kind::SNAP && p.role.has_stopped;
         match packet.kind {
             kind::FOLLOWERINFO if p.role.epoch.is_none() => {
-                p.role.reported_epoch = p.role.reported_epoch.max(packet.zxid.epoch().into());
+                p.role.reported_epoch = p.role.reported_epoch.max(packet.zxid.0 >> 32);
             }
             kind::OBSERVERINFO => view.is_observer = true,
             kind::ACKEPOCH => {
                 view.had_to_wait = snap_syncs >= self.plan.settings.snap_syncs_max;
-                if packet.data.as_deref() != Some(&(-1i32).to_be_bytes()) {
+                let current = Reader::unlimited(packet.data.as_deref().unwrap_or_default()).int().map_or(-1, i64::from);
+                // A leader rejects a learner that is ahead of it.
+                if current != -1 && (current, packet.zxid) <= (self.nodes[p.n].files.current_epoch, p.role.last) {
                     // Accepted links have the numbers of their wires.
                     let learner = self.wires[&id].ends[LEARNER].node;
                     p.role.accepted_by.insert(learner);
-                    if self.nodes[learner].files.is_wiped() && packet.data.as_deref() == Some(&[0; 4]) {
+                    if self.nodes[learner].files.is_wiped() && current == 0 {
                         p.role.wiped.insert(learner);
                     }
                 }

@@ -15,6 +15,9 @@ use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use std::time::Duration;
 
+/// After a write of this length, the next one is left to the log thread.
+const SLOW_MS: i64 = 5;
+
 /// The result of a job, on its way to the core.
 pub struct Finished(Box<Done>);
 
@@ -46,6 +49,8 @@ pub struct DiskThreads {
     pub logged: Zxid,
     /// A thread that reads input is writing the log, until about then.
     pub inline_until: Option<i64>,
+    /// The last write was slow. The log measures that with a real clock, which does not run here.
+    was_slow: bool,
     snapshot: Option<SnapshotJob<SimDisk>>,
     /// A TRUNC or SNAP sync is changing the files, so no snapshot may begin.
     is_syncing: bool,
@@ -66,6 +71,7 @@ impl DiskThreads {
             unlogged_bytes: 0,
             logged: Zxid::ZERO,
             inline_until: None,
+            was_slow: false,
             snapshot: None,
             is_syncing: false,
             incoming: None,
@@ -110,7 +116,8 @@ impl World {
         }
         (disk.is_writing, disk.taken) = (true, disk.queued.len());
         let delay = self.disk_delay(p.n);
-        if self.plan.writes_inline && disk.taken == 1 && !p.has_backpressure && disk.log.is_quick(Duration::MAX) {
+        let is_quick = !std::mem::replace(&mut disk.was_slow, delay >= SLOW_MS) && disk.log.is_quick(Duration::MAX);
+        if self.plan.writes_inline && disk.taken == 1 && !p.has_backpressure && is_quick {
             self.reach(Situation::InlineWrite);
             p.stall.begins(self.clock(p.n));
             disk.inline_until = Some(self.now + delay);
