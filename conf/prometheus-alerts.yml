@@ -31,6 +31,27 @@ groups:
         annotations:
           summary: "Leader {{ $labels.instance }} has only {{ $value }} synced followers"
           description: "At least one voting member is down or not synced. The ensemble is available, but another failure may cause a loss of quorum."
+      - alert: OxkeeperNoRedundancy
+        expr: oxkeeper_failures_tolerated == 0 and on (instance) quorum_size > 2
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }}: the next failure of a voter loses the quorum"
+          description: "Run `oxkeeper status` to see which members are down. Do not restart another one."
+      - alert: OxkeeperDiskLow
+        expr: oxkeeper_disk_free_bytes / oxkeeper_disk_size_bytes < 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the {{ $labels.dir }} disk is free"
+          description: "A server whose disk is full disconnects its clients. Enable autopurge, or run `oxkeeper purge`."
+      - alert: OxkeeperDiskFillsUp
+        expr: predict_linear(oxkeeper_disk_free_bytes[2h], 4 * 3600) < 0 and oxkeeper_disk_free_bytes / oxkeeper_disk_size_bytes < 0.25
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: the {{ $labels.dir }} disk will be full within four hours"
+          description: "Enable autopurge, or run `oxkeeper purge`. `oxkeeper top` shows which clients write."
       - alert: OxkeeperGuard
         expr: oxkeeper_guard == 1
         for: 2m

@@ -56,6 +56,7 @@ pub mod simulation;
 mod state;
 mod storage;
 pub mod store;
+mod survey;
 mod telemetry;
 mod wire;
 

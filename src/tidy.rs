@@ -32,6 +32,7 @@ const RULES: &[(&str, &str)] = &[
     ("consensus::zab", "mutant wire config store"),
     ("consensus::quorum", "mutant wire config consensus::zab"),
     ("consensus::membership", "mutant wire config store consensus::zab"),
+    ("survey", "config os::tls store wire"),
     ("state::tree", "wire policy::auth"),
     (
         "state::engine",
@@ -40,22 +41,30 @@ const RULES: &[(&str, &str)] = &[
     ("reactor", "mutant wire policy telemetry::audit telemetry::metrics telemetry::talkers state"),
     ("member", "mutant wire config policy store telemetry consensus state reactor"),
     ("storage", "mutant wire config policy store telemetry consensus state reactor member"),
-    ("server", "mutant wire config os policy store telemetry login consensus state reactor member storage"),
+    ("server", "mutant wire config os policy store telemetry login consensus survey state reactor member storage"),
     ("simulation", "mutant wire config policy store telemetry consensus state reactor member storage"),
     ("commands::terminal", "wire::printable"),
     ("commands::client", "wire config os::tls policy::auth login"),
     ("commands::bench", "wire config commands::client"),
     ("commands::cli", "wire config os::clock os::tls telemetry::admin commands::terminal commands::client"),
     ("commands::connect", "config os::tls commands::client commands::cli"),
-    ("commands::top", "wire os::tls telemetry::admin telemetry::talkers commands::cli commands::connect"),
+    ("commands::http", "os::tls"),
+    (
+        "commands::top",
+        "wire commands::http os::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
+    ),
     ("commands::dev", "wire config os::signals server commands::cli"),
     (
         "commands::tools",
-        "wire config store telemetry::admin consensus::membership state storage commands::terminal commands::client commands::connect",
+        "wire config store telemetry::admin consensus::membership state storage server commands::terminal commands::client commands::connect",
+    ),
+    (
+        "commands::ensemble",
+        "wire config store survey commands::terminal commands::client commands::connect commands::http commands::tools",
     ),
     (
         "commands::command_line",
-        "config os::tls telemetry::admin commands::bench commands::cli commands::connect commands::top commands::dev commands::tools",
+        "config survey commands::ensemble telemetry::admin commands::bench commands::cli commands::connect commands::top commands::dev commands::tools",
     ),
 ];
 
@@ -209,6 +218,7 @@ fn the_checks_find_violations() {
 const READ_INDIRECTLY: &[(&str, &str)] = &[
     ("election_alg", "any value but the default is rejected"),
     ("four_letter_word_whitelist", "four_letter_word_allowed"),
+    ("status_report_enabled", "reports_status"),
     ("peer_type", "compared with the server list"),
     ("request_rate_identities", "identity_rates"),
     ("request_rate_prefixes", "prefix_rates"),

@@ -1,15 +1,13 @@
 //! The options with which a command reaches a running ensemble, and the connections that they describe. Must not
 //! depend on the server's modules.
 
-#![allow(dead_code)]
-
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::commands::cli::{Configuration, four_letter};
 use crate::commands::client::{self, Client, Options};
-use crate::config::Properties;
+use crate::config::{Properties, SystemProperties};
 use crate::os::tls::Dialler;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:2181";
@@ -40,6 +38,7 @@ pub(crate) struct Connector {
     pub configuration: Configuration,
     /// The scheme and the credentials of `--auth`.
     pub auth: Option<(String, String)>,
+    system: SystemProperties,
 }
 
 impl ConnectArgs {
@@ -60,6 +59,7 @@ impl ConnectArgs {
             servers: server_list(servers.as_deref().unwrap_or(DEFAULT_SERVER))?,
             configuration: Configuration::of(&system)?,
             auth: auth.as_deref().map(credentials).transpose()?,
+            system,
         })
     }
 }
@@ -92,6 +92,7 @@ fn credentials(auth: &str) -> Result<(String, String), String> {
 
 impl Connector {
     /// Opens an authenticated session on the first server that grants one.
+    #[allow(dead_code)]
     pub(crate) async fn connect(&self) -> Result<Client, String> {
         let mut failures = Vec::new();
         for server in &self.servers {
@@ -119,20 +120,17 @@ impl Connector {
         Ok(client)
     }
 
+    /// The TLS settings, also if `zookeeper.client.secure` is off.
+    pub(crate) fn dialler(&self) -> Result<Dialler, String> {
+        Dialler::of(&self.system)
+    }
+
     /// Sends a four-letter word to `server` and returns the response.
     pub(crate) fn four_letter(&self, server: &str, word: &str) -> io::Result<String> {
         let (host, port) = client::split(server)?;
         let tls = self.configuration.tls.clone().map(Dialler::for_words);
         Ok(String::from_utf8_lossy(&four_letter::ask(host, port, word, tls.as_ref())?).into_owned())
     }
-}
-
-/// The names and values in the response to `srvr`, `mntr`, `conf` or `envi`.
-pub(crate) fn fields(response: &str) -> impl Iterator<Item = (&str, &str)> {
-    response.lines().filter_map(|line| {
-        let at = [line.find('\t'), line.find('='), line.find(": ")].into_iter().flatten().min()?;
-        Some((line[..at].trim(), line[at + 1..].trim())).filter(|(name, _)| !name.is_empty())
-    })
 }
 
 /// A runtime on the calling thread, for [`Connector::connect`] and the client.
@@ -161,12 +159,5 @@ mod tests {
         for wrong in ["secret", ":secret", "digest:secret\r\nHost: x"] {
             assert!(!credentials(wrong).unwrap_err().contains("secret"));
         }
-    }
-
-    #[test]
-    fn each_response_has_its_own_separator() {
-        let response = "Mode: leader\nzk_version\t3.9.5, built: x\nserver.1=a:1:2;0.0.0.0:3\nClients:\n";
-        let expected = [("Mode", "leader"), ("zk_version", "3.9.5, built: x"), ("server.1", "a:1:2;0.0.0.0:3")];
-        assert_eq!(fields(response).collect::<Vec<_>>(), expected);
     }
 }

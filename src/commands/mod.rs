@@ -1,7 +1,7 @@
 //! The client library and every subcommand except `server`.
 //!
 //! This is the last layer: no other layer may depend on it. It must not depend on reactors or the simulator, and only
-//! `dev` may use `server`.
+//! `dev` and `check` may use `server`.
 
 pub mod bench;
 pub mod cli;
@@ -9,6 +9,8 @@ pub mod client;
 pub(crate) mod command_line;
 pub(crate) mod connect;
 pub mod dev;
+mod ensemble;
+mod http;
 pub(crate) mod terminal;
 pub mod tools;
 pub mod top;

@@ -49,7 +49,7 @@ pub fn static_text(before: &[u8], dynamic: &Path, erase_client: bool) -> Result<
 }
 
 /// Appends `key=value`.
-pub(super) fn put_line(key: &str, value: &str, out: &mut String) {
+pub(crate) fn put_line(key: &str, value: &str, out: &mut String) {
     escape(key, true, out);
     out.push('=');
     escape(value, false, out);

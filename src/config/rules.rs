@@ -63,6 +63,12 @@ impl Config {
             || self.four_letter_word_whitelist.iter().any(|allowed| allowed == "*" || allowed == word)
     }
 
+    /// Whether the client port sends the report for `oxkeeper status`, which needs no authentication.
+    pub(crate) fn reports_status(&self) -> bool {
+        self.status_report_enabled()
+            && (self.enforced_auth_schemes().is_empty() || self.is_said(name::status_report_enabled))
+    }
+
     pub(super) fn take_ensemble(&mut self, properties: &Properties) -> Result<(), ConfigError> {
         let owned = || properties.entries.iter().filter(|line| Ensemble::owns(&line.key));
         if let Some(path) = self.dynamic_config_file.clone() {

@@ -335,6 +335,11 @@ methods {
 methods {
     admin_move_leader_enabled: bool = Key::prop("admin.moveLeader.enabled", Truth, "true", Now),
         "Enable the admin command move_leader.";
+    admin_log_level_enabled: bool = Key::prop("admin.logLevel.enabled", Truth, "true", Now),
+        "Enable the admin command log_level.";
+    status_report_enabled: bool = Key::prop("statusReport.enabled", Truth, "true", Now),
+        "Tell oxkeeper status and the other members' web pages the server list, digests and free disk space, on the client \
+         port. If clients must authenticate, this is done only if the key is set explicitly.";
 }
 "TLS for clients" {
     client_cert_reload: bool = Key::prop("client.certReload", Truth, "false", JvmOnly),

@@ -41,6 +41,11 @@ impl Member {
         self.role.leading().map_or_else(as_follower, |leading| leading.leader.count())
     }
 
+    /// On a leader: each voter that follows it, with the last zxid that it has acknowledged.
+    pub fn followers(&self) -> Option<Vec<(ServerId, i64)>> {
+        Some(self.role.leading()?.leader.voting_followers().map(|(acked, id)| (id, acked.0)).collect())
+    }
+
     /// The synchronized observers of this leader or follower.
     pub fn observers(&self) -> Vec<(LinkId, ServerId)> {
         match &self.role {

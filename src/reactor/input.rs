@@ -239,6 +239,8 @@ impl Reactor {
                 // The original counts a word and each piece of 2 KB of its answer; here the answer is one.
                 self.stats.received += 1;
                 self.stats.sent += 1;
+                // `srvr+` asks for the status report.
+                let argument = if head == b"srvr" && body.starts_with(b"+") { 1 } else { argument };
                 turn.words.push((number, *head, body[..argument].to_vec()));
                 return bytes.len();
             }

@@ -10,6 +10,7 @@ mod disk;
 mod driver;
 mod net;
 mod peers;
+mod rehearsal;
 mod security;
 mod start;
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod tree_lock;
 
 pub use admin::http::AdminRefused;
 pub use disk::give_up::{start_over, wait_for_space};
+pub(crate) use rehearsal::{rehearse_recovery, rehearse_settings};
 
 use crate::config::Config;
 use crate::os::clock::Clock;
@@ -111,6 +113,14 @@ pub fn check(config: &Config) -> Result<(), ServerError> {
 impl Server {
     /// Loads the data, listens and serves. Returns once clients can connect.
     pub fn start(config: &Config) -> Result<Server, ServerError> {
+        let started = Self::try_start(config);
+        // Every configuration that a unit test sees refused must also be refused by `oxkeeper check`.
+        #[cfg(test)]
+        rehearsal::assert_foreseen(config, started.as_ref().err());
+        started
+    }
+
+    fn try_start(config: &Config) -> Result<Server, ServerError> {
         let clock = Clock::default();
         check(config)?;
         let audit = AuditLog::open(config, clock)?.map(Arc::new);

@@ -12,17 +12,19 @@ use super::disk::measures::Measures;
 use super::disk::rescue::Rescue;
 use super::disk::snapshots::Snapshotter;
 use super::driver::{Driver, REACTORS_MAX};
+use super::security::logins;
 use super::{Server, ServerError, disk, net, provider_of, thread};
 use crate::config::Config;
 use crate::consensus::membership::Membership;
 use crate::consensus::membership::startup::{self, Refusal};
 use crate::member::{Member, Recovered, Settings};
 use crate::os::clock::Clock;
+use crate::policy::auth::sasl::Logins;
 use crate::policy::auth::{Algorithm, Policy};
 use crate::state::engine::{MemberRules, Rules};
 use crate::state::tree::Tree;
-use crate::storage::{LoadTimes, Storage};
-use crate::store::{FolderLock, RealDisk, StoreError};
+use crate::storage::{self, LoadTimes, Storage};
+use crate::store::{Disk, FolderLock, RealDisk, StoreError};
 use crate::wire::proto::path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -44,7 +46,7 @@ pub(super) struct Loaded {
 pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>) -> Result<Server, ServerError> {
     let config = &net::own_names::resolve(config);
     let started = Instant::now();
-    let policy = Arc::new(policy_of(config)?);
+    let Security { policy, logins } = Security::load(config)?;
     let lock = disk::storage(config, clock).open(FolderLock::take)?;
     // These two answer while the data loads.
     let metrics_page = scrape::listen(config)?;
@@ -59,7 +61,7 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let port = config.client_port.map_or(-1, |_| i32::from(address.port()));
     let words = Arc::new(Words::new(config, port, storage.dirs().clone(), monitor.clone(), trace_mask));
     let budget = clients::budgets::start(config, storage.dirs(), driver.clone())?;
-    let settings = clients::reactor_settings(config, storage.field_max(), policy, budget.clone(), &driver)?;
+    let settings = clients::reactor_settings(config, storage.field_max(), (policy, logins), budget.clone(), &driver);
 
     let (writing, (client_addresses, moves)) = (log.clone(), std::sync::mpsc::channel());
     let log_thread = thread("log".into(), move || writing.run())?;
@@ -95,14 +97,35 @@ fn release_freed_memory() -> tikv_jemalloc_ctl::Result<()> {
     [0, usual_ms].into_iter().try_for_each(|decay_ms| key.name().write(decay_ms))
 }
 
-/// Reads the data directories, which the caller has locked, and builds the core on what they hold.
-pub(super) fn load(
+/// What a start loads to authenticate and authorize clients.
+pub(super) struct Security {
+    policy: Arc<Policy>,
+    logins: Option<Arc<Logins>>,
+}
+
+impl Security {
+    pub(super) fn load(config: &Config) -> Result<Security, ServerError> {
+        Ok(Security { policy: Arc::new(policy_of(config)?), logins: logins::of_clients(config)? })
+    }
+}
+
+/// What a start makes of the data directories.
+pub(super) struct Recovery<D> {
+    /// With the membership that the data directory holds.
+    config: Config,
+    storage: Storage<D>,
+    membership: Option<Membership<D>>,
+    pub data: storage::Loaded,
+    start: storage::Started,
+}
+
+/// Every step of a start that reads or repairs files. `oxkeeper check` runs it on a disk that changes nothing.
+pub(super) fn recover<D: Disk>(
+    disk: &D,
     config: &Config,
-    clock: Clock,
-    policy: &Arc<Policy>,
-    audit: Option<Arc<AuditLog>>,
-) -> Result<Loaded, ServerError> {
-    let storage = disk::storage(config, clock);
+    storage_of: impl Fn(&Config) -> Storage<D>,
+) -> Result<Recovery<D>, ServerError> {
+    let storage = storage_of(config);
     let mut data = storage.load()?;
     if data.loss.is_some() {
         // A failure only costs memory.
@@ -110,12 +133,24 @@ pub(super) fn load(
     }
     let config_node = data.tree.get(path::CONFIG).and_then(|node| node.data());
     let config =
-        startup::effective_config(&RealDisk, config, storage.dirs(), config_node).map_err(|refusal| match refusal {
+        startup::effective_config(disk, config, storage.dirs(), config_node).map_err(|refusal| match refusal {
             Refusal::Store(error) => error.into(),
             refusal => ServerError::Unsupported(refusal.to_string()),
         })?;
-    let (storage, membership) = (disk::storage(&config, clock), open_membership(&config)?);
+    let (storage, membership) = (storage_of(&config), open_membership(disk, &config)?);
     let start = storage.finish_start(&mut data)?;
+    Ok(Recovery { config, storage, membership, data, start })
+}
+
+/// Reads the data directories, which the caller has locked, and builds the core on what they hold.
+pub(super) fn load(
+    config: &Config,
+    clock: Clock,
+    policy: &Arc<Policy>,
+    audit: Option<Arc<AuditLog>>,
+) -> Result<Loaded, ServerError> {
+    let Recovery { config, storage, membership, mut data, start } =
+        recover(&RealDisk, config, |config| disk::storage(config, clock))?;
 
     // One core is left to the log and the other threads.
     let reactors = std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).clamp(1, REACTORS_MAX);
@@ -145,9 +180,9 @@ pub(super) fn load(
 }
 
 /// `None` on a standalone server.
-fn open_membership(config: &Config) -> Result<Option<Membership<RealDisk>>, StoreError> {
+fn open_membership<D: Disk>(disk: &D, config: &Config) -> Result<Option<Membership<D>>, StoreError> {
     let Some(me) = config.more.my_id.filter(|_| config.is_quorum()) else { return Ok(None) };
-    let membership = Membership::new(RealDisk, config, me);
+    let membership = Membership::new(disk.clone(), config, me);
     if config.dynamic_config_file.is_none() {
         membership.back_up()?;
     }

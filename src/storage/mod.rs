@@ -13,7 +13,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use load::{LoadTimes, Loaded};
+pub(crate) use load::{LoadTimes, Loaded, Started};
 pub(crate) use log::{Group, LogEntry, TxnLog};
 pub(crate) use scrub::{Damage, Findings};
 #[cfg(any(test, feature = "simulation"))]

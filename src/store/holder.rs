@@ -34,6 +34,33 @@ pub fn is_server(pid: u32) -> bool {
     command_line(pid).is_some_and(|words| words.iter().any(|word| is_server_class(word) || word.contains("oxkeeper")))
 }
 
+/// The id and the command line of the Apache ZooKeeper server that is configured for these directories.
+pub(crate) fn apache_process(dirs: &Dirs) -> Option<(u32, Vec<String>)> {
+    let (held, own) = (Held::new(dirs), lineage(std::process::id()).collect::<Vec<_>>());
+    command_lines().find(|(pid, _)| !own.contains(pid) && held.configured_for(*pid).is_some())
+}
+
+/// The id and the command line of every other process.
+pub(crate) fn command_lines() -> impl Iterator<Item = (u32, Vec<String>)> {
+    processes().filter_map(|pid| Some((pid, command_line(pid)?)))
+}
+
+/// The process that listens on a TCP port, if this user may look at it.
+pub(crate) fn listener(port: u16) -> Option<u32> {
+    const LISTEN: &str = "0A";
+    let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default());
+    let sockets = tables.iter().flat_map(|table| table.lines()).filter_map(|line| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        let listens = fields.get(1)?.ends_with(&format!(":{port:04X}")) && *fields.get(3)? == LISTEN;
+        fields.get(9).filter(|_| listens).map(|inode| PathBuf::from(format!("socket:[{inode}]")))
+    });
+    let sockets: Vec<_> = sockets.collect();
+    processes().find(|pid| {
+        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|target| sockets.contains(&target)))
+    })
+}
+
 /// All but this one.
 fn processes() -> impl Iterator<Item = u32> {
     let names = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.file_name());

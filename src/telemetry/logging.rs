@@ -7,19 +7,85 @@ use super::log_filter;
 use crate::wire::printable;
 use std::fmt;
 use std::io::{self, IsTerminal};
+use std::sync::{Mutex, PoisonError};
 use tracing::Dispatch;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::util::SubscriberInitExt;
 
+/// The longest filter that can be set at run time.
+const FILTER_BYTES_MAX: usize = 1024;
+/// Without `audit.file`, audit events are lines of this log. A change of the filter must not turn them off.
+const AUDIT_DIRECTIVE: &str = "org.apache.zookeeper.audit.Slf4jAuditLogger=info";
+
+/// Replaces the filter of a subscriber.
+type Reload = Box<dyn Fn(EnvFilter) + Send>;
+
+/// The filter of the subscriber that [`log_to_stdout`] has installed.
+struct Installed {
+    at_start: String,
+    current: String,
+    reload: Reload,
+}
+
+static INSTALLED: Mutex<Option<Installed>> = Mutex::new(None);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FilterError {
+    #[error("the program that embeds this server controls its log")]
+    NotInstalled,
+    #[error(
+        "{0}; expected a level (error, warn, info, debug, trace), a filter such as info,oxkeeper::store=debug, or reset"
+    )]
+    Invalid(String),
+}
+
+pub(crate) fn current_filter() -> Result<String, FilterError> {
+    let installed = INSTALLED.lock().unwrap_or_else(PoisonError::into_inner);
+    installed.as_ref().map(|installed| installed.current.clone()).ok_or(FilterError::NotInstalled)
+}
+
+/// Replaces the filter, and returns the new one. `reset` stands for the filter of the start.
+pub(crate) fn set_filter(setting: &str) -> Result<String, FilterError> {
+    let mut installed = INSTALLED.lock().unwrap_or_else(PoisonError::into_inner);
+    let Installed { at_start, current, reload } = installed.as_mut().ok_or(FilterError::NotInstalled)?;
+    let (setting, filter) = match setting {
+        "reset" => (at_start.as_str(), filter(Some(at_start))),
+        _ => (setting, strict_filter(setting).map_err(FilterError::Invalid)?),
+    };
+    tracing::warn!(from = current, to = setting, "changing the log filter on request");
+    reload(filter);
+    setting.clone_into(current);
+    Ok(current.clone())
+}
+
+/// Accepts only `level` and `target=level`. Any other word would be taken for a target, so a mistyped level would turn
+/// the log off. Without a plain level, other targets stay at `info`.
+fn strict_filter(setting: &str) -> Result<EnvFilter, String> {
+    let is_valid = |directive: &str| {
+        let (target, level) = directive.split_once('=').unwrap_or(("oxkeeper", directive));
+        let is_target = !target.is_empty() && target.chars().all(|c| c.is_ascii_alphanumeric() || "_:".contains(c));
+        is_target && !level.is_empty() && level.parse::<LevelFilter>().is_ok()
+    };
+    if setting.len() > FILTER_BYTES_MAX || !setting.split(',').all(is_valid) {
+        return Err("the filter is invalid".into());
+    }
+    let directives = format!("info,{},{AUDIT_DIRECTIVE}", log_filter::translate(setting));
+    EnvFilter::builder().parse(directives).map_err(|error| error.to_string())
+}
+
 /// Sends the log of this process to standard output. `OXKEEPER_LOG` is the filter (default `info`), and
 /// `OXKEEPER_LOG_FORMAT=json` selects one JSON object per line. Panics if the process already has a subscriber.
 pub fn log_to_stdout() {
-    let filter = filter(std::env::var("OXKEEPER_LOG").ok().as_deref());
+    let setting = std::env::var("OXKEEPER_LOG").unwrap_or_else(|_| "info".into());
     let json = std::env::var("OXKEEPER_LOG_FORMAT").is_ok_and(|format| format == "json");
-    subscriber(filter, json, io::stdout().is_terminal(), io::stdout).init();
+    let (subscriber, reload) = subscriber(filter(Some(&setting)), json, io::stdout().is_terminal(), io::stdout);
+    subscriber.init();
+    let installed = Installed { at_start: setting.clone(), current: setting, reload };
+    *INSTALLED.lock().unwrap_or_else(PoisonError::into_inner) = Some(installed);
 }
 
 /// The filter for a value of `OXKEEPER_LOG`: `info` if it is missing or invalid.
@@ -33,12 +99,17 @@ fn subscriber<W: io::Write + 'static>(
     json: bool,
     colours: bool,
     output: impl Fn() -> W + Send + Sync + 'static,
-) -> Dispatch {
+) -> (Dispatch, Reload) {
     let builder = tracing_subscriber::fmt().with_env_filter(filter).log_internal_errors(false);
-    match json {
-        true => builder.json().with_writer(move || EscapedJson(output())).into(),
-        false => builder.with_ansi(colours).fmt_fields(EscapedFields).with_writer(output).into(),
+    // A reload fails only if the subscriber is gone.
+    if json {
+        let builder = builder.json().with_writer(move || EscapedJson(output())).with_filter_reloading();
+        let handle = builder.reload_handle();
+        return (builder.into(), Box::new(move |filter| drop(handle.reload(filter))));
     }
+    let builder = builder.with_ansi(colours).fmt_fields(EscapedFields).with_writer(output).with_filter_reloading();
+    let handle = builder.reload_handle();
+    (builder.into(), Box::new(move |filter| drop(handle.reload(filter))))
 }
 
 /// Formats the message and the fields of a text line.
@@ -76,7 +147,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let output = file.reopen().unwrap();
         let filter = filter(Some("warn,oxkeeper::zab=debug,oxkeeper::zab::learner=off"));
-        let subscriber = subscriber(filter, false, false, move || output.try_clone().unwrap());
+        let (subscriber, _) = subscriber(filter, false, false, move || output.try_clone().unwrap());
         tracing::dispatcher::with_default(&subscriber, || {
             tracing::debug!(target: "oxkeeper::consensus::zab::leader", "selected");
             tracing::error!(target: "oxkeeper::consensus::zab::learner", "hidden");
@@ -87,12 +158,30 @@ mod tests {
     }
 
     #[test]
+    fn a_new_filter_takes_effect_and_keeps_audit_events() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let output = file.reopen().unwrap();
+        let (subscriber, reload) = subscriber(filter(None), false, false, move || output.try_clone().unwrap());
+        tracing::dispatcher::with_default(&subscriber, || {
+            reload(strict_filter("error,oxkeeper::store=debug").unwrap());
+            tracing::debug!(target: "oxkeeper::store::log", "selected");
+            tracing::info!(target: "org.apache.zookeeper.audit.Slf4jAuditLogger", "selected");
+            tracing::warn!(target: "oxkeeper::member", "hidden");
+        });
+        let log = std::fs::read_to_string(file.path()).unwrap();
+        assert!(log.matches("selected").count() == 2 && !log.contains("hidden"), "{log}");
+        for wrong in ["", "debgu", "info,", "=debug", "oxkeeper=", "a[{b=c}]=debug"] {
+            assert!(strict_filter(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
     fn client_text_cannot_forge_a_line_or_control_the_terminal() {
         let name = "a\x1b[2J\nERROR forged\r\u{9b}\u{202e}";
         for json in [false, true] {
             let file = tempfile::NamedTempFile::new().unwrap();
             let output = file.reopen().unwrap();
-            let subscriber = subscriber(EnvFilter::new("info"), json, false, move || output.try_clone().unwrap());
+            let (subscriber, _) = subscriber(EnvFilter::new("info"), json, false, move || output.try_clone().unwrap());
             tracing::dispatcher::with_default(&subscriber, || tracing::warn!(user = %name, name, "refused {name}"));
             let log = std::fs::read_to_string(file.path()).unwrap();
             let line = log.strip_suffix('\n').unwrap();

@@ -105,11 +105,10 @@ def migrate_standalone(reader: Reader) -> None:
 
 def migrate_ensemble(reader: Reader) -> None:
     start(reader, "zookeeper", MEMBERS, reader.file(README, "Three members"))
-    reader.follow(MIGRATE, "Migrate an ensemble", steps=[1])
     for host in leader_last(reader, MEMBERS):
         reader.follow(MIGRATE, "Check first", on=host)
-        for step in (2, 1, 3):
-            reader.follow(MIGRATE, "Migrate an ensemble", steps=[step], on=host)
+        reader.follow(MIGRATE, "Migrate an ensemble", on=host)
+        check_members(reader)
         cli(reader, f"create /app/from-{host}", host)
     for host in leader_last(reader, MEMBERS):
         reader.follow(MIGRATE, "Go back to Apache ZooKeeper", on=host)
@@ -141,9 +140,7 @@ def grow_and_shrink(reader: Reader) -> None:
 
     # Step 2 says what to do if the member to remove is the leader.
     if leader_last(reader, [*MEMBERS, "zk4"])[-1] == "zk4":
-        reader.shell("zk4", "systemctl stop oxkeeper")
-        check_members(reader)
-        reader.shell("zk4", "systemctl start oxkeeper")
+        reader.shell("zk4", "oxkeeper move-leader")
     reader.follow(ENSEMBLE, "Remove a member", steps=[2])
     for host in leader_last(reader, MEMBERS):
         reader.follow(ENSEMBLE, "Remove a member", steps=[3], on=host)

@@ -12,7 +12,7 @@ from pages import DEFAULT_HOST, SHELL_LANGUAGES, Block, Command, Page
 
 WAIT_SECONDS_MAX = 40
 # A reader repeats these while a server starts or an election runs. All other commands get one attempt.
-REPEATABLE = re.compile(r"oxkeeper 4lw|journalctl|oxkeeper cli (-q )?(-server \S+ )?(sync|get|ls|config)\b")
+REPEATABLE = re.compile(r"oxkeeper 4lw|oxkeeper status \|\||journalctl|oxkeeper cli (-q )?(-server \S+ )?(sync|get|ls|config)\b")
 
 
 class Failure(Exception):

@@ -23,6 +23,7 @@ PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 CREDENTIALS = {"Authorization": "digest user:password"}
 # The server has no index of these, so a new one is added here.
 ROUTES = ["/", "/commands", "/livez", "/readyz", "/metrics", "/api/overview", "/api/connections", "/api/watches", "/api/top",
+          "/api/ensemble", "/api/latency", "/api/subtrees", "/commands/log_level",
           "/api/node?path=/node"]
 ALIASES = ["conf", "config", "crst", "cons", "env", "envi", "gtmk", "icfg", "isro", "lsnp", "lead", "mntr", "orst", "obsr",
            "rest", "srvr", "stmk", "snap", "srst", "stat", "sysp", "wchs", "wchc", "wchp", "otop", "wcnt"]
@@ -157,6 +158,9 @@ def client_names(program: str, server: Server) -> set[str]:
         result = run(*shell, "--format", "json", *line.split())
         names |= json_names(f"cli {line.split()[0]}", result.stdout + result.stderr)
     names |= json_names("top", run(program, "top", address, "--once", "--interval", "0.2", "--format", "json").stdout)
+    for command in ("status", "member list", "log-level"):
+        names |= json_names(command, run(program, *command.split(), "--server", address, "--json").stdout)
+    names |= json_names("check", run(program, "check", server.directory / "zoo.cfg", "--json").stdout)
     bench = ["get", "--server", address, "--pid", str(server.process.pid), "--warmup", "0", "--duration", "0.2", "--json"]
     return names | json_names("bench", run(program, "bench", *bench, "--quiet").stdout)
 

@@ -7,7 +7,6 @@ use serde_json::{Map, Value, json};
 use super::{Failure, Output};
 use crate::commands::cli::four_letter;
 use crate::commands::connect::{self, ConnectArgs, Connector};
-use crate::os::tls::Dialler;
 
 /// The words whose response is a list of names and values.
 const WORDS_WITH_FIELDS: [&str; 5] = ["conf", "dirs", "envi", "mntr", "srvr"];
@@ -59,8 +58,7 @@ fn target(args: &Args) -> Result<(Connector, &str), String> {
             let port = port.parse().map_err(|_| format!("{port} is not a valid port number"))?;
             connector.servers = vec![connect::address(host, port)];
             if secure == ["true"] {
-                let system = four_letter::properties(|name| std::env::var(name).ok());
-                connector.configuration.tls = Some(Dialler::of(&system)?);
+                connector.configuration.tls = Some(connector.dialler()?);
             }
             Ok((connector, word))
         }
@@ -71,7 +69,7 @@ fn target(args: &Args) -> Result<(Connector, &str), String> {
 fn document(server: &str, word: &str, response: &str) -> Value {
     let fields = WORDS_WITH_FIELDS.contains(&word).then(|| {
         let typed = |value: &str| value.parse().map_or_else(|_| value.into(), Value::Number);
-        connect::fields(response).map(|(name, value)| (name.to_owned(), typed(value))).collect::<Map<_, _>>()
+        crate::survey::fields(response).map(|(name, value)| (name.to_owned(), typed(value))).collect::<Map<_, _>>()
     });
     json!({"server": server, "command": word, "error": null, "fields": fields, "response": response})
 }

@@ -18,7 +18,7 @@ use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueH
 use serde_json::json;
 
 use super::tools::{self, Failure, Output};
-use super::{bench, cli, dev, top};
+use super::{bench, cli, dev, ensemble, top};
 use crate::config::{self, SystemProperties};
 use crate::telemetry::admin::version;
 
@@ -35,7 +35,7 @@ For the options of a command, run it with --help. The manual is in /usr/share/do
 
 /// A drop-in replacement for the Apache ZooKeeper server
 ///
-/// Oxkeeper is a drop-in replacement for the Apache ZooKeeper server. Without a command, it runs a server.
+/// Without a command, oxkeeper runs a server.
 #[derive(Debug, Parser)]
 #[command(name = "oxkeeper", bin_name = "oxkeeper", version, after_help = ENVIRONMENT)]
 #[command(override_usage = "oxkeeper <COMMAND> [ARGUMENTS]\n       oxkeeper [zoo.cfg] [-Dkey=value ...]")]
@@ -56,6 +56,8 @@ enum Command {
     #[command(override_usage = "oxkeeper server [zoo.cfg] [-Dkey=value ...]\n       \
                                 oxkeeper server port dataDir [tickTime] [maxClientCnxns]")]
     Server(ServerArgs),
+    #[command(flatten)]
+    Ensemble(ensemble::Command),
     /// Run the ZooKeeper shell (compatible with zkCli.sh)
     Cli(ShellArgs),
     /// Send a four-letter word, such as srvr or mntr
@@ -171,6 +173,7 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
     match parsed.unwrap_or_else(|error| error.exit()).command {
         // Only `oxkeeper -- cli` and the like get here.
         Command::Server(_) | Command::Cli(_) => tools::finish(|_| Err(Failure::with_code(2, "put the command first"))),
+        Command::Ensemble(command) => tools::finish(|out| ensemble::run(&command, out)),
         Command::FourLetter(args) => tools::finish(|out| four_letter::run(&args, out)),
         Command::Top(args) => ExitCode::from(top::execute(args, environment)),
         Command::Tools(command) => tools::finish(|out| tools::execute(command, out)),

@@ -61,6 +61,8 @@ pub struct Finding {
 /// What else a finding may come of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sort {
+    /// It is about the configuration, and says nothing of the data.
+    Configuration,
     /// Nothing else.
     Fault,
     /// The end of what a server writes: a crash leaves the same as a look at the wrong moment.

@@ -2,7 +2,7 @@
 //! purge, back up, restore and recover. Inspection never writes. A tool that writes first checks whether a server is using the
 //! directory (`live`).
 //!
-//! Must not depend on the server or reactors.
+//! Must not depend on reactors, nor on the server, except for its rehearsal of a start.
 
 mod backup;
 mod check;
@@ -10,6 +10,7 @@ mod doctor;
 mod init;
 mod live;
 mod output;
+mod preflight;
 mod purge;
 mod recover;
 mod snapshot;
@@ -43,6 +44,10 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Check whether a server would start with a zoo.cfg. Safe beside a running server.
+    ///
+    /// Exit code 0: ready, 1: ready, with warnings, 2: a server would not start.
+    Check(preflight::Check),
     /// Inspect and compare snapshots.
     #[command(subcommand)]
     Snapshot(snapshot::Command),
@@ -174,6 +179,7 @@ pub(crate) fn finish(command: impl FnOnce(&mut Output) -> Result<u8, Failure>) -
 /// Runs a command; the result is the exit code.
 pub(crate) fn execute(command: Command, out: &mut Output) -> Result<u8, Failure> {
     match command {
+        Command::Check(args) => preflight::run(&args, out),
         Command::Snapshot(command) => snapshot::run(command, out),
         Command::Txnlog(command) => txnlog::run(command, out),
         Command::Backup(args) => backup::backup(&args, out),

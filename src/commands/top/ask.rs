@@ -1,17 +1,15 @@
 //! Gets the datum from a server: by its four-letter word, or from its admin server.
 
 use crate::commands::cli::four_letter;
+use crate::commands::http::{AdminUrl, Request};
 use crate::os::tls::Dialler;
 use crate::telemetry::admin::top::Top;
 use crate::wire::printable;
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io;
 use std::time::Duration;
 
-/// How long each step may take.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The longest answer that is read.
-const ANSWER_MAX: u64 = 16 << 20;
+/// How long the admin server may be silent.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why there is no datum.
 #[derive(Debug, thiserror::Error)]
@@ -48,14 +46,12 @@ pub fn word(server: &str, tls: Option<&Dialler>) -> Result<Top, AskError> {
 }
 
 /// By the admin server's command `top`. `authorization` is the value of that header.
-pub fn admin(server: &str, authorization: Option<&str>) -> Result<Top, AskError> {
-    let connection = |error| AskError::Connection { server: server.into(), error };
-    let answer = get(server, "/commands/top", authorization).map_err(connection)?;
-    let end = answer.windows(4).position(|window| window == b"\r\n\r\n");
-    let body = end.map_or(&answer[..0], |end| &answer[end + 4..]);
-    match answer.starts_with(b"HTTP/1.0 200 ") || answer.starts_with(b"HTTP/1.1 200 ") {
-        true => parse(server, body),
-        false => Err(AskError::Answer { server: server.into(), text: beginning(&answer) }),
+pub fn admin(server: &str, authorization: Option<&str>, tls: Option<&Dialler>) -> Result<Top, AskError> {
+    let request = Request { method: "GET", command: "top", authorization, tls, timeout: TIMEOUT };
+    let sent = AdminUrl::parse(server).send(&request);
+    match sent.map_err(|error| AskError::Connection { server: server.into(), error })? {
+        response if response.status == 200 => parse(server, response.body()),
+        response => Err(AskError::Answer { server: server.into(), text: beginning(&response.whole) }),
     }
 }
 
@@ -68,32 +64,10 @@ fn beginning(answer: &[u8]) -> String {
     printable::escape(text.lines().next().unwrap_or_default()).into_owned()
 }
 
-/// HTTP/1.0: the answer ends with the connection, and comes in one piece.
-fn get(server: &str, path: &str, authorization: Option<&str>) -> io::Result<Vec<u8>> {
-    let authorization = authorization.map(|value| format!("Authorization: {}\r\n", value.trim())).unwrap_or_default();
-    let mut last = io::Error::other("the host name has no address");
-    for address in server.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, PATIENCE) {
-            Ok(mut stream) => {
-                stream.set_read_timeout(Some(PATIENCE))?;
-                stream.set_write_timeout(Some(PATIENCE))?;
-                // In one write: who answers the first piece and closes must not be mistaken for a broken connection.
-                let request =
-                    format!("GET {path} HTTP/1.0\r\nHost: {server}\r\n{authorization}Connection: close\r\n\r\n");
-                stream.write_all(request.as_bytes())?;
-                let mut answer = Vec::new();
-                stream.take(ANSWER_MAX).read_to_end(&mut answer)?;
-                return Ok(answer);
-            }
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{Read, Write};
     use std::net::TcpListener;
 
     /// A server that reads something, answers this and closes.
@@ -112,7 +86,7 @@ mod tests {
     fn credentials_are_sent_to_the_admin_server() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let asking = std::thread::spawn(move || admin(&address, Some("digest bob:secret")).is_ok());
+        let asking = std::thread::spawn(move || admin(&address, Some("digest bob:secret"), None).is_ok());
         let lines = io::BufRead::lines(io::BufReader::new(listener.accept().unwrap().0)).map(Result::unwrap);
         let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
         assert!(head.contains(&"Authorization: digest bob:secret".to_owned()), "{head:?}");
@@ -126,9 +100,9 @@ mod tests {
         assert!(error.ends_with(": otop is not executed because it is not in the whitelist."), "{error}");
         let error = word(&answering(b""), None).unwrap_err().to_string();
         assert!(error.contains("only Oxkeeper has"), "{error}");
-        let error = admin(&answering(b"HTTP/1.1 404 Not Found\r\n\r\n{}"), None).unwrap_err().to_string();
+        let error = admin(&answering(b"HTTP/1.1 404 Not Found\r\n\r\n{}"), None, None).unwrap_err().to_string();
         assert!(error.ends_with(": HTTP/1.1 404 Not Found"), "{error}");
-        let error = admin(&answering(b"HTTP/1.1 200 OK\r\n\r\n{\"error\": null}"), None).unwrap_err().to_string();
+        let error = admin(&answering(b"HTTP/1.1 200 OK\r\n\r\n{\"error\": null}"), None, None).unwrap_err().to_string();
         assert!(error.ends_with(": {\"error\": null}"), "{error}");
         assert!(matches!(word("127.0.0.1:1", None), Err(AskError::Connection { .. })));
     }

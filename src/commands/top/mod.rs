@@ -39,7 +39,7 @@ pub struct Args {
     #[arg(long, value_name = "HOST:PORT,...")]
     server: Vec<String>,
     /// Query these admin servers instead
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    #[arg(long, value_name = "[https://]HOST:PORT,...", value_delimiter = ',')]
     admin: Vec<String>,
     /// Seconds between samples
     #[arg(long, default_value_t = 1.0)]
@@ -111,7 +111,9 @@ impl Args {
         let named = named.or_else(|| variable("OXKEEPER_SERVER")).unwrap_or_else(|| "127.0.0.1:2181".into());
         self.servers = if self.admin.is_empty() { server_list(&named)? } else { self.admin.clone() };
         self.authorization = variable("OXKEEPER_ADMIN_AUTH");
-        self.tls = Configuration::of(&four_letter::properties(variable))?.tls;
+        let system = four_letter::properties(variable);
+        let has_https = self.admin.iter().any(|admin| admin.starts_with("https://"));
+        self.tls = if has_https { Some(Dialler::of(&system)?) } else { Configuration::of(&system)?.tls };
         Ok(())
     }
 
@@ -122,7 +124,7 @@ impl Args {
     fn look(&self, server: &str) -> Result<Top, ask::AskError> {
         match self.admin.is_empty() {
             true => ask::word(server, self.tls.as_ref()),
-            false => ask::admin(server, self.authorization.as_deref()),
+            false => ask::admin(server, self.authorization.as_deref(), self.tls.as_ref()),
         }
     }
 

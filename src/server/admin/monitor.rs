@@ -10,11 +10,13 @@ use crate::server::disk::measures::Measures;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
 use crate::storage::LoadTimes;
+use crate::survey::{DiskSpace, failures_tolerated};
 use crate::telemetry::admin::process::{Process, open_fds};
 use crate::telemetry::admin::prometheus;
 use crate::telemetry::metrics::{self, Provider, Readings};
 use std::collections::HashSet;
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -35,6 +37,8 @@ pub struct Monitor {
     speaks_tls: bool,
     /// `observerMasterPort`.
     serves_observers: bool,
+    /// `dataDir` and `dataLogDir`, with their labels.
+    dirs: [(&'static str, PathBuf); 2],
     pub(in crate::server) driver: Arc<Driver>,
     pub(in crate::server) measures: Arc<Measures>,
     /// The keys that were shown, without events.
@@ -66,6 +70,7 @@ impl Monitor {
             memory_budget: u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20),
             speaks_tls: config.secure_client_port.is_some() || config.client_port_unification,
             serves_observers: config.observer_master_port > 0,
+            dirs: [("data", config.data_dir.clone()), ("log", config.data_log_dir.clone())],
             driver,
             measures,
             keys: Mutex::new(Readings::new(provider_of(config))),
@@ -86,6 +91,13 @@ impl Monitor {
         let mut readings = self.readings().await;
         for (state, bytes) in [("allocated", process.heap_used), ("active", process.heap_committed)] {
             readings.set_own(metrics::HEAP_BYTES, state, bytes as f64);
+        }
+        for (label, disk) in self.dirs.iter().filter_map(|(label, dir)| Some((label, DiskSpace::of(dir)?))) {
+            readings.set_own(metrics::DISK_FREE_BYTES, label, disk.free_bytes as f64);
+            readings.set_own(metrics::DISK_SIZE_BYTES, label, disk.size_bytes as f64);
+        }
+        if let Some(failures) = self.driver.member(redundancy) {
+            readings.set_own(metrics::FAILURES_TOLERATED, "", failures as f64);
         }
         readings.set_own(metrics::THREADS, "", process.threads as f64);
         readings.set_own(metrics::SCRAPE_SECONDS, "", started.elapsed().as_secs_f64());
@@ -258,6 +270,13 @@ impl Monitor {
         readings.add(metrics::SNAP_COUNT, led.snaps);
         readings.add(metrics::DIFF_COUNT, led.diffs);
     }
+}
+
+/// On a leader: how many more voters can fail.
+fn redundancy(member: &Member) -> Option<usize> {
+    let followers = member.followers().filter(|_| member.status().mode == Mode::Leading)?;
+    let is_up = |id| Some(id) == member.elected() || followers.iter().any(|(follower, _)| *follower == id);
+    Some(failures_tolerated(&member.configuration()?.active, is_up).unwrap_or(0))
 }
 
 /// Of two who ask, the first may get to an answer last: counters would go back.

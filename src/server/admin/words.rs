@@ -2,6 +2,7 @@
 //! Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
 
 pub(in crate::server) mod listing;
+mod status;
 mod viewer;
 mod watches;
 mod worker;
@@ -20,6 +21,7 @@ use crate::server::disk::measures::Measures;
 use crate::server::driver::Driver;
 use crate::server::peers::Link;
 use crate::store::{Dirs, size_below};
+use crate::survey::{AdminEndpoint, REPORT_REQUEST};
 use crate::telemetry::admin::top::{TALKERS_SHOWN, Talk};
 use crate::telemetry::admin::view::Extent;
 use crate::telemetry::admin::view::{
@@ -32,7 +34,7 @@ use crate::telemetry::talkers::{Ledger, Summary};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 use tokio::sync::oneshot;
 
@@ -60,6 +62,10 @@ pub struct Words {
     listings: Worker,
     /// Runs the other commands that are too expensive for the caller's thread.
     pub(in crate::server) reports: Worker,
+    /// Builds status reports, which must not queue behind other commands. `None` if they are turned off.
+    statuses: Option<Worker>,
+    /// Set if there is an admin server.
+    pub(in crate::server) admin: OnceLock<AdminEndpoint>,
 }
 
 /// What one reactor tells of itself.
@@ -100,6 +106,8 @@ impl Words {
             moved_to: Mutex::default(),
             listings: Worker::new("admin-listing"),
             reports: Worker::new("admin-report"),
+            statuses: config.reports_status().then(|| Worker::new("admin-status")),
+            admin: OnceLock::new(),
             client_address: (port >= 0 && !config.reconfig_enabled).then(|| {
                 let address = config.client_port_address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
                 SocketAddr::new(address, port as u16).to_string()
@@ -145,6 +153,11 @@ impl Words {
         let Some(command) = four_letter::command(word) else { return String::new().into() };
         if !self.allowed.contains(&command.word) {
             return four_letter::not_whitelisted(command).into();
+        }
+        if let Some(worker) = self.statuses.as_ref().filter(|_| [&word[..], argument].concat() == REPORT_REQUEST) {
+            let words = self.clone();
+            let report = worker.run(async move { serde_json::json!(words.status_report(1)).to_string() });
+            return report.await.unwrap_or_else(|error| format!("srvr cannot start a thread: {error}\n").into());
         }
         // Words come by the client port. What is not served there is seen by the admin server alone.
         let serving = self.driver.serves_clients();

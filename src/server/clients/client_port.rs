@@ -32,20 +32,17 @@ impl ClientPort {
         config: &Config,
         secure: Option<SocketAddr>,
     ) -> Result<(ClientPort, SocketAddr, Listeners), ServerError> {
+        require_one(config)?;
         let (backlog, keep_alive) = (config.client_port_listen_backlog, config.client_tcp_keep_alive);
         let (to, listeners) = unbounded_channel();
         let Some(port) = config.client_port else {
             let address = match secure {
                 Some(address) => address,
-                None if config.is_quorum() => {
+                None => {
                     tracing::warn!(
                         "no client port is configured: this member serves no clients until a reconfiguration names one"
                     );
                     SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0)
-                }
-                None => {
-                    let why = "neither clientPort nor secureClientPort is set; set one of them";
-                    return Err(ServerError::Unsupported(why.into()));
                 }
             };
             return Ok((ClientPort { at: address, listeners: to, backlog, keep_alive }, address, listeners));
@@ -119,6 +116,16 @@ impl ClientPort {
         self.at = to;
         self.accept_at(Some(listener));
         Ok(Some(to))
+    }
+}
+
+/// A standalone server needs a client port; a member can get one from a reconfiguration.
+pub(super) fn require_one(config: &Config) -> Result<(), ServerError> {
+    match config.client_port.or(config.secure_client_port).is_some() || config.is_quorum() {
+        true => Ok(()),
+        false => {
+            Err(ServerError::Unsupported("neither clientPort nor secureClientPort is set; set one of them".into()))
+        }
     }
 }
 

@@ -9,10 +9,10 @@ mod secure_port;
 use super::admin::words::Words;
 use super::driver::Driver;
 use super::net::limits::Connections;
-use super::security::logins;
 use super::{ServerError, provider_of, thread};
 use crate::config::{ClientAddress, Config};
 use crate::policy::auth::Policy;
+use crate::policy::auth::sasl::Logins;
 use crate::policy::guard::{Budget, PrefixRates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::reactor::{Linearizable, MultiReadLimits, Settings};
@@ -95,6 +95,15 @@ impl Ports {
     }
 }
 
+/// Refuses what [`Ports::open`] refuses before it binds a port.
+pub(super) fn check_ports(config: &Config) -> Result<(), ServerError> {
+    client_port::require_one(config)?;
+    if SecurePort::is_wanted(config) {
+        crate::os::tls::for_clients(config)?;
+    }
+    Ok(())
+}
+
 fn run_or_exit(
     name: String,
     what: &'static str,
@@ -112,14 +121,14 @@ fn run_or_exit(
 pub(super) fn reactor_settings(
     config: &Config,
     field_max: usize,
-    policy: Arc<Policy>,
+    (policy, sasl): (Arc<Policy>, Option<Arc<Logins>>),
     budget: Arc<Budget>,
     driver: &Driver,
-) -> Result<Settings, ServerError> {
-    Ok(Settings {
+) -> Settings {
+    Settings {
         policy,
         eager_acl_check: config.enable_eager_acl_check && config.is_quorum(),
-        sasl: logins::of_clients(config)?,
+        sasl,
         frame_max: usize::try_from(config.jute_max_buffer).unwrap_or(0),
         field_max,
         min_session_timeout_ms: config.min_session_timeout_ms,
@@ -148,5 +157,5 @@ pub(super) fn reactor_settings(
         prefix_rates: Arc::new(PrefixRates::new(config.prefix_rates())),
         slow_request_ms: config.slow_request_threshold_ms.max(0),
         is_word: crate::telemetry::admin::four_letter::is_word,
-    })
+    }
 }

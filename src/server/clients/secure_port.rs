@@ -36,7 +36,7 @@ pub struct SecurePort {
 impl SecurePort {
     /// Listens where the configuration says; `None` where it says nothing of TLS. What comes is served by [`Work::run`].
     pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, Work)>, ServerError> {
-        if config.secure_client_port.is_none() && !config.client_port_unification {
+        if !Self::is_wanted(config) {
             return Ok(None);
         }
         let context = for_clients(config)?;
@@ -55,6 +55,10 @@ impl SecurePort {
         let listener = listener.map(|(_, listener)| listener);
         let work = Work { config: config.clone(), context, listener, coming };
         Ok(Some((port, work)))
+    }
+
+    pub fn is_wanted(config: &Config) -> bool {
+        config.secure_client_port.is_some() || config.client_port_unification
     }
 
     /// Finds out what a connection to the plain port speaks.

@@ -236,6 +236,17 @@ impl Driver {
         self.member(Member::configuration).map(|configuration| configuration.active)
     }
 
+    /// The guard that keeps this member from serving, or why its election has no result.
+    pub fn why_not_serving(&self) -> Option<String> {
+        let state = self.lock();
+        let election = || {
+            state.member.explain_election(|peer| {
+                state.network.as_ref().is_some_and(|network| network.election.is_connected(peer))
+            })
+        };
+        state.member.guard().map(ToString::to_string).or_else(election)
+    }
+
     /// The observers that learn from this server.
     pub fn observers(&self) -> Vec<(ServerId, Link)> {
         let state = self.lock();

@@ -31,8 +31,8 @@ impl Unstarted {
     pub fn reactor(&self, id: u16) -> Reactor {
         let Loaded { config, driver, .. } = &self.server;
         let settings =
-            crate::server::clients::reactor_settings(config, 1 << 20, Arc::default(), Arc::default(), driver);
-        Reactor::new(id, Arc::new(settings.unwrap()))
+            crate::server::clients::reactor_settings(config, 1 << 20, Default::default(), Arc::default(), driver);
+        Reactor::new(id, Arc::new(settings))
     }
 
     fn open_sessions(&self, count: u64, may_block: bool) {

@@ -57,6 +57,9 @@ own! {
     SCRUB_BYTES_TOTAL = "oxkeeper_scrub_bytes_total", Counter, "", "Bytes of snapshots and transaction logs that scrubbing has verified";
     SCRUB_DAMAGED_FILES_TOTAL = "oxkeeper_scrub_damaged_files_total", Counter, "",
         "Times that the running server found a file that a restart needs damaged or missing";
+    DISK_FREE_BYTES = "oxkeeper_disk_free_bytes", Gauge, "dir", "Free space on the file system of dataDir (data) and of dataLogDir (log)";
+    DISK_SIZE_BYTES = "oxkeeper_disk_size_bytes", Gauge, "dir", "Size of the file system of dataDir (data) and of dataLogDir (log)";
+    FAILURES_TOLERATED = "oxkeeper_failures_tolerated", Gauge, "", "On the leader: how many more voters can fail before the quorum is lost";
 }
 
 impl Own {

@@ -31,7 +31,7 @@ const ZXID_COUNTER_NEAR: u32 = 0xf000_0000;
 /// Arguments.
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// The data directory: dataDir, its version-2, or the zoo.cfg that names it.
+    /// The data directory: dataDir, its version-2, or the zoo.cfg that names it, which is then checked as by `check`.
     dir: PathBuf,
     /// The directory of the transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
@@ -58,7 +58,23 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
             return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
         }
     }
-    diagnose(&super::folders(&args.dir, args.log_dir.as_deref())?)
+    let mut report = diagnose(&super::folders(&args.dir, args.log_dir.as_deref())?)?;
+    if args.dir.is_file() {
+        // A second load would only repeat a finding about the data, or look for the logs elsewhere.
+        let loads_data = report.level() < Level::Risk && args.log_dir.is_none();
+        let of_start =
+            super::preflight::examine(&args.dir, &[], loads_data).into_iter().map(|finding| match finding.level {
+                Level::Risk => Finding {
+                    text: format!("a server refuses to start: {}", finding.text),
+                    sort: Sort::Configuration,
+                    ..finding
+                },
+                // The verdict is about the data, and whether a server starts.
+                _ => Finding { level: Level::Fine, ..finding },
+            });
+        report.findings.extend(of_start);
+    }
+    Ok(report)
 }
 
 /// Everything that can be said of the folders.

@@ -100,7 +100,8 @@ impl Report {
 
     /// Up to where everything is proven. Nothing is, where the files contradict each other.
     fn proven(&self) -> Option<Zxid> {
-        self.safe.filter(|_| self.state.is_none() || self.level() < Level::Risk)
+        let is_risk = |finding: &Finding| finding.level == Level::Risk && finding.sort != Sort::Configuration;
+        self.safe.filter(|_| self.state.is_none() || !self.all().iter().any(is_risk))
     }
 
     fn last_time_ms(&self) -> Option<i64> {

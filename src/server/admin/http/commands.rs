@@ -3,7 +3,7 @@
 
 use super::super::words::Viewer;
 use super::routes::{ASTRAY, Peer, body, is_led_astray, text};
-use super::{Running, Shared, move_leader, query, restore, shed, snapshot};
+use super::{Running, Shared, log_level, move_leader, query, restore, shed, snapshot};
 use crate::policy::auth::{self, AuthOutcome};
 use crate::telemetry::admin::commands::{COMMANDS, named};
 use crate::telemetry::admin::json::{self, Fields};
@@ -62,6 +62,9 @@ pub(super) fn document(status: StatusCode, fields: &Fields) -> Response {
 async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -> Response {
     if called == move_leader::NAME || shed::NAMES.contains(&called) {
         return run_action(shared, called, post, request).await;
+    }
+    if called == log_level::NAME {
+        return log_level::run(shared, post, &request);
     }
     let Some(command) = named(called) else {
         return document(StatusCode::OK, &json::refusal(called, &format!("Unknown command: {called}")));
@@ -166,7 +169,11 @@ pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
 }
 
 /// Whether the caller has every permission on the root node, by the one identity that the header proves.
-fn authorize(shared: &Shared, running: &Running, request: &Request) -> Result<(), (StatusCode, &'static str)> {
+pub(super) fn authorize(
+    shared: &Shared,
+    running: &Running,
+    request: &Request,
+) -> Result<(), (StatusCode, &'static str)> {
     if is_led_astray(request) {
         return Err((StatusCode::FORBIDDEN, ASTRAY));
     }

@@ -6,6 +6,8 @@ mod address;
 mod commands;
 mod connection;
 mod history;
+mod insights;
+mod log_level;
 mod move_leader;
 mod page;
 mod query;
@@ -31,6 +33,7 @@ use crate::server::driver::Driver;
 use crate::server::net::limits::Connections;
 use crate::server::{ServerError, thread};
 use crate::state::tree::OwnerRules;
+use crate::survey::{AdminEndpoint, Prober, RESPONSE_TIMEOUT};
 use crate::telemetry::admin::View;
 use crate::telemetry::admin::environment::Environment;
 use routes::Peer;
@@ -59,6 +62,10 @@ pub struct Settings {
     /// `admin.snapshot.enabled`.
     snapshot_enabled: bool,
     move_leader_enabled: bool,
+    log_level_enabled: bool,
+    accepts_http: bool,
+    accepts_https: bool,
+    ensemble: insights::EnsembleView,
     /// `admin.restore.enabled`.
     restore_enabled: bool,
     /// `serializeLastProcessedZxid.enabled`: without it the original takes no snapshots here.
@@ -219,6 +226,10 @@ impl AdminServer {
 
     /// From here on commands are answered for this server.
     pub fn set_running(&self, running: Running) {
+        let Settings { accepts_http, accepts_https, ref command_url, .. } = self.shared.settings;
+        let endpoint =
+            AdminEndpoint { address: self.address, command_url: command_url.clone(), accepts_http, accepts_https };
+        running.words.admin.get_or_init(|| endpoint);
         assert!(self.shared.running.set(running).is_ok(), "a process loads its server once");
     }
 }
@@ -245,6 +256,10 @@ impl Settings {
             visitors: Visitors::of(config),
             idle: Some(Duration::from_millis(millis(config.admin_idle_timeout_ms))).filter(|idle| !idle.is_zero()),
             move_leader_enabled: config.admin_move_leader_enabled(),
+            log_level_enabled: config.admin_log_level_enabled(),
+            accepts_http: !config.admin_force_https,
+            accepts_https: config.admin_force_https || config.admin_port_unification,
+            ensemble: insights::EnsembleView::new(Prober { tls: peer_dialler(config), timeout: RESPONSE_TIMEOUT }),
             snapshot_enabled: config.admin_snapshot_enabled,
             restore_enabled: config.admin_restore_enabled,
             last_zxid: config.serialize_last_processed_zxid_enabled,
@@ -254,6 +269,12 @@ impl Settings {
             properties,
         }
     }
+}
+
+/// A member without a plaintext client port expects none on the other members, and asks them with its own certificate.
+fn peer_dialler(config: &Config) -> Option<crate::os::tls::Dialler> {
+    let needs_tls = config.is_quorum() && config.client_port.is_none() && config.secure_client_port.is_some();
+    needs_tls.then(|| crate::os::tls::Dialler::new(config).ok()).flatten()
 }
 
 /// The listener of the admin server as a standard one, so that the port is held before the thread runs.

@@ -4,9 +4,10 @@
 use super::super::words::Viewer;
 use super::commands::{proven, viewer};
 use super::routes::{ASTRAY, body, is_led_astray, text};
-use super::{Shared, query};
+use super::{Running, Shared, insights, query};
 use crate::policy::auth;
 use crate::state::tree::{AclList, Node, Owner, Tree};
+use crate::survey::DiskSpace;
 use crate::telemetry::admin::commands::named;
 use crate::telemetry::admin::{Part, View};
 use crate::wire::printable;
@@ -43,7 +44,8 @@ const NO_VISITOR: &str = "znodes are hidden because the server has no plain-text
                           set admin.page.enabled=true in zoo.cfg to show them\n";
 
 /// Files of the page: address, type, content.
-const FILES: [(&str, &str, &str); 5] = [
+const FILES: [(&str, &str, &str); 6] = [
+    ("/ensemble.js", "text/javascript; charset=utf-8", include_str!("page/ensemble.js")),
     ("/page.css", "text/css; charset=utf-8", include_str!("page/page.css")),
     ("/page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
     ("/chart.js", "text/javascript; charset=utf-8", include_str!("page/chart.js")),
@@ -60,6 +62,9 @@ pub(super) fn routes(commands: &str) -> Router<Arc<Shared>> {
         .route("/api/watches", get(watches))
         .route("/api/top", get(top))
         .route("/api/node", get(node))
+        .route("/api/ensemble", get(ensemble))
+        .route("/api/latency", get(latency))
+        .route("/api/subtrees", get(subtrees))
         .route_layer(from_fn(own_names))
         .route("/", get(move || async move { asset("text/html; charset=utf-8", index) }));
     for (address, kind, content) in FILES {
@@ -128,15 +133,11 @@ fn overview_of(view: &View, history: Value, guard: Option<String>) -> Value {
     for name in ["server_stats", "voting_view", "observers", "leader", "last_snapshot", "configuration"] {
         out.insert(name.into(), fields(name, view));
     }
-    let (free, total) = space(Path::new(&view.settings.data_dir));
+    let disk = DiskSpace::of(Path::new(&view.settings.data_dir));
+    let (free, total) = disk.map_or((0, 0), |disk| (disk.free_bytes, disk.size_bytes));
     out.insert("disk".into(), json!({ "free": free, "total": total }));
     out.insert("history".into(), history);
     Value::Object(out)
-}
-
-/// Free and all bytes of the disk that holds a folder; 0 where the system does not say.
-fn space(folder: &Path) -> (u64, u64) {
-    rustix::fs::statvfs(folder).map_or((0, 0), |disk| (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
 }
 
 /// The first connections that have the text `filter`, by the field `sort`. Session ids have more digits than a browser's numbers:
@@ -183,20 +184,55 @@ async fn top(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     report(&shared, request, command.needs(), |view| Value::Object(command.answer(&view))).await
 }
 
-async fn node(State(shared): State<Arc<Shared>>, request: Request) -> Response {
-    let Some(running) = shared.serving() else {
-        return text(StatusCode::SERVICE_UNAVAILABLE, "this server is not serving clients\n");
-    };
-    let viewer = viewer(&shared, &request);
+async fn ensemble(State(shared): State<Arc<Shared>>) -> Response {
+    let Some(running) = shared.running.get() else { return not_loaded() };
+    asset("application/json", json_text(&shared.settings.ensemble.status(running).await))
+}
+
+async fn latency(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    report(&shared, request, vec![Part::Metrics], |view| insights::latencies(&view.metrics)).await
+}
+
+/// The server and the caller, if the caller may look at znodes.
+fn visitor<'s>(shared: &'s Shared, request: &Request) -> Result<(&'s Running, Viewer), (StatusCode, &'static str)> {
+    let running = shared.serving().ok_or((StatusCode::SERVICE_UNAVAILABLE, "this server is not serving clients\n"))?;
+    let viewer = viewer(shared, request);
     if !viewer.may_connect {
-        return text(StatusCode::FORBIDDEN, NO_VISITOR);
+        return Err((StatusCode::FORBIDDEN, NO_VISITOR));
     }
-    if request.headers().contains_key(header::AUTHORIZATION) && proven(&shared, &request).is_none() {
-        return text(StatusCode::UNAUTHORIZED, "authentication failed: check the scheme and the credentials\n");
+    if request.headers().contains_key(header::AUTHORIZATION) && proven(shared, request).is_none() {
+        return Err((StatusCode::UNAUTHORIZED, "authentication failed: check the scheme and the credentials\n"));
     }
     if !viewer.policy.admits(&viewer.identities) {
-        return text(StatusCode::FORBIDDEN, "this server requires authentication: enter credentials\n");
+        return Err((StatusCode::FORBIDDEN, "this server requires authentication: enter credentials\n"));
     }
+    Ok((running, viewer))
+}
+
+async fn subtrees(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let (running, viewer) = match visitor(&shared, &request) {
+        Ok(found) => found,
+        Err((status, why)) => return text(status, why),
+    };
+    let path = query::parameters(request.uri().query()).remove("path").unwrap_or_else(|| "/".into());
+    let driver = running.driver.clone();
+    let output = running.words.reports.run_with(async move {
+        let found = insights::largest_subtrees(&driver.tree, &path, &viewer);
+        (found.is_some(), found.as_ref().map(json_text).unwrap_or_default())
+    });
+    match output.await {
+        Ok((false, _)) => {
+            text(StatusCode::NOT_FOUND, "the znode does not exist, or its ACL does not let you list it\n")
+        }
+        output => asset("application/json", body(output.map(|(_, output)| output))),
+    }
+}
+
+async fn node(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let (running, viewer) = match visitor(&shared, &request) {
+        Ok(found) => found,
+        Err((status, why)) => return text(status, why),
+    };
     let mut parameters = query::parameters(request.uri().query());
     let path = parameters.remove("path").unwrap_or_else(|| "/".into());
     let offset = parameters.get("offset").and_then(|offset| offset.parse().ok()).unwrap_or(0);

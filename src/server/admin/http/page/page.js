@@ -1,5 +1,6 @@
 // The page of the admin server: asks the server what it knows and draws it. No library, nothing from elsewhere.
 import { Chart } from "./chart.js";
+import { lookAtEnsemble, lookAtLatency, lookAtSubtrees } from "./ensemble.js";
 import { bytes, clear, count, credentials, duration, el, fixed, get, moment, pairs, table } from "./parts.js";
 import { startTree } from "./tree.js";
 
@@ -79,23 +80,8 @@ function drawHead({ serving, guard, zxid, server_stats: srvr, peer_state: peer }
   document.title = `${location.host} ${mode.textContent} · Oxkeeper`;
 }
 
-function drawEnsemble({ serving, voting_view: view, observers: { observers }, leader, configuration }) {
-  const body = clear($("ensemble-body"));
-  const voters = Object.entries(view.current_config ?? {});
-  if (!voters.length) {
-    body.append(el("p", { class: "none" }, serving ? "This is a standalone server." : "There is no leader. Members and roles appear after the election."));
-  } else {
-    const rows = voters.map(([id, member]) => {
-      const leads = Number(id) === leader.leader_id;
-      const self = Number(id) === configuration.server_id;
-      return [id, leads ? el("span", { class: "star" }, "leader") : "voter", self ? "this server" : "", member.server_addresses.join(", "), member.election_addresses.join(", ")];
-    });
-    // Only those that learn from this server are known to it, by where they connect from.
-    rows.push(...observers.map((observer) => [observer.sid, "observer", "connected to this server", observer.remote_socket_address, ""]));
-    body.append(el("div", { class: "scroll" }, table(["id", "role", "", "quorum", "election"], rows)));
-  }
-  const c = configuration;
-  body.append(el("p"), pairs([
+function drawSettings({ configuration: c }) {
+  clear($("settings-body")).append(pairs([
     ["tickTime", `${c.tick_time} ms`], ["session timeouts", `${duration(c.min_session_timeout)} to ${duration(c.max_session_timeout)}`],
     ["client port", c.client_port], ["connections per address", c.max_client_cnxns || "no limit"],
   ]));
@@ -204,7 +190,7 @@ async function look() {
     since = samples.length ? samples[samples.length - 1].at_ms : 0;
     drawHead(now);
     drawLoad();
-    drawEnsemble(now);
+    drawSettings(now);
     drawDisk(now);
     $("trouble").hidden = true;
   } catch (error) {
@@ -233,6 +219,9 @@ function every(ms, ask) {
   again();
 }
 every(2000, look);
+every(2000, lookAtEnsemble);
 every(5000, lookCloser);
+every(5000, lookAtLatency);
+lookAtSubtrees("/");
 startTree($);
 document.addEventListener("visibilitychange", () => document.hidden || look());

@@ -186,3 +186,20 @@ fn children_come_in_pages() {
     assert_eq!(all, expected);
     assert_eq!(page(0)["children_total"], 450);
 }
+
+#[test]
+fn the_largest_subtrees_come_first_and_follow_the_acls() {
+    let fixture = Fixture::start("");
+    for (path, bytes) in [("/small", 1), ("/large", 0), ("/large/a", 10), ("/large/a/b", 20), ("/large/c", 30)] {
+        fixture.create(path, &vec![0; bytes]);
+    }
+    fixture.client(async |client| {
+        let hidden = [Acl { perms: crate::wire::proto::acl::ADMIN, ..open()[0].clone() }];
+        client.set_acl("/large/a", &hidden, -1).await.unwrap();
+    });
+    let below = |path: &str| fixture.get(&format!("/api/subtrees?path={path}"));
+    let large = serde_json::json!({"path": "/large", "nodes": 4, "bytes": 30, "is_estimate": false});
+    assert_eq!(below("/").json()["subtrees"][0], large);
+    assert!(!below("/large").text().contains("/large/a"));
+    assert_eq!((below("/large/a").status, below("/missing").status), (404, 404));
+}

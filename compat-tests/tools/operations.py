@@ -1,0 +1,283 @@
+#!/usr/bin/env python3
+"""Operates an ensemble of real processes with check, status, move-leader, member and log-level, under a writer that
+must lose nothing.
+
+    compat-tests/tools/operations.py PROGRAM           the members are Oxkeeper
+    compat-tests/tools/operations.py PROGRAM --java    they begin as Apache ZooKeeper, and are migrated
+"""
+
+import argparse
+import base64
+import hashlib
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import traceback
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+TESTS = Path(__file__).resolve().parents[1]
+sys.path[:0] = [str(TESTS / "lib"), str(TESTS / "ensemble")]
+
+import zk
+from free_ports import free_ports
+
+AUTH = "digest:super:secret"
+DIGEST = base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
+JAVA_FLAGS = "-XX:TieredStopAtLevel=1 -Djute.maxbuffer=2000000"
+# On a loaded machine, a member can take longer than the default.
+PATIENT = ["--response-timeout", "5"]
+
+
+class Ensemble:
+    """Five servers on loopback, of which three are members at first. Their server lines have no client ports."""
+
+    def __init__(self, program: str, home: Path) -> None:
+        self.program, self.home = program, home
+        ports = iter(free_ports(20))
+        self.client, self.quorum, self.election, self.admin = ({n: next(ports) for n in range(1, 6)} for _ in range(4))
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        for n in range(1, 6):
+            (home / str(n)).mkdir()
+            self.config(n).write_text(
+                f"tickTime=1000\ninitLimit=20\nsyncLimit=20\npreAllocSize=64\ndataDir={home}/{n}/data\n"
+                f"clientPort={self.client[n]}\nclientPortAddress=127.0.0.1\nadmin.serverAddress=127.0.0.1\n"
+                f"admin.serverPort={self.admin[n]}\nreconfigEnabled=true\nDigestAuthenticationProvider.superDigest=super:{DIGEST}\n"
+                + "".join(f"server.{m}={self.line(m)}\n" for m in (1, 2, 3)))
+        for n in (1, 2, 3):
+            self.run(0, "init", str(home / str(n) / "data"), "--myid", str(n))
+
+    def config(self, n: int) -> Path:
+        return self.home / str(n) / "zoo.cfg"
+
+    def line(self, n: int) -> str:
+        return f"127.0.0.1:{self.quorum[n]}:{self.election[n]}"
+
+    def joiner(self, n: int) -> list[str]:
+        return [str(n), f"{self.line(n)};127.0.0.1:{self.client[n]}"]
+
+    def start(self, n: int, java: bool = False) -> None:
+        command = [str(TESTS / "lib" / "java-server")] if java else [self.program, "server"]
+        environment = os.environ | {"SERVER_JVMFLAGS": JAVA_FLAGS}
+        with open(self.home / str(n) / "log", "ab") as log:
+            self.processes[n] = subprocess.Popen([*command, self.config(n)], stdout=log, stderr=log, env=environment)
+
+    def stop(self, n: int, how: signal.Signals = signal.SIGTERM) -> None:
+        self.processes[n].send_signal(how)
+        self.processes.pop(n).wait()
+
+    def run(self, code: int, *arguments: str) -> str:
+        result = subprocess.run([self.program, *arguments], capture_output=True, text=True, timeout=150, check=False)
+        output = result.stdout + result.stderr
+        assert result.returncode == code, f"{arguments}: exit code {result.returncode}, expected {code}:\n{output}"
+        return result.stdout if "--json" in arguments else output
+
+    def at(self, n: int, code: int, *arguments: str) -> str:
+        return self.run(code, *arguments, "--server", f"127.0.0.1:{self.client[n]}", *PATIENT)
+
+    def status(self, n: int, code: int = 0, *arguments: str) -> dict[str, Any]:
+        status: dict[str, Any] = json.loads(self.at(n, code, "status", "--json", *arguments))
+        return status
+
+    def wait(self, n: int = 1) -> dict[str, Any]:
+        return self.status(n, 0, "--wait", "--timeout", "120")
+
+    def voters(self) -> list[int]:
+        return [member["id"] for member in json.loads(self.at(1, 0, "member", "list", "--json"))["members"] if member["voter"]]
+
+    def page(self, n: int, route: str) -> str:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.admin[n]}{route}") as page:
+            return str(page.read().decode())
+
+
+class Writer(threading.Thread):
+    """Creates znodes through any of the first three members, and remembers the acknowledged ones."""
+
+    def __init__(self, ensemble: Ensemble) -> None:
+        super().__init__(daemon=True)
+        self.ensemble, self.done = ensemble, threading.Event()
+        self.acknowledged: list[str] = []
+
+    def run(self) -> None:
+        number = 0
+        while not self.done.wait(0.05):
+            number += 1
+            try:
+                client = zk.Client(self.ensemble.client[number % 3 + 1], wait=2)
+                while not self.done.wait(0.02):
+                    number += 1
+                    client.create(f"/w{number}")
+                    self.acknowledged.append(f"w{number}")
+            except (OSError, EOFError, zk.ZkError):
+                continue
+
+
+def migrate(ensemble: Ensemble) -> None:
+    assert {member["implementation"] for member in ensemble.wait()["members"]} == {"zookeeper"}
+    assert "restart server" in ensemble.at(1, 1, "move-leader")
+    for n in (1, 2, 3):
+        config = str(ensemble.config(n))
+        assert "-Djute.maxbuffer=2000000" in ensemble.run(1, "check", config)
+        assert "the data loads" in ensemble.run(0, "check", config, "-Djute.maxbuffer=2000000")
+        ensemble.status(n, 0, "--wait", "--can-stop", str(n))
+        ensemble.stop(n)
+        ensemble.start(n)
+        assert ensemble.wait(n % 3 + 1)["members"][n - 1]["implementation"] == "oxkeeper"
+
+
+def roll(ensemble: Ensemble) -> None:
+    for n in (1, 2, 3):
+        ensemble.status(n, 0, "--wait", "--can-stop", str(n))
+        assert "the data loads" in ensemble.run(0, "check", str(ensemble.config(n)))
+        ensemble.stop(n)
+        ensemble.start(n)
+    assert ensemble.wait()["failures_tolerated"] == 1
+
+
+def move_leader(ensemble: Ensemble) -> None:
+    assert "not a member" in ensemble.at(1, 2, "move-leader", "9")
+    for n in (2, 2, 1):
+        ensemble.at(3, 0, "move-leader", str(n))
+        assert ensemble.wait()["leader"] == n
+
+
+def log_level(ensemble: Ensemble) -> None:
+    assert "expected a level" in ensemble.at(1, 1, "log-level", "debgu")
+    assert ensemble.at(1, 0, "log-level", "warn", "--all").count("warn") == 3
+    assert ensemble.at(2, 0, "log-level").split()[-1] == "warn"
+    ensemble.run(0, "cli", "-server", f"127.0.0.1:{ensemble.client[1]}", "setAcl", "/", "world:anyone:crwd")
+    assert "--auth" in ensemble.at(1, 1, "log-level", "reset")
+    assert ensemble.at(1, 0, "log-level", "reset", "--all", "--auth", AUTH).count("info") == 3
+
+
+def dead_member(ensemble: Ensemble) -> None:
+    leader = ensemble.wait()["leader"]
+    dead, other = (n for n in (1, 2, 3) if n != leader)
+    ensemble.processes[dead].send_signal(signal.SIGSTOP)
+    assert ensemble.status(other, 1)["members"][dead - 1]["state"] == "down"
+    ensemble.stop(dead, signal.SIGKILL)
+    assert ensemble.status(other, 1, "--can-stop", str(other))["failures_tolerated"] == 0
+    assert "no quorum" in ensemble.at(other, 1, "member", "remove", str(other), "--auth", AUTH)
+    assert json.loads(ensemble.page(other, "/api/ensemble"))["status"]["health"] == "degraded"
+    assert "oxkeeper_failures_tolerated 0" in ensemble.page(leader, "/metrics")
+    ensemble.stop(leader)
+    assert ensemble.status(other, 2)["health"] == "unavailable"
+    for n in (dead, leader):
+        ensemble.start(n)
+    ensemble.wait()
+
+
+def grow(ensemble: Ensemble) -> None:
+    for n in (4, 5):
+        add = ["member", "add", *ensemble.joiner(n)]
+        assert "Start server" in ensemble.at(1, 2, *add, "--dry-run")
+        ensemble.at(1, 0, "member", "prepare", *ensemble.joiner(n), str(ensemble.config(n)))
+        ensemble.start(n)
+        assert "--auth" in ensemble.at(1, 1, *add)
+        assert "--auth" in ensemble.at(1, 1, *add, "--dry-run")
+        assert "observer" in ensemble.at(1, 0, *add, "--dry-run", "--auth", AUTH)
+        assert n not in ensemble.voters()
+        if n == 5:
+            # This is the state that an interrupted run leaves.
+            ensemble.at(1, 0, *add, "--observer", "--auth", AUTH)
+        for _ in range(2):
+            ensemble.at(1, 0, *add, "--auth", AUTH)
+    assert (ensemble.voters(), ensemble.wait()["failures_tolerated"]) == ([1, 2, 3, 4, 5], 2)
+
+
+def shrink(ensemble: Ensemble) -> None:
+    ensemble.at(1, 0, "move-leader", "5", "--auth", AUTH)
+    for n in (5, 4):
+        ensemble.at(n, 0, "member", "remove", str(n), "--auth", AUTH)
+        ensemble.stop(n)
+    assert "not a member" in ensemble.at(1, 2, "member", "remove", "4")
+    ensemble.at(1, 0, "member", "remove", "4", "--if-exists")
+    assert ensemble.voters() == [1, 2, 3]
+
+
+def refusals(ensemble: Ensemble) -> None:
+    """What a start refuses, check and doctor refuse too, and they create no file."""
+    home = ensemble.home / "refused"
+    (home / "damaged/version-2").mkdir(parents=True)
+    (home / "damaged/version-2/log.1").write_text("not a log" * 10)
+    (home / "member").mkdir()
+    (home / "member/myid").write_text("7")
+    port = free_ports(1)[0]
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        busy = taken.getsockname()[1]
+        for number, (lines, flags) in enumerate([
+            ("metricsProvider.className=com.example.Provider", ""),
+            ("tickTime=x", ""),
+            (f"clientPort={busy}", ""),
+            (f"admin.enableServer=true\nadmin.serverPort={port}", ""),
+            (f"secureClientPort=0\nsecureClientPortAddress=127.0.0.1\nssl.keyStore.location={home}/missing.jks", ""),
+            ("", f"-Djava.security.auth.login.config={home}/missing.conf"),
+            ("", "-Dzookeeper.DigestAuthenticationProvider.digestAlg=none"),
+            ("", "-Dzookeeper.datadir.autocreate=false"),
+            (f"audit.enable=true\naudit.file={home}/missing/audit.log", ""),
+            (f"dataDir={home}/member/myid/data", ""),
+            (f"dataDir={home}/damaged", ""),
+            (f"dataDir={home}/member\ninitLimit=5\nsyncLimit=5\nserver.1={ensemble.line(4)}\nserver.2={ensemble.line(5)}", ""),
+        ]):
+            config = home / "zoo.cfg"
+            config.write_text(f"dataDir={home}/{number}\nclientPort={port}\nclientPortAddress=127.0.0.1\n"
+                              f"admin.enableServer=false\nadmin.serverAddress=127.0.0.1\n{lines}\n")
+            files = sorted(home.rglob("*"))
+            for command in ("check", "doctor", "server"):
+                assert sorted(home.rglob("*")) == files, f"a file was created for {lines} {flags}"
+                result = subprocess.run([ensemble.program, command, config], capture_output=True, text=True, timeout=60,
+                                        check=False, env=os.environ | {"SERVER_JVMFLAGS": flags})
+                assert result.returncode >= (1 if command == "server" else 2), f"{command} accepts {lines} {flags}"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("program")
+    parser.add_argument("--java", action="store_true")
+    options = parser.parse_args()
+    passed = 0
+    with tempfile.TemporaryDirectory(prefix="oxkeeper-operations-") as home:
+        ensemble = Ensemble(options.program, Path(home))
+        writer = Writer(ensemble)
+
+        def nothing_is_lost(ensemble: Ensemble) -> None:
+            writer.done.set()
+            writer.join()
+            ensemble.wait()
+            for n in (1, 2, 3):
+                client = zk.Client(ensemble.client[n], wait=30)
+                client.sync()
+                assert writer.acknowledged and set(writer.acknowledged) <= set(client.children("/")), f"server.{n} lacks writes"
+
+        steps: list[Callable[[Ensemble], None]] = [migrate] if options.java else [refusals]
+        steps += [roll, move_leader, log_level, dead_member, grow, shrink, nothing_is_lost]
+        try:
+            for n in (1, 2, 3):
+                ensemble.start(n, options.java)
+            ensemble.wait()
+            writer.start()
+            for step in steps:
+                step(ensemble)
+                passed += 1
+                print(f"PASS operations/{step.__name__}", flush=True)
+        except (AssertionError, OSError, subprocess.TimeoutExpired):
+            print(f"FAIL operations/{steps[passed].__name__}\n{traceback.format_exc()}")
+            for log in sorted(Path(home).glob("*/log")):
+                print(f"--- {log}", *log.read_text().splitlines()[-8:], sep="\n")
+        finally:
+            for n in list(ensemble.processes):
+                ensemble.stop(n, signal.SIGKILL)
+    failed = int(passed < len(steps))
+    print(f"{passed} passed, {failed} failed, {len(steps) - passed - failed} skipped")
+    return failed
+
+
+if __name__ == "__main__":
+    sys.exit(main())

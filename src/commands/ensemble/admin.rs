@@ -1,0 +1,161 @@
+//! `oxkeeper move-leader` and `oxkeeper log-level`: they find a server's admin port, and run its command there.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::{Common, Failure, Outcome, Target, Waiter, invalid, refused, table};
+use crate::commands::connect;
+use crate::commands::http::{AdminUrl, Request};
+use crate::survey::{Report, Status};
+use crate::wire::printable;
+
+/// Longer than the server waits for the next leader.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long the members may take to follow the new leader.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct MoveLeader {
+    /// The next leader [default: the follower that has logged most]
+    id: Option<i64>,
+    /// The leader's admin server, if it is not reached at the port that it reports
+    #[arg(long, value_name = "[https://]HOST:PORT")]
+    admin: Option<String>,
+    #[command(flatten)]
+    pub(super) common: Common,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct LogLevel {
+    /// A level (error, warn, info, debug, trace), a filter (info,oxkeeper::store=debug), or "reset" for the filter of
+    /// the server's start. Without it, the current filter is shown
+    filter: Option<String>,
+    /// Apply to all members, not only to the servers of --server
+    #[arg(long)]
+    all: bool,
+    /// Use this admin server instead of --server
+    #[arg(long, value_name = "[https://]HOST:PORT", conflicts_with = "all")]
+    admin: Option<String>,
+    #[command(flatten)]
+    pub(super) common: Common,
+}
+
+pub(super) fn move_leader(args: &MoveLeader, target: &mut Target) -> Result<Outcome, Failure> {
+    let status = target.status()?;
+    // Without an id, this still rejects a standalone server.
+    status.member(args.id.or(status.members.first().map(|first| first.id)).unwrap_or(0)).map_err(invalid)?;
+    let leader = status.leader.filter(|_| status.failures_tolerated.is_some());
+    let before = leader.ok_or_else(|| refused(format!("there is no quorum: {}", status.summary)))?;
+    let outcome = |text, leader| Outcome { code: 0, text, json: json!({"previous_leader": before, "leader": leader}) };
+    if args.id == Some(before) {
+        return Ok(outcome(format!("server.{before} is the leader already"), before));
+    }
+    if let Some(member) = args.id.and_then(|id| status.member(id).ok()).filter(|member| !member.healthy) {
+        let why = member.problem.as_deref().unwrap_or_default();
+        return Err(refused(format!("server.{} cannot lead: {why}; nothing was changed", member.id)));
+    }
+    let url = match &args.admin {
+        Some(admin) => AdminUrl::parse(admin),
+        None => member_url(&status, before, target).map_err(|why| {
+            refused(format!("{why}. To change the leader without that command, restart server.{before}"))
+        })?,
+    };
+    let command = args.id.map_or("move_leader".into(), |id| format!("move_leader?id={id}"));
+    let after = send(target, &url, "POST", &command)?["leader_id"].as_i64().unwrap_or(-1);
+    // The next command of a script must not find the members in their sync.
+    let is_settled = |now: Status| {
+        now.leader == Some(after) && status.members.iter().all(|one| !one.healthy || now.is_healthy(one.id))
+    };
+    let mut waiter = Waiter::new(SETTLE_TIMEOUT);
+    while !target.status().is_ok_and(is_settled) && waiter.pause("the members sync with the new leader") {}
+    Ok(outcome(format!("server.{after} is the leader now, instead of server.{before}"), after))
+}
+
+pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome, Failure> {
+    let urls: Result<Vec<_>, _> = match &args.admin {
+        Some(admin) => Ok(vec![AdminUrl::parse(admin)]),
+        None if args.all => {
+            let status = target.status()?;
+            status.members.iter().map(|member| member_url(&status, member.id, target).map_err(refused)).collect()
+        }
+        None => {
+            let url = |server: &String| {
+                let report = target.prober.report(server).map_err(|error| invalid(format!("{server}: {error}")))?;
+                admin_url(server, &report, target).map_err(refused)
+            };
+            target.connector.servers.iter().map(url).collect()
+        }
+    };
+    let urls = urls?;
+    let run_on_all = |method, command: &str| -> Result<Vec<Value>, Failure> {
+        urls.iter()
+            .map(|url| Ok(json!({"admin": url.server, "filter": send(target, url, method, command)?["filter"]})))
+            .collect()
+    };
+    // Reading first shows that every server takes the command, before any of them is changed.
+    let mut servers = run_on_all("GET", "log_level")?;
+    if let Some(filter) = &args.filter {
+        let encoded: String = filter.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        servers = run_on_all("POST", &format!("log_level?filter={encoded}"))?;
+    }
+    let row =
+        |server: &Value| ["admin", "filter"].map(|name| server[name].as_str().unwrap_or_default().into()).to_vec();
+    Ok(Outcome {
+        code: 0,
+        text: table(&servers.iter().map(row).collect::<Vec<_>>()),
+        json: json!({ "servers": servers }),
+    })
+}
+
+fn member_url(status: &Status, id: i64, target: &Target) -> Result<AdminUrl, String> {
+    let member = status.members.iter().find(|member| member.id == id);
+    let known = member.and_then(|member| member.address.as_ref().zip(member.report.as_ref()));
+    let (address, report) = known.ok_or_else(|| format!("server.{id} does not respond"))?;
+    admin_url(address, report, target)
+}
+
+/// The admin server of the server whose client address is `server`.
+fn admin_url(server: &str, report: &Report, target: &Target) -> Result<AdminUrl, String> {
+    let Some(admin) = &report.admin else {
+        return Err(match report.disk {
+            Some(_) => format!("{server} has no admin server; see admin.enableServer and its log"),
+            None => format!(
+                "{server} reports no admin port: Apache ZooKeeper and earlier versions of Oxkeeper lack this command"
+            ),
+        });
+    };
+    let (host, bound) = (server.rsplit_once(':').map_or(server, |(host, _)| host), admin.address.ip());
+    let resolves_to = |wanted: &dyn Fn(IpAddr) -> bool| {
+        crate::commands::client::addresses(server).is_ok_and(|all| all.iter().any(|address| wanted(address.ip())))
+    };
+    if bound.is_loopback() && !resolves_to(&|ip| ip.is_loopback()) {
+        return Err(format!(
+            "the admin server of {server} listens only on {0}; on that host, run the command with --admin {0}",
+            admin.address
+        ));
+    }
+    let host = if bound.is_unspecified() || resolves_to(&|ip| ip == bound) { host.into() } else { bound.to_string() };
+    let is_https = admin.accepts_https && (!admin.accepts_http || target.prober.tls.is_some());
+    Ok(AdminUrl { is_https, server: connect::address(&host, admin.address.port()), path: admin.command_url.clone() })
+}
+
+/// Runs an admin command, and returns its fields.
+fn send(target: &Target, url: &AdminUrl, method: &str, command: &str) -> Result<Value, Failure> {
+    let auth = target.connector.auth.as_ref();
+    // The caller's address is an identity too, and suffices while the root's ACL is open.
+    let authorization = auth.map_or("ip".into(), |(scheme, credentials)| format!("{scheme} {credentials}"));
+    let tls = url.is_https.then(|| target.connector.dialler()).transpose().map_err(invalid)?;
+    let request =
+        Request { method, command, authorization: Some(&authorization), tls: tls.as_ref(), timeout: COMMAND_TIMEOUT };
+    let response = url.send(&request).map_err(|error| invalid(format!("admin server {}: {error}", url.server)))?;
+    let fields: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    let hint = match response.status {
+        200 if fields.is_object() && fields["error"].is_null() => return Ok(fields),
+        401 | 403 => "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on /",
+        _ => "",
+    };
+    let why = fields["error"].as_str().unwrap_or("the response is not that of an admin server");
+    Err(refused(format!("admin server {}: {}{hint}", url.server, printable::escape(why))))
+}

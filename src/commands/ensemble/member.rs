@@ -1,0 +1,290 @@
+//! `oxkeeper member`: lists the members, and carries out the steps that `plan` chooses with `reconfig`.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::plan::{self, Change, Step};
+use super::{Common, Failure, Outcome, Output, Target, Waiter, in_session, invalid, prepare, refused, seconds, table};
+use crate::commands::client::Client;
+use crate::commands::connect;
+use crate::config::{Member, PeerType};
+use crate::survey::Status;
+use crate::wire::proto::{ErrorCode, path};
+
+/// How long one `reconfig` may take before the state is read again.
+const RECONFIG_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a server that has just been started may take to open its client port.
+const START_GRACE: Duration = Duration::from_secs(3);
+/// The data version of no znode.
+const IMPOSSIBLE_VERSION: i32 = i32::MIN;
+const EXIT_CODES: &str = "Exit code 0: done, 1: refused, failed or timed out, 2: invalid arguments or no response.\n\
+                          After an interruption, run the same command again.";
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Show the server lines of the active configuration
+    List(List),
+    /// On a new host, write the zoo.cfg and the myid with which it can join
+    Prepare(prepare::Args),
+    /// Add a running server: first as an observer, and as a voter once it has caught up
+    #[command(after_help = EXIT_CODES)]
+    Add(Add),
+    /// Remove a member, unless that loses the quorum
+    #[command(after_help = EXIT_CODES)]
+    Remove(Remove),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct List {
+    #[command(flatten)]
+    common: Common,
+}
+
+/// A new member.
+#[derive(Debug, clap::Args)]
+#[command(about = None, long_about = None)]
+pub(super) struct Joiner {
+    /// Its server id
+    #[arg(value_parser = clap::value_parser!(i64).range(0..=255))]
+    pub id: i64,
+    /// Its server line, host:quorumPort:electionPort[;clientPort]. The default client port is that of --server
+    address: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Add {
+    #[command(flatten)]
+    joiner: Joiner,
+    /// Leave it an observer
+    #[arg(long)]
+    observer: bool,
+    #[command(flatten)]
+    options: ChangeOptions,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Remove {
+    /// Its server id
+    id: i64,
+    /// Succeed if it is not a member
+    #[arg(long)]
+    if_exists: bool,
+    #[command(flatten)]
+    options: ChangeOptions,
+}
+
+#[derive(Debug, clap::Args)]
+struct ChangeOptions {
+    /// Check the preconditions and show the steps, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// The longest time to wait for members to sync
+    #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = seconds)]
+    timeout: Duration,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(super) fn run(command: &Command, out: &mut Output) -> Result<u8, Failure> {
+    match command {
+        Command::List(args) => args.common.run(out, |target| Ok(list(&target.status()?))),
+        Command::Prepare(args) => args.common.run(out, |target| prepare::run(args, target)),
+        Command::Add(args) => args.options.common.run(out, |target| add(args, target)),
+        Command::Remove(args) => args.options.common.run(out, |target| remove(args, target)),
+    }
+}
+
+fn list(status: &Status) -> Outcome {
+    let state = |id| status.member(id).map_or("", |member| member.state);
+    let members = || status.ensemble.members.values();
+    let head = ["ID", "SERVER LINE", "STATE"].map(String::from).to_vec();
+    let rows = members().map(|member| vec![member.id.to_string(), member.to_string(), state(member.id).into()]);
+    let text = match status.ensemble.members.is_empty() {
+        true => status.summary.clone(),
+        false => table(&std::iter::once(head).chain(rows).collect::<Vec<_>>()),
+    };
+    let fields = |member: &Member| {
+        let voter = member.role == PeerType::Participant;
+        json!({"id": member.id, "line": member.to_string(), "voter": voter, "state": state(member.id)})
+    };
+    let members: Vec<_> = members().map(fields).collect();
+    Outcome { code: 0, text, json: json!({"version": format!("{:x}", status.ensemble.version), "members": members}) }
+}
+
+impl Joiner {
+    /// Its server line, always with a client address.
+    pub(super) fn member(&self, target: &Target) -> Result<Member, Failure> {
+        let parse = |line: &str| Member::parse(self.id, line).map_err(|flaw| invalid(flaw.to_string()));
+        if self.address.contains(|c: char| c == ',' || c == '=' || c == '\\' || c.is_whitespace() || c.is_control()) {
+            return Err(invalid("the server line must have the form host:quorumPort:electionPort[;clientPort]"));
+        }
+        match parse(&self.address)? {
+            member if member.client.is_some() => Ok(member),
+            _ if target.prober.tls.is_some() => Err(invalid("with TLS, end the server line with ;clientPort")),
+            member => parse(&format!("{member};{}", seed_port(target))),
+        }
+    }
+}
+
+fn seed_port(target: &Target) -> &str {
+    target.connector.servers[0].rsplit(':').next().unwrap_or_default()
+}
+
+fn add(args: &Add, target: &mut Target) -> Result<Outcome, Failure> {
+    let mut wanted = args.joiner.member(target)?;
+    if args.observer {
+        wanted.role = PeerType::Observer;
+    }
+    let client = wanted.client.as_ref().expect("a joiner's line has a client address");
+    let host = if client.host.is_any() { &wanted.addresses[0].host } else { &client.host };
+    // The line names the plaintext port.
+    let ports = [Some(client.port), seed_port(target).parse().ok().filter(|_| target.prober.tls.is_some())];
+    let (prober, grace_end) = (target.prober.clone(), Instant::now() + START_GRACE);
+    let ask = |port| {
+        let address = connect::address(host.as_str(), port);
+        prober.report(&address).map_err(|error| format!("{address}: {error}"))
+    };
+    let role = if wanted.role == PeerType::Observer { "an observer" } else { "a voter" };
+    converge(target, &args.options, &format!("server.{} is {role}", wanted.id), None, |status| {
+        let joiner = ask(client.port).or_else(|why| ports[1].map_or(Err(why), ask));
+        match &joiner {
+            Err(why) if Instant::now() < grace_end && status.member(wanted.id).is_err() && !args.options.dry_run => {
+                Ok(Step::Wait(why.clone()))
+            }
+            _ => plan::add(status, &wanted, joiner.as_ref().map_err(String::as_str)),
+        }
+    })
+}
+
+fn remove(args: &Remove, target: &mut Target) -> Result<Outcome, Failure> {
+    if !args.if_exists {
+        let unknown = |why| invalid(format!("{why}. If an earlier run has removed it, nothing is left to do"));
+        target.status()?.member(args.id).map_err(unknown)?;
+    }
+    let goal = format!("server.{} is not a member, and can be stopped", args.id);
+    converge(target, &args.options, &goal, Some(args.id), |status| plan::remove(status, args.id))
+}
+
+/// Takes the steps that `next_step` chooses until `goal` is reached. `leaving` is a member to be removed.
+fn converge(
+    target: &mut Target,
+    options: &ChangeOptions,
+    goal: &str,
+    leaving: Option<i64>,
+    next_step: impl Fn(&Status) -> Result<Step, Failure>,
+) -> Result<Outcome, Failure> {
+    let mut waiter = Waiter::new(options.timeout);
+    let (mut done, mut is_started) = (Vec::<String>::new(), false);
+    let mut status = target.status()?;
+    if status.failures_tolerated.is_none() {
+        return Err(refused(format!("there is no quorum: {}; nothing was changed", status.summary)));
+    }
+    loop {
+        let stays = status.members.iter().filter(|member| member.healthy && Some(member.id) != leaving);
+        let servers: Vec<_> =
+            stays.filter(|member| member.report.is_some()).filter_map(|one| one.address.clone()).collect();
+        if !servers.is_empty() {
+            target.connector.servers = servers;
+        }
+        let with_state = |failure: Failure| {
+            let state = if done.is_empty() {
+                "nothing was changed".into()
+            } else {
+                format!("done so far: {}", done.join(", "))
+            };
+            Failure { text: format!("{}; {state}", failure.text), ..failure }
+        };
+        let outcome = |text, steps: &[String]| Outcome {
+            code: 0,
+            text,
+            json: json!({"dry_run": options.dry_run, "steps": steps, "status": status}),
+        };
+        let obstacle = match next_step(&status) {
+            Ok(Step::Done) => return Ok(outcome(format!("{goal}\n{}", status.summary), &done)),
+            Ok(Step::Wait(obstacle)) => obstacle,
+            Ok(Step::Reconfig(changes)) if options.dry_run => {
+                check_permission(target).map_err(with_state)?;
+                let steps: Vec<_> = changes.iter().map(Change::to_string).collect();
+                return Ok(outcome(format!("would run:\n  {}", steps.join("\n  ")), &steps));
+            }
+            Ok(Step::Reconfig(changes)) => {
+                waiter.show(&changes[0].to_string());
+                let obstacle = reconfig(target, &changes[0], status.ensemble.version).map_err(with_state)?;
+                is_started = true;
+                done.extend(obstacle.is_none().then(|| changes[0].to_string()));
+                obstacle.unwrap_or_else(|| "the members take the new configuration".into())
+            }
+            // Members that follow a change may be out of sync for a moment.
+            Err(failure) if is_started && failure.code == super::REFUSED => failure.text,
+            Err(failure) => return Err(with_state(failure)),
+        };
+        if options.dry_run || !waiter.pause(&obstacle) {
+            let next = if options.dry_run {
+                "the change would have to wait"
+            } else {
+                "timed out; run the command again to continue"
+            };
+            return Err(refused(format!("{obstacle}: {next}")));
+        }
+        status = loop {
+            match target.status() {
+                Ok(status) => break status,
+                Err(failure) if waiter.pause(&failure.text) => {}
+                Err(failure) => return Err(failure),
+            }
+        };
+    }
+}
+
+/// Changes the configuration that has this version. Returns an obstacle if the state must be read again to know more.
+fn reconfig(target: &Target, change: &Change, version: i64) -> Result<Option<String>, Failure> {
+    let (joining, leaving) = match change {
+        Change::Join(member) => (Some(format!("server.{}={member}", member.id)), None),
+        Change::Leave(id) => (None, Some(id.to_string())),
+    };
+    let send = async |client: &Client| client.reconfig(joining.as_deref(), leaving.as_deref(), None, version).await;
+    let result = in_session(&target.connector, &target.connector.servers[0], RECONFIG_TIMEOUT, send);
+    let Err(error) = result.map_err(|why| refused(format!("{why}; run the command again to continue")))? else {
+        return Ok(None);
+    };
+    match error.code() {
+        // Without a code the connection was lost, as it is when the leader leaves.
+        None
+        | Some(
+            ErrorCode::BAD_VERSION
+            | ErrorCode::RECONFIG_IN_PROGRESS
+            | ErrorCode::NEW_CONFIG_NO_QUORUM
+            | ErrorCode::CONNECTION_LOSS,
+        ) => Ok(Some(format!("reconfig: {error}"))),
+        Some(code) => Err(refusal(code)),
+    }
+}
+
+/// Sends two requests that cannot succeed. How they fail shows whether a `reconfig` would be allowed.
+fn check_permission(target: &Target) -> Result<(), Failure> {
+    let send = async |client: &Client| {
+        let enabled = client.reconfig(None, Some("-1"), None, i64::MAX).await.err();
+        [enabled, client.set_data(path::CONFIG, b"", IMPOSSIBLE_VERSION).await.err()]
+    };
+    let errors =
+        in_session(&target.connector, &target.connector.servers[0], RECONFIG_TIMEOUT, send).map_err(refused)?;
+    match errors.into_iter().flatten().find(|error| error.code() != Some(ErrorCode::BAD_VERSION)) {
+        Some(error) => Err(error.code().map_or_else(|| refused(error.to_string()), refusal)),
+        None => Ok(()),
+    }
+}
+
+fn refusal(code: ErrorCode) -> Failure {
+    let advice = match code {
+        ErrorCode::RECONFIG_DISABLED => "set reconfigEnabled=true on every member",
+        ErrorCode::NO_AUTH => {
+            "use --auth or OXKEEPER_AUTH with a super user, or an identity that may write /zookeeper/config"
+        }
+        ErrorCode::BAD_ARGUMENTS => {
+            "members must not share an address, and fewer than two voters need standaloneEnabled=false"
+        }
+        _ => "see the leader's log",
+    };
+    refused(format!("the leader refuses the reconfiguration with {code}: {advice}"))
+}

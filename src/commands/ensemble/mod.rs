@@ -1,0 +1,197 @@
+//! The commands that operate a running ensemble: `status`, `move-leader`, `member` and `log-level`. They act as a client
+//! does, on the client port and the admin port. Must not depend on the server's modules.
+
+mod admin;
+mod member;
+mod plan;
+mod prepare;
+mod status;
+
+use std::io::Write;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::client::Client;
+use super::connect::{self, ConnectArgs, Connector};
+use super::terminal;
+use super::tools::{Failure, Output};
+use crate::survey::{Prober, RESPONSE_TIMEOUT, ReadConfig, Status};
+use crate::wire::proto::path;
+
+/// The exit code when the state of the ensemble does not allow the command, or the command has failed.
+const REFUSED: u8 = 1;
+/// The exit code for invalid arguments, and when no named server responds.
+const INVALID: u8 = 2;
+/// The time between two looks at the ensemble.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long it may take to read the server list through a session.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Show every member of an ensemble, and how many more can fail
+    ///
+    /// Exit code 0: healthy, 1: degraded, 2: no quorum or no response. With --can-stop or --wait, 0: yes, 1: no,
+    /// 2: invalid arguments or no response.
+    Status(status::Args),
+    /// Hand the leadership to another voter
+    ///
+    /// Exit code 0: that voter leads, 1: refused or failed, 2: invalid arguments or no response.
+    MoveLeader(admin::MoveLeader),
+    /// List, add and remove the members of an ensemble
+    #[command(subcommand)]
+    Member(member::Command),
+    /// Show or change the log filter of running servers
+    ///
+    /// Exit code 0: done, 1: refused or failed, 2: invalid arguments or no response.
+    LogLevel(admin::LogLevel),
+}
+
+/// The options of all these commands.
+#[derive(Debug, clap::Args)]
+#[command(about = None, long_about = None)]
+struct Common {
+    #[command(flatten)]
+    connection: ConnectArgs,
+    /// A member that has not responded after this many seconds counts as down [default: 0.6]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    response_timeout: Option<Duration>,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+fn seconds(text: &str) -> Result<Duration, String> {
+    let seconds = text.parse().ok().filter(|seconds| (0.01..=1e6).contains(seconds));
+    seconds.map(Duration::from_secs_f64).ok_or_else(|| "expected a number of seconds from 0.01 to 1000000".into())
+}
+
+/// What a command prints.
+struct Outcome {
+    code: u8,
+    text: String,
+    json: Value,
+}
+
+pub(crate) fn run(command: &Command, out: &mut Output) -> Result<u8, Failure> {
+    match command {
+        Command::Status(args) => args.common.run(out, |target| status::run(args, target)),
+        Command::MoveLeader(args) => args.common.run(out, |target| admin::move_leader(args, target)),
+        Command::Member(command) => member::run(command, out),
+        Command::LogLevel(args) => args.common.run(out, |target| admin::log_level(args, target)),
+    }
+}
+
+impl Common {
+    fn run(
+        &self,
+        out: &mut Output,
+        command: impl FnOnce(&mut Target) -> Result<Outcome, Failure>,
+    ) -> Result<u8, Failure> {
+        let outcome = self.connection.connector().map_err(invalid).and_then(|connector| {
+            let prober = Prober {
+                tls: connector.configuration.tls.clone(),
+                timeout: self.response_timeout.unwrap_or(RESPONSE_TIMEOUT),
+            };
+            command(&mut Target { connector, prober })
+        });
+        match &outcome {
+            Ok(outcome) if self.json => writeln!(out, "{}", outcome.json)?,
+            Ok(outcome) => writeln!(out, "{}", outcome.text)?,
+            Err(failure) if self.json => writeln!(out, "{}", json!({ "error": failure.text }))?,
+            Err(_) => {}
+        }
+        outcome.map(|outcome| outcome.code)
+    }
+}
+
+fn invalid(why: impl Into<String>) -> Failure {
+    Failure::with_code(INVALID, why)
+}
+
+fn refused(why: impl Into<String>) -> Failure {
+    Failure::with_code(REFUSED, why)
+}
+
+/// The ensemble that a command works on.
+struct Target {
+    connector: Connector,
+    prober: Prober,
+}
+
+impl Target {
+    fn status(&self) -> Result<Status, Failure> {
+        let connector = self.connector.clone();
+        let read_config: ReadConfig = Arc::new(move |server| {
+            in_session(&connector, server, SESSION_TIMEOUT, async |client| {
+                let read = client.get_data(path::CONFIG, false).await;
+                let (text, _) = read.map_err(|error| format!("{server}: cannot read {}: {error}", path::CONFIG))?;
+                // The first byte of a session id is the id of the server that created it.
+                let id = i64::from(client.session().id.to_be_bytes()[0]);
+                Ok((id, String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()))
+            })?
+        });
+        self.prober.survey(&self.connector.servers, &read_config, SESSION_TIMEOUT).map_err(invalid)
+    }
+}
+
+/// Does `work` in a session of its own.
+fn in_session<T>(
+    connector: &Connector,
+    server: &str,
+    timeout: Duration,
+    work: impl AsyncFnOnce(&Client) -> T,
+) -> Result<T, String> {
+    let session = async {
+        let client = connector.connect_to(server).await?;
+        let result = work(&client).await;
+        // A session that is not closed expires.
+        let _ = tokio::time::timeout(POLL_INTERVAL, client.close()).await;
+        Ok(result)
+    };
+    let timed = connect::runtime()?.block_on(async { tokio::time::timeout(timeout, session).await });
+    timed.unwrap_or_else(|_| Err(format!("{server}: no response to a client session within {timeout:?}")))
+}
+
+/// Paces a wait, and shows its progress on standard error.
+struct Waiter {
+    deadline: Instant,
+    shown: String,
+}
+
+impl Waiter {
+    fn new(timeout: Duration) -> Waiter {
+        Waiter { deadline: Instant::now() + timeout, shown: String::new() }
+    }
+
+    fn show(&mut self, progress: &str) {
+        if self.shown != progress {
+            let _ = writeln!(terminal::stderr(), "{progress}");
+            progress.clone_into(&mut self.shown);
+        }
+    }
+
+    /// Pauses before the next attempt. Returns false once the time is up.
+    fn pause(&mut self, obstacle: &str) -> bool {
+        let has_time = Instant::now() < self.deadline;
+        if has_time {
+            self.show(&format!("waiting: {obstacle}"));
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        has_time
+    }
+}
+
+/// Rows as aligned columns. The cells come from the network.
+fn table(rows: &[Vec<String>]) -> String {
+    let escape = |row: &Vec<String>| row.iter().map(|cell| crate::wire::printable::escape(cell).into_owned()).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(escape).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).min(100);
+    let line = |row: &Vec<String>| {
+        let cells: Vec<_> = row.iter().enumerate().map(|(column, cell)| format!("{cell:0$}", width(column))).collect();
+        cells.join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,93 @@
+//! `oxkeeper status`: one table for the ensemble, and the two questions of a rolling restart.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::{Common, Failure, INVALID, Outcome, REFUSED, Target, Waiter, invalid, seconds, table};
+use crate::survey::{Health, MemberStatus, Status};
+use crate::wire::printable;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Ask whether the ensemble keeps its quorum if this member stops
+    #[arg(long, value_name = "ID")]
+    can_stop: Option<i64>,
+    /// Wait until every member is synced with the leader; with --can-stop, until that member can stop
+    #[arg(long)]
+    wait: bool,
+    /// The longest time that --wait waits
+    #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = seconds, requires = "wait")]
+    timeout: Duration,
+    #[command(flatten)]
+    pub(super) common: Common,
+}
+
+pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> {
+    let mut waiter = Waiter::new(args.timeout);
+    loop {
+        let status = match target.status() {
+            Ok(status) => status,
+            Err(failure) if args.wait && waiter.pause(&failure.text) => continue,
+            Err(failure) => return Err(failure),
+        };
+        let (is_met, answer) = match args.can_stop {
+            Some(id) => can_stop(&status, id)?,
+            None => {
+                (status.failures_tolerated.is_some() && status.members.iter().all(|one| one.healthy), String::new())
+            }
+        };
+        if args.wait && !is_met && waiter.pause(&[vec![status.summary.clone()], problems(&status)].concat().join("; "))
+        {
+            continue;
+        }
+        let code = match status.health {
+            _ if args.wait || args.can_stop.is_some() => u8::from(!is_met),
+            Health::Healthy => 0,
+            Health::Degraded => REFUSED,
+            Health::Unavailable => INVALID,
+        };
+        let mut json = json!(status);
+        json["can_stop"] = args.can_stop.map(|_| is_met).into();
+        return Ok(Outcome { code, text: format!("{}\n{answer}", text(&status)).trim_end().into(), json });
+    }
+}
+
+fn can_stop(status: &Status, id: i64) -> Result<(bool, String), Failure> {
+    status.member(id).map_err(invalid)?;
+    let can = status.failures_tolerated_without(id).is_some();
+    let answer = match can {
+        false => format!("server.{id} cannot stop: the other synced voters are no quorum"),
+        true if status.leader == Some(id) => format!("server.{id} can stop; it leads, so an election follows"),
+        true => format!("server.{id} can stop"),
+    };
+    Ok((can, answer))
+}
+
+fn problems(status: &Status) -> Vec<String> {
+    let problem = |one: &MemberStatus| Some(format!("server.{}: {}", one.id, printable::escape(one.problem.as_ref()?)));
+    status.members.iter().filter_map(problem).collect()
+}
+
+fn text(status: &Status) -> String {
+    let head = ["ID", "ADDRESS", "ROLE", "SERVER", "ZXID", "LAG", "DIGEST", "CLIENTS", "DISK FREE"].map(String::from);
+    let rows: Vec<_> = std::iter::once(head.to_vec()).chain(status.members.iter().map(row)).collect();
+    let warnings = status.warnings.iter().map(|warning| format!("warning: {warning}"));
+    let verdict = format!("{}: {}", json!(status.health).as_str().unwrap_or_default(), status.summary);
+    [table(&rows)].into_iter().chain(problems(status)).chain(warnings).chain([verdict]).collect::<Vec<_>>().join("\n")
+}
+
+fn row(member: &MemberStatus) -> Vec<String> {
+    let cells = [
+        Some(member.id.to_string()),
+        member.address.clone(),
+        Some(member.state.into()),
+        member.implementation.as_ref().zip(member.version.as_ref()).map(|(name, version)| format!("{name} {version}")),
+        member.zxid.clone(),
+        member.lag.map(|lag| lag.to_string()),
+        member.digest_matches.map(|matches| if matches { "same" } else { "DIFFERS" }.into()),
+        member.clients.map(|clients| clients.to_string()),
+        member.disk.map(|disk| format!("{} ({}%)", indicatif::HumanBytes(disk.free_bytes), disk.free_percent())),
+    ];
+    cells.into_iter().map(|cell| cell.unwrap_or_else(|| "-".into())).collect()
+}

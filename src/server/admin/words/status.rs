@@ -1,0 +1,61 @@
+//! This server's [`Report`], for `oxkeeper status` and the web page. It reads the file system, so it runs on a worker.
+
+use super::Words;
+use crate::member::{Member, Mode};
+use crate::survey::{DiskSpace, Report, Role};
+use crate::telemetry::admin::version;
+
+/// The newest digest samples that a report holds. They span more transactions than a healthy member lags.
+const DIGESTS_MAX: usize = 100;
+
+impl Words {
+    /// The client address of this server, with the host of its server line.
+    pub(in crate::server) fn own_address(&self, report: &Report) -> String {
+        let ensemble = report.ensemble();
+        let own = ensemble.as_ref().and_then(|ensemble| ensemble.members.get(&report.id?)?.addresses.first());
+        let port =
+            Some(self.settings().client_port).filter(|port| *port >= 0).unwrap_or(self.settings.secure_client_port);
+        format!("{}:{port}", own.map_or("localhost".into(), |own| own.host.to_string()))
+    }
+
+    /// `own_connections` of the client connections are the caller's.
+    pub(in crate::server) fn status_report(&self, own_connections: usize) -> Report {
+        let (driver, id) = (&self.driver, self.settings.server_id);
+        let (status, configuration) = driver.member(|member| (member.status(), member.configuration()));
+        let role = match status.mode {
+            _ if status.is_stopping => Role::Stopping,
+            Mode::Standalone => Role::Standalone,
+            Mode::Looking => Role::Looking,
+            Mode::Syncing => Role::Syncing,
+            Mode::Leading => Role::Leader,
+            Mode::Following => Role::Follower,
+            Mode::Observing => Role::Observer,
+            Mode::ReadOnly => Role::ReadOnly,
+        };
+        let (zxid, digest) = driver.tree.read(|tree| (tree.zxid(), tree.digest_enabled().then(|| tree.digest())));
+        let samples = driver.member(Member::digests);
+        let samples = samples[samples.len().saturating_sub(DIGESTS_MAX)..].iter().copied();
+        let digests = digest.filter(|_| role.serves()).map(|digest| samples.chain([(zxid, digest as i64)]));
+        let disks = [&self.dirs.snapshots, &self.dirs.logs].into_iter().filter_map(|dir| DiskSpace::of(dir));
+        let listed = configuration.as_ref().and_then(|known| known.active.members.get(&id)?.addresses.first());
+        let at_start = self.settings.member.as_ref();
+        let at_start = at_start.and_then(|own| Some((*own.quorum_ports.first()?, *own.election_ports.first()?)));
+        Report {
+            implementation: "oxkeeper".into(),
+            version: version::OXKEEPER.into(),
+            id: configuration.as_ref().map(|_| id),
+            role,
+            reason: (!role.serves()).then(|| driver.why_not_serving()).flatten(),
+            zxid: Some(zxid.0),
+            clients: Some(self.connections().saturating_sub(own_connections) as u64),
+            digests: digests.into_iter().flatten().map(|(zxid, digest)| (zxid.0, digest)).collect(),
+            disk: disks.min_by_key(|disk| disk.free_percent()),
+            membership: configuration.as_ref().map(|known| known.active.to_string()),
+            is_reconfiguring: configuration.as_ref().is_some_and(|known| known.proposed.is_some()),
+            followers: driver.member(Member::followers),
+            observers: driver.member(Member::observers).into_iter().map(|(_, id)| id).collect(),
+            peer_ports: listed.map(|address| (address.quorum_port, address.election_port)).or(at_start),
+            admin: self.admin.get().cloned(),
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Asks one server for its [`Report`] on its client port, within a deadline.
+
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::{Duration, Instant};
+
+use super::report::{REPORT_REQUEST, Report, Role};
+use crate::os::tls::Dialler;
+
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
+
+/// How long a member may take to respond, unless the operator says otherwise.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(600);
+
+#[derive(Clone)]
+pub(crate) struct Prober {
+    pub tls: Option<Dialler>,
+    /// For everything that one server is asked. Only a name lookup can take longer.
+    pub timeout: Duration,
+}
+
+impl Prober {
+    /// `server` is `host:port`.
+    pub(crate) fn report(&self, server: &str) -> io::Result<Report> {
+        let deadline = Instant::now() + self.timeout;
+        let response = self.ask(server, REPORT_REQUEST, deadline)?;
+        if response.starts_with('{') {
+            return Ok(serde_json::from_str(&response)?);
+        }
+        let mut report = from_srvr(&response)?;
+        if report.role.serves() {
+            // The whitelist may refuse any of these.
+            let ask = |word: &[u8]| self.ask(server, word, deadline).unwrap_or_default();
+            add_conf(&ask(b"conf"), &mut report);
+            if let Some((_, version)) = fields(&ask(b"envi")).find(|(name, _)| *name == "oxkeeper.version") {
+                (report.implementation, report.version) = ("oxkeeper".into(), version.into());
+            }
+            let sample =
+                |(zxid, digest): (&str, &str)| Some((i64::from_str_radix(zxid, 16).ok()?, digest.parse().ok()?));
+            report.digests = fields(&ask(b"hash")).filter_map(sample).collect();
+        }
+        Ok(report)
+    }
+
+    fn ask(&self, server: &str, request: &[u8], deadline: Instant) -> io::Result<String> {
+        let mut failure = io::Error::other("the host name resolves to no address");
+        let addresses: Vec<_> = server.to_socket_addrs()?.collect();
+        for (tried, address) in addresses.iter().enumerate() {
+            // An address that drops packets must leave time for the next.
+            let share = time_left(deadline)? / (addresses.len() - tried) as u32;
+            match TcpStream::connect_timeout(address, share) {
+                Ok(socket) => return self.exchange(server, socket, request, deadline),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    fn exchange(&self, server: &str, socket: TcpStream, request: &[u8], deadline: Instant) -> io::Result<String> {
+        let timer = socket.try_clone()?;
+        timer.set_read_timeout(Some(time_left(deadline)?))?;
+        let response = match &self.tls {
+            None => read_response(socket, request, &timer, deadline),
+            Some(tls) => {
+                let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
+                let stream = tls.to(host).for_words().lock_blocking(socket);
+                stream.and_then(|stream| read_response(stream, request, &timer, deadline))
+            }
+        };
+        response.map_err(|error| if error.kind() == io::ErrorKind::WouldBlock { timed_out() } else { error })
+    }
+}
+
+fn read_response(
+    mut stream: impl Read + Write,
+    request: &[u8],
+    timer: &TcpStream,
+    deadline: Instant,
+) -> io::Result<String> {
+    stream.write_all(request)?;
+    let (mut response, mut buffer) = (Vec::new(), [0; 8192]);
+    while response.len() < RESPONSE_BYTES_MAX {
+        timer.set_read_timeout(Some(time_left(deadline)?))?;
+        match stream.read(&mut buffer) {
+            Ok(0) => break,
+            Ok(count) => response.extend_from_slice(&buffer[..count]),
+            // Apache ZooKeeper leaves the last byte of the request unread, and its close becomes a reset.
+            Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof) => {
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+pub(super) fn timed_out() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "no response in time")
+}
+
+fn time_left(deadline: Instant) -> io::Result<Duration> {
+    Some(deadline.saturating_duration_since(Instant::now())).filter(|left| !left.is_zero()).ok_or_else(timed_out)
+}
+
+/// The names and values in the response to `srvr`, `mntr`, `conf`, `envi` or `hash`.
+pub(crate) fn fields(response: &str) -> impl Iterator<Item = (&str, &str)> {
+    response.lines().filter_map(|line| {
+        let at = [line.find('\t'), line.find('='), line.find(": ")].into_iter().flatten().min()?;
+        Some((line[..at].trim(), line[at + 1..].trim())).filter(|(name, _)| !name.is_empty())
+    })
+}
+
+fn field<'a>(response: &'a str, wanted: &str) -> Option<&'a str> {
+    fields(response).find(|(name, _)| *name == wanted).map(|(_, value)| value)
+}
+
+fn from_srvr(response: &str) -> io::Result<Report> {
+    if response.starts_with(NOT_SERVING) {
+        return Ok(Report::default());
+    }
+    let (Some(version), Some(mode)) = (field(response, "Zookeeper version"), field(response, "Mode")) else {
+        let why = "no ZooKeeper response: this is not a client port, it requires TLS, or it has reached maxClientCnxns";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+    };
+    let roles = [Role::Standalone, Role::Leader, Role::Follower, Role::Observer, Role::ReadOnly];
+    let zxid = field(response, "Zxid").and_then(|zxid| u64::from_str_radix(zxid.strip_prefix("0x")?, 16).ok());
+    let connections = field(response, "Connections").and_then(|count| count.parse::<u64>().ok());
+    Ok(Report {
+        implementation: "zookeeper".into(),
+        version: version.split(['-', ',']).next().unwrap_or_default().into(),
+        role: roles.into_iter().find(|role| role.name() == mode).unwrap_or_default(),
+        zxid: zxid.map(|zxid| zxid as i64),
+        // One of them is this request.
+        clients: connections.map(|count| count.saturating_sub(1)),
+        ..Report::default()
+    })
+}
+
+fn add_conf(response: &str, report: &mut Report) {
+    let port = |name| field(response, name)?.parse().ok();
+    report.membership = response.split_once("membership: \n").map(|(_, lines)| lines.to_owned());
+    report.id = field(response, "serverId").and_then(|id| id.parse().ok()).filter(|_| report.membership.is_some());
+    report.peer_ports = port("quorumPort").zip(port("electionPort"));
+}

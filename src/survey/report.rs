@@ -1,0 +1,114 @@
+//! What one server says about itself. Oxkeeper sends it as JSON; for other servers it is collected from four-letter words.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::Ensemble;
+
+/// Oxkeeper responds with a [`Report`]. Apache ZooKeeper ignores the last byte, as it does a line end, and runs `srvr`.
+/// A new four-letter word would put a warning into its log each time.
+pub(crate) const REPORT_REQUEST: &[u8; 5] = b"srvr+";
+
+/// Servers of different versions exchange this, so every field is optional.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    /// `oxkeeper` or `zookeeper`; empty if the server did not say.
+    pub implementation: String,
+    pub version: String,
+    pub id: Option<i64>,
+    pub role: Role,
+    /// Why the server does not serve.
+    pub reason: Option<String>,
+    pub zxid: Option<i64>,
+    pub clients: Option<u64>,
+    /// Digests of the tree by zxid, oldest first.
+    pub digests: Vec<(i64, i64)>,
+    /// Of the data directories, the one with less free space.
+    pub disk: Option<DiskSpace>,
+    /// The active configuration, as in `/zookeeper/config`.
+    pub membership: Option<String>,
+    /// A new configuration is proposed and not yet committed.
+    pub is_reconfiguring: bool,
+    /// On a leader: the id and the last acknowledged zxid of each voter that follows it.
+    pub followers: Option<Vec<(i64, i64)>>,
+    /// The observers that are connected to this server.
+    pub observers: Vec<i64>,
+    /// The quorum port and the election port of this server.
+    pub peer_ports: Option<(u16, u16)>,
+    pub admin: Option<AdminEndpoint>,
+}
+
+impl Report {
+    pub(crate) fn ensemble(&self) -> Option<Ensemble> {
+        Ensemble::parse_text(self.membership.as_deref()?, false, true).ok()
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Role {
+    Standalone,
+    Leader,
+    Follower,
+    Observer,
+    ReadOnly,
+    Looking,
+    Syncing,
+    Stopping,
+    /// All that Apache ZooKeeper says while it is looking or syncing.
+    #[default]
+    #[serde(other)]
+    NotServing,
+}
+
+impl Role {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Role::Standalone => "standalone",
+            Role::Leader => "leader",
+            Role::Follower => "follower",
+            Role::Observer => "observer",
+            Role::ReadOnly => "read-only",
+            Role::Looking => "looking",
+            Role::Syncing => "syncing",
+            Role::Stopping => "stopping",
+            Role::NotServing => "not-serving",
+        }
+    }
+
+    /// Whether a server in this role takes writes.
+    pub(crate) fn serves(self) -> bool {
+        matches!(self, Role::Standalone | Role::Leader | Role::Follower | Role::Observer)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskSpace {
+    pub free_bytes: u64,
+    pub size_bytes: u64,
+}
+
+impl DiskSpace {
+    /// The file system that holds `dir`.
+    pub(crate) fn of(dir: &Path) -> Option<DiskSpace> {
+        let disk = rustix::fs::statvfs(dir).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Some(DiskSpace { free_bytes: bytes(disk.f_bavail), size_bytes: bytes(disk.f_blocks) })
+    }
+
+    pub(crate) fn free_percent(self) -> u64 {
+        (u128::from(self.free_bytes) * 100).checked_div(self.size_bytes.into()).map_or(100, |percent| percent as u64)
+    }
+}
+
+/// Where a server's admin server listens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AdminEndpoint {
+    pub address: SocketAddr,
+    pub command_url: String,
+    pub accepts_http: bool,
+    pub accepts_https: bool,
+}

@@ -1,0 +1,274 @@
+//! Judges an ensemble by what its members have reported. No I/O.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use serde::Serialize;
+
+use super::report::{DiskSpace, Report, Role};
+use crate::config::{Ensemble, PeerType};
+use crate::wire::proto::Zxid;
+
+/// A member that is more transactions behind the leader does not count as healthy. The members are not asked at the
+/// same instant, so a busy ensemble always shows some lag.
+const LAG_MAX: u64 = 10_000;
+/// Less free disk space than this is a warning.
+const FREE_PERCENT_MIN: u64 = 10;
+
+/// The result of asking one member.
+pub(super) struct Observation {
+    pub address: Option<String>,
+    /// The member may be running at another address.
+    pub is_guess: bool,
+    pub report: io::Result<Report>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Health {
+    /// There is one leader, and every member is synced with it.
+    Healthy,
+    /// There is a quorum, but a member is down, lags or has other data.
+    Degraded,
+    /// There is no quorum.
+    Unavailable,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Status {
+    pub health: Health,
+    pub summary: String,
+    pub leader: Option<i64>,
+    /// How many more voters can fail, whichever they are. `None` without a quorum.
+    pub failures_tolerated: Option<usize>,
+    pub members: Vec<MemberStatus>,
+    pub warnings: Vec<String>,
+    /// Empty for a standalone server.
+    #[serde(skip)]
+    pub ensemble: Ensemble,
+}
+
+#[derive(Debug, Clone, Default, Serialize)]
+pub(crate) struct MemberStatus {
+    /// 0 for a standalone server.
+    pub id: i64,
+    /// The client address.
+    pub address: Option<String>,
+    pub voter: bool,
+    /// The name of a [`Role`], `down` or `unknown`.
+    pub state: &'static str,
+    /// It serves, and is synced with the leader.
+    pub healthy: bool,
+    pub implementation: Option<String>,
+    pub version: Option<String>,
+    pub zxid: Option<String>,
+    /// Transactions behind the leader.
+    pub lag: Option<u64>,
+    /// `None` if the member and the leader have reported no digest of the same transaction.
+    pub digest_matches: Option<bool>,
+    pub clients: Option<u64>,
+    pub disk: Option<DiskSpace>,
+    /// Why the member is not healthy, or why its row is incomplete.
+    pub problem: Option<String>,
+    #[serde(skip)]
+    pub report: Option<Report>,
+}
+
+impl Status {
+    pub(super) fn standalone(address: String, report: Report) -> Status {
+        let member = MemberStatus { address: Some(address), voter: true, healthy: true, ..MemberStatus::from(report) };
+        Status {
+            health: Health::Healthy,
+            summary: "a standalone server, without redundancy".into(),
+            leader: None,
+            failures_tolerated: Some(0),
+            warnings: disk_warning(&member).into_iter().collect(),
+            members: vec![member],
+            ensemble: Ensemble::default(),
+        }
+    }
+
+    pub(super) fn of(ensemble: Ensemble, mut observed: BTreeMap<i64, Observation>) -> Status {
+        observed.retain(|id, _| ensemble.members.contains_key(id));
+        let reports = observed.iter().filter_map(|(id, observation)| Some((*id, observation.report.as_ref().ok()?)));
+        let leaders = reports.filter(|(_, report)| report.role == Role::Leader);
+        // A leader that has been replaced may not know it yet.
+        let leader = leaders.max_by_key(|(_, report)| report.zxid).map(|(id, report)| (id, report.clone()));
+        let judge = |(id, observation)| member_status(id, &ensemble, observation, leader.as_ref());
+        let members: Vec<_> = observed.into_iter().map(judge).collect();
+        let is_healthy = |id| members.iter().any(|member| member.id == id && member.healthy);
+        let failures_tolerated = failures_tolerated(&ensemble, is_healthy).filter(|_| leader.is_some());
+        let health = match failures_tolerated {
+            None => Health::Unavailable,
+            _ if members.iter().all(|member| member.healthy && member.digest_matches != Some(false)) => Health::Healthy,
+            _ => Health::Degraded,
+        };
+        let warnings = members.iter().flat_map(|member| warnings(member, &ensemble)).collect();
+        let leader = leader.map(|(id, _)| id);
+        let summary = summary(&members, leader, failures_tolerated);
+        Status { health, summary, leader, failures_tolerated, members, warnings, ensemble }
+    }
+
+    pub(crate) fn member(&self, id: i64) -> Result<&MemberStatus, String> {
+        if self.ensemble.members.is_empty() {
+            return Err("this is a standalone server, not an ensemble".into());
+        }
+        self.members.iter().find(|member| member.id == id).ok_or_else(|| {
+            let ids: Vec<_> = self.members.iter().map(|member| member.id.to_string()).collect();
+            format!("server.{id} is not a member; the members are {}", ids.join(", "))
+        })
+    }
+
+    pub(crate) fn is_healthy(&self, id: i64) -> bool {
+        self.member(id).is_ok_and(|member| member.healthy)
+    }
+
+    /// How many more voters could fail if this member stopped; `None` if there would be no quorum.
+    pub(crate) fn failures_tolerated_without(&self, id: i64) -> Option<usize> {
+        self.failures_tolerated?;
+        failures_tolerated(&self.ensemble, |other| other != id && self.is_healthy(other))
+    }
+}
+
+impl From<Report> for MemberStatus {
+    fn from(report: Report) -> MemberStatus {
+        let text = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        MemberStatus {
+            state: report.role.name(),
+            implementation: text(&report.implementation),
+            version: text(&report.version),
+            zxid: report.zxid.filter(|zxid| *zxid >= 0).map(|zxid| format!("{zxid:#x}")),
+            clients: report.clients,
+            disk: report.disk,
+            report: Some(report),
+            ..MemberStatus::default()
+        }
+    }
+}
+
+fn member_status(
+    id: i64,
+    ensemble: &Ensemble,
+    observation: Observation,
+    leader: Option<&(i64, Report)>,
+) -> MemberStatus {
+    let voter = ensemble.role(id) == PeerType::Participant;
+    let status = match observation.report {
+        Ok(report) => responding(id, voter, report, leader),
+        Err(error) => {
+            let may_be_elsewhere = observation.is_guess && error.kind() != io::ErrorKind::TimedOut;
+            let at = observation.address.as_ref().map(|address| format!("{address}: ")).unwrap_or_default();
+            let leader = leader.map(|(_, report)| report);
+            let is_unlocated = observation.address.is_none();
+            silent(id, format!("{at}{error}"), leader.filter(|_| may_be_elsewhere), is_unlocated)
+        }
+    };
+    MemberStatus { id, address: observation.address, voter, ..status }
+}
+
+fn responding(id: i64, voter: bool, report: Report, leader: Option<&(i64, Report)>) -> MemberStatus {
+    let lag = leader.and_then(|(_, leader)| Some(lag(leader.zxid?, report.zxid?))).filter(|_| report.role.serves());
+    let is_dropped =
+        |leader: &Report| leader.followers.as_ref().is_some_and(|all| all.iter().all(|(one, _)| *one != id));
+    let problem = match (report.role, leader) {
+        (Role::Standalone, _) => Some("it runs standalone, outside the ensemble; check its zoo.cfg".to_owned()),
+        (role, _) if !role.serves() => {
+            Some(report.reason.clone().unwrap_or_else(|| "it has no leader, or is syncing".into()))
+        }
+        (_, None) => Some("its leader does not respond".into()),
+        (Role::Leader, Some((leader, _))) if *leader != id => Some(format!("server.{leader} leads a later epoch")),
+        (Role::Observer, _) if voter => Some("it still runs as an observer".into()),
+        (Role::Follower, Some((_, leader))) if voter && is_dropped(leader) => {
+            Some("the leader does not count it as a follower".into())
+        }
+        _ => lag.filter(|lag| *lag > LAG_MAX).map(|lag| format!("it is {lag} transactions behind the leader")),
+    };
+    let digest_matches = leader.and_then(|(_, leader)| {
+        let of_leader = |zxid| leader.digests.iter().find(|(at, _)| *at == zxid).map(|(_, digest)| *digest);
+        report.digests.iter().rev().find_map(|(zxid, digest)| Some(of_leader(*zxid)? == *digest))
+    });
+    MemberStatus { healthy: problem.is_none(), problem, lag, digest_matches, ..MemberStatus::from(report) }
+}
+
+/// A member that could not be asked. If its client address is in doubt, `leader` may know that it is well.
+fn silent(id: i64, why: String, leader: Option<&Report>, is_unlocated: bool) -> MemberStatus {
+    let acked = leader.and_then(|leader| leader.followers.as_ref()?.iter().find(|(follower, _)| *follower == id));
+    let observes = leader.is_some_and(|leader| leader.observers.contains(&id));
+    let is_known = !is_unlocated || leader.is_some_and(|leader| leader.followers.is_some());
+    if acked.is_none() && !observes {
+        return MemberStatus {
+            state: if is_known { "down" } else { "unknown" },
+            problem: Some(why),
+            ..Default::default()
+        };
+    }
+    let lag = acked.and_then(|(_, acked)| Some(lag(leader?.zxid?, *acked)));
+    MemberStatus {
+        state: if observes { Role::Observer } else { Role::Follower }.name(),
+        healthy: lag.is_none_or(|lag| lag <= LAG_MAX),
+        zxid: acked.map(|(_, zxid)| format!("{zxid:#x}")),
+        lag,
+        problem: Some(format!("shown as the leader sees it ({why})")),
+        ..MemberStatus::default()
+    }
+}
+
+/// A member that serves has all transactions of earlier epochs.
+fn lag(leader: i64, member: i64) -> u64 {
+    let epoch_start = Zxid::new(Zxid(leader).epoch(), 0).0;
+    u64::try_from(leader.saturating_sub(member.max(epoch_start))).unwrap_or(0)
+}
+
+fn warnings(member: &MemberStatus, ensemble: &Ensemble) -> Vec<String> {
+    let Some(report) = &member.report else { return Vec::new() };
+    let voters = |ensemble: &Ensemble| ensemble.voters().map(|voter| voter.id).collect::<Vec<_>>();
+    let cases = [
+        (member.digest_matches == Some(false), "has other data than the leader: their digests differ"),
+        (report.ensemble().is_some_and(|own| voters(&own) != voters(ensemble)), "has a different list of voters"),
+        (report.is_reconfiguring, "knows a reconfiguration that is not committed yet"),
+    ];
+    let found = cases.into_iter().filter(|(applies, _)| *applies);
+    found.map(|(_, what)| format!("server.{} {what}", member.id)).chain(disk_warning(member)).collect()
+}
+
+fn disk_warning(member: &MemberStatus) -> Option<String> {
+    let free = member.disk?.free_percent();
+    (free < FREE_PERCENT_MIN).then(|| format!("server.{} has only {free}% free disk space", member.id))
+}
+
+fn summary(members: &[MemberStatus], leader: Option<i64>, failures_tolerated: Option<usize>) -> String {
+    let count =
+        |counts: fn(&MemberStatus) -> bool| members.iter().filter(|member| member.voter && counts(member)).count();
+    let (voters, synced, running) = (count(|_| true), count(|one| one.healthy), count(|one| one.report.is_some()));
+    let Some(leader) = leader else {
+        return format!("no leader responds; {running} of {voters} voters respond");
+    };
+    let margin = match failures_tolerated {
+        None => "that is no quorum".into(),
+        Some(0) => "the next failure loses the quorum".into(),
+        Some(failures) => format!("{failures} more can fail"),
+    };
+    format!("server.{leader} leads, {synced} of {voters} voters are synced; {margin}")
+}
+
+/// How many of the voters that are up can fail, whichever they are, before the quorum is lost. `None` if they are no
+/// quorum. A plain majority is one group in which every voter has weight 1 (`QuorumHierarchical`).
+pub(crate) fn failures_tolerated(ensemble: &Ensemble, is_up: impl Fn(i64) -> bool) -> Option<usize> {
+    let voters: Vec<i64> = ensemble.voters().map(|voter| voter.id).collect();
+    let groups = if ensemble.is_hierarchical() { ensemble.groups.values().collect() } else { vec![&voters] };
+    let weight = |id: &i64| i128::from(ensemble.weight(*id));
+    // For each group that counts, the fewest failures that take its majority away.
+    let mut costs = Vec::new();
+    for group in groups {
+        let total: i128 = group.iter().map(weight).sum();
+        let mut up: Vec<_> = group.iter().filter(|id| voters.contains(id) && is_up(**id)).map(weight).collect();
+        up.sort_unstable();
+        let mut failures = 0;
+        while up.iter().sum::<i128>() > total / 2 && up.pop().is_some() {
+            failures += 1;
+        }
+        costs.extend((total > 0).then_some(failures));
+    }
+    costs.sort_unstable();
+    costs.iter().take(costs.len().div_ceil(2)).sum::<usize>().checked_sub(1)
+}

@@ -1,0 +1,133 @@
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::status::Observation;
+use super::*;
+use crate::config::Ensemble;
+use crate::consensus::zab::Voters;
+
+fn ensemble(voters: i64, more: &str) -> Ensemble {
+    let lines: String = (1..=voters).map(|id| format!("server.{id}=zk{id}:2888:3888\n")).collect();
+    Ensemble::parse_text(&format!("{lines}{more}"), false, false).unwrap()
+}
+
+fn report(role: Role, zxid: i64) -> io::Result<Report> {
+    Ok(Report { role, zxid: Some(zxid), ..Report::default() })
+}
+
+fn leader(zxid: i64, followers: &[i64]) -> io::Result<Report> {
+    let followers = Some(followers.iter().map(|id| (*id, zxid)).collect());
+    Ok(Report { followers, ..report(Role::Leader, zxid)? })
+}
+
+/// The members 1, 2 and 3, at guessed addresses.
+fn status(reports: [io::Result<Report>; 3]) -> Status {
+    let observe = |report| Observation { address: Some("zk:2181".into()), is_guess: true, report };
+    Status::of(ensemble(3, ""), (1..).zip(reports.map(observe)).collect::<BTreeMap<_, _>>())
+}
+
+#[test]
+fn the_tolerated_failures_are_those_of_the_quorum_rule() {
+    let groups = "group.1=1:2:3\ngroup.2=4:5\ngroup.3=6\n";
+    let weights = ["", "weight.1=3\n", "weight.6=0\n", "weight.4=0\nweight.2=2\n"];
+    let hierarchical = weights.map(|weights| ensemble(6, &format!("{groups}{weights}")));
+    for ensemble in (1..=6).map(|voters| ensemble(voters, "server.7=zk7:1:2:observer")).chain(hierarchical) {
+        let is_quorum = |up: u32| Voters::of(&ensemble).is_quorum(|id| up >> (id - 1) & 1 == 1);
+        for up in 0..128u32 {
+            let fatal = (0..128).filter(|failed| failed & !up == 0 && !is_quorum(up & !failed));
+            let expected = fatal.map(|failed| failed.count_ones() as usize).min().unwrap().checked_sub(1);
+            assert_eq!(failures_tolerated(&ensemble, |id| up >> (id - 1) & 1 == 1), expected, "{up:b} of {ensemble}");
+        }
+    }
+}
+
+#[test]
+fn a_follower_counts_only_while_it_is_synced_with_the_leader() {
+    const NOW: i64 = 0x2_0001_0000;
+    let timed_out = || Err(io::ErrorKind::TimedOut.into());
+    let refused = || Err(io::ErrorKind::ConnectionRefused.into());
+    for (followers, third, state, health) in [
+        (&[2, 3][..], report(Role::Follower, NOW - 5), "follower", Health::Healthy),
+        (&[2, 3], report(Role::Follower, 0x1_0000_0009), "follower", Health::Degraded),
+        (&[2], report(Role::Follower, NOW), "follower", Health::Degraded),
+        (&[2], report(Role::Leader, 0x1_0000_0009), "leader", Health::Degraded),
+        (&[2], report(Role::Standalone, NOW), "standalone", Health::Degraded),
+        (&[2], refused(), "down", Health::Degraded),
+        // It hangs, and the leader has not noticed yet.
+        (&[2, 3], timed_out(), "down", Health::Degraded),
+        // Its client port is not the assumed one.
+        (&[2, 3], refused(), "follower", Health::Healthy),
+    ] {
+        let status = status([leader(NOW, followers), report(Role::Follower, NOW), third]);
+        assert_eq!((status.members[2].state, status.health, status.leader), (state, health, Some(1)), "{status:?}");
+        assert_eq!(status.failures_tolerated_without(2).is_some(), health == Health::Healthy);
+        assert_eq!(status.failures_tolerated_without(3), Some(0));
+    }
+}
+
+#[test]
+fn followers_without_a_responding_leader_are_no_quorum() {
+    let status = status([Err(io::ErrorKind::TimedOut.into()), report(Role::Follower, 5), report(Role::Follower, 5)]);
+    assert_eq!((status.health, status.failures_tolerated_without(1)), (Health::Unavailable, None));
+}
+
+#[test]
+fn a_follower_has_no_lag_before_the_first_write_of_an_epoch() {
+    let old = || report(Role::Follower, 0x1_0000_0009);
+    assert_eq!(status([leader(0x2_0000_0000, &[2, 3]), old(), old()]).members[1].lag, Some(0));
+}
+
+#[test]
+fn digests_are_compared_at_the_last_common_transaction() {
+    let with = |report: io::Result<Report>, digests: &[(i64, i64)]| Ok(Report { digests: digests.into(), ..report? });
+    let follower = |digests| with(report(Role::Follower, 300), digests);
+    let leader = with(leader(300, &[2, 3]), &[(128, 1), (256, 2), (300, 3)]);
+    let status = status([leader, follower(&[(128, 1), (256, 7), (299, 9)]), follower(&[(299, 9)])]);
+    let matches: Vec<_> = status.members.iter().map(|member| member.digest_matches).collect();
+    assert_eq!((matches, status.health), (vec![Some(true), Some(false), None], Health::Degraded));
+}
+
+#[test]
+fn each_four_letter_word_has_its_own_separator() {
+    let response = "Mode: leader\nzk_version\t3.9.5, built: x\nserver.1=a:1:2;0.0.0.0:3\nClients:\n";
+    let expected = [("Mode", "leader"), ("zk_version", "3.9.5, built: x"), ("server.1", "a:1:2;0.0.0.0:3")];
+    assert_eq!(fields(response).collect::<Vec<_>>(), expected);
+}
+
+/// Responds to the four words of `probes` surveys as Apache ZooKeeper does with its default whitelist.
+fn java_server(mode: &'static str, probes: usize) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().take(4 * probes).flatten() {
+            let mut word = [0; 4];
+            stream.read_exact(&mut word).unwrap();
+            let response = match &word {
+                b"srvr" => {
+                    format!("Zookeeper version: 3.8.4-abc, built on 2024\nConnections: 3\nZxid: 0x10\nMode: {mode}\n")
+                }
+                _ => "it is not in the whitelist.\n".into(),
+            };
+            stream.write_all(response.as_bytes()).unwrap();
+        }
+    });
+    port
+}
+
+#[test]
+fn java_members_are_found_through_a_session_and_one_that_hangs_is_down() {
+    let hung = TcpListener::bind("127.0.0.1:0").unwrap();
+    let ports = [java_server("follower", 2), java_server("leader", 1), hung.local_addr().unwrap().port()];
+    let lines = (1..).zip(ports).map(|(id, port)| format!("server.{id}=127.0.0.1:1{id}:2{id};{port}\n"));
+    let lines: String = lines.collect();
+    let read_config: ReadConfig = Arc::new(move |_| Ok((1, lines.clone())));
+    let prober = Prober { tls: None, timeout: Duration::from_secs(2) };
+    let status = prober.survey(&[format!("127.0.0.1:{}", ports[0])], &read_config, Duration::from_secs(30)).unwrap();
+    let rows = status.members.iter().map(|member| (member.state, member.version.as_deref(), member.clients));
+    let expected = [("follower", Some("3.8.4"), Some(2)), ("leader", Some("3.8.4"), Some(2)), ("down", None, None)];
+    assert_eq!(rows.collect::<Vec<_>>(), expected);
+    assert_eq!(status.summary, "server.2 leads, 2 of 3 voters are synced; the next failure loses the quorum");
+}
