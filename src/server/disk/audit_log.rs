@@ -10,6 +10,7 @@ use crate::wire::proto::session::SessionId;
 use crossbeam_channel::{Receiver, Sender};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -199,9 +200,7 @@ impl Rolling {
     }
 
     fn write(&mut self, text: &[u8]) -> io::Result<()> {
-        if self.file.is_none() {
-            self.reopen()?;
-        }
+        self.follow_rotation()?;
         if self.size > 0 && self.size + text.len() as u64 > self.size_max {
             match self.roll() {
                 Ok(()) => self.stuck = false,
@@ -215,6 +214,24 @@ impl Rolling {
             Err(_) => self.file = None,
         }
         written
+    }
+
+    /// Makes the open file the one at `path`, which logrotate may have renamed, removed or truncated. No signal is needed.
+    fn follow_rotation(&mut self) -> io::Result<()> {
+        let Some(file) = &self.file else { return self.reopen() };
+        let open = file.metadata()?;
+        if self.path.metadata().is_ok_and(|named| (named.dev(), named.ino()) == (open.dev(), open.ino())) {
+            self.size = self.size.min(open.len());
+            return Ok(());
+        }
+        match self.reopen() {
+            // The new file may still belong to root. The renamed one takes the events meanwhile, and is not rotated again.
+            Err(_) if open.nlink() > 0 => {
+                self.size = 0;
+                Ok(())
+            }
+            reopened => reopened,
+        }
     }
 
     fn roll(&mut self) -> io::Result<()> {
@@ -311,6 +328,30 @@ mod tests {
         std::fs::remove_dir(numbered(&path, 1)).unwrap();
         file.write(b"gggg, and more\n").unwrap();
         assert_eq!([read(&path), read(&numbered(&path, 1))], ["gggg, and more\n", &lines.concat()]);
+    }
+
+    #[test]
+    fn events_follow_each_way_in_which_logrotate_rotates() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, old) = (directory.path().join("audit.log"), directory.path().join("audit.log-old"));
+        let mut file = Rolling::open(path.clone(), 10, 2).unwrap();
+        let mut write = |text: &str| {
+            file.write(text.as_bytes()).unwrap();
+            [read(&path), read(&old)]
+        };
+        write("aaaa");
+        std::fs::rename(&path, &old).unwrap();
+        assert_eq!(write("nocreate"), ["nocreate", "aaaa"]);
+        std::fs::rename(&path, &old).unwrap();
+        File::create(&path).unwrap();
+        assert_eq!(write("create"), ["create", "nocreate"]);
+        std::fs::copy(&path, &old).unwrap();
+        File::create(&path).unwrap();
+        assert_eq!(write("truncate"), ["truncate", "create"]);
+        std::fs::rename(&path, &old).unwrap();
+        std::fs::create_dir(&path).unwrap();
+        assert_eq!(write("-not-writable"), ["-", "truncate-not-writable"]);
+        assert!(!numbered(&path, 1).exists());
     }
 
     #[test]
