@@ -46,7 +46,11 @@ const RULES: &[(&str, &str)] = &[
     ("commands::terminal", "wire::printable"),
     ("commands::client", "wire config os::tls policy::auth login"),
     ("commands::bench", "wire config commands::client"),
-    ("commands::cli", "wire config os::clock os::tls telemetry::admin commands::terminal commands::client"),
+    ("commands::subtree", "wire commands::client"),
+    (
+        "commands::cli",
+        "wire config os::clock os::tls telemetry::admin commands::terminal commands::client commands::subtree",
+    ),
     ("commands::connect", "config os::tls commands::client commands::cli"),
     ("commands::http", "os::tls"),
     (
@@ -56,7 +60,8 @@ const RULES: &[(&str, &str)] = &[
     ("commands::dev", "wire config os::signals server commands::cli"),
     (
         "commands::tools",
-        "wire config store telemetry::admin consensus::membership state storage server commands::terminal commands::client commands::connect",
+        "wire config store telemetry::admin consensus::membership state storage server commands::terminal commands::client \
+         commands::subtree commands::cli commands::connect",
     ),
     (
         "commands::ensemble",

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::commands::cli::{Configuration, four_letter};
+use crate::commands::cli::{Configuration, credentials, four_letter};
 use crate::commands::client::{self, Client, Options};
 use crate::config::{Properties, SystemProperties};
 use crate::os::tls::Dialler;
@@ -78,16 +78,6 @@ pub(crate) fn server_list(connect: &str) -> Result<Vec<String>, String> {
 /// `host:port`, with an IPv6 address in brackets.
 pub(crate) fn address(host: &str, port: u16) -> String {
     if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// Splits `digest:user:password`. A space may follow the scheme too, as in the shell's `addauth`.
-fn credentials(auth: &str) -> Result<(String, String), String> {
-    match auth.split_once([':', ' ']) {
-        Some((scheme, credentials)) if !scheme.is_empty() && !auth.contains(char::is_control) => {
-            Ok((scheme.to_owned(), credentials.to_owned()))
-        }
-        _ => Err("--auth and OXKEEPER_AUTH take scheme:credentials, for example digest:user:password".into()),
-    }
 }
 
 impl Connector {

@@ -11,6 +11,7 @@ pub(crate) mod connect;
 pub mod dev;
 mod ensemble;
 mod http;
+mod subtree;
 pub(crate) mod terminal;
 pub mod tools;
 pub mod top;

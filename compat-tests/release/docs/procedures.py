@@ -213,8 +213,15 @@ def restore_point_in_time(reader: Reader) -> None:
 
 
 def restore_subtree(reader: Reader) -> None:
-    reader.follow(BACKUP, "Restore one subtree", values=delete_by_mistake(reader))
+    values = delete_by_mistake(reader)
+    reader.follow(BACKUP, "Find who changed a znode")
+    reader.follow(BACKUP, "Restore one subtree", values=values)
     expect_app(reader, MEMBERS, "[after, before, config]")
+    for path in ("/app/before", "/app/after"):
+        cli(reader, f"delete {path}")
+    cli(reader, "deleteall /app")
+    reader.follow(BACKUP, "Undo a deleteall")
+    expect_app(reader, MEMBERS)
     reader.follow(BACKUP, "Back up continuously")
     cli(reader, "create /app/followed")
     reader.wait_for("zk1", "oxkeeper txnlog range /mnt/backup/week-47 0 0xffffffffff", "/app/followed")

@@ -12,12 +12,13 @@ use std::time::Duration;
 /// What is shown for --help.
 pub const HELP: &str = "\
 Usage: oxkeeper cli [-server host:port[,host:port...][/chroot]] [-timeout ms] [-r] [-waitforconnection]
-                    [-client-configuration file] [-Dkey=value ...] [--format text|json] [-q] [command [arguments]]
+                    [-client-configuration file] [-Dkey=value ...] [--auth scheme:credentials] [--format text|json] [-q]
+                    [command [arguments]]
 
 The ZooKeeper shell, compatible with zkCli.sh. With a command, it runs that command and exits. Without one, it reads
 commands from the terminal or from standard input. The command `help` lists all commands.
 
-  -server                Connect string, with an optional chroot path (default: localhost:2181)
+  -server, --server      Connect string, with an optional chroot path (default: $OXKEEPER_SERVER, or localhost:2181)
   -timeout               Requested session timeout in milliseconds (default: 30000)
   -r                     Allow connecting to a server in read-only mode
   -waitforconnection     Wait for the connection before running the command, up to the session timeout
@@ -25,6 +26,8 @@ commands from the terminal or from standard input. The command `help` lists all 
                          zookeeper.request.timeout and, for TLS, zookeeper.client.secure=true and zookeeper.ssl.*
   -Dkey=value            System property; overrides CLIENT_JVMFLAGS. For SASL, set java.security.auth.login.config to a
                          JAAS file with a section Client
+  --auth                 Authenticate first, as addauth does, for example with digest:user:password. May be repeated.
+                         Other users can read a command line, so prefer $OXKEEPER_AUTH
   --format json          Print results as JSON, one object per line, and errors as JSON on standard error
   -q                     Do not print the banner, prompts for piped input, or connection state changes
 
@@ -51,6 +54,8 @@ pub struct Arguments {
     configuration: Option<String>,
     /// The `-Dkey=value` arguments, without `-D`.
     properties: Vec<String>,
+    /// The values of `--auth`.
+    pub auth: Vec<String>,
     /// How results are printed.
     pub format: Format,
     /// No news of the connection.
@@ -65,14 +70,16 @@ pub struct Arguments {
 
 impl Arguments {
     /// Reads a command line. As in the original, options that nobody knows are skipped.
-    pub fn parse(words: impl IntoIterator<Item = String>) -> Self {
+    pub fn parse(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> Self {
+        let variable = |name| variable(name).filter(|value| !value.is_empty());
         let mut found = Arguments {
-            server: SERVER.into(),
+            server: variable("OXKEEPER_SERVER").unwrap_or_else(|| SERVER.into()),
             timeout: TIMEOUT.into(),
             read_only: false,
             wait: false,
             configuration: None,
             properties: Vec::new(),
+            auth: Vec::new(),
             format: Format::Text,
             quiet: false,
             help: false,
@@ -81,10 +88,20 @@ impl Arguments {
         };
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
-            let name = word.strip_prefix("--format=").map_or(word.as_str(), |_| "--format");
+            // A long option may have its value after `=`.
+            let (name, inline) = match word.split_once('=').filter(|_| word.starts_with("--")) {
+                Some((name, value)) => (name, Some(value.to_owned())),
+                None => (word.as_str(), None),
+            };
             let value = match name {
-                "-server" | "-timeout" | "-client-configuration" => words.next(),
-                "--format" => word.strip_prefix("--format=").map(str::to_owned).or_else(|| words.next()),
+                "-server"
+                | "--server"
+                | "-timeout"
+                | "--timeout"
+                | "-client-configuration"
+                | "--client-configuration"
+                | "--auth"
+                | "--format" => inline.or_else(|| words.next()),
                 _ => Some(String::new()),
             };
             let Some(value) = value else {
@@ -92,23 +109,28 @@ impl Arguments {
                 return found;
             };
             match name {
-                "-server" => found.server = value,
-                "-timeout" => found.timeout = value,
-                "-client-configuration" => found.configuration = Some(value),
+                "-server" | "--server" => found.server = value,
+                "-timeout" | "--timeout" => found.timeout = value,
+                "-client-configuration" | "--client-configuration" => found.configuration = Some(value),
+                "--auth" => found.auth.push(value),
+                "--json" => found.format = Format::Json,
                 "--format" if value == "json" => found.format = Format::Json,
                 "--format" if value == "text" => found.format = Format::Text,
                 "--format" => found.mistake = Some(format!("Error: --format must be text or json, not {value}")),
                 "-r" => found.read_only = true,
                 "-waitforconnection" => found.wait = true,
                 "-q" => found.quiet = true,
-                "--help" => found.help = true,
                 _ if word.starts_with("-D") => found.properties.push(word[2..].to_owned()),
+                "-h" | "--help" => found.help = true,
                 _ if word.starts_with('-') => {}
                 _ => {
                     found.command = std::iter::once(word).chain(words).collect();
-                    return found;
+                    break;
                 }
             }
+        }
+        if found.auth.is_empty() {
+            found.auth.extend(variable("OXKEEPER_AUTH"));
         }
         found
     }
@@ -189,7 +211,10 @@ impl Configuration {
         if servers.is_empty() {
             return Err("A HostProvider may not be empty!".into());
         }
+        // `connect` to other servers does not pass the credentials on.
+        let auth = arguments.auth.iter().filter(|_| server == arguments.server);
         Ok(Settings {
+            identities: auth.map(|auth| credentials(auth)).collect::<Result<_, _>>()?,
             servers,
             chroot: chroot.to_owned(),
             timeout: arguments.timeout()?,
@@ -201,12 +226,33 @@ impl Configuration {
     }
 }
 
+/// Splits `digest:user:password`. A space may follow the scheme too, as in the shell's `addauth`.
+pub(crate) fn credentials(auth: &str) -> Result<(String, String), String> {
+    match auth.split_once([':', ' ']) {
+        Some((scheme, credentials)) if !scheme.is_empty() && !auth.contains(char::is_control) => {
+            Ok((scheme.to_owned(), credentials.to_owned()))
+        }
+        _ => Err("--auth and OXKEEPER_AUTH take scheme:credentials, for example digest:user:password".into()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn parse(line: &str) -> Arguments {
-        Arguments::parse(line.split_whitespace().map(str::to_owned))
+        Arguments::parse(line.split_whitespace().map(str::to_owned), |_| None)
+    }
+
+    #[test]
+    fn long_options_override_the_environment() {
+        let parse = |line: &str| Arguments::parse(line.split(' ').map(str::to_owned), |name| Some(format!("{name}:x")));
+        let found = parse("ls --auth");
+        assert_eq!((found.server.as_str(), found.auth), ("OXKEEPER_SERVER:x", vec!["OXKEEPER_AUTH:x".to_owned()]));
+        let found = parse("--server=h:1 --auth digest:a:b=c --auth=ip:x --json ls /");
+        let identities = |server| Configuration::default().settings(&found, server).map(|found| found.identities);
+        assert_eq!(identities("h:1"), Ok(vec![("digest".into(), "a:b=c".into()), ("ip".into(), "x".into())]));
+        assert_eq!((identities("other:1"), found.format), (Ok(Vec::new()), Format::Json));
     }
 
     #[test]

@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn commands_and_options_are_completed() {
         assert_eq!(commands("getA"), ["getAcl", "getAllChildrenNumber"]);
-        assert_eq!(options("create ", "-"), ["-e", "-s", "-c", "-t"]);
+        assert_eq!(options("create ", "-"), ["-e", "-s", "-c", "-t", "-p"]);
         assert!(options("nosuch ", "-").is_empty());
     }
 }

@@ -18,6 +18,19 @@ pub enum Form {
     Hex,
 }
 
+/// The size of a subtree, including its root.
+#[derive(Debug)]
+pub struct Usage {
+    /// The root.
+    pub path: String,
+    /// The number of znodes.
+    pub nodes: u64,
+    /// The length of their data.
+    pub data_bytes: u64,
+    /// The length of their data and their paths, which `mntr` sums as `zk_approximate_data_size`.
+    pub bytes: u64,
+}
+
 /// One thing that a command says.
 #[derive(Debug)]
 pub enum Datum<'a> {
@@ -183,6 +196,17 @@ pub enum Datum<'a> {
         ephemeral: usize,
         /// Whether nothing was done.
         dry: bool,
+    },
+    /// The size of a subtree.
+    Usage(&'a Usage),
+    /// A znode that is in only one of two subtrees, or that differs between them.
+    Difference {
+        /// Its path in the first subtree.
+        left: Option<&'a str>,
+        /// Its path in the second subtree.
+        right: Option<&'a str>,
+        /// What differs if both have it.
+        fields: &'a [&'static str],
     },
     /// A piece of a document that has its own form.
     Document(&'a str),

@@ -60,6 +60,10 @@ pub fn render(datum: &Datum) -> Option<Value> {
         Datum::Imported { path, created, overwritten, kept, ephemeral, dry } => json!({
             "path": path, "created": created, "overwritten": overwritten, "kept": kept, "ephemeral": ephemeral, "dry": dry,
         }),
+        Datum::Usage(usage) => {
+            json!({"path": usage.path, "nodes": usage.nodes, "bytes": usage.bytes, "dataBytes": usage.data_bytes})
+        }
+        Datum::Difference { left, right, fields } => json!({"left": left, "right": right, "differs": fields}),
         Datum::Document(_) => return None,
         Datum::Line(line) => json!({"text": line}),
     })

@@ -28,17 +28,19 @@ mod words;
 mod zookeeper;
 
 pub use arguments::Configuration;
+pub(crate) use arguments::credentials;
 use arguments::{Arguments, HELP};
 use error::Failure;
 use shell::Shell;
 use std::io::Write;
+pub(crate) use text::permissions;
 
 /// Exit code of a wrong configuration (`ExitCode.INVALID_INVOCATION`).
 const INVALID_INVOCATION: u8 = 2;
 
 /// Runs the shell and returns its exit code. `variable` looks a variable of the environment up.
 pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
-    let arguments = Arguments::parse(words);
+    let arguments = Arguments::parse(words, &variable);
     let mut err = std::io::stderr();
     if arguments.help {
         return std::io::stdout().write_all(HELP.as_bytes()).map_or(1, |()| 0);

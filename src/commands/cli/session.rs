@@ -81,6 +81,8 @@ pub struct Settings {
     pub servers: Vec<String>,
     /// The subtree that this session takes for the whole; empty for all.
     pub chroot: String,
+    /// The schemes and credentials to authenticate with before the first request.
+    pub identities: Vec<(String, String)>,
     /// Session timeout to ask for.
     pub timeout: Duration,
     /// Whether a server that only reads will do.
@@ -131,11 +133,13 @@ impl Session {
     /// Begins to connect, and returns at once. `interrupts` ends a wait.
     pub fn open(runtime: &Arc<Runtime>, settings: Settings, interrupts: &Arc<Notify>, listener: Listener) -> Self {
         let life = Life { state: State::Connecting, client: None, failed_rounds: 0, trouble: None };
+        let identities =
+            settings.identities.iter().map(|(scheme, auth)| (scheme.clone(), Some(auth.clone().into_bytes())));
         let shared = Arc::new(Shared {
+            identities: Mutex::new(identities.collect()),
             settings,
             life: watch::Sender::new(life),
             watches: Mutex::default(),
-            identities: Mutex::default(),
             judged: Mutex::default(),
             told: Mutex::new("Disconnected"),
             listener,

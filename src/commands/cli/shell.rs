@@ -7,7 +7,7 @@ use super::complete::Completion;
 use super::console::{Console, Format};
 use super::datum::Datum;
 use super::error::Failure;
-use super::session::{Session, runtime};
+use super::session::{Session, State, runtime};
 use super::words;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
@@ -78,6 +78,13 @@ impl Shell {
             scripted: false,
         };
         shell.wait_as_told()?;
+        if !shell.arguments.auth.is_empty() {
+            // Rejected credentials must be an error, and not the "Not connected" of a closed session.
+            shell.session().wait_first_round(shell.arguments.timeout().map_err(Failure::Said)?);
+            if shell.session().state() == State::AuthFailed {
+                return Err(Failure::keeper(crate::wire::proto::ErrorCode::AUTH_FAILED, None));
+            }
+        }
         Ok(shell)
     }
 

@@ -102,6 +102,16 @@ pub fn render(datum: &Datum) -> (Stream, String) {
             }
             text.push('\n');
         }
+        Datum::Usage(usage) => {
+            text = format!("{:>12} {:>12} {:>9}  {}\n", usage.bytes, usage.data_bytes, usage.nodes, usage.path);
+        }
+        Datum::Difference { left, right, fields } => {
+            text = match (left, right) {
+                (Some(_), Some(path)) => format!("~ {path} ({})\n", fields.join(", ")),
+                (Some(path), None) => format!("- {path}\n"),
+                (None, path) => format!("+ {}\n", path.unwrap_or_default()),
+            };
+        }
         Datum::Document(piece) => text = (*piece).to_owned(),
         Datum::Line(line) => text = format!("{line}\n"),
     }

@@ -7,6 +7,7 @@
 mod backup;
 mod check;
 mod doctor;
+mod history;
 mod init;
 mod live;
 mod output;
@@ -62,6 +63,16 @@ pub(crate) enum Command {
     ///
     /// Exit code 0: intact, 1: digest mismatch, 2: cannot be restored.
     Verify(backup::Verify),
+    /// List who changed a znode or its subtree, when, and to what.
+    ///
+    /// Reads the transaction logs of a data directory or a backup. Each line has the time, the zxid, the session, the
+    /// operation and the path. Exit code 0: the logs are complete, 1: they have gaps or cannot be read.
+    History(history::History),
+    /// Put a deleted or changed subtree back into the running ensemble.
+    ///
+    /// Without --time or --zxid, this undoes the last deletion of the znode, such as a deleteall. It deletes nothing, and can
+    /// be interrupted and run again. Exit code 0: done, 1: failed.
+    Undelete(history::Undelete),
     /// Delete old snapshots and transaction logs that recovery no longer needs.
     Purge(purge::Purge),
     /// Check a data directory and recommend repairs.
@@ -185,6 +196,8 @@ pub(crate) fn execute(command: Command, out: &mut Output) -> Result<u8, Failure>
         Command::Backup(args) => backup::backup(&args, out),
         Command::Restore(args) => backup::restore(&args, out),
         Command::Verify(args) => backup::verify(&args, out),
+        Command::History(args) => history::history(&args, out),
+        Command::Undelete(args) => history::undelete(&args, out),
         Command::Purge(args) => purge::run(&args, out),
         Command::Doctor(args) => doctor::run(&args, out),
         Command::Init(args) => init::run(&args, out),

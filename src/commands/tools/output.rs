@@ -152,6 +152,13 @@ pub fn bar(what: &str, bytes: u64) -> ProgressBar {
     ProgressBar::new(bytes).with_style(style).with_prefix(what.to_owned())
 }
 
+/// A progress bar over `count` items. It is drawn only on a terminal, and disappears when it is dropped.
+pub(super) fn count_bar(what: &str, count: usize) -> ProgressBar {
+    let template = "{prefix:>12} [{wide_bar}] {pos:>10} of {len}  {eta:>4}";
+    bar(what, count as u64)
+        .with_style(ProgressStyle::with_template(template).expect("the template is a constant that parses"))
+}
+
 /// What is read with a bar that follows.
 pub struct Watched<R> {
     inner: R,

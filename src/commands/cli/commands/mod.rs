@@ -8,6 +8,7 @@ mod nodes;
 mod quotas;
 mod subtree;
 mod transfer;
+mod usage;
 mod watching;
 
 use super::console::Console;
@@ -110,10 +111,17 @@ pub static COMMANDS: &[Command] = &[
     command("close", "", Options::NONE, 0, ensemble::close),
     command("config", "[-c] [-w] [-s]", ensemble::CONFIG, 1, ensemble::config),
     of_shell("connect", "host:port"),
+    command("cp", transfer::COPY_USAGE, transfer::COPY, 3, transfer::copy)
+        .at_most(3)
+        .own("copy a znode or a subtree, with data, znode types and ACLs"),
     command("create", "[-s] [-e] [-c] [-t ttl] path [data] [acl]", nodes::CREATE, 2, nodes::create),
     command("delete", "[-v version] path", nodes::DELETE, 2, nodes::delete),
     command("deleteall", "path [-b batch size]", subtree::DELETE_ALL, 2, subtree::delete_all),
     command("delquota", "[-n|-b|-N|-B] path", quotas::DELETE, 2, quotas::delete),
+    command("diff", transfer::DIFF_USAGE, transfer::DIFF, 2, transfer::diff)
+        .at_most(3)
+        .own("compare two subtrees, or a file written by export with a subtree"),
+    command("du", usage::USAGE, usage::OPTIONS, 1, usage::largest_subtrees).at_most(2).own("list the largest subtrees"),
     command("export", transfer::EXPORT_USAGE, transfer::EXPORT, 1, transfer::export)
         .at_most(2)
         .own("export a subtree as JSON, with data, znode types and ACLs"),

@@ -11,8 +11,13 @@ use crate::wire::proto::owner::TTL_MAX_MS;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-pub(super) const CREATE: Options =
-    Options::any(&[flag("e", "ephemeral"), flag("s", "sequential"), flag("c", "container"), valued("t", "ttl")]);
+pub(super) const CREATE: Options = Options::any(&[
+    flag("e", "ephemeral"),
+    flag("s", "sequential"),
+    flag("c", "container"),
+    valued("t", "ttl"),
+    flag("p", "create missing parents, without data and open to all"),
+]);
 pub(super) const DELETE: Options = Options::any(&[valued("v", "version")]);
 pub(super) const GET: Options = Options::any(&[
     flag("s", "Print znode stats additionally"),
@@ -34,7 +39,14 @@ pub(super) fn create(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         None => Acl::open_unsafe(),
     };
     let data = args.word(2).map(str::as_bytes);
-    let created = cx.session.create(args.path(), data, &acl, mode).inspect_err(|failure| match failure {
+    let create = || cx.session.create(args.path(), data, &acl, mode);
+    let created = match create() {
+        Err(failure) if args.has("p") && failure.code() == Some(ErrorCode::NO_NODE) => {
+            create_parents(cx, args.path()).and_then(|()| create())
+        }
+        created => created,
+    };
+    let created = created.inspect_err(|failure| match failure {
         Failure::Keeper { code: ErrorCode::INVALID_ACL, path, .. } => {
             cx.remark(&plain_message(ErrorCode::INVALID_ACL, path.as_deref()));
         }
@@ -44,6 +56,27 @@ pub(super) fn create(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         _ => {}
     })?;
     cx.say(&Datum::Created { path: &created })
+}
+
+/// Creates the missing ancestors of `path`. It starts with the nearest, because a create fails without permission on
+/// the parent even if the znode exists.
+pub(super) fn create_parents(cx: &Context, path: &str) -> Result<(), Failure> {
+    let ancestors: Vec<&str> = path.match_indices('/').skip(1).map(|(end, _)| &path[..end]).collect();
+    let mut present = ancestors.len();
+    while present > 0 {
+        match cx.session.exists(ancestors[present - 1], false) {
+            Ok(None) => present -= 1,
+            Err(failure) if failure.code() != Some(ErrorCode::NO_AUTH) => return Err(failure),
+            _ => break,
+        }
+    }
+    for ancestor in &ancestors[present..] {
+        match cx.session.create(ancestor, None, &Acl::open_unsafe(), CreateMode::Persistent) {
+            Err(failure) if failure.code() != Some(ErrorCode::NODE_EXISTS) => return Err(failure),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 fn create_mode(args: &Parsed) -> Result<CreateMode, String> {

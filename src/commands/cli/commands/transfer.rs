@@ -1,9 +1,11 @@
-//! What zkCli.sh lacks, for moving subtrees: export and import, a JSON document with data, kinds and access lists.
-//! An export is no moment in time, and ephemeral nodes and counters of sequences are not part of an import: backups are
-//! another matter. Below: `document`, the form of the file.
+//! Shell commands that move or compare whole subtrees: `export`, `import`, `cp` and `diff`. They handle data, znode types
+//! and ACLs. A subtree is read znode by znode, so the result is no snapshot of one moment.
+//!
+//! `document` defines the file format, and `commands::subtree` writes the znodes. Must not depend on the server.
 
 use super::Context;
 use super::explore::UNTOLD;
+use super::nodes::create_parents;
 use crate::commands::cli::datum::Datum;
 use crate::commands::cli::document::{Document, Entry, FORMAT, VERSION, entry_text};
 use crate::commands::cli::error::Failure;
@@ -13,18 +15,23 @@ use crate::commands::cli::options::{Options, Parsed, flag, valued};
 use crate::commands::cli::path::check;
 use crate::commands::cli::session::failure;
 use crate::commands::cli::walk::{AHEAD, Answer, Order, sort, walk};
-use crate::commands::client::{Client, CreateMode, Error, Pending};
+use crate::commands::client::{Client, Error};
+use crate::commands::subtree::{self, Failed, Step, is_redacted};
 use crate::wire::proto::ErrorCode;
-use crate::wire::proto::acl::{ALL, Acl, CREATE};
+use crate::wire::proto::acl::Acl;
 use crate::wire::proto::path::ZOOKEEPER;
 use crate::wire::proto::records::Stat;
-use std::collections::{HashSet, VecDeque};
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{BufWriter, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
-pub(super) const EXPORT: Options = Options::any(&[valued("o", "file to write, readable only by its owner")]);
-pub(super) const EXPORT_USAGE: &str = "[-o file] [path]";
+pub(super) const EXPORT: Options = Options::any(&[
+    valued("o", "file to write, readable only by its owner"),
+    flag("skip", "leave out the znodes that are not readable, with their subtrees"),
+]);
+pub(super) const EXPORT_USAGE: &str = "[-o file] [-skip] [path]";
 pub(super) const IMPORT: Options = Options::any(&[
     flag("skip", "leave existing nodes unchanged"),
     flag("overwrite", "replace the data and ACL of existing nodes"),
@@ -32,9 +39,16 @@ pub(super) const IMPORT: Options = Options::any(&[
     flag("n", "dry run: only print what would be done"),
 ]);
 pub(super) const IMPORT_USAGE: &str = "file|- [path] [-skip|-overwrite] [-p] [-n]";
-
-/// Requests under way during an import.
-const PIPELINE: usize = 256;
+pub(super) const COPY: Options = Options::any(&[
+    flag("r", "copy the whole subtree"),
+    flag("skip", "leave existing nodes unchanged"),
+    flag("overwrite", "replace the data and ACL of existing nodes"),
+    flag("p", "create missing parents of the target"),
+    flag("n", "dry run: only print what would be done"),
+]);
+pub(super) const COPY_USAGE: &str = "[-r] [-skip|-overwrite] [-p] [-n] source target";
+pub(super) const DIFF: Options = Options::any(&[flag("f", "the first argument is a file written by export")]);
+pub(super) const DIFF_USAGE: &str = "path path | -f file [path]";
 
 /// All there is to know about a node.
 struct Whole {
@@ -63,17 +77,79 @@ async fn whole(client: Client, path: String, kinds: Kinds) -> Result<Whole, Erro
     Ok(Whole { names, data, acl, stat, kind })
 }
 
+/// Which znodes [`read_subtree`] visits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Root,
+    /// An unreadable znode is an error.
+    All,
+    /// An unreadable znode below the root is left out, with its subtree.
+    Readable,
+}
+
+/// Visits the znodes from `top` down, parents first. Returns the paths that were left out.
+fn read_subtree(
+    cx: &Context,
+    top: &str,
+    scope: Scope,
+    mut visit: impl FnMut(Entry, &Stat) -> Result<(), Failure>,
+) -> Result<Vec<String>, Failure> {
+    check(top, false).map_err(Failure::Said)?;
+    let mut skipped = Vec::new();
+    let kinds = Kinds::default();
+    let ask = |client, path| whole(client, path, kinds.clone());
+    walk(cx.session, top, (Order::Depth, AHEAD), ask, |node| {
+        let is_unreadable = match &node.answer {
+            Ok(found) => found.acl.iter().any(is_redacted),
+            Err(failure) => failure.code() == Some(ErrorCode::NO_AUTH),
+        };
+        if is_unreadable && scope == Scope::Readable && node.depth > 0 {
+            cx.remark(&format!("Skipped, because its data or ACL is not readable: {}", node.path));
+            skipped.push(node.path);
+            return Ok(None);
+        }
+        let mut found = node.answer?;
+        if is_unreadable {
+            let why =
+                "the server hides this ACL's digests from clients without ADMIN permission; authenticate with addauth";
+            return Err(Failure::Said(format!("{}: {why}", node.path)));
+        }
+        let below = if node.depth == 0 { "" } else { &node.path[top.trim_end_matches('/').len()..] };
+        let (acl, data) = (std::mem::take(&mut found.acl), found.data.take());
+        visit(Entry { path: below.to_owned(), kind: found.kind, acl, data }, &found.stat)?;
+        Ok((scope != Scope::Root).then_some(found))
+    })?;
+    if kinds.untold() {
+        cx.remark(&format!("{UNTOLD}: all are treated as persistent"));
+    }
+    Ok(skipped)
+}
+
+fn read_entries(cx: &Context, top: &str, scope: Scope) -> Result<Vec<Entry>, Failure> {
+    let mut entries = Vec::new();
+    read_subtree(cx, top, scope, |entry, _| {
+        entries.push(entry);
+        Ok(())
+    })?;
+    Ok(entries)
+}
+
+/// The path of an entry when its subtree is at `top`.
+fn absolute(top: &str, below: &str) -> String {
+    if top == "/" && !below.is_empty() { below.to_owned() } else { format!("{top}{below}") }
+}
+
 pub(super) fn export(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let top = args.word(1).unwrap_or("/");
-    check(top, false).map_err(Failure::Said)?;
+    let scope = if args.has("skip") { Scope::Readable } else { Scope::All };
     let Some(file) = args.value("o") else {
-        return write_export(cx, top, &mut |text| cx.say(&Datum::Document(text)));
+        return write_export(cx, top, scope, &mut |text| cx.say(&Datum::Document(text)));
     };
     let wrong = |error: std::io::Error| Failure::Said(format!("{file}: {error}"));
     let unfinished = format!("{file}.part");
     let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished);
     let mut out = BufWriter::new(opened.map_err(wrong)?);
-    let written = write_export(cx, top, &mut |text| out.write_all(text.as_bytes()).map_err(wrong));
+    let written = write_export(cx, top, scope, &mut |text| out.write_all(text.as_bytes()).map_err(wrong));
     let done = written.and_then(|()| {
         out.flush().and_then(|()| out.get_ref().sync_all()).map_err(wrong)?;
         std::fs::rename(&unfinished, file).map_err(wrong)
@@ -82,229 +158,150 @@ pub(super) fn export(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     done.inspect_err(|_| drop(std::fs::remove_file(&unfinished)))
 }
 
-fn write_export(cx: &Context, top: &str, write: &mut dyn FnMut(&str) -> Result<(), Failure>) -> Result<(), Failure> {
-    let mut first = true;
-    let kinds = Kinds::default();
-    let ask = |client, path| whole(client, path, kinds.clone());
-    walk(cx.session, top, (Order::Depth, AHEAD), ask, |node| {
-        let found = node.answer?;
-        if found.acl.iter().any(is_redacted) {
-            let why =
-                "the server hides this ACL's digests from clients without ADMIN permission; authenticate with addauth";
-            return Err(Failure::Said(format!("{}: {why}", node.path)));
+fn write_export(
+    cx: &Context,
+    top: &str,
+    scope: Scope,
+    write: &mut dyn FnMut(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let skipped = read_subtree(cx, top, scope, |entry, stat| {
+        if !entry.path.is_empty() {
+            return write(&format!(",\n{}", entry_text(&entry)));
         }
-        if first {
-            let path = serde_json::Value::from(top);
-            write(&format!(
-                "{{\"format\": \"{FORMAT}\", \"version\": {VERSION}, \"path\": {path}, \"mzxid\": \"{}\", \"nodes\": [\n",
-                hex(found.stat.mzxid)
-            ))?;
-        }
-        let below = if top == "/" { &node.path[..] } else { &node.path[top.len()..] };
-        let entry = Entry {
-            path: if below == "/" { String::new() } else { below.to_owned() },
-            kind: found.kind,
-            acl: found.acl.clone(),
-            data: found.data.clone(),
-        };
-        write(&format!("{}{}", if first { "" } else { ",\n" }, entry_text(&entry)))?;
-        first = false;
-        Ok(Some(found))
+        let (path, mzxid) = (Value::from(top), hex(stat.mzxid));
+        write(&format!(
+            "{{\"format\": \"{FORMAT}\", \"version\": {VERSION}, \"path\": {path}, \"mzxid\": \"{mzxid}\", \"nodes\": [\n{}",
+            entry_text(&entry)
+        ))
     })?;
-    if kinds.untold() {
-        cx.remark(&format!("{UNTOLD}: all are exported as persistent"));
+    // Every reader of version 1 ignores unknown fields.
+    match skipped.is_empty() {
+        true => write("\n]}\n"),
+        false => write(&format!("\n], \"skipped\": {}}}\n", Value::from(skipped))),
     }
-    write("\n]}\n")
 }
 
-/// What a server shows instead of the hash of a password.
-fn is_redacted(entry: &Acl) -> bool {
-    entry.id.scheme == "digest" && entry.id.id.ends_with(":x")
-}
-
-fn read_document(file: &str) -> Result<Document, String> {
+fn read_document(cx: &Context, file: &str) -> Result<Document, Failure> {
+    let failed = |why: &dyn std::fmt::Display| Failure::Said(format!("{file}: {why}"));
     let mut bytes = Vec::new();
     let read = match file {
-        "-" => std::io::stdin().lock().read_to_end(&mut bytes).map(drop),
-        _ => std::fs::File::open(file).and_then(|mut opened| opened.read_to_end(&mut bytes)).map(drop),
+        "-" if cx.scripted => return Err(failed(&"standard input is already used for commands; give a file name")),
+        "-" => std::io::stdin().lock().read_to_end(&mut bytes),
+        _ => std::fs::File::open(file).and_then(|mut opened| opened.read_to_end(&mut bytes)),
     };
-    read.map_err(|error| format!("{file}: {error}"))?;
-    Document::parse(&bytes).map_err(|why| format!("{file}: {why}"))
-}
-
-/// What is done with one node.
-struct Step<'d> {
-    path: String,
-    entry: &'d Entry,
-    mode: CreateMode,
-    exists: bool,
+    read.map_err(|error| failed(&error))?;
+    Document::parse(&bytes).map_err(|why| failed(&why))
 }
 
 pub(super) fn import(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let (skip, overwrite) = (args.has("skip"), args.has("overwrite"));
-    if skip && overwrite {
-        return Err(Failure::Said("-skip and -overwrite cannot be combined".into()));
-    }
-    if args.path() == "-" && cx.scripted {
-        return Err(Failure::Said("-: standard input is already used for commands; give a file name".into()));
-    }
-    // All of it is read and judged before anything is changed.
-    let document = read_document(args.path()).map_err(Failure::Said)?;
-    let top = args.word(2).unwrap_or(&document.path).to_owned();
-    check(&top, false).map_err(Failure::Said)?;
-    let (steps, ephemeral) = plan(&document, &top)?;
-    let steps = look_up(cx, steps)?;
-    let there: Vec<_> = steps.iter().filter(|step| step.exists && step.path != "/").collect();
-    if let Some(step) = there.first().filter(|_| !skip && !overwrite) {
-        let more = there.len();
-        return Err(Failure::Said(format!(
-            "Node already exists: {} ({more} of {} exist); -skip keeps them, -overwrite replaces them",
-            step.path,
-            steps.len()
-        )));
-    }
-    let kept = if overwrite { 0 } else { steps.iter().filter(|step| step.exists).count() };
-    let overwritten = steps.iter().filter(|step| step.exists).count() - kept;
-    let created = steps.len() - kept - overwritten;
-    let dry = args.has("n");
-    if !dry {
-        if args.has("p") {
-            create_above(cx, &top)?;
-        }
-        carry_out(cx, &steps, overwrite)?;
-    }
-    cx.say(&Datum::Imported { path: &top, created, overwritten, kept, ephemeral, dry })
+    let document = read_document(cx, args.path())?;
+    write_subtree(cx, args, &document.nodes, args.word(2).unwrap_or(&document.path))
 }
 
-/// The nodes with their new paths, and how many ephemeral ones are left out.
-fn plan<'d>(document: &'d Document, top: &str) -> Result<(Vec<Step<'d>>, usize), Failure> {
-    let mut steps = Vec::new();
-    let mut ephemeral = 0;
-    for entry in &document.nodes {
-        let path = match (top, entry.path.as_str()) {
-            (_, "") => top.to_owned(),
-            ("/", below) => below.to_owned(),
-            (_, below) => format!("{top}{below}"),
-        };
-        check(&path, false).map_err(Failure::Said)?;
-        match entry.kind.mode() {
-            Some(mode) => steps.push(Step { path, entry, mode, exists: false }),
-            None => ephemeral += 1,
-        }
+pub(super) fn copy(cx: &Context, args: &Parsed) -> Result<(), Failure> {
+    let (source, target) = (args.path(), args.word(2).unwrap_or_default());
+    let scope = if args.has("r") { Scope::All } else { Scope::Root };
+    if scope == Scope::All && format!("{target}/").starts_with(&absolute(source, "/")) {
+        return Err(Failure::Said(format!("Cannot copy {source} into itself: {target}")));
     }
-    Ok((steps, ephemeral))
-}
-
-/// Which of them are there already.
-fn look_up<'d>(cx: &Context, mut steps: Vec<Step<'d>>) -> Result<Vec<Step<'d>>, Failure> {
-    for chunk in steps.chunks_mut(PIPELINE) {
-        let asked = async {
-            let client = cx.session.client().await?;
-            let questions: Vec<_> = chunk
-                .iter()
-                .map(|step| {
-                    let (client, path) = (client.clone(), cx.session.server_path(&step.path));
-                    tokio::spawn(async move { client.exists(&path, false).await })
-                })
-                .collect();
-            for (step, question) in chunk.iter_mut().zip(questions) {
-                let answer = question.await.map_err(|_| Failure::keeper(ErrorCode::CONNECTION_LOSS, None))?;
-                step.exists = answer.map_err(|error| failure(error, Some(&step.path)))?.is_some();
-            }
-            Ok::<(), Failure>(())
-        };
-        cx.session.wait(asked)??;
-    }
-    Ok(steps)
-}
-
-fn create_above(cx: &Context, top: &str) -> Result<(), Failure> {
-    for (end, _) in top.match_indices('/').skip(1) {
-        match cx.session.create(&top[..end], None, &Acl::open_unsafe(), CreateMode::Persistent) {
-            Err(failure) if failure.code() != Some(ErrorCode::NODE_EXISTS) => return Err(failure),
-            _ => {}
-        }
+    write_subtree(cx, args, &read_entries(cx, source, scope)?, target)?;
+    if scope == Scope::Root && cx.session.exists(source, false)?.is_some_and(|stat| stat.num_children > 0) {
+        cx.remark(&format!("The children of {source} are copied only with -r"));
     }
     Ok(())
 }
 
-/// The list that lets nobody but us in, for as long as the children of a node are on their way.
-fn only_us(cx: &Context) -> Option<Vec<Acl>> {
-    let identities = cx.session.identities().ok()?;
-    if identities.iter().any(|(scheme, _)| scheme != "ip") {
-        return Some(vec![Acl::new(ALL, "auth", "")]);
-    }
-    let (_, address) = identities.first()?;
-    Some(vec![Acl::new(ALL, "ip", address)])
-}
-
-fn lets_all_create(acl: &[Acl]) -> bool {
-    acl.iter().any(|entry| entry.perms & CREATE != 0 && entry.id.scheme == "world")
-}
-
-/// Creates and overwrites in the order of the document, many requests under way; then the lists of those nodes whose
-/// own list might have kept their children out. After a failure, too: nodes that let nobody but us in must not stay.
-fn carry_out(cx: &Context, steps: &[Step], overwrite: bool) -> Result<(), Failure> {
-    let parents: HashSet<&str> = steps.iter().filter_map(|step| step.path.rsplit_once('/')).map(|(up, _)| up).collect();
-    let us = only_us(cx);
-    let mut lists_later = Vec::new();
-    let work = async {
+/// Runs a part of `commands::subtree` on the session's current connection.
+fn run<T>(cx: &Context, part: impl AsyncFnOnce(&Client) -> Result<T, Failed>) -> Result<T, Failure> {
+    cx.session.wait(async {
         let client = cx.session.client().await?;
-        let mut under_way: VecDeque<(&str, Pending)> = VecDeque::new();
-        for step in steps.iter().filter(|step| !step.exists || overwrite) {
-            if under_way.len() >= PIPELINE {
-                finish(under_way.pop_front()).await?;
-            }
-            let (path, data) = (cx.session.server_path(&step.path), step.entry.data.as_deref());
-            let sent = if step.exists {
-                if step.path != "/" {
-                    lists_later.push(step);
-                }
-                client.send_set_data(&path, data, -1).await
-            } else {
-                let later = parents.contains(step.path.as_str()) && !lets_all_create(&step.entry.acl);
-                let acl = us.as_ref().filter(|_| later).unwrap_or(&step.entry.acl);
-                if later && us.is_some() {
-                    lists_later.push(step);
-                }
-                client.send_create(&path, data, acl, step.mode).await
-            };
-            let pending = sent.map_err(|error| failure(error, Some(&step.path)))?;
-            under_way.push_back((&step.path, pending));
-        }
-        for one in under_way {
-            finish(Some(one)).await?;
-        }
-        Ok::<(), Failure>(())
-    };
-    let mut done = cx.session.wait(work).flatten();
-    let broken = done.is_err();
-    let mut lists = lists_later.into_iter().rev().filter(|step| !broken || !step.exists);
-    let left = |step: &Step| {
-        cx.remark(&format!(
-            "{}: the ACL from the file has not been set yet; run import -overwrite to set it",
-            step.path
-        ))
-    };
-    while let Some(step) = lists.next() {
-        let Err(failure) = cx.session.set_acl(&step.path, &step.entry.acl, -1) else { continue };
-        let code = failure.code();
-        if broken && code == Some(ErrorCode::NO_NODE) {
-            continue;
-        }
-        left(step);
-        done = done.and(Err(failure));
-        // Anything else is about the connection, not about this node.
-        if !matches!(code, Some(ErrorCode::NO_NODE | ErrorCode::NO_AUTH | ErrorCode::INVALID_ACL)) {
-            lists.by_ref().for_each(left);
-        }
-    }
-    done
+        part(&client).await.map_err(|failed| failure(failed.error, Some(&cx.session.own_path(&failed.path))))
+    })?
 }
 
-async fn finish(one: Option<(&str, Pending)>) -> Result<(), Failure> {
-    match one {
-        Some((path, pending)) => pending.reply().await.map(drop).map_err(|error| failure(error, Some(path))),
-        None => Ok(()),
+/// Writes `entries` at `top`, with the options that `import` and `cp` share.
+fn write_subtree(cx: &Context, args: &Parsed, entries: &[Entry], top: &str) -> Result<(), Failure> {
+    let (skip, overwrite, dry) = (args.has("skip"), args.has("overwrite"), args.has("n"));
+    if skip && overwrite {
+        return Err(Failure::Said("-skip and -overwrite cannot be combined".into()));
     }
+    check(top, false).map_err(Failure::Said)?;
+    let mut steps = Vec::new();
+    for entry in entries {
+        let path = cx.session.server_path(&absolute(top, &entry.path));
+        steps.extend(entry.kind.mode().map(|mode| Step::new(path, entry.data.as_deref(), &entry.acl, mode)));
+    }
+    run(cx, async |client| subtree::inspect(client, &mut steps, &|| ()).await)?;
+
+    let root = cx.session.server_path("/");
+    let mut conflicts = steps.iter().filter(|step| step.is_present() && step.path != root);
+    if let Some(first) = conflicts.next().filter(|_| !skip && !overwrite) {
+        return Err(Failure::Said(format!(
+            "Node already exists: {} ({} of {} exist); -skip keeps them, -overwrite replaces them",
+            cx.session.own_path(&first.path),
+            conflicts.count() + 1,
+            steps.len()
+        )));
+    }
+    for step in steps.iter_mut().filter(|step| overwrite && step.found != subtree::Found::Missing) {
+        (step.set_data, step.set_acl) = (true, step.path != root);
+    }
+    match run(cx, async |client| subtree::check_permissions(client, &mut steps).await) {
+        Err(failure) if args.has("p") && failure.code() == Some(ErrorCode::NO_NODE) => {}
+        checked => checked?,
+    }
+    if !dry {
+        if args.has("p") {
+            create_parents(cx, top)?;
+        }
+        apply(cx, &mut steps)?;
+    }
+    let present = steps.iter().filter(|step| step.is_present()).count();
+    let (overwritten, kept) = if overwrite { (present, 0) } else { (0, present) };
+    let (created, ephemeral) = (steps.len() - present, entries.len() - steps.len());
+    cx.say(&Datum::Imported { path: top, created, overwritten, kept, ephemeral, dry })
+}
+
+/// Writes the znodes and then the ACLs. After a failure, the new znodes still get their final ACLs.
+fn apply(cx: &Context, steps: &mut [Step]) -> Result<(), Failure> {
+    let written = run(cx, async |client| subtree::write_nodes(client, steps, &|| ()).await);
+    if written.is_err() {
+        steps.iter_mut().filter(|step| step.is_present()).for_each(|step| step.set_acl = false);
+    }
+    let protected = run(cx, async |client| subtree::write_acls(client, steps).await);
+    for step in steps.iter().filter(|step| step.set_acl) {
+        let path = cx.session.own_path(&step.path);
+        cx.remark(&format!("{path}: the ACL has not been set yet; run the command again with -skip or -overwrite"));
+    }
+    written.and(protected)
+}
+
+pub(super) fn diff(cx: &Context, args: &Parsed) -> Result<(), Failure> {
+    let (left_top, left) = match (args.has("f"), args.word(2)) {
+        (true, _) => read_document(cx, args.path()).map(|document| (document.path, document.nodes))?,
+        (false, Some(_)) => (args.path().to_owned(), read_entries(cx, args.path(), Scope::All)?),
+        (false, None) => return Err(Failure::Said(format!("diff {DIFF_USAGE}"))),
+    };
+    let right_top = args.word(2).unwrap_or(&left_top);
+    let right = read_entries(cx, right_top, Scope::All)?;
+    let mut pairs: BTreeMap<&str, [Option<&Entry>; 2]> = BTreeMap::new();
+    for (side, entries) in [&left, &right].into_iter().enumerate() {
+        entries.iter().for_each(|entry| pairs.entry(&entry.path).or_default()[side] = Some(entry));
+    }
+    let mut count = 0;
+    for (below, [left, right]) in pairs {
+        let mut fields = Vec::new();
+        if let Some((left, right)) = left.zip(right) {
+            let is_same_type = left.kind.mode() == right.kind.mode();
+            let same = [("data", left.data == right.data), ("acl", left.acl == right.acl), ("type", is_same_type)];
+            fields.extend(same.into_iter().filter(|(_, is_same)| !is_same).map(|(name, _)| name));
+            if fields.is_empty() {
+                continue;
+            }
+        }
+        count += 1;
+        let (left, right) = (left.map(|_| absolute(&left_top, below)), right.map(|_| absolute(right_top, below)));
+        cx.say(&Datum::Difference { left: left.as_deref(), right: right.as_deref(), fields: &fields })?;
+    }
+    if count == 0 { Ok(()) } else { Err(Failure::Said(format!("The subtrees differ in {count} znodes"))) }
 }

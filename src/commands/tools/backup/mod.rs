@@ -12,11 +12,15 @@ mod restore;
 mod tests;
 mod verify;
 
+pub(super) use command::base_for;
 pub use command::{Backup, backup};
+pub(super) use copy::Copies;
+pub(super) use live_end::end_of;
+pub(super) use restore::last_wanted;
 pub use restore::{RestoreArgs, restore};
 pub use verify::{Verify, verify};
 
 use crate::state::tree::OwnerRules;
 
 /// Owners with all kinds of nodes: files do not say how their server is configured, and digests do not depend on it.
-const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
+pub(super) const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };

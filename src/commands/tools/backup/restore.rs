@@ -121,7 +121,7 @@ fn source(args: &RestoreArgs) -> Result<Source, Failure> {
         }
         refuse_without_log(&args.backup, &from, args.from_log_dir.as_deref(), "--from-log-dir")?;
     }
-    let target = target(args, &from)?;
+    let target = last_wanted(&from, args.zxid, args.time)?;
     let newest = if args.zxid.is_none() && args.time.is_none() { Some(newest(&from)?) } else { None };
     let base = match newest {
         Some((base, seen)) if seen <= target => base,
@@ -217,16 +217,16 @@ fn refuse_used(to: &Dirs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The last transaction to restore.
-fn target(args: &RestoreArgs, from: &Dirs) -> Result<Zxid, Failure> {
+/// The last transaction to restore: the given one, the last one at the given time, or the last of all.
+pub fn last_wanted(from: &Dirs, zxid: Option<Zxid>, time_ms: Option<i64>) -> Result<Zxid, Failure> {
     let end = end_of(from)?;
     let newest = from.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
     let last = end.map(|end| end.zxid).max(newest);
     let last = last.ok_or_else(|| Failure::new(format!("{}: there is no data", from.snapshots.display())))?;
-    if let Some(time_ms) = args.time {
+    if let Some(time_ms) = time_ms {
         return at_time(from, time_ms, last);
     }
-    match args.zxid {
+    match zxid {
         Some(zxid) if zxid > last => {
             Err(Failure::new(format!("transaction {zxid} is not in the data: the last transaction is {last}")))
         }

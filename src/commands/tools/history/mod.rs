@@ -1,0 +1,14 @@
+//! The past of a subtree, from the files of a server or a backup: `history` lists its changes, and `undelete` writes an
+//! earlier state of it back to a running ensemble. Neither changes a file. Must not depend on the server.
+//!
+//! `scan` reads the logs, `list` prints the changes, and `past` reconstructs znodes for `undelete`.
+
+mod list;
+mod past;
+mod scan;
+#[cfg(test)]
+mod tests;
+mod undelete;
+
+pub(super) use list::{History, history};
+pub(super) use undelete::{Undelete, undelete};

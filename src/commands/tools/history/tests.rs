@@ -1,0 +1,158 @@
+//! Tests of `history` and `undelete` on crafted logs and on the files of Java servers. compat-tests/tools/undelete.rs
+//! tests them against a running server.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::past::{as_of, find_deletions, removed_by};
+use crate::commands::tools::backup::OWNERS;
+use crate::commands::tools::testing::{cases, contents, golden, text};
+use crate::state::engine::Replay;
+use crate::state::tree::Tree;
+use crate::store::{Dirs, LogOptions, LogWriter, RealDisk, RecoverOptions, examine};
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader, TxnRecord};
+use crate::wire::proto::{OpCode, Zxid};
+
+type Operation = (OpCode, Txn<'static>);
+
+fn create(path: &'static str, kind: CreateKind) -> Operation {
+    let (path, acl) = (Some(path.into()), Some(Acl::open_unsafe()));
+    (OpCode::CREATE, Txn::Create(CreateTxn { path, data: Some(b"new"), acl, kind, parent_cversion: 1 }))
+}
+
+fn node(path: &'static str) -> Operation {
+    create(path, CreateKind::Persistent)
+}
+
+fn set(path: &'static str, data: &'static [u8]) -> Operation {
+    (OpCode::SET_DATA, Txn::SetData { path: Some(path.into()), data: Some(data), version: 1 })
+}
+
+fn delete(path: &'static str) -> Operation {
+    (OpCode::DELETE, Txn::Delete { path: Some(path.into()) })
+}
+
+fn multi(parts: &[Operation]) -> Operation {
+    (OpCode::MULTI, Txn::Multi(parts.to_vec()))
+}
+
+/// An empty snapshot, and a log whose transactions have these sessions and seconds, and the zxids 1, 2, ...
+fn logged(transactions: &[(i64, i64, Operation)]) -> (tempfile::TempDir, Dirs) {
+    let home = golden("snap-only-zero");
+    let dirs = Dirs::new(&home.path().join("data"), None);
+    dirs.list_logs(&RealDisk).unwrap().iter().for_each(|log| std::fs::remove_file(dirs.logs.join(&log.name)).unwrap());
+    let mut log = LogWriter::unmarked(&RealDisk, &dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
+    for (zxid, (session, second, (op, txn))) in (1..).zip(transactions) {
+        let header = TxnHeader { client_id: *session, cxid: 0, zxid, time_ms: second * 1000, op: op.0 };
+        let mut body = Vec::new();
+        TxnRecord { header, txn: txn.clone(), digest: None }.encode(&mut body);
+        log.append(Zxid(zxid), &body);
+    }
+    log.commit().unwrap();
+    (home, dirs)
+}
+
+fn history(path: &str, dir: &Path, options: &[&str]) -> (u8, String, String) {
+    text(&[&["history", path, dir.to_str().unwrap()], options].concat())
+}
+
+#[test]
+fn history_lists_each_kind_of_change_and_only_those_of_the_subtree() {
+    let (_home, dirs) = logged(&[
+        (1, 1, multi(&[node("/a"), node("/ab"), node("/a/c")])),
+        (2, 2, create("/a/e", CreateKind::Ephemeral)),
+        (2, 2, multi(&[delete("/a/c"), (OpCode::ERROR, Txn::Error { err: -101 })])),
+        (1, 3, set("/a", b"\x1b[2J\nforged \xe2\x80\xae")),
+        (1, 3, set("/a/c", &[0xff; 70])),
+        (2, 4, (OpCode::CLOSE_SESSION, Txn::CloseSession { paths: None })),
+        (0, 5, (OpCode::DELETE_CONTAINER, delete("/a/c").1)),
+    ]);
+    let lines = |options: &[&str]| {
+        let (code, printed, _) = history("/a", &dirs.snapshots, options);
+        assert_eq!(code, 0);
+        printed.lines().map(|line| line.trim_start_matches("1970-01-01T00:00:0").to_owned()).collect::<Vec<_>>()
+    };
+    let all = [
+        r#"1.000Z 0x1 0x1 create /a data="new" acl=world:anyone:cdrwa"#,
+        r#"1.000Z 0x1 0x1 create /a/c data="new" acl=world:anyone:cdrwa"#,
+        r#"2.000Z 0x2 0x2 create /a/e ephemeral data="new" acl=world:anyone:cdrwa"#,
+        r#"3.000Z 0x4 0x1 setData /a version=1 data="\u{1b}[2J\nforged \u{202e}""#,
+        &format!(r#"3.000Z 0x5 0x1 setData /a/c version=1 data="{}"... (70 bytes)"#, r"\xff".repeat(64)),
+        "4.000Z 0x6 0x2 delete /a/e (session expired)",
+        "5.000Z 0x7 0x0 delete /a/c (container or TTL expired)",
+    ];
+    assert_eq!(lines(&[]), all);
+    assert_eq!(lines(&["--no-children"]), [all[0], all[3]]);
+    assert_eq!(lines(&["--since", "3000", "--until", "4000", "--session", "0x2"]), [all[5]]);
+    assert!(lines(&["--since", "2h"]).is_empty());
+
+    let json = lines(&["--json"]);
+    assert!(json.iter().all(|line| line.is_ascii()));
+    let objects: Vec<Value> = json.iter().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!((&objects[0]["multi"], &objects[0]["acl"][0]["permissions"]), (&true.into(), &"cdrwa".into()));
+    assert_eq!(objects[3]["data"], "\x1b[2J\nforged \u{202e}");
+    assert_eq!(objects[4]["base64"].as_str().map(str::len), Some(96));
+}
+
+#[test]
+fn history_reads_past_damage_reports_it_and_changes_no_file() {
+    for (case, expected) in [("small", 0), ("log-torn-half", 0), ("log-missing-middle", 1), ("log-zero-mid", 1)] {
+        let home = golden(case);
+        let before = contents(home.path());
+        let (code, printed, complaint) = history("/", &home.path().join("data"), &[]);
+        assert_eq!((code, complaint.contains("incomplete")), (expected, expected == 1), "{case}: {complaint}");
+        assert!(printed.contains(" create /") && before == contents(home.path()), "{case}");
+    }
+    let (code, _, complaint) = history("/", Path::new("/no/such/directory"), &[]);
+    assert!(code == 1 && complaint.contains("neither a data directory nor a backup"), "{complaint}");
+}
+
+#[test]
+fn a_deletion_is_undone_with_what_other_clients_wrote_during_it() {
+    let (_home, dirs) = logged(&[
+        (1, 1, multi(&[node("/p"), node("/p/a"), node("/p/a/old"), node("/p/a/x"), node("/p/a/y"), node("/p/a/z")])),
+        (1, 2, delete("/p/a/old")),
+        (1, 60, delete("/p/a/x")),
+        (2, 60, multi(&[set("/p/a/y", b"late"), delete("/p/a/z")])),
+        (1, 61, multi(&[delete("/p/a/y"), delete("/p/a"), delete("/p")])),
+        (2, 62, multi(&[node("/p"), node("/p/a"), node("/p/a/lock")])),
+        (2, 62, delete("/p/a/lock")),
+    ]);
+    let (deletion, largest) = find_deletions(&dirs, "/p/a").unwrap();
+    assert_eq!((deletion, deletion.map(|found| (found.before, found.znodes))), (largest, Some((Zxid(2), 3))));
+    let znodes = removed_by(&dirs, "/p/a", &deletion.unwrap()).unwrap();
+    assert_eq!(znodes.keys().collect::<Vec<_>>(), ["/p", "/p/a", "/p/a/x", "/p/a/y"]);
+    assert_eq!(znodes["/p/a/y"].data.as_deref(), Some(&b"late"[..]));
+
+    let (code, _, complaint) = text(&["undelete", "/", dirs.snapshots.to_str().unwrap(), "--server", "127.0.0.1:1"]);
+    assert!(code == 1 && complaint.ends_with("add --zxid 0x2"), "{complaint}");
+    assert_eq!(as_of(&dirs, "/p/a", Zxid(2)).unwrap().len(), 5);
+    assert!(as_of(&dirs, "/p/a", Zxid(5)).unwrap().is_empty());
+    assert!(as_of(&dirs, "/p/a", Zxid(9)).is_err());
+}
+
+#[test]
+fn a_subtree_from_java_files_equals_that_of_a_full_recovery() {
+    let mut compared = 0;
+    for case in cases().iter().filter(|case| ["kinds-nobig", "kinds-closetxn-off", "snapshot-gz"].contains(&&case[..]))
+    {
+        let home = golden(case);
+        let dirs = Dirs::new(&home.path().join("data"), None);
+        let mut replay = Replay::new(Tree::new(OWNERS, true));
+        let last = examine(&RealDisk, &dirs, &RecoverOptions::default(), &mut replay).unwrap().last_zxid;
+        let tree = &replay.tree;
+        let tops = tree.get("/").unwrap().children().iter().filter(|id| tree.path(**id) != "/zookeeper");
+        for id in tops.take(8) {
+            let znodes = as_of(&dirs, &tree.path(*id), last).unwrap();
+            assert_eq!(znodes.len(), tree.descendant_count(*id) + 1, "{case}");
+            for (path, znode) in &znodes {
+                let node = tree.get(path).unwrap();
+                assert_eq!((znode.data.as_deref(), znode.owner), (node.data(), tree.owner(node)), "{case} {path}");
+                compared += 1;
+            }
+        }
+    }
+    assert!(compared > 20, "{compared}");
+}

@@ -1,0 +1,254 @@
+//! `oxkeeper undelete`: writes an earlier state of a subtree to a running ensemble, as an ordinary client. It deletes
+//! nothing. `past` reconstructs the znodes, and `commands::subtree` writes them.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::past::{Deletion, Znodes, as_of, find_deletions, removed_by};
+use super::scan::{Source, is_within, parse_moment, parse_path};
+use crate::commands::client::{Client, CreateMode};
+use crate::commands::connect::{self, ConnectArgs};
+use crate::commands::subtree::{self, Failed, Found, Step};
+use crate::commands::tools::backup::last_wanted;
+use crate::commands::tools::output::{Failure, Output, complain, count_bar, rfc3339};
+use crate::commands::tools::parse_zxid;
+use crate::state::tree::Owner;
+use crate::store::Dirs;
+use crate::wire::printable::{escape, escape_json};
+use crate::wire::proto::path::{self, ZOOKEEPER};
+use crate::wire::proto::{ErrorCode, Zxid};
+
+/// Paths of each kind that the text form lists, except in a dry run.
+const LISTED_MAX: usize = 20;
+/// Digits of the suffix of a sequential znode.
+const SEQUENCE_DIGITS: usize = 10;
+
+/// Arguments of `undelete`.
+#[derive(Debug, Args)]
+pub(crate) struct Undelete {
+    #[command(flatten)]
+    source: Source,
+    /// Restore the subtree as it was after this transaction, such as 0x1f or 31.
+    #[arg(long, value_parser = parse_zxid)]
+    zxid: Option<Zxid>,
+    /// Restore the subtree as it was at this time: RFC 3339 (2026-11-22T08:50:20Z), ms since 1970, or a time ago (15m, 2h, 1d).
+    #[arg(long, value_parser = parse_moment, conflicts_with = "zxid")]
+    time: Option<i64>,
+    /// Write the subtree to this path instead. Its parent must exist.
+    #[arg(long, value_name = "PATH", value_parser = parse_path)]
+    to: Option<String>,
+    /// Replace the data and the ACL of existing znodes that differ.
+    #[arg(long)]
+    overwrite: bool,
+    /// Check the permissions and list what would be done, without changing a znode.
+    #[arg(long, short = 'n')]
+    dry_run: bool,
+    #[command(flatten)]
+    connection: ConnectArgs,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+/// What was done, or would be done.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Report<'a> {
+    path: &'a str,
+    /// The restored state, or the transaction before the deletion.
+    zxid: String,
+    deletion: Option<serde_json::Value>,
+    dry_run: bool,
+    created: Vec<&'a str>,
+    overwritten: Vec<&'a str>,
+    /// They exist with other data or another ACL, or are not readable.
+    kept: Vec<&'a str>,
+    unchanged: usize,
+    ephemerals: Vec<&'a str>,
+    /// Parents whose sequence counter will be too low, with the highest number among their children.
+    sequence_counters: BTreeMap<&'a str, u32>,
+}
+
+/// Restores the subtree.
+pub(crate) fn undelete(args: &Undelete, out: &mut Output) -> Result<u8, Failure> {
+    let (top, target) = (args.source.path.as_str(), args.to.as_deref().unwrap_or(&args.source.path));
+    if is_within(top, ZOOKEEPER) || is_within(target, ZOOKEEPER) {
+        return Err(Failure::new(format!("{ZOOKEEPER} belongs to the server: use setquota or reconfig instead")));
+    }
+    let (connector, dirs) = (args.connection.connector().map_err(Failure::new)?, args.source.dirs()?);
+    let (zxid, deletion, znodes) = reconstruct(args, &dirs)?;
+
+    let mut report = Report { path: target, zxid: zxid.to_string(), dry_run: args.dry_run, ..Report::default() };
+    let mut steps = Vec::new();
+    for (path, znode) in znodes.iter().filter(|(path, _)| !is_within(path, ZOOKEEPER)) {
+        let mode = match znode.owner {
+            Owner::Nobody => CreateMode::Persistent,
+            Owner::Container => CreateMode::Container,
+            Owner::Ttl(ttl_ms) => CreateMode::PersistentTtl(ttl_ms),
+            Owner::Session(_) => {
+                report.ephemerals.push(path);
+                continue;
+            }
+        };
+        let path = match path.strip_prefix(top.trim_end_matches('/')).filter(|_| is_within(path, top)) {
+            Some("") => target.to_owned(),
+            Some(below) => format!("{}{below}", target.trim_end_matches('/')),
+            None if target == top => path.clone(),
+            None => continue,
+        };
+        steps.push(Step::new(path, znode.data.as_deref(), &znode.acl, mode));
+    }
+    connect::runtime().map_err(Failure::new)?.block_on(async {
+        let client = connector.connect().await.map_err(Failure::new)?;
+        let written = write(args, &client, target, &mut steps).await;
+        // The session has no ephemeral znodes, so it may as well expire.
+        let _ = client.close().await;
+        written
+    })?;
+
+    report.add(&steps, args.overwrite);
+    if args.json {
+        report.deletion = deletion.map(|deletion| {
+            let (session, time) = (format!("{:#x}", deletion.session), rfc3339(deletion.time_ms));
+            serde_json::json!({"session": session, "time": time, "znodes": deletion.znodes})
+        });
+        writeln!(out, "{}", escape_json(&serde_json::to_string(&report).expect("a report is plain data")))?;
+    } else {
+        if let Some(deletion) = deletion {
+            writeln!(out, "{}: {deletion}, after transaction {zxid}", escape(top))?;
+        }
+        report.print(out)?;
+    }
+    Ok(0)
+}
+
+/// The znodes to restore, the transaction that they are from, and the deletion that this undoes.
+fn reconstruct(args: &Undelete, dirs: &Dirs) -> Result<(Zxid, Option<Deletion>, Znodes), Failure> {
+    let top = args.source.path.as_str();
+    if args.zxid.is_some() || args.time.is_some() {
+        let zxid = last_wanted(dirs, args.zxid, args.time)?;
+        let znodes = as_of(dirs, top, zxid)?;
+        if znodes.is_empty() {
+            return Err(Failure::new(format!("{top} did not exist at {zxid}; `oxkeeper history` shows when it did")));
+        }
+        return Ok((zxid, None, znodes));
+    }
+    let option = |other: Deletion| format!("{other}. To restore the state before that, add --zxid {}", other.before);
+    match find_deletions(dirs, top)? {
+        (Some(deletion), largest) => {
+            if let Some(larger) = largest.filter(|largest| largest.znodes > deletion.znodes) {
+                complain(&format!(
+                    "There is a larger deletion below {top}, which this does not undo: {}",
+                    option(larger)
+                ));
+            }
+            Ok((deletion.before, Some(deletion), removed_by(dirs, top, &deletion)?))
+        }
+        (None, Some(largest)) => Err(Failure::new(format!(
+            "{top} itself was not deleted in these logs. In the largest deletion below it, {}",
+            option(largest)
+        ))),
+        (None, None) => Err(Failure::new(format!(
+            "{}: no client deleted {top} in these logs. Choose a state with --time or --zxid",
+            dirs.logs.display()
+        ))),
+    }
+}
+
+async fn write(args: &Undelete, client: &Client, target: &str, steps: &mut [Step<'_>]) -> Result<(), Failure> {
+    let progress = count_bar("comparing", steps.len());
+    let advance = || progress.inc(1);
+    let unchanged = |failed| failure(&failed, "Nothing was changed");
+    subtree::inspect(client, steps, &advance).await.map_err(unchanged)?;
+    for step in steps.iter_mut().filter(|step| args.overwrite && is_within(&step.path, target)) {
+        match step.found {
+            Found::Missing => {}
+            Found::Unfinished { data_differs } => step.set_data = data_differs,
+            Found::Present { data_differs, acl_differs } => (step.set_data, step.set_acl) = (data_differs, acl_differs),
+        }
+    }
+    subtree::check_permissions(client, steps).await.map_err(unchanged)?;
+    if args.dry_run {
+        return Ok(());
+    }
+    progress.reset();
+    progress.set_prefix("writing");
+    // After a failure the temporary ACLs stay: the final ones might keep the next run from creating the rest.
+    let unfinished = |failed| failure(&failed, "The subtree is partly restored: run the same command again to finish");
+    subtree::write_nodes(client, steps, &advance).await.map_err(unfinished)?;
+    subtree::write_acls(client, steps).await.map_err(unfinished)
+}
+
+fn failure(failed: &Failed, state: &str) -> Failure {
+    let why = match failed.error.code() {
+        Some(ErrorCode::NO_AUTH) => "permission denied (NoAuth); authenticate with --auth".into(),
+        Some(ErrorCode::NO_NODE) => "its parent does not exist (NoNode)".into(),
+        Some(ErrorCode::INVALID_ACL) => "the server does not accept its ACL (InvalidACL); check authProvider".into(),
+        Some(ErrorCode::UNIMPLEMENTED) => "a TTL znode needs extendedTypesEnabled=true (Unimplemented)".into(),
+        _ => failed.error.to_string(),
+    };
+    Failure::new(format!("cannot restore {}: {why}. {state}", escape(&failed.path)))
+}
+
+impl<'a> Report<'a> {
+    fn add(&mut self, steps: &'a [Step], overwrite: bool) {
+        // A new parent's counter is the number of its children.
+        let mut new_parents: BTreeMap<&str, (u32, Option<u32>)> = BTreeMap::new();
+        for step in steps {
+            let (parent, name) = path::split(&step.path).unwrap_or_default();
+            if let Some((children, highest)) = new_parents.get_mut(parent) {
+                let suffix = name.len().checked_sub(SEQUENCE_DIGITS).and_then(|at| name.get(at..));
+                (*children, *highest) = (*children + 1, suffix.and_then(|digits| digits.parse().ok()).max(*highest));
+            }
+            match step.found {
+                Found::Missing | Found::Unfinished { .. } => {
+                    self.created.push(&step.path);
+                    new_parents.insert(&step.path, (0, None));
+                }
+                _ if !is_within(&step.path, self.path) => {}
+                Found::Present { data_differs: false, acl_differs: false } => self.unchanged += 1,
+                Found::Present { .. } if overwrite => self.overwritten.push(&step.path),
+                Found::Present { .. } => self.kept.push(&step.path),
+            }
+        }
+        let behind = |(parent, (children, highest)): (_, (u32, Option<u32>))| {
+            highest.filter(|highest| *highest >= children).map(|highest| (parent, highest))
+        };
+        self.sequence_counters = new_parents.into_iter().filter_map(behind).collect();
+    }
+
+    fn print(&self, out: &mut Output) -> std::io::Result<()> {
+        let limit = if self.dry_run { usize::MAX } else { LISTED_MAX };
+        let counters: Vec<_> = self.sequence_counters.keys().copied().collect();
+        let lists = [
+            ("create", if self.dry_run { self.created.as_slice() } else { &[] }),
+            ("overwrite", &self.overwritten),
+            ("keep (differs or is not readable; see --overwrite)", &self.kept),
+            ("cannot restore the ephemeral znode", &self.ephemerals),
+            (
+                "cannot restore the sequence counter (new sequential znodes may collide with restored ones) of",
+                &counters,
+            ),
+        ];
+        for (what, paths) in lists {
+            paths.iter().take(limit).try_for_each(|path| writeln!(out, "{what} {}", escape(path)))?;
+            if paths.len() > limit {
+                writeln!(out, "... and {} more; --format json lists all", paths.len() - limit)?;
+            }
+        }
+        let (path, would) = (escape(self.path), if self.dry_run { "would have " } else { "" });
+        let (created, overwritten, kept) = (self.created.len(), self.overwritten.len(), self.kept.len());
+        writeln!(
+            out,
+            "{path}: {would}created {created}, overwritten {overwritten}, kept {kept}, unchanged {}",
+            self.unchanged
+        )?;
+        if created + overwritten > 0 {
+            writeln!(out, "Restored znodes get new zxids, versions and timestamps.")?;
+        }
+        Ok(())
+    }
+}
