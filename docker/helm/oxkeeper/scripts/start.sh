@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Writes zoo.cfg and starts a member. The server list never depends on the number of replicas: servers 1 to 3 found the
+# ensemble, and all others join by reconfig. So new pods cannot form a second quorum, however many start at once.
+set -euo pipefail
+# shellcheck source=/dev/null
+. /chart/ensemble.sh
+id=$((${HOSTNAME##*-} + 1))
+[ -e /data/myid ] || { echo "$id" >/data/myid.tmp && sync /data/myid.tmp && mv /data/myid.tmp /data/myid; }
+
+if servers="$(members 2>/dev/null)"; then
+    # A volume of a removed member still holds the membership of its time.
+    grep -q "^server\.$id=" <<<"$servers" || [ ! -d /data/version-2 ] || touch /data/version-2/resetMembership
+else
+    # If the ensemble has been resized, the membership in the data directory replaces this list.
+    servers="$(server_line 1; server_line 2; server_line 3)"
+fi
+grep -q "^server\.$id=" <<<"$servers" || servers+=$'\n'"$(server_line "$id")"
+
+hash="$(printf 'super:%s' "$SUPER_PASSWORD" | sha1sum | sed 's/ .*//; s/../\\x&/g')"
+# A restarted container finds the files of its earlier run.
+rm -f /conf/zoo.cfg*
+cat - /chart/zoo.cfg >/conf/zoo.cfg <<CFG
+$servers
+DigestAuthenticationProvider.superDigest=super:$(printf %b "$hash" | base64)
+memoryBudgetInMb=$((MEMORY_LIMIT_MB * MEMORY_BUDGET_PERCENT / 100))
+CFG
+exec oxkeeper server /conf/zoo.cfg

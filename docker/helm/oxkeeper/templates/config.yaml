@@ -1,0 +1,19 @@
+{{- $name := include "oxkeeper.name" . -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
+data:
+  zoo.cfg: | {{- include "oxkeeper.config" . | nindent 4 }}
+  {{- (.Files.Glob "scripts/*.sh").AsConfig | nindent 2 }}
+{{- if not .Values.superUser.secretName }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
+data:
+  password: {{ lookup "v1" "Secret" .Release.Namespace $name | dig "data" "password" (randAlphaNum 32 | b64enc) | quote }}
+{{- end }}

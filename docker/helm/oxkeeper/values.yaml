@@ -1,0 +1,62 @@
+# See docs/kubernetes.md.
+
+# The number of voters, at least 3. To resize the ensemble, change it with `helm upgrade`. No running pod restarts.
+replicas: 3
+
+image:
+  # Build it from docker/Dockerfile, and push it to your registry.
+  repository: oxkeeper
+  tag: latest
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+resources:
+  requests: {cpu: 250m, memory: 256Mi}
+  limits: {memory: 2Gi}
+# Above this share of the memory limit, a member rejects writes that add data (memoryBudgetInMb).
+memoryBudgetPercent: 70
+
+persistence:
+  size: 10Gi
+  storageClass: ""
+
+tls:
+  # A Secret that turns TLS on, for clients (port 2281 instead of 2181) and between members. Choose this at installation.
+  secretName: ""
+  # Its entry with the private key and the certificate, in PEM.
+  keyStore: tls-combined.pem
+  # Its entry with the CA certificates, in PEM.
+  trustStore: ca.crt
+  # Whether clients must present a certificate: need, want or none.
+  clientAuth: need
+
+superUser:
+  # A Secret whose entry `password` is that of the digest user `super`, which resizes the ensemble. By default the chart
+  # generates one. Name your own if you render the chart without cluster access, as Argo CD does.
+  secretName: ""
+
+serviceMonitor:
+  # Needs the Prometheus Operator.
+  enabled: false
+  interval: 30s
+  labels: {}
+
+podDisruptionBudget:
+  enabled: true
+
+# More keys for zoo.cfg. A change restarts the members one at a time.
+config:
+  tickTime: 2000
+  initLimit: 10
+  syncLimit: 5
+  autopurge.purgeInterval: 1
+  4lw.commands.whitelist: srvr,mntr,conf,ruok
+
+# More environment variables, such as SERVER_JVMFLAGS or OXKEEPER_LOG.
+env: []
+
+clusterDomain: cluster.local
+nodeSelector: {}
+tolerations: []
+# The default prefers different nodes.
+affinity: {}
