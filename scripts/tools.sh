@@ -22,6 +22,17 @@ linters() {
     echo "$venv/bin"
 }
 
+# helm_program: Helm, from conda-forge.
+helm_program() {
+    local prefix="$TOOLS/helm"
+    command -v helm && return
+    if [ ! -x "$prefix/bin/helm" ]; then
+        command -v micromamba >/dev/null || { echo "install helm, or micromamba to fetch it" >&2; return 1; }
+        micromamba create -q -y -p "$prefix" -c conda-forge kubernetes-helm >&2 || return 1
+    fi
+    echo "$prefix/bin/helm"
+}
+
 # compiled NAME VERSION: any other, compiled from its source, which takes minutes.
 compiled() {
     command -v "$1" && return
@@ -31,7 +42,6 @@ compiled() {
     fi
     echo "$TOOLS/$1-$2/bin/$1"
 }
-cargo_deb() { compiled cargo-deb 3.8.0; }
 cargo_semver_checks() { compiled cargo-semver-checks 0.51.0; }
 cargo_cyclonedx() { compiled cargo-cyclonedx 0.5.9; }
 

@@ -47,6 +47,7 @@ fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
         }
     };
     config.log_notes();
+    notify_systemd("STATUS=Loading the data");
     oxkeeper::server::wait_for_space(&config);
     match Server::start(&config).and_then(|server| run(server, &ending)) {
         Ok(code) => ExitCode::from(code),
@@ -61,6 +62,30 @@ fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
         }
     }
 }
+
+/// Reports a state to systemd as sd_notify(3) does, if the unit asks for that.
+fn notify_systemd(state: &str) {
+    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
+    if let Err(error) = send_datagram(&socket, state) {
+        tracing::warn!(%error, ?socket, "cannot notify systemd (NOTIFY_SOCKET)");
+    }
+}
+
+/// `socket` is a path, or an abstract name after `@`.
+fn send_datagram(socket: &std::ffi::OsStr, text: &str) -> std::io::Result<usize> {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+    let address = match socket.as_encoded_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(socket)?,
+    };
+    let sender = UnixDatagram::unbound()?;
+    sender.set_write_timeout(Some(NOTIFY_TIMEOUT))?;
+    sender.send_to_addr(text.as_bytes(), &address)
+}
+
+/// How long a notification may wait for systemd.
+const NOTIFY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// As many as the system allows, as a JVM does (`MaxFDLimit`): a shell gives 1024, and each client takes one.
 fn take_descriptors() {
@@ -100,6 +125,7 @@ impl Ending {
             };
             let Some(close) = close else { std::process::exit(code.into()) };
             tracing::info!(code, "shutting down: rejecting new requests and flushing the transaction log");
+            notify_systemd("STOPPING=1\nSTATUS=Flushing the transaction log");
             close();
             let end = move |why| {
                 tracing::warn!("{why}: exiting now; unacknowledged writes may be missing after a restart");
@@ -124,6 +150,8 @@ impl Ending {
 /// Runs until a signal or until the log can no longer be trusted.
 fn run(server: Server, ending: &Ending) -> Result<u8, ServerError> {
     ending.state().close = Some(Box::new(server.closer()));
+    // A member is ready without a quorum, which cannot form before the other members have started.
+    notify_systemd("READY=1\nSTATUS=The data is loaded and the ports are open");
     server.wait()?;
     Ok(ending.state().code)
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # What is given out (scripts/release): the program with its debug information apart, the Debian package, installed into a
 # small Debian and its server reached from outside, the list of parts, and with `run.sh static` the program that needs no
-# library. Needs root; installs debootstrap and, from source, cargo-deb and cargo-cyclonedx.
+# library. Needs root; installs debootstrap and, from source, cargo-cyclonedx.
 . "$(dirname "$0")/../../lib/common.sh"
 HERE="$COMPAT/release/package"
 begin package 2400
@@ -39,13 +39,13 @@ fi
 deb() {
     local file tree="$WORK/debian" port member
     release deb || { fail package/deb "$(why)"; return; }
-    file="$(ls "$DIST"/*.deb)"
+    file="$(ls "$DIST"/*_"$(dpkg --print-architecture)".deb)"
     dpkg-deb --info "$file" >"$WORK/info" && dpkg-deb --contents "$file" | awk '{print $1, $2, $6}' >"$WORK/contents" || { fail package/deb "dpkg-deb cannot read it"; return; }
     pass package/deb "$(stat -c %s "$file") bytes"
     sed "s#^\(Version: \).*#\1VERSION#" "$WORK/info" | grep -E '^ (Package|Depends|Section|Architecture):' >"$WORK/fields"
     grep -q 'Depends:.*libc6' "$WORK/fields" && pass package/depends || fail package/depends "$(cat "$WORK/fields")"
-    awk '{print $1, $3}' "$WORK/contents" | grep -v '/$' | sed 's#man1/oxkeeper.1.gz#man1/oxkeeper.1#' | sort -k2 >"$WORK/files"
-    diff "$HERE/files.txt" "$WORK/files" >&2 && pass package/files "$(wc -l <"$WORK/files")" || fail package/files "they are others"
+    awk '{print $1, $3}' "$WORK/contents" | grep -v '/$' | sed -e 's#man1/oxkeeper.1.gz#man1/oxkeeper.1#' -e '/man1.oxkeeper-/d' | LC_ALL=C sort -k2 >"$WORK/files"
+    diff <(LC_ALL=C sort -k2 "$HERE/files.txt") "$WORK/files" >&2 && pass package/files "$(wc -l <"$WORK/files")" || fail package/files "they are others"
 
     [ "$(id -u)" = 0 ] || { skip package/install "needs root: it changes its root"; return; }
     debian_tools debootstrap && debian_base || { fail package/install "$(cat "$WORK/why")"; return; }
@@ -110,7 +110,8 @@ CONTAIN
 }
 deb
 if command -v man >/dev/null; then
-    out="$(LC_ALL=C.UTF-8 MANWIDTH=100 man --warnings -l "$ROOT/conf/oxkeeper.1" 2>&1 >"$WORK/man")"
+    "$OXKEEPER" man "$WORK/pages" >/dev/null
+    out="$(LC_ALL=C.UTF-8 MANWIDTH=100 man --warnings -l "$WORK/pages/oxkeeper.1" 2>&1 >"$WORK/man")"
     [ -z "$out" ] && grep -q zoo.cfg "$WORK/man" && pass package/man || fail package/man "$out"
 else
     skip package/man "there is no man here"

@@ -1,0 +1,63 @@
+#!/usr/bin/env bash
+# formats.sh [ARCH...]: builds the tarball, the deb and the RPM, unpacks each, and runs its server and its shell. Another
+# architecture than this machine's is cross-compiled and runs under qemu-user. run.sh tests the installation of the deb.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../../lib/common.sh"
+# shellcheck source=/dev/null
+. "$COMPAT/release/package/serves.sh"
+begin formats 3600
+PROGRAM="${OXKEEPER:-${SERVER_CMD%% *}}" DIST="${CARGO_TARGET_DIR:-$ROOT/target}/dist"
+unset OXKEEPER
+[ $# -gt 0 ] || set -- "$(uname -m)"
+
+RELEASE_ARCHS="$*" RELEASE_BINARY="$PROGRAM" limited 3400 "$ROOT/scripts/release" tar deb rpm >"$WORK/release.log" 2>&1 ||
+    give_up "$(tail -n 5 "$WORK/release.log")"
+if (cd "$DIST" && sha256sum --quiet --check SHA256SUMS && [ "$(grep -cE '\.(tar\.gz|deb|rpm)$' SHA256SUMS)" -ge $((3 * $#)) ]); then
+    pass formats/checksums
+else
+    fail formats/checksums "$(cat "$DIST/SHA256SUMS")"
+fi
+
+# check NAME ARCH ROOT: an unpacked package.
+check() {
+    local file program scripts
+    for file in grafana-dashboard.json prometheus-alerts.yml zoo_sample.cfg oxkeeper.service oxkeeper.1.gz oxkeeper-undelete.1.gz \
+        _oxkeeper oxkeeper.fish install.md; do
+        [ -n "$(find "$3" -name $file -size +0)" ] || fail "formats/$1" "$file is missing"
+    done
+    program="$(find "$3" -path '*/bin/oxkeeper')" scripts="$(dirname "$(find "$3" -name zkServer.sh)")"
+    if [ "$2" != "$(uname -m)" ]; then
+        printf '#!/bin/sh\nexec qemu-%s -L /usr/%s-linux-gnu %q "$@"\n' "$2" "$2" "$program" >"$3/emulated"
+        chmod +x "$3/emulated"
+        OXKEEPER="$3/emulated" serves "$1" "$scripts"
+    else
+        PATH="$3/usr/bin:$PATH" serves "$1" "$scripts"
+    fi
+}
+
+for arch in "$@"; do
+    debian=amd64
+    [ "$arch" = x86_64 ] || debian=arm64
+    mkdir "$WORK"/{tar,deb,rpm}-"$arch"
+    tar -C "$WORK/tar-$arch" -xf "$DIST"/oxkeeper-*-linux-"$arch".tar.gz
+    dpkg-deb --extract "$DIST"/oxkeeper_*_$debian.deb "$WORK/deb-$arch"
+    rpm --install --root "$WORK/rpm-$arch" --nodeps --noscripts --ignorearch "$DIST"/oxkeeper-*."$arch".rpm 2>"$WORK/rpm.log"
+    for format in tar deb rpm; do check "$format-$arch" "$arch" "$WORK/$format-$arch"; done
+done
+
+# The RPM's scripts, in a small Debian: no RPM distribution is at hand.
+[ "$(id -u)" = 0 ] || { skip formats/rpm-scripts "needs root"; exit; }
+# shellcheck source=/dev/null
+. "$COMPAT/release/image/base.sh"
+{ debian_tools debootstrap && debian_base; } || give_up "$(cat "$WORK/why")"
+system="$WORK/system"
+cp -a "$BASE" "$system"
+package() { rpm --root "$system" --nodeps "$@" >>"$WORK/rpm.log" 2>&1; }
+if package --install "$DIST"/oxkeeper-*."$(uname -m)".rpm && [ "$(chroot "$system" stat -c %U:%a /var/lib/zookeeper)" = zookeeper:750 ] &&
+    echo '# edited' >>"$system/etc/zookeeper/zoo.cfg" && package --upgrade --replacepkgs "$DIST"/oxkeeper-*."$(uname -m)".rpm &&
+    chroot "$system" oxkeeper version >/dev/null && package --erase oxkeeper && [ ! -e "$system/usr/bin/oxkeeper" ] &&
+    grep -q '^dataDir=' "$system/etc/zookeeper/zoo.cfg" && grep -q '^# edited' "$system/etc/zookeeper/zoo.cfg"; then
+    pass formats/rpm-scripts
+else
+    fail formats/rpm-scripts "$(tail -n 5 "$WORK/rpm.log")"
+fi
