@@ -26,6 +26,7 @@ def tls_secret() -> dict[str, bytes]:
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.crt
         openssl req -newkey rsa:2048 -nodes -subj /CN=zk -addext 'subjectAltName=DNS:{SERVICE},DNS:*.{HEADLESS}' -keyout tls.key -out tls.csr
         openssl x509 -req -in tls.csr -copy_extensions copy -CA ca.crt -CAkey ca.key -CAcreateserial -out tls.crt
+        cp ca.crt ca.pem
         cat tls.key tls.crt >tls-combined.pem"""
     subprocess.run(["sh", "-ec", script], cwd=WORK, check=True, capture_output=True)
     return {name: (WORK / name).read_bytes() for name in ("tls-combined.pem", "ca.crt")}
@@ -37,7 +38,7 @@ class Replay:
         is_tls = mode == "tls"
         self.values = ["tls.secretName=tls"] if is_tls else []
         self.port = 2281 if is_tls else 2181
-        stores = f"-Dzookeeper.ssl.keyStore.location={WORK}/tls-combined.pem -Dzookeeper.ssl.trustStore.location={WORK}/ca.crt"
+        stores = f"-Dzookeeper.ssl.keyStore.location={WORK}/tls-combined.pem -Dzookeeper.ssl.trustStore.location={WORK}/ca.pem"
         self.environment = {"CLIENT_JVMFLAGS": f"-Dzookeeper.client.secure={is_tls} {stores}"}
         self.cluster = Cluster(HELM, OXKEEPER, WORK / mode, 1 + is_tls, {"tls": tls_secret()} if is_tls else {})
         self.acknowledged: list[str] = []
