@@ -33,7 +33,7 @@ mkdir -p "${folders[@]}" 2>/dev/null || true
 data="$ZOO_DATA_DIR/version-2" logs="$ZOO_DATA_LOG_DIR/version-2"
 # logs_are_here: true unless a mounted zoo.cfg puts the transaction logs elsewhere.
 logs_are_here() {
-    [ ! -f "$ZOO_CONF_DIR/zoo.cfg" ] || [[ $(oxkeeper setting "$ZOO_CONF_DIR/zoo.cfg" dataLogDir) =~ ^"${ZOO_DATA_LOG_DIR%/}"/?$ ]]
+    [ ! -f "$ZOO_CONF_DIR/zoo.cfg" ] || [[ $("${OXKEEPER:-oxkeeper}" setting "$ZOO_CONF_DIR/zoo.cfg" dataLogDir) =~ ^"${ZOO_DATA_LOG_DIR%/}"/?$ ]]
 }
 if [ "${1:-}" = zkServer.sh ] && [ -d "$data" ] && [ ! -d "$logs" ] && logs_are_here && [ -z "$(find "$ZOO_DATA_DIR" -path '*/version-2/log.*' 2>/dev/null)" ]; then
     echo "entrypoint: $ZOO_DATA_LOG_DIR has no transaction logs: starting from the last snapshot, without the writes that followed it. Mount a persistent volume at $ZOO_DATA_LOG_DIR" >&2

@@ -215,3 +215,15 @@ else
     tools >"$WORK/tools.txt"
     check tools
 fi
+
+# The scripts read zoo.cfg and myid as the server does: in UTF-16, with other separators, and with a secure port in a server line.
+if [ "$ZK_BIN" = "$ROOT/scripts" ]; then
+    mkdir -p "$WORK/forms/data"
+    port="$(free_ports 2)"
+    printf '\xef\xbb\xbf 1\r\n' >"$WORK/forms/data/myid"
+    for form in "$port;$((port + 1)) false" ";127.0.0.1:$port true"; do
+        printf 'dataDir : %s\\\r\n  /data\r\nserver.1 127.0.0.1:1:2;%s\r\n' "$WORK/forms" "${form% *}" | iconv -t UTF-16 >"$WORK/forms/zoo.cfg"
+        said="$("$ZK_BIN/zkServer.sh" --config "$WORK/forms" status 2>&1)"
+        if [[ $said == *"Client port found: $port."*"SSL: ${form#* }."* ]]; then pass operator/forms; else fail operator/forms "$said"; fi
+    done
+fi
