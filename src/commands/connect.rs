@@ -82,7 +82,6 @@ pub(crate) fn address(host: &str, port: u16) -> String {
 
 impl Connector {
     /// Opens an authenticated session on the first server that grants one.
-    #[allow(dead_code)]
     pub(crate) async fn connect(&self) -> Result<Client, String> {
         let mut failures = Vec::new();
         for server in &self.servers {

@@ -26,6 +26,9 @@ pub struct Purge {
     /// How many snapshots to keep, with the transaction logs that they need; at least 3.
     #[arg(short = 'n', long = "count", allow_negative_numbers = true)]
     count: i64,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Removes them, and says which in the original's words: mails of cron and tools that look for changes go by them.
@@ -45,7 +48,13 @@ pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
     let changed = changes(&dirs);
     let purged = store::purge(&RealDisk, &dirs, count)?;
     let logs = purged.logs.iter().map(|name| dirs.logs.join(name));
-    for path in logs.chain(purged.snapshots.iter().map(|name| dirs.snapshots.join(name))) {
+    let removed = logs.chain(purged.snapshots.iter().map(|name| dirs.snapshots.join(name)));
+    if args.json {
+        let removed: Vec<_> = removed.map(|path| path.display().to_string()).collect();
+        writeln!(out, "{}", serde_json::json!({ "removed": removed }))?;
+        return Ok(0);
+    }
+    for path in removed {
         let changed = changed.get(&path).map(String::as_str).unwrap_or_default();
         writeln!(out, "Removing file: {changed}\t{}", path.display())?;
     }

@@ -51,6 +51,9 @@ pub struct Backup {
     /// Seconds between checks for new transactions with --follow.
     #[arg(long, default_value_t = 1.0, value_parser = seconds)]
     interval: f64,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
@@ -92,7 +95,7 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
         let path = to.snapshots.join(UNFINISHED);
         RealDisk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
     }
-    tell(&args.backup, &manifest, copied.differences(), out)?;
+    tell(args, &manifest, copied.differences(), out)?;
     if args.follow {
         follow(args, &from, &mut copied, out)?;
     }
@@ -286,7 +289,16 @@ fn write_manifest(copied: &Copied, from: &Dirs, backup: &Path) -> Result<Manifes
     Ok(manifest)
 }
 
-fn tell(backup: &Path, manifest: &Manifest, differences: Option<String>, out: &mut Output) -> Result<(), Failure> {
+fn tell(args: &Backup, manifest: &Manifest, differences: Option<String>, out: &mut Output) -> Result<(), Failure> {
+    let backup = &args.backup;
+    if args.json {
+        let result = serde_json::json!({
+            "backup": backup.to_string_lossy(), "zxid": manifest.zxid.to_string(), "nodes": manifest.nodes,
+            "digest": manifest.digest, "digestProven": manifest.digest_proven, "differences": differences,
+        });
+        writeln!(out, "{result}")?;
+        return out.flush();
+    }
     let made = manifest.last_time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
     let proof = match differences {
         Some(differences) => differences,
@@ -329,7 +341,7 @@ fn follow(args: &Backup, from: &Dirs, copied: &mut Copied, out: &mut Output) -> 
         }
     }
     match manifest {
-        Some(manifest) => tell(&args.backup, &manifest, copied.differences(), out),
+        Some(manifest) => tell(args, &manifest, copied.differences(), out),
         None => Ok(()),
     }
 }

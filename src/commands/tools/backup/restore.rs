@@ -47,6 +47,9 @@ pub struct RestoreArgs {
     /// member. Znodes, sessions and sequence counters are unchanged.
     #[arg(long)]
     new_ensemble: bool,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Restores. Exit code 1 when the digests of the files do not agree.
@@ -81,7 +84,15 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     let copied = made?;
     let made = copied.time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
     let (nodes, digest) = (copied.nodes(), copied.replay.tree.digest());
-    writeln!(out, "{}: {}{made}: {nodes} nodes, digest {digest:#x}", data_dir.display(), copied.zxid)?;
+    if args.json {
+        let result = serde_json::json!({
+            "dataDir": data_dir.to_string_lossy(), "zxid": copied.zxid.to_string(), "nodes": nodes,
+            "digest": format!("{digest:#x}"), "differences": copied.differences(),
+        });
+        writeln!(out, "{result}")?;
+    } else {
+        writeln!(out, "{}: {}{made}: {nodes} nodes, digest {digest:#x}", data_dir.display(), copied.zxid)?;
+    }
     out.flush()?;
     if let Some(differences) = copied.differences() {
         complain(&differences);

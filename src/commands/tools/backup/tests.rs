@@ -536,3 +536,17 @@ fn a_gap_at_the_end_of_an_epoch_is_found_by_the_digests() {
     assert!(code == 1 && said.contains("A server refuses to start"), "{said}");
     assert_eq!(verify(folder.path()).0, 2);
 }
+
+#[test]
+fn backup_restore_and_purge_print_json() {
+    let folder = golden("small");
+    let [data, backup, restored] = ["data", "backup", "restored"].map(|dir| name(&folder.path().join(dir)));
+    let json = |arguments: &[&str]| {
+        let (code, printed, complaint) = text(&[arguments, &["--json"]].concat());
+        assert_eq!(code, 0, "{complaint}");
+        serde_json::from_str::<serde_json::Value>(&printed).unwrap()
+    };
+    let (saved, loaded) = (json(&["backup", &data, &backup]), json(&["restore", &backup, &restored]));
+    assert!(saved["zxid"].is_string() && saved["zxid"] == loaded["zxid"] && saved["digest"] == loaded["digest"]);
+    assert_eq!(json(&["purge", &restored, "-n", "3"]), serde_json::json!({ "removed": [] }));
+}
