@@ -137,6 +137,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: digest mismatch between the data tree and the transaction log"
           description: "The data may be corrupt. Compare the output of the four-letter word `hash` across the members, and run `oxkeeper doctor` on the data directory."
+      - alert: OxkeeperCertificateExpiresSoon
+        expr: oxkeeper_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate of {{ $labels.store }} expires in {{ $value | humanizeDuration }}"
+          description: "Replace the key store. The quorum's stores are reloaded only with sslQuorumReloadCertFiles=true."
+      - alert: OxkeeperCertificateExpiresNow
+        expr: oxkeeper_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate of {{ $labels.store }} expires in {{ $value | humanizeDuration }}"
+          description: "Replace the key store. The quorum's stores are reloaded only with sslQuorumReloadCertFiles=true."
       - alert: ZooKeeperAuthenticationFails
         expr: increase(oxkeeper_auth_refused_total[5m]) > 10
         labels: { severity: warning }

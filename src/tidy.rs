@@ -224,6 +224,7 @@ const READ_INDIRECTLY: &[(&str, &str)] = &[
     ("election_alg", "any value but the default is rejected"),
     ("four_letter_word_whitelist", "four_letter_word_allowed"),
     ("status_report_enabled", "reports_status"),
+    ("metrics_http_port", "metrics_plain_port"),
     ("peer_type", "compared with the server list"),
     ("request_rate_identities", "identity_rates"),
     ("request_rate_prefixes", "prefix_rates"),

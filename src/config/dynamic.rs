@@ -8,7 +8,7 @@
 
 use super::families::{GROUP, SERVER, WEIGHT};
 use super::properties::Properties;
-use super::servers::Ensemble;
+use super::servers::{Ensemble, Member};
 use super::table::name;
 use super::{ConfigError, Property};
 use std::path::Path;
@@ -32,11 +32,26 @@ pub fn dynamic_text(ensemble: &Ensemble, with_version: bool) -> String {
 /// The text of zoo.cfg once the members are in a dynamic file. `erase_client` when their lines say the client address of
 /// this server.
 pub fn static_text(before: &[u8], dynamic: &Path, erase_client: bool) -> Result<String, ConfigError> {
+    rewritten(before, dynamic, erase_client, false)
+}
+
+/// [`static_text`] without the client addresses that this server's line has.
+pub(crate) fn static_text_for(before: &[u8], dynamic: &Path, own: Option<&Member>) -> Result<String, ConfigError> {
+    rewritten(
+        before,
+        dynamic,
+        own.is_some_and(|own| own.client.is_some()),
+        own.and_then(Member::secure_client).is_some(),
+    )
+}
+
+fn rewritten(before: &[u8], dynamic: &Path, erase_client: bool, erase_secure: bool) -> Result<String, ConfigError> {
     let moves = |key: &str| {
         [SERVER.prefix, GROUP.prefix, WEIGHT.prefix, name::dynamic_config_file, name::peer_type]
             .iter()
             .any(|prefix| key.starts_with(prefix))
             || erase_client && (key == name::client_port || key == name::client_port_address)
+            || erase_secure && (key == name::secure_client_port || key == name::secure_client_port_address)
     };
     let mut text = String::new();
     for Property { key, value, .. } in table_order(Properties::parse(before)?.entries) {

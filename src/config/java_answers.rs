@@ -22,6 +22,8 @@ const DIFFERENT_LINES: &[(&str, &str)] = &[
     ("h:5:1|h:1:5", "addresses keep their pairs of ports here; there both kinds of ports are sorted apart"),
     ("h:10:1|h:9:2", "the same"),
     ("h:10:1|h:9:1", "the same: there, two equal ports of a kind are one"),
+    ("127.0.0.1:2888:3888;1.2.3.4:2181;5", "the third part is a secure client address, as in ZooKeeper 3.10"),
+    ("h:1:2;;3", "the same"),
 ];
 
 struct Case<'a> {

@@ -330,6 +330,10 @@ impl Config {
             self.more.system.insert(PURGE_INTERVAL_MS.into(), Secret::new(ms.to_string()));
             return self.set(entry, &ms.div_ceil(HOUR_MS).to_string(), origin);
         }
+        // ZooKeeper 3.10's way to say that there is no such port.
+        if text == "-1" && [name::metrics_http_port, name::metrics_https_port].contains(&key.name) {
+            return Ok(());
+        }
         let reading = match (key.source, key.reading, line) {
             (Source::Both, Reading::Bool, None) => Reading::Truth,
             (_, reading, _) => reading,

@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn an_unknown_security_key_refuses_the_start_where_it_could_matter() {
-        assert!(parse("ssl.server.trustStore.location=/ca.pem").is_ok());
+        assert!(parse("ssl.other.trustStore.location=/ca.pem").is_ok());
         let error = parse("secureClientPort=2\nssl.clientAuht=need").unwrap_err();
         assert!(error.contains("ssl.clientAuht") && error.contains("did you mean ssl.clientAuth?"), "{error}");
         assert!(parse("quorum.auth.serverRequireSas=true").is_err());

@@ -20,6 +20,8 @@ mod shown;
 mod system;
 mod table;
 pub(crate) mod text;
+mod tls;
+mod tls_table;
 mod value;
 
 #[cfg(test)]

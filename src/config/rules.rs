@@ -136,9 +136,6 @@ impl Config {
     pub(super) fn finish(&mut self) -> Result<(), ConfigError> {
         self.check_folders_and_ports()?;
         self.derive_times()?;
-        self.settle_unification();
-        self.check_auth()?;
-        self.check_unknown_security_keys()?;
         self.check_rates()?;
         self.more.my_id = match read_my_id(&self.data_dir) {
             // Debian's package leaves a text there, and releases before 3.5 never looked.
@@ -151,6 +148,10 @@ impl Config {
             read => read?,
         };
         self.settle_client_address()?;
+        self.settle_secure_client_address()?;
+        self.settle_unification();
+        self.check_auth()?;
+        self.check_unknown_security_keys()?;
         self.settle_peer_type();
         self.check_quorum()
     }
@@ -286,11 +287,16 @@ impl Config {
         let matters = |key: &&String| match key.as_str() {
             // Kafka's switch for its own client.
             "ssl.client.enable" => false,
-            key if key.starts_with("ssl.quorum.") => self.ssl_quorum || self.port_unification,
-            key if key.starts_with("ssl.") => self.secure_client_port.is_some() || self.client_port_unification,
+            key if key.starts_with("ssl.quorum.") => {
+                self.ssl_quorum || self.port_unification || self.admin_force_https || self.admin_port_unification
+            }
+            key if key.starts_with("metricsProvider.ssl.") => self.metrics_https_port().is_some(),
+            key if key.starts_with("ssl.") => self.may_serve_tls(),
             key => key.starts_with("quorum.auth.") || key.starts_with("enforce.auth."),
         };
-        let Some(key) = self.more.unknown.keys().find(matters) else { return Ok(()) };
+        let of_metrics =
+            Vec::from_iter(self.more.metrics_properties.keys().map(|name| format!("metricsProvider.{name}")));
+        let Some(key) = self.more.unknown.keys().chain(&of_metrics).find(matters) else { return Ok(()) };
         let hint = nearest_key(key).map_or("remove it".into(), |nearest| format!("did you mean {nearest}?"));
         Err(ConfigError::key(key, format!("is not known, and a security setting is never ignored; {hint}")))
     }
@@ -314,7 +320,7 @@ impl Config {
             return Err(self.blame(key, format!("needs {needed}=true")));
         }
         // It decides who may connect: without it, everybody could whose certificate is trusted.
-        let with_tls = self.secure_client_port.is_some() || self.client_port_unification;
+        let with_tls = self.may_serve_tls();
         let decides = self.more.auth_providers.get(&self.ssl_auth_provider).filter(|_| with_tls);
         if let Some(class) = decides.filter(|class| *class != X509_PROVIDER) {
             let why = format!("{} is not built in, and classes cannot be loaded", shown(class));

@@ -35,7 +35,11 @@ pub(super) fn number(text: &str) -> Result<i64, Flaw> {
 
 /// A host as written; an IPv6 address without its brackets.
 #[derive(Clone, Debug, Eq)]
-pub struct Host(String);
+pub struct Host(
+    String,
+    /// Behind [`Member::secure_client`]. This is the only private place in a `Member`, whose public fields are frozen.
+    Option<Box<ClientAddress>>,
+);
 
 impl PartialEq for Host {
     /// Names mean the same whatever their capitals, as to Java's InetSocketAddress.
@@ -49,9 +53,9 @@ impl Host {
         // An IPv6 address may name the interface that leads to it.
         let (address, interface) = text.split_at(text.find('%').unwrap_or(text.len()));
         match super::address_literal(address) {
-            Some(address) => Self(java_address(address) + interface),
-            None if text.is_empty() => Self("localhost".into()),
-            None => Self(text.to_owned()),
+            Some(address) => Self(java_address(address) + interface, None),
+            None if text.is_empty() => Self("localhost".into(), None),
+            None => Self(text.to_owned(), None),
         }
     }
 
@@ -127,7 +131,7 @@ impl fmt::Display for ClientAddress {
 }
 
 /// One `server.N` line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct Member {
     /// N.
     pub id: i64,
@@ -139,28 +143,43 @@ pub struct Member {
     pub client: Option<ClientAddress>,
 }
 
+impl PartialEq for Member {
+    fn eq(&self, other: &Member) -> bool {
+        (self.id, &self.addresses, self.role, &self.client, self.secure_client())
+            == (other.id, &other.addresses, other.role, &other.client, other.secure_client())
+    }
+}
+
 impl Member {
-    /// Reads the value of a `server.N` line: `host:port:port[:role][|...][;[host:]port]`.
+    /// The client address for TLS, if the line carries one (ZooKeeper 3.10).
+    pub fn secure_client(&self) -> Option<&ClientAddress> {
+        self.addresses.first()?.host.1.as_deref()
+    }
+
+    /// Reads the value of a `server.N` line: `host:port:port[:role][|...][;[[host:]port][;[host:]securePort]]`.
     pub fn parse(id: i64, text: &str) -> Result<Self, Flaw> {
         let form = || {
             format!(
-                "{} is not of the form host:quorumPort:electionPort[:participant|observer][;[clientHost:]clientPort]",
+                "{} is not of the form host:quorumPort:electionPort[:participant|observer][;[clientHost:]clientPort][;[clientHost:]securePort]",
                 shown(text)
             )
         };
         // As Java splits: empty pieces at the end do not count.
         let mut halves = text.trim_end_matches(';').split(';');
         let servers = halves.next().unwrap_or_default();
-        let client = halves.next();
+        let clients = [halves.next(), halves.next()];
         if halves.next().is_some() {
             return Err(form().into());
         }
-        let client = client.map(|client| client_address(client).ok_or_else(form)?).transpose()?;
+        let [client, secure] = clients.map(|text| {
+            text.filter(|text| !text.is_empty()).map(|text| client_address(text).ok_or_else(form)?).transpose()
+        });
+        let (client, secure) = (client?, secure?.map(Box::new));
         let mut role = None;
         let mut addresses = Vec::new();
         for piece in servers.trim_end_matches('|').split('|') {
             let parts = host_and_parts(piece).filter(|(_, parts)| matches!(parts.len(), 2 | 3)).ok_or_else(form)?;
-            let (host, ports) = parts;
+            let (host, ports) = (Host(parts.0.0, secure.clone()), parts.1);
             let address = MemberAddress { host, quorum_port: port(ports[0])?, election_port: port(ports[1])? };
             if address.quorum_port == address.election_port {
                 let why = format!("quorum port and election port are both {}; they must differ", address.quorum_port);
@@ -194,7 +213,12 @@ impl fmt::Display for Member {
             PeerType::Participant => out.write_str(":participant")?,
             PeerType::Observer => out.write_str(":observer")?,
         }
-        self.client.iter().try_for_each(|client| write!(out, ";{client}"))
+        match (&self.client, self.secure_client()) {
+            (Some(client), Some(secure)) => write!(out, ";{client};{secure}"),
+            (Some(client), None) => write!(out, ";{client}"),
+            (None, Some(secure)) => write!(out, ";;{secure}"),
+            (None, None) => Ok(()),
+        }
     }
 }
 

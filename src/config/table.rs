@@ -8,7 +8,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use super::keys::Applies::{ClientOnly, Fixed, JvmOnly, Now, Security};
+use super::keys::Applies::{ClientOnly, Fixed, JvmOnly, Now};
 use super::keys::Bound::{AtLeast, Only, RaisedTo};
 use super::keys::Unit::{Bytes, Hours, Kilobytes, Milliseconds, Minutes, Seconds, Ticks};
 use super::keys::{Key, config_keys};
@@ -27,7 +27,7 @@ const METRICS_PROVIDERS: &[&str] = &[
     "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
 ];
 
-config_keys! {
+super::tls_table::with_tls_keys! { [
 "Directories" {
     data_dir: PathBuf = Key::cfg("dataDir", Path, "", Now).otherwise("required"),
         "Directory for snapshots, myid and the initialize file. Snapshots are stored in its subdirectory version-2.";
@@ -313,14 +313,14 @@ methods {
         "Time after which an idle connection to the admin server is closed.";
     admin_command_url: String = Key::prop("admin.commandURL", Text, "/commands", Now),
         "URL path of the admin server's commands.";
-    admin_http_version: i32 = Key::prop("admin.httpVersion", IntOrDefault, "11", Security),
-        "HTTP version of the admin server, 11 or 20.";
-    admin_port_unification: bool = Key::prop("admin.portUnification", Truth, "false", Security),
-        "Accept HTTP and HTTPS on the admin port. Oxkeeper serves HTTP only.";
-    admin_force_https: bool = Key::prop("admin.forceHttps", Truth, "false", Security),
-        "Accept only HTTPS on the admin port. Oxkeeper has no HTTPS, so true turns the admin server off.";
-    admin_need_client_auth: bool = Key::prop("admin.needClientAuth", Truth, "false", Security),
-        "Require a client certificate on the admin port.";
+    admin_http_version: i32 = Key::prop("admin.httpVersion", IntOrDefault, "11", Fixed),
+        "HTTP version of the admin server. Oxkeeper always uses HTTP 1.1.";
+    admin_port_unification: bool = Key::prop("admin.portUnification", Truth, "false", Now),
+        "Accept HTTP and HTTPS on the admin port, with the stores of ssl.quorum.";
+    admin_force_https: bool = Key::prop("admin.forceHttps", Truth, "false", Now),
+        "Accept only HTTPS on the admin port, with the stores of ssl.quorum.";
+    admin_need_client_auth: bool = Key::prop("admin.needClientAuth", Truth, "false", Now),
+        "Require a client certificate for HTTPS on the admin port.";
     admin_rate_limiter_interval_ms: Millis = Key::prop("admin.rateLimiterIntervalInMS", Int, "300000", Now)
         .unit(Milliseconds),
         "Interval in which the admin server allows one restore and 1,000 snapshots.";
@@ -377,13 +377,13 @@ methods {
     ssl_hostname_verification: bool = Key::prop("ssl.hostnameVerification", Truth, "true", Now),
         "Verify host names in certificates.";
     ssl_client_hostname_verification: bool = Key::prop("ssl.clientHostnameVerification", Truth, "false", Now),
-        "Verify that a client's certificate names its host. Not supported: the server refuses to start with true.";
-    ssl_allow_reverse_dns_lookup: bool = Key::prop("ssl.allowReverseDnsLookup", Truth, "false", Security),
+        "Verify that a client's certificate names its IP address, or with ssl.allowReverseDnsLookup its host.";
+    ssl_allow_reverse_dns_lookup: bool = Key::prop("ssl.allowReverseDnsLookup", Truth, "false", Now),
         "Use reverse DNS when an IP address is not in the certificate.";
     ssl_crl: bool = Key::prop("ssl.crl", Truth, "false", Now),
-        "Check certificate revocation lists. Not supported: the server refuses to start with true.";
+        "Refuse a certificate unless the CRL at its distribution point shows that it is not revoked.";
     ssl_ocsp: bool = Key::prop("ssl.ocsp", Truth, "false", Now),
-        "Check revocation with OCSP. Not supported: the server refuses to start with true.";
+        "Check revocation with the certificate's OCSP responder, and with its CRL if that gives no answer.";
     ssl_client_auth: ClientAuth = Key::prop("ssl.clientAuth", ChoiceOrEmpty(ClientAuth::WORDS), "need", Now),
         "Whether clients must present a certificate.";
     ssl_handshake_detection_timeout_ms: Millis =
@@ -624,12 +624,12 @@ methods {
     ssl_quorum_client_hostname_verification: bool =
         Key::prop("ssl.quorum.clientHostnameVerification", Truth, "true", Now),
         "Also verify incoming quorum connections: the certificate must name the host of a server line, or the source IP address.";
-    ssl_quorum_allow_reverse_dns_lookup: bool = Key::prop("ssl.quorum.allowReverseDnsLookup", Truth, "true", Security),
+    ssl_quorum_allow_reverse_dns_lookup: bool = Key::prop("ssl.quorum.allowReverseDnsLookup", Truth, "true", Now),
         "Use reverse DNS when an IP address is not in the certificate.";
     ssl_quorum_crl: bool = Key::prop("ssl.quorum.crl", Truth, "false", Now),
-        "Check certificate revocation lists. Not supported: the server refuses to start with true.";
+        "Refuse a certificate unless the CRL at its distribution point shows that it is not revoked.";
     ssl_quorum_ocsp: bool = Key::prop("ssl.quorum.ocsp", Truth, "false", Now),
-        "Check revocation with OCSP. Not supported: the server refuses to start with true.";
+        "Check revocation with the certificate's OCSP responder, and with its CRL if that gives no answer.";
     ssl_quorum_client_auth: ClientAuth =
         Key::prop("ssl.quorum.clientAuth", ChoiceOrEmpty(ClientAuth::WORDS), "need", Now),
         "Whether connecting members must present a certificate.";
@@ -637,6 +637,7 @@ methods {
         Key::prop("ssl.quorum.handshakeDetectionTimeoutMillis", IntOrDefault, "5000", Fixed).unit(Milliseconds),
         "Time to wait for the first bytes on a port that accepts both plaintext and TLS.";
 }
+] [
 "Accepted, for Java only" {
     watch_manager_name: String = Key::prop("watchManagerName", Choice(WATCH_MANAGERS), WATCH_MANAGERS[0], JvmOnly),
         "Watch manager class. Both of Apache ZooKeeper's watch managers select the same implementation in Oxkeeper.";
@@ -760,4 +761,4 @@ methods {
         .unit(Seconds).otherwise("Java's default"),
         "Interval at which a Java client looks up its servers in DNS SRV records.";
 }
-}
+] }

@@ -266,7 +266,7 @@ fn keys_of_later_parts_are_accepted_aloud() {
         notes(&config, "ssl.quorum.handshakeDetectionTimeoutMillis"),
         [(Loudness::Warn, "accepted, never has an effect: this behaviour is fixed in Oxkeeper")]
     );
-    assert!(notes(&config, "admin.forceHttps")[0].1.contains("HTTPS"));
+    assert_eq!(notes(&config, "admin.forceHttps"), []);
     assert_eq!(notes(&load("admin.serverPort=8081"), "admin.serverPort"), [], "it has an effect by now");
     assert!(notes(&config, "observerMaster.sizeLimit")[0].1.contains("Java"));
     assert_eq!(notes(&load("leaderServes=no\noraclePath=/o"), "leaderServes"), []);

@@ -9,7 +9,7 @@
 //! 3. A reactor learns whether it is paused, then takes its deliveries and reads the tree under one hold of the read lock. The core delivers replies
 //!    and watch events while it holds the write lock, so they become visible with the change that caused them.
 
-use crate::config::{ClientAddress, Ensemble};
+use crate::config::Ensemble;
 use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::reactor::{Delivery, Submission};
@@ -150,8 +150,6 @@ pub enum Output {
 pub struct Configuration {
     pub active: Ensemble,
     pub proposed: Option<Ensemble>,
-    /// This server's client address, if it has just changed.
-    pub client_address: Option<ClientAddress>,
 }
 
 /// A port on which learners connect.

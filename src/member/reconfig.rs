@@ -3,7 +3,7 @@
 
 use super::role::{Phase, Role};
 use super::{Configuration, Job, Member, MembershipChange, Output, SharedTree, Step};
-use crate::config::{ClientAddress, Ensemble};
+use crate::config::Ensemble;
 use crate::consensus::membership::{Activated, Consequence, Membership, parse};
 use crate::consensus::quorum;
 use crate::consensus::zab::{self, ServerId};
@@ -29,7 +29,7 @@ impl Member {
     pub fn configuration(&self) -> Option<Configuration> {
         let membership = &self.quorum.as_ref()?.membership;
         let proposed = membership.is_pending().then(|| membership.last_seen().clone());
-        Some(Configuration { active: membership.active().clone(), proposed, client_address: None })
+        Some(Configuration { active: membership.active().clone(), proposed })
     }
 
     /// Gives a leader's engine the configurations against which it validates a reconfig.
@@ -93,7 +93,7 @@ impl<S: SharedTree> Step<'_, S> {
             let has_changed = membership.last_seen().version != before;
             self.emit(Output::Job(Job::SaveMembership(Box::new(MembershipChange::Propose(next)))));
             if has_changed {
-                self.announce_configuration(None);
+                self.announce_configuration();
             }
         }
     }
@@ -140,7 +140,7 @@ impl<S: SharedTree> Step<'_, S> {
                 "new configuration is active"
             );
             self.emit(Output::Job(Job::SaveMembership(Box::new(MembershipChange::Activate(next)))));
-            self.announce_configuration(activated.client.clone());
+            self.announce_configuration();
         }
         // The node shows a configuration that came with an epoch, a NEWLEADER packet or a vote, not only with a transaction.
         let (active, wall_ms) = (self.member.quorum().membership.active(), self.now.wall_ms);
@@ -156,9 +156,9 @@ impl<S: SharedTree> Step<'_, S> {
         activated.unwrap_or(Activated::NOTHING)
     }
 
-    fn announce_configuration(&mut self, client_address: Option<ClientAddress>) {
+    fn announce_configuration(&mut self) {
         let configuration = self.member.configuration().expect("only an ensemble is reconfigured");
-        self.emit(Output::Configuration(Box::new(Configuration { client_address, ..configuration })));
+        self.emit(Output::Configuration(Box::new(configuration)));
         let voters = voters(&self.member.quorum().membership);
         self.restart_election(voters);
     }

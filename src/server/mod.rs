@@ -107,6 +107,8 @@ pub fn check(config: &Config) -> Result<(), ServerError> {
         peers::check_listed(config)?;
         security::credentials::Credentials::new(config)?;
     }
+    security::tls::Https::of_admin(config)?;
+    security::tls::Https::of_metrics(config)?;
     Ok(())
 }
 

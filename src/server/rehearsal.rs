@@ -99,8 +99,10 @@ fn listeners(config: &Config) -> Vec<Listener> {
     };
     // In the order of a start.
     let has_metrics = provider_of(config) == Provider::Prometheus;
-    let metrics_port = has_metrics.then_some(config.metrics_http_port);
-    add("metricsProvider.httpPort", config.metrics_http_host.clone(), metrics_port, true);
+    let https_port = config.metrics_https_port().filter(|_| has_metrics);
+    let http_port = config.metrics_plain_port().filter(|port| has_metrics && Some(*port) != https_port);
+    add("metricsProvider.httpPort", config.metrics_http_host.clone(), http_port, true);
+    add("metricsProvider.httpsPort", config.metrics_http_host.clone(), https_port, true);
     let admin_port = config.admin_enable_server.then_some(config.admin_server_port);
     add("admin.serverPort", config.admin_server_address.clone(), admin_port, !config.is_quorum());
     add("secureClientPort", host(config.secure_client_port_address), config.secure_client_port, true);

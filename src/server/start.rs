@@ -63,9 +63,9 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let budget = clients::budgets::start(config, storage.dirs(), driver.clone())?;
     let settings = clients::reactor_settings(config, storage.field_max(), (policy, logins), budget.clone(), &driver);
 
-    let (writing, (client_addresses, moves)) = (log.clone(), std::sync::mpsc::channel());
+    let (writing, (client_ports, moves)) = (log.clone(), net::port_moves::PortMoves::new(config));
     let log_thread = thread("log".into(), move || writing.run())?;
-    let timer_thread = driver.start(log.clone(), snapshotter.clone(), measures.clone(), client_addresses)?;
+    let timer_thread = driver.start(log.clone(), snapshotter.clone(), measures.clone(), client_ports)?;
     ports.serve(config, settings, &driver, &words, moves)?;
     let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
     disk::autopurge::start(config, snapshotter.clone(), budget)?;

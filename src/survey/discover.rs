@@ -140,8 +140,11 @@ impl Prober {
     /// The client address of a member, as seen from where the seed was reached.
     fn locate(&self, member: &Member, ensemble: &Ensemble, seed: &Seed) -> Option<Location> {
         let (seed_host, seed_port) = seed.address.rsplit_once(':')?;
-        let line_port = |member: &Member| member.client.as_ref().map(|client| client.port.to_string());
-        // The server lines name the plaintext ports, which take TLS only with port unification.
+        let line_port = |member: &Member| {
+            let secure = member.secure_client().filter(|_| self.tls.is_some());
+            secure.or(member.client.as_ref()).map(|client| client.port.to_string())
+        };
+        // A server line may name only the plaintext port, which takes TLS only with port unification.
         let seed_line_port = seed.report.id.and_then(|id| line_port(ensemble.members.get(&id)?));
         let is_other_port = self.tls.is_some() && seed_line_port.is_some_and(|port| port != seed_port);
         let peer_host = &member.addresses.first()?.host;

@@ -26,10 +26,11 @@ FELL = "Java falls over the empty name and hangs up without a word"
 # What the server under test answers instead, and why.
 ON_PURPOSE = {
     "want-CBC": ("refused", "suites with CBC are not spoken here"),
-    "need-small": ("refused", "RSA keys below 2,048 bits prove nothing here"),
-    "need-authority": ("refused", "here no authority's certificate is taken for a client's"),
+    "need-small": ("refused", "RSA keys below 2,048 bits need ssl.allowWeakAlgorithms"),
     "want-TLSv1_2": (("TLSv1.2", "ECDHE-RSA-AES256-GCM-SHA384"), "without ssl.ciphersuites each side has its own favourite"),
     "need-TLSv1_2": (("TLSv1.2", "ECDHE-RSA-AES256-GCM-SHA384"), "TLS 1.2 is accepted by default, as in 3.9.7; 3.9.5 refuses it"),
+    "want-TLSv1_3": (("TLSv1.3", "TLS_AES_256_GCM_SHA384"), "without ssl.ciphersuites, the client's preference decides"),
+    "need-TLSv1_3": (("TLSv1.3", "TLS_AES_256_GCM_SHA384"), "without ssl.ciphersuites, the client's preference decides"),
     "word-on-tls-port": ("closed", "Java waits for a fifth byte"),
     "replaced-pem": (("host-next", "served", [["ip 127.0.0.1"]] * 2), "Java 17 opens no key that is sealed by AES"),
     "sasl-need-no-name": (([CHALLENGE, (0, -115, -1)], "refused"), FELL),

@@ -141,6 +141,8 @@ for setting in "${SETTINGS[@]}"; do
                 serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory \
                 authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider
             lines "$setting" "$folder" "$PORT" "$secure"
+            # Since 3.9.7, Java refuses DIGEST-MD5 in its default mode.
+            [ $side = ours ] && [[ $CANDIDATE != *java-server ]] || echo fips-mode=false
         } >"$folder/zoo.cfg"
         command="$CANDIDATE"
         [ $side = ours ] || command="$LIB/java-server"

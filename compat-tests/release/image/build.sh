@@ -17,7 +17,7 @@ rust_tree() {
     root="$(rustc --print sysroot)" || return 1
     RUST="$WORK/rust"
     cp -a "$BASE" "$RUST" && cp /etc/resolv.conf "$RUST/etc/resolv.conf" || return 1
-    chroot "$RUST" sh -c 'apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev make ca-certificates' &&
+    chroot "$RUST" sh -c 'apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev make perl ca-certificates' &&
         rm -rf "$RUST"/var/cache/apt/archives/*.deb "$RUST"/var/lib/apt/lists/* || return 1
     mkdir -p "$RUST/usr/local" && cp -a "$root/bin" "$root/lib" "$RUST/usr/local/"
 }

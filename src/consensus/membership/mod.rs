@@ -215,10 +215,9 @@ impl<D: Disk> Membership<D> {
             Ok(before) => before,
             Err(error) => return self.tolerate(Err(error), file).map(drop),
         };
-        let erase = next.members.get(&self.me).is_some_and(|member| member.client.is_some());
         // It was read at the start; who breaks it afterwards hears of it at the next start.
         let absolute = std::path::absolute(&path).unwrap_or(path);
-        match dynamic::static_text(&before, &absolute, erase) {
+        match dynamic::static_text_for(&before, &absolute, next.members.get(&self.me)) {
             Ok(text) if text.as_bytes() == before => Ok(()),
             Ok(text) => {
                 // It may hold passwords.

@@ -1,6 +1,6 @@
 //! TLS of programs that ask servers, with the properties of Java's clients (`org.apache.zookeeper.common.ClientX509Util`).
 
-use super::{Flaw, Rules, Settings, check_host};
+use super::{Flaw, Rules, Settings, check_peer, explain};
 use crate::config::{Config, SystemProperties};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -18,6 +18,8 @@ pub struct Dialler {
     checks_names: bool,
     /// Without `fips-mode`, the address that was reached may stand in the certificate for the name (`ZKTrustManager`).
     fips_mode: bool,
+    /// `ssl.allowReverseDnsLookup`, which counts only without `fips-mode`.
+    reverse_dns: bool,
     /// Whom the certificate has to name.
     host: String,
 }
@@ -37,6 +39,7 @@ impl Dialler {
             config: handshakes,
             checks_names: config.ssl_hostname_verification,
             fips_mode: config.fips_mode,
+            reverse_dns: config.ssl_allow_reverse_dns_lookup && !config.fips_mode,
             host: String::new(),
         })
     }
@@ -57,7 +60,7 @@ impl Dialler {
         let address = socket.peer_addr()?.ip();
         let connector = TlsConnector::from(self.config.clone());
         // Names are checked below; this one only has to be one.
-        let stream = connector.connect(ServerName::IpAddress(address.into()), socket).await?;
+        let stream = connector.connect(ServerName::IpAddress(address.into()), socket).await.map_err(explain)?;
         self.check(stream.get_ref().1, address)?;
         Ok(stream)
     }
@@ -68,7 +71,7 @@ impl Dialler {
         let connection = ClientConnection::new(self.config.clone(), ServerName::IpAddress(address.into()));
         let mut connection = connection.map_err(io::Error::other)?;
         while connection.is_handshaking() {
-            connection.complete_io(&mut socket)?;
+            connection.complete_io(&mut socket).map_err(explain)?;
         }
         self.check(&connection, address)?;
         Ok(StreamOwned::new(connection, socket))
@@ -78,7 +81,8 @@ impl Dialler {
         match self.checks_names {
             true => {
                 let rules = if self.fips_mode { Rules::Https } else { Rules::Own };
-                check_host(connection.peer_certificates(), &self.hosts(address), rules, "ssl.hostnameVerification")
+                let (hosts, reverse_dns) = (self.hosts(address), self.reverse_dns.then_some(address));
+                check_peer(connection.peer_certificates(), &hosts, reverse_dns, rules, "ssl.hostnameVerification")
             }
             false => Ok(()),
         }

@@ -1,8 +1,8 @@
 //! Key stores in Java's own format (JKS, as `sun.security.provider.JavaKeyStore` writes it): certificates in plain, keys behind the
 //! password, a checksum over all of it.
 
-use super::element;
 use sha1::{Digest as _, Sha1};
+use x509_parser::asn1_rs::{Any, FromDer};
 
 const MAGIC: u32 = 0xfeed_feed;
 /// What the checksum is mixed with.
@@ -104,8 +104,9 @@ pub fn read(file: &[u8], password: Option<&str>) -> Result<Vec<Entry>, Flaw> {
 /// The PKCS#8 key behind a password (`sun.security.provider.KeyProtector`): the bytes are mixed with a chain of hashes.
 pub fn open_key(sealed: &[u8], password: &str) -> Result<Vec<u8>, Flaw> {
     // An EncryptedPrivateKeyInfo of two parts: which method, and an octet string.
-    let method = element(sealed, 0x30).and_then(|(info, _)| element(info, 0x30)).ok_or(Flaw::Damaged)?;
-    let (bytes, _) = element(method.1, 0x04).ok_or(Flaw::Damaged)?;
+    let (_, info) = Any::from_der(sealed).map_err(|_| Flaw::Damaged)?;
+    let (rest, _method) = Any::from_der(info.data).map_err(|_| Flaw::Damaged)?;
+    let (_, bytes) = <&[u8]>::from_der(rest).map_err(|_| Flaw::Damaged)?;
     let salt = bytes.get(..HASH).ok_or(Flaw::Damaged)?;
     let (hidden, sum) = bytes[HASH..].split_last_chunk::<HASH>().ok_or(Flaw::Damaged)?;
     let password = wide(password);
@@ -131,7 +132,7 @@ mod tests {
         let [Entry::Trusted(trusted), Entry::Key(sealed, chain)] = &entries[..] else { panic!("other entries") };
         assert_eq!((chain.len(), &chain[0]), (1, trusted));
         let key = open_key(sealed, "password").unwrap();
-        assert_eq!((key[0], element(&key, 0x30).unwrap().1.len()), (0x30, 0));
+        openssl::pkey::PKey::private_key_from_der(&key).unwrap();
         assert_eq!(open_key(sealed, "other"), Err(Flaw::Password));
         assert_eq!(read(STORE, Some("other")), Err(Flaw::Password));
     }

@@ -1,33 +1,45 @@
 //! Builds TLS configurations from the key stores, trust stores and settings. The server's ports and the client commands
-//! share them.
+//! share them. Rustls runs the protocol; OpenSSL validates certificates and handles signatures.
 //!
 //! Must not depend on the server or on any ZooKeeper protocol; it uses only `config` and `printable`.
 
+mod certificate;
 mod dial;
+mod download;
 mod jks;
+mod keys;
 mod names;
 mod pem;
+mod pkcs12;
+mod policies;
+mod provider;
+mod revocation;
+mod signatures;
 mod stores;
+#[cfg(test)]
+pub(crate) mod testing;
+#[cfg(test)]
+mod tests;
 mod trust;
 
 pub use dial::Dialler;
+pub(crate) use keys::expiries;
+pub(crate) use names::check_peer;
 pub use names::{Rules, check_host, rfc2253};
+pub(crate) use trust::explain;
 
 use crate::config::{ClientAuth, Config};
-use rustls::client::ResolvesClientCert;
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
-use rustls::{
-    CipherSuiteCommon, ClientConfig, ServerConfig, Side, SignatureScheme, SupportedCipherSuite,
-    SupportedProtocolVersion, Tls12CipherSuite, version,
-};
+use keys::Keys;
+use provider::algorithms;
+use revocation::Revocation;
+use rustls::crypto::CryptoProvider;
+use rustls::server::NoServerSessionStorage;
+use rustls::{ClientConfig, ServerConfig, Side, SupportedCipherSuite, SupportedProtocolVersion, version};
+use std::borrow::Cow;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use stores::Store;
-use trust::Trust;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
+use trust::{Policy, Trust};
 
 /// The first byte of a TLS connection.
 pub const HANDSHAKE: u8 = 0x16;
@@ -40,147 +52,164 @@ pub struct Flaw {
     why: String,
 }
 
-/// The content of a DER element with this tag, and what follows it.
-fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    let [first, length, rest @ ..] = bytes else { return None };
-    let (length, rest) = match *length {
-        short @ 0..0x80 => (usize::from(short), rest),
-        long => {
-            let digits = rest.split_at_checked(usize::from(long & 0x7f)).filter(|(digits, _)| digits.len() <= 4);
-            let (digits, rest) = digits?;
-            (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
-        }
-    };
-    (*first == tag).then(|| rest.split_at_checked(length)).flatten()
-}
-
-/// One key for everybody, also with a certificate of version 1.
-#[derive(Debug)]
-struct Own(Arc<CertifiedKey>);
-
-impl ResolvesClientCert for Own {
-    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.clone())
-    }
-
-    fn has_certs(&self) -> bool {
-        true
-    }
-}
-
-impl ResolvesServerCert for Own {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.clone())
-    }
-}
-
-/// Records that one side of a connection may lock by AES-GCM in TLS 1.2, which never renews a key. Rustls ends the connection after 2^24:
-/// between busy members within hours, and the term with it. That keeps an attacker's chance to tell records of full length from noise
-/// below 2^-60 (draft-irtf-cfrg-aead-limits, 5.1.1); here it is 2^-44, and less for short ones. NIST allows 2^32 even where nonces are
-/// random, and sets no bound where they are counted, as here (SP 800-38D, 8.3).
-const RECORDS_MAX: u64 = 1 << 32;
-
-/// The cipher suites, best first. Of TLS 1.2 that is ChaCha20-Poly1305, which has no such bound.
-static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
-    let mut suites = ring::DEFAULT_CIPHER_SUITES.to_vec();
-    for suite in &mut suites {
-        if let SupportedCipherSuite::Tls12(of) = *suite
-            && of.common.confidentiality_limit < RECORDS_MAX
-        {
-            let common = CipherSuiteCommon { confidentiality_limit: RECORDS_MAX, ..of.common };
-            *suite = SupportedCipherSuite::Tls12(Box::leak(Box::new(Tls12CipherSuite { common, ..*of })));
-        }
-    }
-    let wears_out = |suite: &SupportedCipherSuite| matches!(suite, SupportedCipherSuite::Tls12(of) if of.common.confidentiality_limit == RECORDS_MAX);
-    suites.sort_by_key(wears_out);
-    suites
-});
-
-/// What locks are made of. Rustls prefers another library, for the sake of post-quantum algorithms; no Java client has them, and
-/// that library is half as large as this server.
-#[expect(deprecated)]
-fn algorithms() -> CryptoProvider {
-    CryptoProvider { cipher_suites: SUITES.clone(), ..ring::default_provider() }
-}
-
-/// What the configuration says of TLS, for one kind of connections.
+/// The TLS settings for one kind of connection.
 pub struct Settings<'a> {
-    /// Who the others are.
+    /// Who the peers are.
     whom: &'static str,
-    /// What the keys begin with.
+    /// What the names of the settings begin with.
     prefix: &'static str,
     key: Option<Store>,
     trust: Option<Store>,
+    /// `client.keyStore` replaces `key` on outgoing connections.
+    client_key: Option<Store>,
+    /// `server.trustStore` replaces `trust` on incoming connections.
+    server_trust: Option<Store>,
     /// Versions by their Java names.
-    versions: &'a [String],
-    suites: &'a [String],
+    versions: Cow<'a, [String]>,
+    suites: Cow<'a, [String]>,
     auth: ClientAuth,
-    revocation: bool,
+    revocation: Option<Revocation>,
+    allows_weak: bool,
     is_reload: bool,
+}
+
+fn revocation(crl: bool, ocsp: bool) -> Option<Revocation> {
+    if ocsp { Some(Revocation::Ocsp) } else { crl.then_some(Revocation::Crl) }
 }
 
 impl<'a> Settings<'a> {
     /// `ssl.*`, for the server's port.
     pub fn of_clients(config: &'a Config) -> Self {
-        let key = config.ssl_key_store_location.clone().map(|file| Store {
-            file,
-            password: config.ssl_key_store_password.clone(),
-            password_file: config.ssl_key_store_password_path.clone(),
-            kind: config.ssl_key_store_type,
-        });
-        let trust = config.ssl_trust_store_location.clone().map(|file| Store {
-            file,
-            password: config.ssl_trust_store_password.clone(),
-            password_file: config.ssl_trust_store_password_path.clone(),
-            kind: config.ssl_trust_store_type,
-        });
         Settings {
             whom: "clients",
             prefix: "ssl.",
-            key,
-            trust,
-            versions: match config.ssl_enabled_protocols.is_empty() {
+            key: Store::new(
+                "ssl.keyStore",
+                config.ssl_key_store_location.clone(),
+                config.ssl_key_store_password.clone(),
+                config.ssl_key_store_password_path.clone(),
+                config.ssl_key_store_type,
+            ),
+            trust: Store::new(
+                "ssl.trustStore",
+                config.ssl_trust_store_location.clone(),
+                config.ssl_trust_store_password.clone(),
+                config.ssl_trust_store_password_path.clone(),
+                config.ssl_trust_store_type,
+            ),
+            client_key: Store::new(
+                "ssl.client.keyStore",
+                config.ssl_client_key_store_location(),
+                config.ssl_client_key_store_password(),
+                config.ssl_client_key_store_password_path(),
+                config.ssl_client_key_store_type(),
+            ),
+            server_trust: Store::new(
+                "ssl.server.trustStore",
+                config.ssl_server_trust_store_location(),
+                config.ssl_server_trust_store_password(),
+                config.ssl_server_trust_store_password_path(),
+                config.ssl_server_trust_store_type(),
+            ),
+            versions: Cow::Borrowed(match config.ssl_enabled_protocols.is_empty() {
                 // Java clients up to 3.9.1 offer only TLS 1.2, so only an explicit setting restricts the versions.
                 true if config.is_said("ssl.protocol") || config.ssl_protocol != "TLSv1.3" => {
                     std::slice::from_ref(&config.ssl_protocol)
                 }
                 _ => &config.ssl_enabled_protocols,
-            },
-            suites: &config.ssl_cipher_suites,
+            }),
+            suites: Cow::Borrowed(&config.ssl_cipher_suites),
             auth: config.ssl_client_auth,
-            revocation: config.ssl_crl || config.ssl_ocsp,
+            revocation: revocation(config.ssl_crl, config.ssl_ocsp),
+            allows_weak: config.ssl_allow_weak_algorithms(),
             is_reload: false,
         }
     }
 
-    /// `ssl.*`, for a program that asks servers.
+    /// `ssl.*`, for a client command.
     fn of_servers(config: &'a Config) -> Self {
-        Settings { whom: "servers", ..Self::of_clients(config) }
+        Settings { whom: "servers", server_trust: None, ..Self::of_clients(config) }
     }
 
     /// `ssl.quorum.*`.
     pub fn of_members(config: &'a Config) -> Self {
-        let key = config.ssl_quorum_key_store_location.clone().map(|file| Store {
-            file,
-            password: config.ssl_quorum_key_store_password.clone(),
-            password_file: config.ssl_quorum_key_store_password_path.clone(),
-            kind: config.ssl_quorum_key_store_type,
-        });
-        let trust = config.ssl_quorum_trust_store_location.clone().map(|file| Store {
-            file,
-            password: config.ssl_quorum_trust_store_password.clone(),
-            password_file: config.ssl_quorum_trust_store_password_path.clone(),
-            kind: config.ssl_quorum_trust_store_type,
-        });
         Settings {
             whom: "the quorum",
             prefix: "ssl.quorum.",
-            key,
-            trust,
-            versions: &config.ssl_quorum_enabled_protocols,
-            suites: &config.ssl_quorum_cipher_suites,
+            key: Store::new(
+                "ssl.quorum.keyStore",
+                config.ssl_quorum_key_store_location.clone(),
+                config.ssl_quorum_key_store_password.clone(),
+                config.ssl_quorum_key_store_password_path.clone(),
+                config.ssl_quorum_key_store_type,
+            ),
+            trust: Store::new(
+                "ssl.quorum.trustStore",
+                config.ssl_quorum_trust_store_location.clone(),
+                config.ssl_quorum_trust_store_password.clone(),
+                config.ssl_quorum_trust_store_password_path.clone(),
+                config.ssl_quorum_trust_store_type,
+            ),
+            client_key: Store::new(
+                "ssl.quorum.client.keyStore",
+                config.ssl_quorum_client_key_store_location(),
+                config.ssl_quorum_client_key_store_password(),
+                config.ssl_quorum_client_key_store_password_path(),
+                config.ssl_quorum_client_key_store_type(),
+            ),
+            server_trust: Store::new(
+                "ssl.quorum.server.trustStore",
+                config.ssl_quorum_server_trust_store_location(),
+                config.ssl_quorum_server_trust_store_password(),
+                config.ssl_quorum_server_trust_store_password_path(),
+                config.ssl_quorum_server_trust_store_type(),
+            ),
+            versions: Cow::Borrowed(&config.ssl_quorum_enabled_protocols),
+            suites: Cow::Borrowed(&config.ssl_quorum_cipher_suites),
             auth: config.ssl_quorum_client_auth,
-            revocation: config.ssl_quorum_crl || config.ssl_quorum_ocsp,
+            revocation: revocation(config.ssl_quorum_crl, config.ssl_quorum_ocsp),
+            allows_weak: config.ssl_quorum_allow_weak_algorithms(),
+            is_reload: false,
+        }
+    }
+
+    /// The admin server uses the quorum's settings, without revocation checking (`JettyAdminServer`).
+    pub(crate) fn of_admin(config: &'a Config) -> Self {
+        let auth = if config.admin_need_client_auth { ClientAuth::Need } else { ClientAuth::None };
+        Settings { whom: "the admin server", auth, revocation: None, client_key: None, ..Self::of_members(config) }
+    }
+
+    /// `metricsProvider.ssl.*`.
+    pub(crate) fn of_metrics(config: &'a Config) -> Self {
+        let trust = Store::new(
+            "metricsProvider.ssl.trustStore",
+            config.metrics_trust_store_location(),
+            config.metrics_trust_store_password(),
+            None,
+            config.metrics_trust_store_type(),
+        );
+        Settings {
+            whom: "the metrics port",
+            prefix: "metricsProvider.ssl.",
+            key: Store::new(
+                "metricsProvider.ssl.keyStore",
+                config.metrics_key_store_location(),
+                config.metrics_key_store_password(),
+                None,
+                config.metrics_key_store_type(),
+            ),
+            auth: match (config.metrics_need_client_auth(), config.metrics_want_client_auth() && trust.is_some()) {
+                (true, _) => ClientAuth::Need,
+                (false, true) => ClientAuth::Want,
+                (false, false) => ClientAuth::None,
+            },
+            trust,
+            client_key: None,
+            server_trust: None,
+            versions: config.metrics_enabled_protocols().into(),
+            suites: config.metrics_cipher_suites().into(),
+            revocation: None,
+            allows_weak: config.metrics_allow_weak_algorithms(),
             is_reload: false,
         }
     }
@@ -189,15 +218,16 @@ impl<'a> Settings<'a> {
         Flaw { whom: self.whom, why: why.to_string() }
     }
 
-    /// The files that a context is made of.
+    /// The files of all stores and passwords.
     pub fn files(&self) -> Vec<PathBuf> {
-        [&self.key, &self.trust].into_iter().flatten().flat_map(Store::files).map(Path::to_path_buf).collect()
+        let stores = [&self.key, &self.trust, &self.client_key, &self.server_trust];
+        stores.into_iter().flatten().flat_map(Store::files).map(Path::to_path_buf).collect()
     }
 
     /// The versions that are spoken; both without a list.
     fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, Flaw> {
         let mut versions = Vec::new();
-        for name in self.versions {
+        for name in self.versions.iter() {
             match name.as_str() {
                 "TLSv1.3" => versions.push(&version::TLS13),
                 "TLSv1.2" => versions.push(&version::TLS12),
@@ -230,53 +260,42 @@ impl<'a> Settings<'a> {
             if provider.cipher_suites.is_empty() {
                 let known: Vec<String> = known.iter().map(name).collect();
                 let (prefix, known) = (self.prefix, known.join(", "));
-                return Err(self.flawed(format!("none of {prefix}ciphersuites is supported; choose from {known}")));
+                return Err(self.flawed(format!(
+                    "none of {prefix}ciphersuites is supported (CBC suites are not); choose from {known}"
+                )));
             }
         }
         Ok(Arc::new(provider))
     }
 
-    /// What both sides have in common: whom they trust, and how they speak.
+    /// Loads what both sides of a handshake need. With `crl` or `ocsp`, a handshake that is built on it may block on a download.
     pub fn parts(&self) -> Result<Parts, Flaw> {
-        let prefix = self.prefix;
-        if self.revocation {
-            return Err(self.flawed(format!(
-                "{prefix}crl and {prefix}ocsp are not supported: certificate revocation cannot be checked; remove these settings"
-            )));
-        }
-        let provider = self.provider()?;
-        let trust = match &self.trust {
-            None => None,
-            Some(store) => {
-                let trusted =
-                    store.trusted().map_err(|flaw| self.flawed(format!("{prefix}trustStore.location: {flaw}")))?;
-                let trust = Trust::new(trusted, self.auth == ClientAuth::Need, &provider);
-                Some(Arc::new(trust.map_err(|why| self.flawed(why))?))
-            }
+        let load = |store: &Store| {
+            let policy = Policy {
+                store: format!("{}.location={}", store.setting, store.file.display()),
+                prefix: self.prefix,
+                requires_certificate: self.auth == ClientAuth::Need,
+                allows_weak: self.allows_weak,
+                revocation: self.revocation,
+            };
+            let trust = Trust::new(store.trusted().map_err(|why| self.flawed(why))?, policy);
+            trust.map(Arc::new).map_err(|error| self.flawed(store.flaw(error)))
         };
-        Ok(Parts { provider, versions: self.versions()?, trust })
+        let (provider, versions) = (self.provider()?, self.versions()?);
+        let trust_in_servers = self.trust.as_ref().map(load).transpose()?;
+        let trust_in_clients = self.server_trust.as_ref().map(load).transpose()?.or_else(|| trust_in_servers.clone());
+        Ok(Parts { provider, versions, trust_in_servers, trust_in_clients })
     }
 
-    /// The own key for this side of a handshake, if there is a store.
-    fn key(&self, parts: &Parts, side: Side) -> Result<Option<Arc<Own>>, Flaw> {
-        let Some(store) = &self.key else { return Ok(None) };
-        let flawed = |flaw| self.flawed(format!("{}keyStore.location: {flaw}", self.prefix));
-        let (key, chain) = store.identity(side).map_err(flawed)?;
-        let key = parts.provider.key_provider.load_private_key(key).map_err(|error| {
-            self.flawed(format!(
-                "{}keyStore.location: the private key does not belong to the first certificate, or it is not RSA of 2,048 \
-                 bits or more, P-256, P-384 or Ed25519 ({error})",
-                self.prefix
-            ))
-        })?;
-        let key = CertifiedKey::new(chain, key);
-        match unusable(&key) {
-            Some(why) if self.is_reload => return Err(self.flawed(format!("{}keyStore.location: {why}", self.prefix))),
+    fn keys(&self, store: &Store, side: Side) -> Result<Arc<Keys>, Flaw> {
+        let (keys, defect) = Keys::load(store, side, self.prefix, self.allows_weak).map_err(|why| self.flawed(why))?;
+        match defect {
+            Some(why) if self.is_reload => return Err(self.flawed(store.flaw(why))),
             // The plain port works without it.
-            Some(why) => tracing::warn!(key = format!("{}keyStore.location", self.prefix), file = ?store.file, "{why}"),
+            Some(why) => tracing::warn!(key = format!("{}.location", store.setting), file = ?store.file, "{why}"),
             None => {}
         }
-        Ok(Some(Arc::new(Own(Arc::new(key)))))
+        Ok(keys)
     }
 
     /// For stores that replace working ones: a certificate that peers would reject is an error.
@@ -284,38 +303,45 @@ impl<'a> Settings<'a> {
         Settings { is_reload, ..self }
     }
 
-    /// What the side needs that is dialled.
+    /// The configuration for incoming connections.
     pub fn accepting(&self, parts: &Parts) -> Result<Arc<ServerConfig>, Flaw> {
         let prefix = self.prefix;
-        let key = self.key(parts, Side::Server)?;
-        let key =
-            key.ok_or_else(|| self.flawed(format!("{prefix}keyStore.location is missing; set it to the file with this server's private key and certificate")))?;
+        let store = self.key.as_ref().ok_or_else(|| {
+            self.flawed(format!(
+                "{prefix}keyStore.location is missing; set it to the file with this server's private key and certificate"
+            ))
+        })?;
+        let keys = self.keys(store, Side::Server)?;
         let builder = ServerConfig::builder_with_provider(parts.provider.clone());
         let builder = builder.with_protocol_versions(&parts.versions).map_err(|error| self.flawed(error))?;
-        let builder = match (self.auth, &parts.trust) {
+        let builder = match (self.auth, &parts.trust_in_clients) {
             (ClientAuth::None, _) => builder.with_no_client_auth(),
             (_, Some(trust)) => builder.with_client_cert_verifier(trust.clone()),
             (_, None) => {
+                let switch = match self.whom {
+                    "the admin server" => "admin.needClientAuth=false".into(),
+                    "the metrics port" => format!("{prefix}need.client.auth=false"),
+                    _ => format!("{prefix}clientAuth=none"),
+                };
                 return Err(self.flawed(format!(
                     "{prefix}trustStore.location is missing: it is needed to verify client certificates; set it, or \
-                     set {prefix}clientAuth=none"
+                     set {switch}"
                 )));
             }
         };
-        let mut config = builder.with_cert_resolver(key);
+        let mut config = builder.with_cert_resolver(keys);
         // Of the suites that both sides have, the operator's list says which is best.
         config.ignore_client_order = !self.suites.is_empty();
-        // Who resumes would not be asked for a certificate that is still good.
+        // A resumed session would skip the check of a certificate that has expired or been revoked since.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
     }
 
-    /// What the side needs that dials. Names are not checked by it: see [`check_host`].
+    /// The configuration for outgoing connections. It does not check host names: see [`check_host`].
     pub fn dialling(&self, parts: &Parts) -> Result<Arc<ClientConfig>, Flaw> {
         let prefix = self.prefix;
-        let trust = parts.trust.clone();
-        let trust = trust.ok_or_else(|| {
+        let trust = parts.trust_in_servers.clone().ok_or_else(|| {
             self.flawed(format!(
                 "{prefix}trustStore.location is missing; set it to the file with the trusted CA certificates"
             ))
@@ -323,98 +349,36 @@ impl<'a> Settings<'a> {
         let builder = ClientConfig::builder_with_provider(parts.provider.clone());
         let builder = builder.with_protocol_versions(&parts.versions).map_err(|error| self.flawed(error))?;
         let builder = builder.dangerous().with_custom_certificate_verifier(trust);
-        Ok(Arc::new(match self.key(parts, Side::Client)? {
-            Some(key) => builder.with_client_cert_resolver(key),
+        let mut config = match self.client_key.as_ref().or(self.key.as_ref()) {
+            Some(store) => builder.with_client_cert_resolver(self.keys(store, Side::Client)?),
             None => builder.with_no_client_auth(),
-        }))
+        };
+        config.resumption = rustls::client::Resumption::disabled();
+        Ok(Arc::new(config))
     }
 }
 
-/// Why peers will reject this key. They would show no reason on this side.
-fn unusable(key: &CertifiedKey) -> Option<String> {
-    let (_, certificate) = X509Certificate::from_der(key.cert.first()?).ok()?;
-    let public = key.key.public_key();
-    let public = public.as_ref().and_then(|public| SubjectPublicKeyInfo::from_der(public).ok());
-    let (subject, validity) = (rfc2253(certificate.subject()), certificate.validity());
-    if public
-        .is_some_and(|(_, public)| public.subject_public_key.data != certificate.public_key().subject_public_key.data)
-    {
-        return Some(format!(
-            "the private key does not belong to the first certificate, {subject:?}, so every handshake will fail; put \
-             the key's own certificate first"
-        ));
-    }
-    (!validity.is_valid()).then(|| {
-        let (from, until) = (validity.not_before, validity.not_after);
-        format!(
-            "the certificate in the key store is expired or not yet valid ({from} to {until}); peers will reject it"
-        )
-    })
+/// The files of all stores that a server with this configuration may load.
+pub(crate) fn server_files(config: &Config) -> Vec<PathBuf> {
+    [Settings::of_clients(config), Settings::of_members(config), Settings::of_metrics(config)]
+        .map(|one| one.files())
+        .concat()
 }
 
 /// What both sides of a handshake are made of.
 pub struct Parts {
     provider: Arc<CryptoProvider>,
     versions: Vec<&'static SupportedProtocolVersion>,
-    trust: Option<Arc<Trust>>,
+    trust_in_servers: Option<Arc<Trust>>,
+    trust_in_clients: Option<Arc<Trust>>,
 }
 
-/// What a handshake with a client of this server needs.
+/// What a handshake with a client of this server needs. A configuration that asks for the verification of client host names
+/// is refused, because the result cannot do that.
 pub fn for_clients(config: &Config) -> Result<Arc<ServerConfig>, Flaw> {
-    load_for_clients(config, false)
-}
-
-/// The same, at the start or for a reload.
-pub(crate) fn load_for_clients(config: &Config, is_reload: bool) -> Result<Arc<ServerConfig>, Flaw> {
-    let settings = Settings::of_clients(config).reloading(is_reload);
+    let settings = Settings::of_clients(config);
     if config.ssl_client_hostname_verification && config.ssl_hostname_verification {
-        return Err(settings.flawed("ssl.clientHostnameVerification is not supported; remove the setting"));
+        return Err(settings.flawed("ssl.clientHostnameVerification needs a call of check_host after the handshake"));
     }
     settings.accepting(&settings.parts()?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_client_port_accepts_tls_1_2_unless_a_setting_excludes_it() {
-        let versions = |lines: &str, properties: &[(&str, &str)]| {
-            let system = crate::config::SystemProperties::of(properties.iter().copied());
-            let config = Config::parse(format!("dataDir=/nowhere\n{lines}").as_bytes(), Path::new("zoo.cfg"), &system);
-            Settings::of_clients(&config.unwrap()).versions().unwrap()
-        };
-        assert_eq!(versions("", &[]), [&version::TLS13, &version::TLS12]);
-        assert_eq!(versions("ssl.protocol=TLSv1.2", &[]), [&version::TLS12]);
-        assert_eq!(versions("ssl.protocol=TLSv1.3", &[]), [&version::TLS13]);
-        assert_eq!(versions("", &[("zookeeper.ssl.protocol", "TLSv1.3")]), [&version::TLS13]);
-        assert_eq!(versions("ssl.enabledProtocols=TLSv1.3", &[]), [&version::TLS13]);
-    }
-
-    #[test]
-    fn a_reload_refuses_a_key_that_is_not_that_of_the_certificate() {
-        let sealed = include_str!("testdata/sealed-aes.pem");
-        let file = tempfile::Builder::new().suffix(".pem").tempfile().unwrap();
-        std::fs::write(&file, format!("{}{sealed}", include_str!("testdata/paths.pem"))).unwrap();
-        let config = Config {
-            ssl_key_store_location: Some(file.path().into()),
-            ssl_key_store_password: Some(crate::config::Secret::new("sesame")),
-            ssl_client_auth: ClientAuth::None,
-            ..Config::default()
-        };
-        assert!(load_for_clients(&config, true).unwrap_err().to_string().contains("does not belong"));
-    }
-
-    /// Rustls would end it after 2^24 records.
-    #[test]
-    fn a_connection_of_tls_1_2_lasts_for_weeks_of_records_and_by_choice_for_ever() {
-        let suites = algorithms().cipher_suites;
-        let of_tls12 = suites.iter().filter_map(|suite| match suite {
-            SupportedCipherSuite::Tls12(of) => Some(of.common.confidentiality_limit),
-            SupportedCipherSuite::Tls13(_) => None,
-        });
-        let limits: Vec<u64> = of_tls12.collect();
-        assert_eq!(limits, [u64::MAX, u64::MAX, 1 << 32, 1 << 32, 1 << 32, 1 << 32]);
-        assert!(suites[0].tls13().is_some(), "the newer version renews its keys");
-    }
 }

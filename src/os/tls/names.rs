@@ -98,6 +98,24 @@ pub fn check_host(chain: Option<&[CertificateDer<'_>]>, hosts: &[String], rules:
     Err(io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
+/// [`check_host`] for a connected peer. If no name fits, `reverse_dns` lets the name of its address count, provided that the
+/// name resolves to that address again. This may wait for a name server.
+pub(crate) fn check_peer(
+    chain: Option<&[CertificateDer<'_>]>,
+    hosts: &[String],
+    reverse_dns: Option<IpAddr>,
+    rules: Rules,
+    key: &str,
+) -> io::Result<()> {
+    check_host(chain, hosts, rules, key).or_else(|error| {
+        let Some(address) = reverse_dns.map(|address| address.to_canonical()) else { return Err(error) };
+        let is_confirmed =
+            |name: &String| dns_lookup::lookup_host(name).is_ok_and(|mut all| all.any(|one| one == address));
+        let Some(name) = dns_lookup::lookup_addr(&address).ok().filter(is_confirmed) else { return Err(error) };
+        check_host(chain, &[hosts, &[name]].concat(), rules, key)
+    })
+}
+
 /// The subject and the first alternative names of a certificate, for an error message.
 fn describe(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;

@@ -3,7 +3,6 @@
 use crate::config::text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use rustls::pki_types::CertificateDer;
 
 /// The label of a block, and its content.
 pub(super) type Block = (String, Vec<u8>);
@@ -27,11 +26,8 @@ pub(super) fn blocks(bytes: &[u8]) -> Result<Vec<Block>, String> {
     text.split("-BEGIN ").skip(1).map(block).collect()
 }
 
-/// OpenSSL appends its trust settings to a `TRUSTED CERTIFICATE`; they are left out.
-pub(super) fn certificates(blocks: &[Block]) -> Vec<CertificateDer<'static>> {
-    let certificates = blocks.iter().filter(|(label, _)| label.ends_with("CERTIFICATE"));
-    let appended = |content: &[u8]| super::element(content, 0x30).map_or(0, |(_, rest)| rest.len());
-    certificates.map(|(_, content)| content[..content.len() - appended(content)].to_vec().into()).collect()
+pub(super) fn certificates(blocks: &[Block]) -> Vec<Vec<u8>> {
+    blocks.iter().filter(|(label, _)| label.ends_with("CERTIFICATE")).map(|(_, content)| content.clone()).collect()
 }
 
 #[cfg(test)]

@@ -1,196 +1,229 @@
-//! Whom TLS trusts, by the rules of Java's trust manager: who is in the trust store itself, and whom somebody in it has signed for.
-//! Paths are checked by webpki. It knows no certificates of version 1, which `openssl x509 -req` makes as a rule and Java takes:
-//! their paths are checked here.
+//! Decides whether a peer's certificate is trusted, by the rules of Java's `PKIXValidator`. OpenSSL builds and validates the
+//! path. Must not depend on host names, which are checked after the handshake.
 
-use super::element;
+use super::certificate::{CHAIN_MAX, Certificate};
+use super::revocation::Revocation;
+use super::{policies, signatures};
+use openssl::asn1::{Asn1Object, Asn1OctetString, Asn1Time};
+use openssl::error::ErrorStack;
+use openssl::hash::MessageDigest;
+use openssl::pkey::{PKey, Private};
+use openssl::stack::Stack;
+use openssl::x509::extension::BasicConstraints;
+use openssl::x509::store::{X509Store, X509StoreBuilder};
+use openssl::x509::verify::{X509CheckFlags, X509VerifyFlags, X509VerifyParam};
+use openssl::x509::{X509, X509Extension, X509StoreContext};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-    verify_tls13_signature_with_raw_key,
-};
-use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, ProtocolVersion, Side,
+    SignatureScheme,
+};
 use std::collections::HashSet;
 use std::sync::Arc;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::{BasicConstraints, ParsedExtension};
-use x509_parser::prelude::FromDer;
-use x509_parser::time::ASN1Time;
+use std::{fmt, io};
+use x509_parser::oid_registry::{OID_X509_EXT_NAME_CONSTRAINTS, OID_X509_EXT_SUBJECT_KEY_IDENTIFIER};
 use x509_parser::x509::X509Version;
 
-/// Judges the certificates of clients.
+/// The settings that apply to the certificates of peers.
 #[derive(Debug)]
-pub struct Trust {
-    /// `None` where nobody in the store may sign for others.
-    paths: Option<Arc<dyn ClientCertVerifier>>,
-    /// Who may.
-    roots: Arc<RootCertStore>,
-    /// Everybody: a client chooses its certificate by these names.
-    hints: Vec<DistinguishedName>,
+pub(super) struct Policy {
+    /// The setting and the file of the trust store, for messages.
+    pub store: String,
+    /// What the names of the settings begin with.
+    pub prefix: &'static str,
+    pub requires_certificate: bool,
+    pub allows_weak: bool,
+    pub revocation: Option<Revocation>,
+}
+
+/// Verifies the certificates of peers against one trust store.
+#[derive(Debug)]
+pub(super) struct Trust {
+    anchors: Vec<Certificate>,
+    /// A peer with one of these certificates is accepted without any check.
     trusted: HashSet<Vec<u8>>,
-    algorithms: WebPkiSupportedAlgorithms,
-    /// Whether a client without a certificate is sent away.
-    mandatory: bool,
+    /// A client chooses its certificate by these names.
+    hints: Vec<DistinguishedName>,
+    policy: Policy,
 }
 
-fn refused(why: CertificateError) -> Error {
-    Error::InvalidCertificate(why)
-}
+/// Why a certificate is refused. Rustls shows it with `Debug`.
+#[derive(thiserror::Error)]
+#[error("{0}")]
+struct Rejection(String);
 
-fn parse<'a>(certificate: &'a [u8]) -> Result<X509Certificate<'a>, Error> {
-    let parsed = X509Certificate::from_der(certificate);
-    parsed.map(|(_, certificate)| certificate).map_err(|_| refused(CertificateError::BadEncoding))
-}
-
-/// Whether a certificate of the trust store stands for those that it has signed. The first versions cannot say.
-fn may_sign(issuer: &X509Certificate<'_>) -> bool {
-    let may = || issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
-    issuer.version() != X509Version::V3 || issuer.is_ca() && may()
-}
-
-/// The same of one that a client brought, with so many others between the two. What limits it in any other way is not understood here.
-fn may_sign_between(issuer: &X509Certificate<'_>, between: usize) -> bool {
-    let is_far_enough =
-        |constraints: &BasicConstraints| constraints.path_len_constraint.is_none_or(|most| between <= most as usize);
-    issuer.is_ca()
-        && may_sign(issuer)
-        && issuer.basic_constraints().is_ok_and(|found| found.is_some_and(|found| is_far_enough(found.value)))
-        && issuer.extensions().iter().all(|extension| match extension.parsed_extension() {
-            ParsedExtension::BasicConstraints(_) | ParsedExtension::KeyUsage(_) => true,
-            ParsedExtension::NameConstraints(_) | ParsedExtension::ExtendedKeyUsage(_) => false,
-            _ => !extension.critical,
-        })
-}
-
-/// webpki ignores keyUsage (RFC 5280 6.1.4, RFC 8446 4.4.2.2). Returns those of `chain` that may sign certificates.
-fn check_key_usage<'a>(certificate: &[u8], chain: &[CertificateDer<'a>]) -> Result<Vec<CertificateDer<'a>>, Error> {
-    if !parse(certificate)?.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature())) {
-        return Err(refused(CertificateError::InvalidPurpose));
+impl fmt::Debug for Rejection {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.0)
     }
-    Ok(chain.iter().filter(|issuer| parse(issuer).is_ok_and(|issuer| may_sign(&issuer))).cloned().collect())
 }
 
-fn has_signed(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
-    issuer.subject().as_raw() == certificate.issuer().as_raw()
-        && certificate.verify_signature(Some(issuer.public_key())).is_ok()
+/// The error of a handshake, in words that an operator can act on.
+pub(crate) fn explain(error: io::Error) -> io::Error {
+    let why = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Error::InvalidCertificate(CertificateError::Other(why))) => format!("invalid peer certificate: {why}"),
+        Some(inner @ Error::PeerIncompatible(_)) => format!(
+            "{inner}; enable TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20, on both sides (CBC cipher suites are \
+             not supported, and RSA-PSS and Ed448 keys need TLS 1.3)"
+        ),
+        _ => return error,
+    };
+    io::Error::new(error.kind(), why)
+}
+
+/// Certificates before version 3 cannot say whether they are CAs.
+fn may_be_anchor(certificate: &Certificate) -> bool {
+    let parsed = certificate.parsed();
+    let may_sign = parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+    parsed.version() != X509Version::V3 || parsed.is_ca() && may_sign
+}
+
+/// For Java, a trust anchor is a name and a key (RFC 5280, 6.1.1), while OpenSSL would also enforce its dates and extensions.
+/// It therefore gets a copy with only the name constraints. It does not verify the signature of an anchor.
+fn anchor(certificate: &Certificate, signer: &PKey<Private>) -> Result<X509, ErrorStack> {
+    let (original, mut copy) = (&certificate.x509, X509::builder()?);
+    copy.set_version(2)?;
+    copy.set_serial_number(original.serial_number())?;
+    copy.set_subject_name(original.subject_name())?;
+    copy.set_issuer_name(original.issuer_name())?;
+    copy.set_pubkey(&*original.public_key()?)?;
+    copy.set_not_before(&*Asn1Time::from_unix(0)?)?;
+    copy.set_not_after(&*Asn1Time::from_str_x509("99991231235959Z")?)?;
+    copy.append_extension(BasicConstraints::new().ca().build()?)?;
+    for extension in certificate.parsed().extensions() {
+        if [OID_X509_EXT_NAME_CONSTRAINTS, OID_X509_EXT_SUBJECT_KEY_IDENTIFIER].contains(&extension.oid) {
+            let oid = Asn1Object::from_str(&extension.oid.to_id_string())?;
+            let value = Asn1OctetString::new_from_bytes(extension.value)?;
+            copy.append_extension(X509Extension::new_from_der(&oid, false, &value)?)?;
+        }
+    }
+    copy.sign(signer, MessageDigest::null())?;
+    Ok(copy.build())
+}
+
+/// A store that trusts only `anchor`, which need not be a root.
+pub(super) fn store_of(anchor: &X509, mut parameters: X509VerifyParam) -> Result<X509Store, ErrorStack> {
+    parameters.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
+    let mut store = X509StoreBuilder::new()?;
+    store.add_cert(anchor.clone())?;
+    store.set_param(&parameters)?;
+    Ok(store.build())
+}
+
+/// The valid path from the first certificate of `chain` to `anchor`, with both.
+fn path_to(anchor: &Certificate, chain: &[Certificate], now: UnixTime) -> Result<Vec<Certificate>, String> {
+    let leaf = &chain[0];
+    // OpenSSL takes a certificate that has its issuer's name for a self-signed one, and would look no further.
+    let is_namesake = leaf.names_as_issuer(leaf)
+        && leaf.names_as_issuer(anchor)
+        && anchor.x509.public_key().and_then(|key| leaf.x509.verify(&key)).unwrap_or(false);
+    let validate = || {
+        let mut parameters = X509VerifyParam::new()?;
+        parameters.set_time(now.as_secs().try_into().unwrap_or_default());
+        // Without a DNS name, the common name counts as the host name, so name constraints apply to it.
+        if !leaf.x509.subject_alt_names().iter().flatten().any(|name| name.dnsname().is_some()) {
+            parameters.set_hostflags(X509CheckFlags::ALWAYS_CHECK_SUBJECT);
+        }
+        let store = store_of(if is_namesake { &leaf.x509 } else { &anchor.x509 }, parameters)?;
+        let mut issuers = Stack::new()?;
+        chain[1..].iter().try_for_each(|issuer| issuers.push(issuer.x509.clone()))?;
+        X509StoreContext::new()?.init(&store, &leaf.x509, &issuers, |context| {
+            if context.verify_cert()? {
+                let path = context.chain().and_then(|path| path.iter().map(Certificate::of).collect());
+                return Ok(path.ok_or_else(|| "the certificate path cannot be read".to_owned()));
+            }
+            let culprit = context.current_cert().and_then(Certificate::of);
+            Ok(Err(format!("{}: {}", culprit.as_ref().unwrap_or(leaf).name(), context.error().error_string())))
+        })
+    };
+    let path = validate().map_err(|error| error.to_string())??;
+    Ok(if is_namesake { vec![leaf.clone(), anchor.clone()] } else { path })
 }
 
 impl Trust {
-    /// By the certificates of a trust store.
-    pub fn new(
-        trusted: Vec<CertificateDer<'static>>,
-        mandatory: bool,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Self, String> {
-        let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
-        // One that cannot be read vouches for nobody.
-        let (taken, _) = all.add_parsable_certificates(trusted.iter().cloned());
-        if taken == 0 {
-            return Err("the trust store contains no readable certificate".into());
-        }
-        // A client that stands in the store itself must not make others: webpki would let it.
-        roots.add_parsable_certificates(
-            trusted.iter().filter(|one| parse(one).is_ok_and(|one| may_sign(&one))).cloned(),
-        );
-        let roots = Arc::new(roots);
-        let paths = (!roots.is_empty())
-            .then(|| WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build())
-            .transpose();
+    pub fn new(trusted: Vec<Certificate>, policy: Policy) -> Result<Self, ErrorStack> {
+        let signer = PKey::generate_ed25519()?;
+        // A CA with a key of an unknown type vouches for no certificate.
+        let anchors = trusted.iter().filter(|one| may_be_anchor(one)).filter_map(|one| anchor(one, &signer).ok());
         Ok(Trust {
-            roots,
-            hints: all.subjects(),
-            paths: paths.map_err(|error| error.to_string())?,
-            trusted: trusted.into_iter().map(|certificate| certificate.to_vec()).collect(),
-            algorithms: provider.signature_verification_algorithms,
-            mandatory,
+            anchors: anchors.filter_map(|anchor| Certificate::of(&anchor)).collect(),
+            hints: trusted.iter().map(|one| one.parsed().subject().as_raw().to_vec().into()).collect(),
+            trusted: trusted.into_iter().map(|one| one.der).collect(),
+            policy,
         })
     }
 
-    /// Whether somebody in the store has signed for a certificate of version 1, which says nothing of what it is for: at once, or
-    /// through the chain that came with it.
-    fn verify_old(&self, certificate: &[u8], chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
-        let now = ASN1Time::from_timestamp(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
-        let now = now.map_err(|_| refused(CertificateError::BadEncoding))?;
-        let unknown = || refused(CertificateError::UnknownIssuer);
-        let mut certificate = parse(certificate)?;
-        for between in 0.. {
-            if now < certificate.validity().not_before {
-                return Err(refused(CertificateError::NotValidYet));
-            }
-            if now > certificate.validity().not_after {
-                return Err(refused(CertificateError::Expired));
-            }
-            let mut trusted = self.trusted.iter().filter_map(|issuer| parse(issuer).ok());
-            if trusted.any(|issuer| may_sign(&issuer) && has_signed(&issuer, &certificate)) {
-                break;
-            }
-            let issuer = parse(chain.get(between).ok_or_else(unknown)?)?;
-            if !may_sign_between(&issuer, between) || !has_signed(&issuer, &certificate) {
-                return Err(unknown());
-            }
-            certificate = issuer;
+    /// Verifies a peer on this side of the handshake. With revocation checking, it may wait for a download.
+    fn verify(&self, leaf: &[u8], issuers: &[CertificateDer<'_>], side: Side, now: UnixTime) -> Result<(), Error> {
+        if self.trusted.contains(leaf) {
+            return Ok(());
         }
-        Ok(())
+        let chain = [leaf].into_iter().chain(issuers.iter().map(|issuer| &issuer[..])).take(CHAIN_MAX);
+        let chain: Option<Vec<_>> = chain.map(Certificate::from_der).collect();
+        self.check(&chain.ok_or(CertificateError::BadEncoding)?, side, now).map_err(|why| {
+            let rejection = Rejection(format!("{why} (verified against {})", self.policy.store));
+            CertificateError::Other(OtherError(Arc::new(rejection))).into()
+        })
     }
 
-    /// Whether a handshake of TLS 1.2 was signed with the key of a certificate of version 1.
-    fn verify_with_key(&self, message: &[u8], key: &[u8], signed: &DigitallySignedStruct) -> Result<(), Error> {
-        let bad = || refused(CertificateError::BadSignature);
-        let (method, bits) = element(key, 0x30).and_then(|(key, _)| element(key, 0x30)).ok_or_else(bad)?;
-        // In front of the bits stands how many of the last byte do not count: none.
-        let bits = element(bits, 0x03).and_then(|(bits, _)| bits.strip_prefix(&[0])).ok_or_else(bad)?;
-        let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
-        // The scheme leaves open which curve it is.
-        let mut algorithms = scheme.into_iter().flat_map(|(_, algorithms)| *algorithms);
-        let is_valid = algorithms.any(|algorithm| {
-            algorithm.public_key_alg_id().as_ref() == method
-                && algorithm.verify_signature(bits, message, signed.signature()).is_ok()
-        });
-        if is_valid { Ok(()) } else { Err(bad()) }
+    fn check(&self, chain: &[Certificate], side: Side, now: UnixTime) -> Result<(), String> {
+        if let Some(why) = chain[0].forbids(side) {
+            return Err(format!("the certificate {} is for another purpose: its {why}; reissue it", chain[0].name()));
+        }
+        let mut refusal = None;
+        // After a key rollover, several anchors have the same name.
+        for anchor in self.anchors.iter().filter(|anchor| chain.iter().any(|one| one.names_as_issuer(anchor))) {
+            match path_to(anchor, chain, now).and_then(|path| self.check_path(&path).map(|()| path)) {
+                Ok(path) => {
+                    return self.policy.revocation.as_ref().map_or(Ok(()), |revocation| revocation.check(&path));
+                }
+                Err(why) => refusal = Some(why),
+            }
+        }
+        Err(refusal.unwrap_or_else(|| {
+            let issuer = super::rfc2253(chain[chain.len() - 1].parsed().issuer());
+            format!(
+                "no trusted CA has issued the certificate {}; add {issuer:?} to the trust store, or the missing intermediate \
+                 certificates to the peer's key store",
+                chain[0].name()
+            )
+        }))
     }
 
-    fn verify_1_2(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        match is_old(certificate) {
-            true => {
-                self.verify_with_key(message, parse(certificate)?.public_key().raw, signed)?;
-                Ok(HandshakeSignatureValid::assertion())
-            }
-            false => verify_tls12_signature(message, certificate, signed, &self.algorithms),
+    fn check_path(&self, path: &[Certificate]) -> Result<(), String> {
+        let below_anchor = &path[..path.len() - 1];
+        let keys = path.iter().filter_map(|one| Some((one, one.weak_key()?)));
+        let signatures = below_anchor.iter().filter_map(|one| Some((one, one.weak_signature()?)));
+        for (certificate, weakness) in keys.chain(signatures) {
+            weakness.check(certificate, self.policy.prefix, self.policy.allows_weak)?;
         }
-    }
-
-    fn verify_1_3(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        match is_old(certificate) {
-            true => {
-                let certificate = parse(certificate)?;
-                let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
-                verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
-            }
-            false => verify_tls13_signature(message, certificate, signed, &self.algorithms),
-        }
+        policies::check(below_anchor)
     }
 }
 
-fn is_old(certificate: &CertificateDer<'_>) -> bool {
-    parse(certificate).is_ok_and(|certificate| certificate.version().0 == 0)
+/// The methods that both of rustls' verifiers have.
+macro_rules! handshake_signatures {
+    ($($method:ident: $version:ident),*) => {
+        $(fn $method(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            signatures::verify(ProtocolVersion::$version, message, certificate, signed)
+        })*
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            signatures::offered()
+        }
+    };
 }
 
 impl ClientCertVerifier for Trust {
     fn client_auth_mandatory(&self) -> bool {
-        self.mandatory
+        self.policy.requires_certificate
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -203,43 +236,12 @@ impl ClientCertVerifier for Trust {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.trusted.contains(&certificate[..]) {
-            return Ok(ClientCertVerified::assertion());
-        }
-        match is_old(certificate) {
-            true => self.verify_old(certificate, chain, now).map(|()| ClientCertVerified::assertion()),
-            false => match &self.paths {
-                Some(paths) => paths.verify_client_cert(certificate, &check_key_usage(certificate, chain)?, now),
-                None => Err(refused(CertificateError::UnknownIssuer)),
-            },
-        }
+        self.verify(certificate, chain, Side::Client, now).map(|()| ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_1_2(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_1_3(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    handshake_signatures!(verify_tls12_signature: TLSv1_2, verify_tls13_signature: TLSv1_3);
 }
 
-/// The side that dials judges who was dialled. Whether he is who he should be is asked behind the handshake: a member may have several
-/// names.
 impl ServerCertVerifier for Trust {
     fn verify_server_cert(
         &self,
@@ -249,90 +251,8 @@ impl ServerCertVerifier for Trust {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if !self.trusted.contains(&certificate[..]) {
-            match is_old(certificate) {
-                true => self.verify_old(certificate, chain, now)?,
-                false => {
-                    let (parsed, chain) =
-                        (ParsedCertificate::try_from(certificate)?, &check_key_usage(certificate, chain)?);
-                    verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all)?;
-                }
-            }
-        }
-        Ok(ServerCertVerified::assertion())
+        self.verify(certificate, chain, Side::Server, now).map(|()| ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_1_2(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_1_3(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::algorithms;
-    use super::*;
-    use rustls::pki_types::pem::PemObject;
-    use std::time::Duration;
-
-    /// Made by openssl: a root; one between; a client of version 1 signed by that; a client that signed itself and may sign for nobody;
-    /// another for whom it did.
-    fn certificates() -> Vec<CertificateDer<'static>> {
-        let read: Result<_, _> = CertificateDer::pem_slice_iter(include_bytes!("testdata/paths.pem")).collect();
-        read.unwrap()
-    }
-
-    fn takes(trust: &Trust, certificate: &CertificateDer<'_>, chain: &[&CertificateDer<'static>]) -> bool {
-        let chain: Vec<_> = chain.iter().map(|one| (*one).clone()).collect();
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(2_000_000_000));
-        trust.verify_client_cert(certificate, &chain, now).is_ok()
-    }
-
-    #[test]
-    fn a_client_in_the_store_vouches_for_nobody_else() {
-        let [root, _, _, lone, minted] = &certificates()[..] else { panic!() };
-        for store in [vec![lone.clone()], vec![root.clone(), lone.clone()]] {
-            let trust = Trust::new(store.clone(), true, &Arc::new(algorithms())).unwrap();
-            assert!(takes(&trust, lone, &[]));
-            assert!(!takes(&trust, minted, &[]) && !takes(&trust, minted, &[lone]));
-            assert_eq!(trust.hints.len(), store.len(), "it finds its name among those asked for");
-        }
-    }
-
-    #[test]
-    fn a_key_is_used_only_as_its_certificate_allows() {
-        let read: Result<Vec<_>, _> =
-            CertificateDer::pem_slice_iter(include_bytes!("testdata/key-usage.pem")).collect();
-        let [root, signer, crl_signer, client, by_crl_signer, for_key_agreement] = &read.unwrap()[..] else { panic!() };
-        let trust = Trust::new(vec![root.clone()], true, &Arc::new(algorithms())).unwrap();
-        assert!(takes(&trust, client, &[crl_signer, signer]));
-        assert!(!takes(&trust, by_crl_signer, &[crl_signer]) && !takes(&trust, for_key_agreement, &[signer]));
-    }
-
-    #[test]
-    fn paths_of_version_1_are_followed_through_the_clients_chain() {
-        let [root, between, old, lone, _] = &certificates()[..] else { panic!() };
-        let trust = Trust::new(vec![root.clone()], true, &Arc::new(algorithms())).unwrap();
-        assert!(takes(&trust, old, &[between]) && takes(&trust, old, &[between, root]));
-        assert!(!takes(&trust, old, &[]) && !takes(&trust, old, &[lone]) && !takes(&trust, old, &[lone, between]));
-        let other = Trust::new(vec![lone.clone()], true, &Arc::new(algorithms())).unwrap();
-        assert!(!takes(&other, old, &[between, root]));
-    }
+    handshake_signatures!(verify_tls12_signature: TLSv1_2, verify_tls13_signature: TLSv1_3);
 }

@@ -35,6 +35,8 @@ pub struct Monitor {
     pub(in crate::server) memory_budget: Option<u64>,
     /// Clients may come by TLS.
     speaks_tls: bool,
+    /// The stores whose certificates are watched for expiry.
+    key_stores: Vec<PathBuf>,
     /// `observerMasterPort`.
     serves_observers: bool,
     /// `dataDir` and `dataLogDir`, with their labels.
@@ -68,7 +70,8 @@ impl Monitor {
             provider: provider_of(config),
             shows_process: config.metrics_export_jvm_info,
             memory_budget: u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20),
-            speaks_tls: config.secure_client_port.is_some() || config.client_port_unification,
+            speaks_tls: config.may_serve_tls(),
+            key_stores: crate::os::tls::server_files(config),
             serves_observers: config.observer_master_port > 0,
             dirs: [("data", config.data_dir.clone()), ("log", config.data_log_dir.clone())],
             driver,
@@ -98,6 +101,9 @@ impl Monitor {
         }
         if let Some(failures) = self.driver.member(redundancy) {
             readings.set_own(metrics::FAILURES_TOLERATED, "", failures as f64);
+        }
+        for (store, seconds) in crate::os::tls::expiries(&self.key_stores) {
+            readings.set_own(metrics::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS, &store, seconds as f64);
         }
         readings.set_own(metrics::THREADS, "", process.threads as f64);
         readings.set_own(metrics::SCRAPE_SECONDS, "", started.elapsed().as_secs_f64());

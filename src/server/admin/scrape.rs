@@ -1,4 +1,4 @@
-//! The page of metrics on its own port (`metricsProvider.httpHost`, `httpPort`): `GET /metrics`, and what the original's page
+//! The page of metrics on its own port (`metricsProvider.httpHost`, `httpPort`, `httpsPort`): `GET /metrics`, and what the original's page
 //! says to everything else. A thread with a small runtime; a slow or silent caller costs a place, and places are few.
 
 use super::monitor::Monitor;
@@ -6,6 +6,7 @@ use super::words::Output;
 use crate::config::Config;
 use crate::server::net::addresses::{bind, look_up, place_of};
 use crate::server::net::limits::{Callers, Connections};
+use crate::server::security::tls::Https;
 use crate::server::{ServerError, thread};
 use crate::telemetry::admin::prometheus::CONTENT_TYPE;
 use hyper::header::{ALLOW, CONTENT_TYPE as TYPE, HeaderValue};
@@ -41,12 +42,21 @@ enum Answer {
     Refused(StatusCode),
 }
 
-/// Listens, if the configured provider has a page.
-pub fn listen(config: &Config) -> Result<Option<(TcpListener, SocketAddr)>, ServerError> {
+/// A bound port, and its TLS side if it has one.
+pub struct Port(TcpListener, SocketAddr, Option<Arc<Https>>);
+
+/// Listens, if the configured provider has a page: on one port or two, the plain one first.
+pub fn listen(config: &Config) -> Result<Option<Vec<Port>>, ServerError> {
     if crate::server::provider_of(config) != crate::telemetry::metrics::Provider::Prometheus {
         return Ok(None);
     }
-    let (host, port) = (config.metrics_http_host.as_str(), config.metrics_http_port);
+    let plain = config.metrics_plain_port().filter(|port| Some(*port) != config.metrics_https_port());
+    let ports = [(plain, None), (config.metrics_https_port(), Https::of_metrics(config)?)].into_iter();
+    let ports = ports.filter_map(|(port, https)| Some(open(&config.metrics_http_host, port?, https)));
+    ports.collect::<Result<_, _>>().map(Some)
+}
+
+fn open(host: &str, port: u16, https: Option<Arc<Https>>) -> Result<Port, ServerError> {
     let Some(address) = look_up(host, port).into_iter().next() else {
         let error = io::Error::other(format!("cannot resolve {host} (metricsProvider.httpHost)"));
         return Err(ServerError::Listen { address: SocketAddr::new([0, 0, 0, 0].into(), port), error });
@@ -54,21 +64,26 @@ pub fn listen(config: &Config) -> Result<Option<(TcpListener, SocketAddr)>, Serv
     let open = || {
         let listener = bind(address)?;
         let address = place_of(&listener, address.ip())?;
-        Ok((listener, address))
+        listener.set_nonblocking(true)?;
+        Ok(Port(listener, address, https))
     };
-    open().map(Some).map_err(|error| ServerError::Listen { address, error })
+    open().map_err(|error| ServerError::Listen { address, error })
 }
 
 /// Answers on a thread of its own; returns where.
-pub fn start((listener, address): (TcpListener, SocketAddr), monitor: Arc<Monitor>) -> Result<SocketAddr, ServerError> {
+pub fn start(ports: Vec<Port>, monitor: Arc<Monitor>) -> Result<SocketAddr, ServerError> {
     let failed = |error| ServerError::System { what: "metrics endpoint", error };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-    listener.set_nonblocking(true).map_err(failed)?;
-    tracing::info!(%address, "serving Prometheus metrics at /metrics");
-    thread("metrics".into(), move || runtime.block_on(accept(listener, monitor))).map(|_| address)
+    let first = ports[0].1;
+    for Port(listener, address, https) in ports {
+        tracing::info!(%address, https = https.as_ref().map(|_| true), "serving Prometheus metrics at /metrics");
+        runtime.spawn(accept(listener, https, monitor.clone()));
+    }
+    thread("metrics".into(), move || runtime.block_on(std::future::pending::<()>())).map(|_| first)
 }
 
-async fn accept(listener: TcpListener, monitor: Arc<Monitor>) {
+async fn accept(listener: TcpListener, https: Option<Arc<Https>>, monitor: Arc<Monitor>) {
+    https.clone().map(Https::watch).map(tokio::spawn);
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "cannot listen on the metrics port"),
@@ -88,8 +103,9 @@ async fn accept(listener: TcpListener, monitor: Arc<Monitor>) {
             tracing::debug!(%peer, "too many connections to the metrics port");
             continue;
         };
-        let monitor = monitor.clone();
+        let (monitor, https) = (monitor.clone(), https.clone());
         tokio::spawn(async move {
+            let Some(socket) = Https::accept(https.as_deref(), socket, peer.ip()).await else { return };
             let service = service_fn(|request| respond(request, &monitor));
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX).max_buf_size(HEAD_MAX);
@@ -150,7 +166,7 @@ mod tests {
             metrics_http_port: 0,
             ..Config::default()
         };
-        assert_eq!(listen(&config).unwrap().unwrap().1.ip().to_string(), "127.0.0.1");
+        assert_eq!(listen(&config).unwrap().unwrap()[0].1.ip().to_string(), "127.0.0.1");
     }
 
     /// Asked of the original's page.

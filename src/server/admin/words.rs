@@ -54,6 +54,7 @@ pub struct Words {
     measures: Arc<Measures>,
     monitor: Arc<Monitor>,
     client_port: AtomicI32,
+    secure_client_port: AtomicI32,
     /// Where a reconfiguration has put it.
     moved_to: Mutex<Option<IpAddr>>,
     /// Where clients are served, if that is what this member's own line says when it says nothing (`QuorumPeerConfig.setupClientPort`).
@@ -103,6 +104,7 @@ impl Words {
             measures: monitor.measures.clone(),
             monitor,
             client_port: AtomicI32::new(port),
+            secure_client_port: AtomicI32::new(config.secure_client_port.map_or(-1, i32::from)),
             moved_to: Mutex::default(),
             listings: Worker::new("admin-listing"),
             reports: Worker::new("admin-report"),
@@ -115,10 +117,16 @@ impl Words {
         }
     }
 
-    /// Clients are served elsewhere.
-    pub fn set_client_address(&self, address: SocketAddr) {
-        self.client_port.store(i32::from(address.port()), Ordering::Relaxed);
-        *self.moved_to.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.ip());
+    /// A reconfiguration has moved or closed the plain client port. Without one, only local callers count as clients.
+    pub fn set_client_address(&self, address: Option<SocketAddr>) {
+        self.client_port.store(address.map_or(-1, |address| address.port().into()), Ordering::Relaxed);
+        let host = address.map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip());
+        *self.moved_to.lock().unwrap_or_else(PoisonError::into_inner) = Some(host);
+    }
+
+    /// A reconfiguration has moved or closed the secure client port.
+    pub fn set_secure_client_address(&self, address: Option<SocketAddr>) {
+        self.secure_client_port.store(address.map_or(-1, |address| address.port().into()), Ordering::Relaxed);
     }
 
     /// At which address clients are served since a reconfiguration.
@@ -130,6 +138,7 @@ impl Words {
     fn settings(&self) -> Settings {
         let mut settings = self.settings.clone();
         settings.client_port = self.client_port.load(Ordering::Relaxed);
+        settings.secure_client_port = self.secure_client_port.load(Ordering::Relaxed);
         if let (Some(member), Some(ensemble)) = (&mut settings.member, self.driver.ensemble()) {
             let (init_limit, sync_limit) = (member.init_limit, member.sync_limit);
             *member = MemberSettings { init_limit, sync_limit, ..settings_of(&ensemble, settings.server_id) };

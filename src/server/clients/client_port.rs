@@ -5,9 +5,9 @@ use crate::config::{ClientAddress, Config};
 use crate::server::ServerError;
 use crate::server::net::addresses::{place_of, socket_at};
 use crate::server::net::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, is_foreign, is_name};
+use crate::server::net::port_moves::Moves;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener};
-use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -19,13 +19,36 @@ pub(in crate::server) type Listeners = UnboundedReceiver<Option<TcpListener>>;
 
 /// The client port of a server.
 pub(in crate::server) struct ClientPort {
-    at: SocketAddr,
+    /// `None` while it is closed.
+    at: Option<SocketAddr>,
     listeners: UnboundedSender<Option<TcpListener>>,
     backlog: i32,
     keep_alive: bool,
 }
 
 impl ClientPort {
+    fn closed(config: &Config) -> (ClientPort, Listeners) {
+        let (backlog, keep_alive) = (config.client_port_listen_backlog, config.client_tcp_keep_alive);
+        let (to, listeners) = unbounded_channel();
+        (ClientPort { at: None, listeners: to, backlog, keep_alive }, listeners)
+    }
+
+    /// The port for TLS, which listens if `secureClientPort` is set.
+    pub fn open_secure(config: &Config) -> Result<(ClientPort, Option<SocketAddr>, Listeners), ServerError> {
+        let (mut port, listeners) = ClientPort::closed(config);
+        if let Some(number) = config.secure_client_port {
+            let address =
+                SocketAddr::new(config.secure_client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), number);
+            tracing::info!("binding to port {address} for TLS");
+            let failed = |error| ServerError::Listen { address, error };
+            let listener = listen_on(address, port.backlog, port.keep_alive).map_err(failed)?;
+            port.at = Some(place_of(&listener, address.ip()).map_err(failed)?);
+            port.accept_at(Some(listener));
+        }
+        let address = port.at;
+        Ok((port, address, listeners))
+    }
+
     /// Listens where zoo.cfg says. Connections wait until somebody accepts them. Without a clientPort there is nothing to listen
     /// for, and `secure` is where clients connect; a member of an ensemble may do without both, and has port 0 then.
     pub fn open(
@@ -33,9 +56,8 @@ impl ClientPort {
         secure: Option<SocketAddr>,
     ) -> Result<(ClientPort, SocketAddr, Listeners), ServerError> {
         require_one(config)?;
-        let (backlog, keep_alive) = (config.client_port_listen_backlog, config.client_tcp_keep_alive);
-        let (to, listeners) = unbounded_channel();
-        let Some(port) = config.client_port else {
+        let (mut port, listeners) = ClientPort::closed(config);
+        let Some(number) = config.client_port else {
             let address = match secure {
                 Some(address) => address,
                 None => {
@@ -45,18 +67,18 @@ impl ClientPort {
                     SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0)
                 }
             };
-            return Ok((ClientPort { at: address, listeners: to, backlog, keep_alive }, address, listeners));
+            return Ok((port, address, listeners));
         };
-        let address = SocketAddr::new(config.client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port);
+        let address = SocketAddr::new(config.client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), number);
         tracing::info!("binding to port {address}");
-        let listener =
-            listen_on(address, backlog, keep_alive).map_err(|error| ServerError::Listen { address, error })?;
+        let listener = listen_on(address, port.backlog, port.keep_alive)
+            .map_err(|error| ServerError::Listen { address, error })?;
         let address = match config.client_port_address {
             Some(written) => place_of(&listener, written),
             None => listener.local_addr(),
         };
         let address = address.map_err(|error| ServerError::System { what: "address", error })?;
-        let port = ClientPort { at: address, listeners: to, backlog, keep_alive };
+        port.at = Some(address);
         port.accept_at(Some(listener));
         Ok((port, address, listeners))
     }
@@ -68,23 +90,34 @@ impl ClientPort {
 
     /// Moves to each address that is wanted, one after the other, for as long as somebody may want another; `moved` hears of it. Since a
     /// name server may take its time, newer ones may wait by then: the last one counts.
-    pub fn follow(mut self, wanted: &Receiver<ClientAddress>, moved: impl Fn(SocketAddr)) {
-        while let Ok(client) = wanted.recv() {
-            let mut client = wanted.try_iter().last().unwrap_or(client);
-            let deadline = Instant::now() + STALE_NAME_TIMEOUT;
-            let mut outcome = self.move_to(&client);
-            // The name may still resolve to this server's previous address.
-            while outcome.as_ref().is_err_and(is_foreign) && is_name(client.host.as_str()) && Instant::now() < deadline
-            {
-                std::thread::sleep(RETRY_PAUSE);
-                client = wanted.try_iter().last().unwrap_or(client);
-                outcome = self.move_to(&client);
-            }
-            match outcome {
+    pub fn follow(mut self, wanted: &Moves, moved: impl Fn(Option<SocketAddr>)) {
+        let mut retry: Option<(ClientAddress, Instant)> = None;
+        loop {
+            let (client, deadline) = match (wanted.try_iter().last(), retry.take()) {
+                (None, Some((client, deadline))) => (Some(client), deadline),
+                (newest, _) => match newest.or_else(|| wanted.recv().ok()) {
+                    Some(client) => (client, Instant::now() + STALE_NAME_TIMEOUT),
+                    None => return,
+                },
+            };
+            let Some(client) = client else {
+                if let Some(address) = self.at.take() {
+                    self.accept_at(None);
+                    tracing::info!(%address, "a reconfiguration has closed the client port; connected clients stay");
+                    moved(None);
+                }
+                continue;
+            };
+            match self.move_to(&client) {
+                // The name may still resolve to this server's previous address.
+                Err(error) if is_foreign(&error) && is_name(client.host.as_str()) && Instant::now() < deadline => {
+                    std::thread::sleep(RETRY_PAUSE);
+                    retry = Some((client, deadline));
+                }
                 Ok(None) => {}
                 Ok(Some(address)) => {
                     tracing::info!(%address, "the client port has moved after a reconfiguration");
-                    moved(address);
+                    moved(Some(address));
                 }
                 Err(error) => {
                     tracing::error!(%client, %error, "cannot bind the client address of the new configuration; the old client port stays open");
@@ -97,13 +130,12 @@ impl ClientPort {
     /// connected stay. Where it cannot listen, the old address goes on; the original then has none.
     fn move_to(&mut self, client: &ClientAddress) -> io::Result<Option<SocketAddr>> {
         let to = client.resolve().map_err(io::Error::other)?;
-        let at = self.at;
         let open = |address| listen_on(address, self.backlog, self.keep_alive);
         let everywhere = |address: SocketAddr| address.ip().is_unspecified();
-        let listener = match to.port() == at.port() {
-            true if to == at || everywhere(to) && everywhere(at) => return Ok(None),
+        let listener = match self.at.filter(|at| at.port() == to.port()) {
+            Some(at) if to == at || everywhere(to) && everywhere(at) => return Ok(None),
             // All addresses and one of them exclude each other.
-            true if everywhere(to) || everywhere(at) => {
+            Some(at) if everywhere(to) || everywhere(at) => {
                 self.accept_at(None);
                 let listener = patiently(|| open(to));
                 if listener.is_err() {
@@ -111,9 +143,10 @@ impl ClientPort {
                 }
                 listener?
             }
-            _ => open(to)?,
+            // The other client port may be about to give this address up.
+            _ => patiently(|| open(to))?,
         };
-        self.at = to;
+        self.at = Some(to);
         self.accept_at(Some(listener));
         Ok(Some(to))
     }
@@ -141,7 +174,7 @@ fn patiently(open: impl Fn() -> io::Result<TcpListener>) -> io::Result<TcpListen
     }
 }
 
-pub(in crate::server) fn listen_on(address: SocketAddr, backlog: i32, keep_alive: bool) -> io::Result<TcpListener> {
+fn listen_on(address: SocketAddr, backlog: i32, keep_alive: bool) -> io::Result<TcpListener> {
     let socket = socket_at(address)?;
     // On Linux, what is accepted inherits these: two system calls less for each connection.
     socket.set_tcp_nodelay(true)?;
@@ -192,12 +225,12 @@ mod tests {
         let free = [(); 2].map(|()| TcpListener::bind("127.0.0.77:0").unwrap()).map(|free| free.local_addr().unwrap());
         let (to, wanted) = channel();
         for address in free {
-            to.send(Member::parse(1, &format!("a:1:2;{address}")).unwrap().client.unwrap()).unwrap();
+            to.send(Member::parse(1, &format!("a:1:2;{address}")).unwrap().client).unwrap();
         }
         drop(to);
         let moves = RefCell::new(Vec::new());
         port.follow(&wanted, |address| moves.borrow_mut().push(address));
-        assert_eq!(moves.into_inner(), [free[1]]);
+        assert_eq!(moves.into_inner(), [Some(free[1])]);
     }
 
     #[test]

@@ -9,8 +9,9 @@ mod secure_port;
 use super::admin::words::Words;
 use super::driver::Driver;
 use super::net::limits::Connections;
+use super::net::port_moves::Moves;
 use super::{ServerError, provider_of, thread};
-use crate::config::{ClientAddress, Config};
+use crate::config::Config;
 use crate::policy::auth::Policy;
 use crate::policy::auth::sasl::Logins;
 use crate::policy::guard::{Budget, PrefixRates};
@@ -23,7 +24,6 @@ use secure_port::{SecurePort, Work};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
 
 /// Entries of each sketch of top talkers. A client that causes more than 1/256 of the load is never missed.
 const TALKERS_MAX: usize = 256;
@@ -34,13 +34,13 @@ pub(super) struct Ports {
     pub secure_address: Option<SocketAddr>,
     plain: ClientPort,
     listeners: Listeners,
-    secure: Option<(Arc<SecurePort>, Work)>,
+    secure: Option<(Arc<SecurePort>, ClientPort, Work)>,
 }
 
 impl Ports {
     pub fn open(config: &Config) -> Result<Ports, ServerError> {
         let secure = SecurePort::open(config)?;
-        let secure_address = secure.as_ref().and_then(|(port, _)| port.address);
+        let secure_address = secure.as_ref().and_then(|(port, ..)| port.address);
         let (plain, address, listeners) = ClientPort::open(config, secure_address)?;
         Ok(Ports { address, secure_address, plain, listeners, secure })
     }
@@ -52,7 +52,7 @@ impl Ports {
         settings: Settings,
         driver: &Arc<Driver>,
         words: &Arc<Words>,
-        moves: Receiver<ClientAddress>,
+        [moves, secure_moves]: [Moves; 2],
     ) -> Result<(), ServerError> {
         let shared = Arc::new(ReactorShared {
             driver: driver.clone(),
@@ -73,12 +73,17 @@ impl Ports {
                 config.multi_read_max_response_bytes(),
             ),
             has_key_scheme: config.auth_schemes().contains(crate::policy::auth::key::SCHEME),
-            decides: self.secure.as_ref().map(|(port, _)| port.clone()).filter(|_| config.client_port_unification),
+            decides: self.secure.as_ref().map(|(port, ..)| port.clone()).filter(|_| config.client_port_unification),
             complaints: Default::default(),
         });
-        if let Some((_, work)) = self.secure {
+        if let Some((_, port, work)) = self.secure {
             let shared = shared.clone();
             run_or_exit("tls".into(), "the TLS listener", move || work.run(shared))?;
+            if config.reconfig_enabled {
+                let words = words.clone();
+                let follow = move || port.follow(&secure_moves, |address| words.set_secure_client_address(address));
+                thread("secure-port".into(), follow)?;
+            }
         }
         if config.is_quorum() {
             let words = words.clone();
@@ -99,7 +104,7 @@ impl Ports {
 pub(super) fn check_ports(config: &Config) -> Result<(), ServerError> {
     client_port::require_one(config)?;
     if SecurePort::is_wanted(config) {
-        crate::os::tls::for_clients(config)?;
+        secure_port::context(config, false)?;
     }
     Ok(())
 }

@@ -1,19 +1,18 @@
 //! The port for clients with TLS (`secureClientPort`), and the plain one where it takes both (`client.portUnification`). One thread
 //! holds all handshakes; a finished connection goes to a reactor, and is one of its clients.
 
-use super::client_port::listen_on;
+use super::client_port::{ClientPort, Listeners};
 use super::reactor_thread::ReactorShared;
 use crate::config::Config;
-use crate::os::tls::{HANDSHAKE, Settings, for_clients, load_for_clients};
+use crate::os::tls::{Flaw, HANDSHAKE, Rules, Settings, check_peer, explain};
 use crate::server::ServerError;
 use crate::server::driver::Arrival;
-use crate::server::net::addresses::place_of;
 use crate::server::net::limits::{Admitted, Connections};
 use crate::server::security::tls::{Secured, reload, shake_hands};
 use crate::telemetry::metrics;
 use rustls::ServerConfig;
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -35,26 +34,19 @@ pub struct SecurePort {
 
 impl SecurePort {
     /// Listens where the configuration says; `None` where it says nothing of TLS. What comes is served by [`Work::run`].
-    pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, Work)>, ServerError> {
-        if !Self::is_wanted(config) {
-            return Ok(None);
-        }
-        let context = for_clients(config)?;
-        let listen = |port| {
-            let address =
-                SocketAddr::new(config.secure_client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port);
-            tracing::info!("binding to port {address} for TLS");
-            listen_on(address, config.client_port_listen_backlog, config.client_tcp_keep_alive)
-                .and_then(|listener| Ok((place_of(&listener, address.ip())?, listener)))
-                .map_err(|error| ServerError::Listen { address, error })
+    pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, ClientPort, Work)>, ServerError> {
+        let context = match config.may_serve_tls().then(|| context(config, false)) {
+            None => return Ok(None),
+            Some(Err(error)) if !Self::is_wanted(config) => {
+                tracing::warn!(%error, "a reconfiguration will not be able to open a secure client port");
+                return Ok(None);
+            }
+            Some(context) => context?,
         };
-        let listener = config.secure_client_port.map(listen).transpose()?;
+        let (port, address, listeners) = ClientPort::open_secure(config)?;
         let (undecided, coming) = unbounded_channel();
-        let address = listener.as_ref().map(|(address, _)| *address);
-        let port = Arc::new(SecurePort { address, undecided });
-        let listener = listener.map(|(_, listener)| listener);
-        let work = Work { config: config.clone(), context, listener, coming };
-        Ok(Some((port, work)))
+        let work = Work { config: config.clone(), context, listeners, coming };
+        Ok(Some((Arc::new(SecurePort { address, undecided }), port, work)))
     }
 
     pub fn is_wanted(config: &Config) -> bool {
@@ -68,11 +60,16 @@ impl SecurePort {
     }
 }
 
+pub(super) fn context(config: &Config, is_reload: bool) -> Result<Arc<ServerConfig>, Flaw> {
+    let settings = Settings::of_clients(config).reloading(is_reload);
+    settings.accepting(&settings.parts()?)
+}
+
 /// What the thread does.
 pub struct Work {
     config: Config,
     context: Arc<ServerConfig>,
-    listener: Option<TcpListener>,
+    listeners: Listeners,
     coming: UnboundedReceiver<Undecided>,
 }
 
@@ -84,6 +81,12 @@ struct Shared {
     handshakes_max: usize,
     /// `netty.server.earlyDropSecureConnectionHandshakes`.
     early_drop: bool,
+    /// `ssl.crl` or `ssl.ocsp`.
+    checks_revocation: bool,
+    /// `ssl.clientHostnameVerification`.
+    checks_names: bool,
+    /// `ssl.allowReverseDnsLookup`.
+    reverse_dns: bool,
 }
 
 /// Zero and less are no limit (`org.apache.zookeeper.server.NettyServerCnxnFactory`).
@@ -100,17 +103,16 @@ impl Work {
             context: Mutex::new(self.context),
             handshakes_max: handshakes_max(self.config.netty_outstanding_handshake_limit),
             early_drop: self.config.netty_early_drop_secure_connection_handshakes,
+            checks_revocation: self.config.ssl_crl || self.config.ssl_ocsp,
+            checks_names: self.config.ssl_hostname_verification && self.config.ssl_client_hostname_verification,
+            reverse_dns: self.config.ssl_allow_reverse_dns_lookup,
         });
         runtime.block_on(async move {
-            if let Some(listener) = self.listener {
-                listener.set_nonblocking(true)?;
-                let limits = Connections::of_port(&self.config, true);
-                tokio::spawn(shared.clone().accept(tokio::net::TcpListener::from_std(listener)?, limits));
-            }
+            tokio::spawn(shared.clone().listen(self.listeners, Connections::of_port(&self.config, true)));
             // The original reads the files for each connection (`NettyServerCnxnFactory.initSSL`).
             let (served, files) = (shared.clone(), Settings::of_clients(&self.config).files());
             tokio::spawn(reload(files, move || {
-                *served.context.lock().unwrap_or_else(PoisonError::into_inner) = load_for_clients(&self.config, true)?;
+                *served.context.lock().unwrap_or_else(PoisonError::into_inner) = context(&self.config, true)?;
                 Ok(())
             }));
             while let Some((socket, peer, place)) = self.coming.recv().await {
@@ -125,12 +127,29 @@ impl Work {
 }
 
 impl Shared {
-    async fn accept(self: Arc<Self>, listener: tokio::net::TcpListener, limits: Connections) {
+    /// Accepts on the most recent listener. A reconfiguration may replace or close it.
+    async fn listen(self: Arc<Self>, mut listeners: Listeners, limits: Connections) {
+        let mut current = None;
+        loop {
+            let next = tokio::select! {
+                Some(next) = listeners.recv() => next,
+                () = self.accept(current.as_ref(), &limits) => return,
+            };
+            current = next.and_then(|listener| {
+                let listener =
+                    listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener));
+                listener.inspect_err(|error| tracing::error!(%error, "cannot accept TLS connections")).ok()
+            });
+        }
+    }
+
+    async fn accept(self: &Arc<Self>, listener: Option<&tokio::net::TcpListener>, limits: &Connections) {
+        let Some(listener) = listener else { return std::future::pending().await };
         loop {
             match listener.accept().await {
                 Ok((socket, peer)) => {
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    if let Some(place) = self.reactors.admit(&limits, &socket, peer) {
+                    if let Some(place) = self.reactors.admit(limits, &socket, peer) {
                         tokio::spawn(self.clone().secure(socket, peer, place));
                     }
                 }
@@ -158,12 +177,11 @@ impl Shared {
             handshakes.fetch_sub(1, Ordering::Relaxed);
             return count(metrics::TLS_HANDSHAKE_EXCEEDED);
         }
-        let context = self.context.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let secured = tokio::time::timeout(HANDSHAKE_TIMEOUT, shake_hands(&socket, context)).await;
+        let secured = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.handshake(&socket, peer.ip())).await;
         handshakes.fetch_sub(1, Ordering::Relaxed);
         let error = match secured {
             Ok(Ok(secured)) => return self.hand_over(socket, peer, place, Some(secured)),
-            Ok(Err(error)) => error,
+            Ok(Err(error)) => explain(error),
             Err(_) => io::Error::other("timed out"),
         };
         // Probes only look whether the port is open.
@@ -172,6 +190,22 @@ impl Shared {
         }
         self.reactors.driver.auth_failed.fetch_add(1, Ordering::Relaxed);
         count(metrics::UNSUCCESSFUL_HANDSHAKE);
+    }
+
+    async fn handshake(&self, socket: &TcpStream, peer: IpAddr) -> io::Result<Secured> {
+        let context = self.context.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let secured = shake_hands(socket, context, self.checks_revocation).await?;
+        if !self.checks_names || secured.certificates().is_none() {
+            return Ok(secured);
+        }
+        let hosts =
+            Vec::from_iter([peer.to_string()].into_iter().chain(peer.is_loopback().then(|| "localhost".into())));
+        let reverse_dns = self.reverse_dns.then_some(peer);
+        let check = move || {
+            check_peer(secured.certificates(), &hosts, reverse_dns, Rules::Own, "ssl.clientHostnameVerification")
+                .map(|()| secured)
+        };
+        tokio::task::spawn_blocking(check).await?
     }
 
     fn hand_over(&self, socket: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {

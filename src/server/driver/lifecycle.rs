@@ -2,17 +2,17 @@
 
 use super::links::Network;
 use super::{Driver, State};
-use crate::config::ClientAddress;
 use crate::member::Input;
 use crate::server::disk::Host;
 use crate::server::disk::log_thread::Log;
 use crate::server::disk::measures::Measures;
 use crate::server::disk::snapshots::Snapshotter;
+use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{Election, Link, Peers};
 use crate::server::{ServerError, thread};
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Driver {
         log: Arc<Log>,
         snapshotter: Arc<Snapshotter>,
         measures: Arc<Measures>,
-        client_addresses: Sender<ClientAddress>,
+        client_ports: PortMoves,
     ) -> Result<JoinHandle<()>, ServerError> {
         let config = self.storage.config();
         let me = config.more.my_id.filter(|_| config.is_quorum());
@@ -37,8 +37,7 @@ impl Driver {
         let mut state = self.lock();
         state.jobs = Some(sender);
         if let Some(peers) = peers {
-            state.network =
-                Some(Network { election: Election::start(&peers)?, peers, listener: None, client_addresses });
+            state.network = Some(Network { election: Election::start(&peers)?, peers, listener: None, client_ports });
         }
         self.step_locked(state, Input::Start, 0);
         let driver = self.clone();

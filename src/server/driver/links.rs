@@ -2,18 +2,17 @@
 
 use super::step::Effects;
 use super::{Driver, State};
-use crate::config::ClientAddress;
 use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::{Disconnect, Input, Member, Mode, Output, Transfer};
 use crate::server::disk::give_up::give_up;
+use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
 use crate::storage::{NODES_PER_STEP, SnapshotStream};
 use crate::telemetry::metrics;
 use std::io::{self, BufWriter, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 /// Bytes of a transfer that are written to the socket at once.
@@ -24,8 +23,7 @@ pub(super) struct Network {
     pub peers: Arc<Peers>,
     pub election: Election,
     pub listener: Option<Listener>,
-    /// To the thread that moves the client port.
-    pub client_addresses: Sender<ClientAddress>,
+    pub client_ports: PortMoves,
 }
 
 impl State {
@@ -34,7 +32,7 @@ impl State {
     }
 
     pub(super) fn queue_for_peers(&mut self, output: Output, effects: &mut Effects) {
-        let Some(Network { peers, election, listener, client_addresses }) = &mut self.network else { return };
+        let Some(Network { peers, election, listener, client_ports }) = &mut self.network else { return };
         match output {
             Output::Send { link, packet } => {
                 effects.flush.extend(self.links.get(&link).filter(|link| link.send(packet)).cloned());
@@ -62,10 +60,7 @@ impl State {
             }
             Output::Configuration(configuration) => {
                 election.configure(&configuration);
-                if let Some(address) = configuration.client_address {
-                    // That thread ends only after this sender.
-                    let _ = client_addresses.send(address);
-                }
+                client_ports.activate(&configuration.active);
             }
             output => unreachable!("{output:?} is not for peers"),
         }

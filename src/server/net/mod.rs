@@ -5,3 +5,4 @@ pub(super) mod addresses;
 pub(super) mod limits;
 pub(super) mod log_limit;
 pub(super) mod own_names;
+pub(super) mod port_moves;

@@ -49,8 +49,9 @@ fn resolve_with(config: &Config, deadline: Instant, look_up: impl Fn(&str) -> Op
     let client_host = own_line.map_or_else(|| written("clientPortAddress"), |client| client.host.as_str());
     let mut resolved = config.clone();
     resolved.client_port_address = config.client_port_address.map(|address| local(client_host, address));
-    resolved.secure_client_port_address =
-        config.secure_client_port_address.map(|address| local(written("secureClientPortAddress"), address));
+    let secure_line = config.own_line().and_then(|own| own.secure_client());
+    let secure_host = secure_line.map_or_else(|| written("secureClientPortAddress"), |client| client.host.as_str());
+    resolved.secure_client_port_address = config.secure_client_port_address.map(|address| local(secure_host, address));
     let has_metrics = crate::server::provider_of(config) == crate::telemetry::metrics::Provider::Prometheus;
     // These two listeners look their names up themselves.
     for (enabled, host) in

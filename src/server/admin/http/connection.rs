@@ -3,8 +3,9 @@
 
 use super::routes::Peer;
 use crate::server::net::limits::{Callers, Connections};
+use crate::server::security::tls::{Https, Stream};
 use axum::body::Body;
-use axum::http::{Method, Request, Response, StatusCode};
+use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use axum::{Router, response::IntoResponse};
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -17,7 +18,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 /// Bytes of a request line with its headers.
@@ -26,9 +26,18 @@ const HEAD_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 64;
 /// Pause after the system gave no socket.
 const PAUSE: Duration = Duration::from_millis(50);
+/// `Strict-Transport-Security`, as Jetty sends it.
+const HSTS: &str = "max-age=86400; includeSubDomains";
 
 /// Accepts for ever.
-pub async fn accept(listener: TcpListener, limits: Connections, idle: Option<Duration>, routes: Router) {
+pub async fn accept(
+    listener: TcpListener,
+    limits: Connections,
+    idle: Option<Duration>,
+    routes: Router,
+    https: Option<Arc<Https>>,
+) {
+    https.clone().map(Https::watch).map(tokio::spawn);
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "the admin server cannot listen"),
@@ -48,8 +57,10 @@ pub async fn accept(listener: TcpListener, limits: Connections, idle: Option<Dur
             continue;
         };
         let came_to = socket.local_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |own| own.ip().to_canonical());
-        let routes = routes.clone();
+        let (routes, https) = (routes.clone(), https.clone());
         tokio::spawn(async move {
+            let Some(socket) = Https::accept(https.as_deref(), socket, peer.ip()).await else { return };
+            let is_tls = matches!(socket, Stream::Right(_));
             let busy = Arc::new(AtomicUsize::new(0));
             let socket = Idle { socket, limit: idle, timer: None, busy: busy.clone() };
             let routes = TowerToHyperService::new(routes);
@@ -58,7 +69,12 @@ pub async fn accept(listener: TcpListener, limits: Connections, idle: Option<Dur
                 async move {
                     let mut request = request.map(Body::new);
                     request.extensions_mut().insert(Peer { address: peer.ip(), came_to });
-                    let answered = answer(&routes, request).await;
+                    let mut answered = answer(&routes, request).await;
+                    if let (Ok(response), true) = (&mut answered, is_tls) {
+                        response
+                            .headers_mut()
+                            .insert(header::STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
+                    }
                     drop(busy);
                     answered
                 }
@@ -102,7 +118,7 @@ impl Drop for Busy {
 
 /// A socket that fails once nothing was read or written for a while and nobody works on a request of it.
 struct Idle {
-    socket: TcpStream,
+    socket: Stream,
     limit: Option<Duration>,
     timer: Option<Pin<Box<Sleep>>>,
     busy: Arc<AtomicUsize>,
@@ -113,7 +129,7 @@ impl Idle {
     fn watched<T>(
         &mut self,
         context: &mut Context<'_>,
-        poll: impl FnOnce(Pin<&mut TcpStream>, &mut Context<'_>) -> Poll<io::Result<T>>,
+        poll: impl FnOnce(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let done = poll(Pin::new(&mut self.socket), context);
         let Some(limit) = self.limit else { return done };
@@ -144,10 +160,15 @@ impl AsyncWrite for Idle {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().socket).poll_flush(context)
+        // Only a flush that waits is timed. One that has nothing to write is no sign of life.
+        let this = self.get_mut();
+        match Pin::new(&mut this.socket).poll_flush(context) {
+            Poll::Pending => this.watched(context, |_, _| Poll::Pending),
+            done => done,
+        }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().socket).poll_shutdown(context)
+        self.get_mut().watched(context, |socket, context| socket.poll_shutdown(context))
     }
 }

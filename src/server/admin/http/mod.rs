@@ -31,6 +31,7 @@ use crate::server::disk::measures::Measures;
 use crate::server::disk::snapshots::Snapshotter;
 use crate::server::driver::Driver;
 use crate::server::net::limits::Connections;
+use crate::server::security::tls::Https;
 use crate::server::{ServerError, thread};
 use crate::state::tree::OwnerRules;
 use crate::survey::{AdminEndpoint, Prober, RESPONSE_TIMEOUT};
@@ -169,17 +170,18 @@ impl AdminServer {
         if !config.admin_enable_server {
             return Ok(None);
         }
-        if config.admin_force_https {
-            tracing::error!(
-                "admin.forceHttps is set, but the admin server does not support TLS: it is disabled, so that it does not \
-                 serve plain HTTP"
-            );
+        let https = Https::of_admin(config)?;
+        if https.is_none() && config.admin_force_https {
+            tracing::error!("admin.forceHttps needs ssl.quorum.keyStore.location; the admin server is disabled");
             return Ok(None);
         }
-        if config.admin_port_unification {
+        if https.is_none() && config.admin_port_unification {
             tracing::warn!(
-                "admin.portUnification is set, but the admin server does not support TLS: it serves only plain HTTP"
+                "admin.portUnification needs ssl.quorum.keyStore.location; the admin server serves only plain HTTP"
             );
+        }
+        if config.admin_need_client_auth && !config.admin_force_https {
+            tracing::warn!("admin.needClientAuth does not apply to plain HTTP; set admin.forceHttps=true");
         }
         let bound = address::bind(&config.admin_server_address, config.admin_server_port);
         let (listener, address) = match bound {
@@ -208,7 +210,7 @@ impl AdminServer {
             let routes = routes::router(serving.clone());
             runtime.block_on(async {
                 tokio::select! {
-                    () = connection::accept(listener, limits, idle, routes) => {}
+                    () = connection::accept(listener, limits, idle, routes, https) => {}
                     () = history::record(serving) => {}
                     () = ending.notified() => {}
                 }

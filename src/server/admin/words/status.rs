@@ -13,8 +13,8 @@ impl Words {
     pub(in crate::server) fn own_address(&self, report: &Report) -> String {
         let ensemble = report.ensemble();
         let own = ensemble.as_ref().and_then(|ensemble| ensemble.members.get(&report.id?)?.addresses.first());
-        let port =
-            Some(self.settings().client_port).filter(|port| *port >= 0).unwrap_or(self.settings.secure_client_port);
+        let settings = self.settings();
+        let port = Some(settings.client_port).filter(|port| *port >= 0).unwrap_or(settings.secure_client_port);
         format!("{}:{port}", own.map_or("localhost".into(), |own| own.host.to_string()))
     }
 

@@ -305,7 +305,7 @@ fn a_later_configuration_brings_its_members_and_moves_the_listener() {
         third.local_addr().unwrap().port()
     );
     let active = Ensemble::parse_text(&text, true, false).unwrap();
-    election.configure(&Configuration { active, proposed: None, client_address: None });
+    election.configure(&Configuration { active, proposed: None });
     election.send(3, &looking(7));
     let mut third_greeted = accepted(&third);
     let mut greeting = Vec::new();

@@ -2,6 +2,7 @@
 //! or a reactor.
 
 use crate::os::tls::rfc2253;
+use rustls::pki_types::CertificateDer;
 use rustls::{ServerConfig, ServerConnection};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -66,6 +67,11 @@ impl Read for Records<'_> {
 }
 
 impl Secured {
+    /// The chain that the client has presented.
+    pub fn certificates(&self) -> Option<&[CertificateDer<'static>]> {
+        self.connection.peer_certificates()
+    }
+
     /// Encrypts as much of this as there is room for, and gives the socket what it takes. Returns how much was encrypted.
     pub fn send(&mut self, stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
         let mut taken = 0;
@@ -115,8 +121,8 @@ impl Secured {
     }
 }
 
-/// The handshake of one connection.
-pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>) -> io::Result<Secured> {
+/// The handshake of one connection. If its verifier `may_block` on a download, that happens on another thread.
+pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>, may_block: bool) -> io::Result<Secured> {
     let invalid = |error: rustls::Error| io::Error::new(io::ErrorKind::InvalidData, error);
     let mut connection = Box::new(ServerConnection::new(context).map_err(invalid)?);
     let mut records = Records { stream: socket, head: Vec::with_capacity(RECORD_HEAD), left: 0 };
@@ -139,7 +145,10 @@ pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>) -> io::
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
             Err(error) => return Err(error),
         }
-        if let Err(error) = connection.process_new_packets() {
+        let process = move || (connection.process_new_packets(), connection);
+        let processed;
+        (processed, connection) = if may_block { tokio::task::spawn_blocking(process).await? } else { process() };
+        if let Err(error) = processed {
             // Tells the other side why.
             let _ = connection.write_tls(&mut Now(socket));
             return Err(invalid(error));

@@ -2,7 +2,7 @@
 //! this machine, and a thread of its own moves bytes from one to the other.
 
 use crate::config::Config;
-use crate::os::tls::{HANDSHAKE, Rules, Settings, check_host};
+use crate::os::tls::{HANDSHAKE, Rules, Settings, check_peer, explain};
 use crate::server::ServerError;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ServerConfig};
@@ -32,6 +32,8 @@ pub struct Members {
     takes_plain: bool,
     /// Whether host names are verified on outgoing and on incoming connections. As in ZooKeeper 3.9.7, `fips-mode` makes no difference.
     checks_names: (bool, bool),
+    /// `ssl.quorum.allowReverseDnsLookup`, for the same two. With `fips-mode`, Java uses no reverse lookup on outgoing connections.
+    reverse_dns: (bool, bool),
 }
 
 impl Members {
@@ -40,7 +42,8 @@ impl Members {
         if !config.ssl_quorum && !config.port_unification {
             return Ok(None);
         }
-        let checks = config.ssl_quorum_hostname_verification;
+        let (checks, reverse_dns) =
+            (config.ssl_quorum_hostname_verification, config.ssl_quorum_allow_reverse_dns_lookup);
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("members-tls").enable_all().build();
         let runtime = runtime.map_err(|error| ServerError::System { what: "thread", error })?;
         let contexts = Arc::new(Mutex::new(contexts(config, false)?));
@@ -57,6 +60,7 @@ impl Members {
             dials: config.ssl_quorum,
             takes_plain: config.port_unification,
             checks_names: (checks, checks && config.ssl_quorum_client_hostname_verification),
+            reverse_dns: (reverse_dns && !config.fips_mode, reverse_dns),
         }))
     }
 
@@ -78,7 +82,13 @@ impl Members {
             connector.connect(any, tokio::net::TcpStream::from_std(socket)?).await
         })?;
         if self.checks_names.0 {
-            check_names(stream.get_ref().1.peer_certificates(), names, address, "ssl.quorum.hostnameVerification")?;
+            check_names(
+                stream.get_ref().1.peer_certificates(),
+                names,
+                address,
+                self.reverse_dns.0,
+                "ssl.quorum.hostnameVerification",
+            )?;
         }
         self.twin(stream, address)
     }
@@ -105,14 +115,14 @@ impl Members {
         // By `ssl.quorum.clientAuth` a member may show no certificate; then there is no name to check (`ZKTrustManager`).
         let shown = stream.get_ref().1.peer_certificates();
         if self.checks_names.1 && shown.is_some() {
-            check_names(shown, names, address, "ssl.quorum.clientHostnameVerification")?;
+            check_names(shown, names, address, self.reverse_dns.1, "ssl.quorum.clientHostnameVerification")?;
         }
         self.twin(stream, address)
     }
 
     fn hold<T>(&self, patience: Duration, shaking: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let _here = self.runtime.enter();
-        self.runtime.block_on(async { tokio::time::timeout(patience, shaking).await })?
+        self.runtime.block_on(async { tokio::time::timeout(patience, shaking).await })?.map_err(explain)
     }
 
     /// The plain end of a locked connection.
@@ -159,11 +169,17 @@ fn contexts(config: &Config, is_reload: bool) -> Result<Contexts, ServerError> {
 }
 
 /// Refuses a certificate that is for none of these names, nor for the address.
-fn check_names(chain: Option<&[CertificateDer<'_>]>, names: &[String], address: IpAddr, key: &str) -> io::Result<()> {
+fn check_names(
+    chain: Option<&[CertificateDer<'_>]>,
+    names: &[String],
+    address: IpAddr,
+    reverse_dns: bool,
+    key: &str,
+) -> io::Result<()> {
     let mut hosts: Vec<String> = names.iter().cloned().chain([address.to_canonical().to_string()]).collect();
     hosts.sort_unstable();
     hosts.dedup();
-    check_host(chain, &hosts, Rules::Own, key)
+    check_peer(chain, &hosts, reverse_dns.then_some(address), Rules::Own, key)
 }
 
 #[cfg(test)]
@@ -179,7 +195,11 @@ mod tests {
     /// A member with the key of [`STORE`], which is for `localhost`, and with these lines.
     fn member(lines: &str) -> Members {
         let store = |name| format!("ssl.quorum.{name}.location={STORE}\nssl.quorum.{name}.password=password");
-        let text = format!("dataDir=/nowhere\nsslQuorum=true\n{}\n{}\n{lines}", store("keyStore"), store("trustStore"));
+        let text = format!(
+            "dataDir=/nowhere\nsslQuorum=true\nssl.quorum.allowReverseDnsLookup=false\n{}\n{}\n{lines}",
+            store("keyStore"),
+            store("trustStore")
+        );
         let config = Config::parse(text.as_bytes(), Path::new("zoo.cfg"), &SystemProperties::default()).unwrap();
         Members::new(&config).unwrap().unwrap()
     }
@@ -205,6 +225,16 @@ mod tests {
                 assert!(["CN=localhost", "zk1", key].iter().all(|part| error.contains(part)), "{error}");
             }
         }
+    }
+
+    #[test]
+    fn the_name_of_an_address_counts_if_reverse_lookups_are_allowed() {
+        if dns_lookup::lookup_addr(&[127, 0, 0, 1].into()).ok().as_deref() != Some("localhost") {
+            return eprintln!("skipped: 127.0.0.1 is not called localhost here");
+        }
+        let passes = |lines| handshake(lines, "zk1").map(|result| result.is_ok());
+        assert_eq!(passes("ssl.quorum.allowReverseDnsLookup=true"), [false, true]);
+        assert_eq!(passes("ssl.quorum.allowReverseDnsLookup=true\nfips-mode=false"), [true, true]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! serves others. Keys and trust are in `crate::os::tls`.
 
 mod clients;
+mod https;
 mod members;
 
 use std::collections::HashMap;
@@ -46,4 +47,5 @@ pub(in crate::server) async fn reload(
 pub(in crate::server) mod tests;
 
 pub(in crate::server) use clients::{Secured, shake_hands};
+pub(in crate::server) use https::{Https, Stream};
 pub(in crate::server) use members::Members;

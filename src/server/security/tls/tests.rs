@@ -3,6 +3,7 @@
 use crate::commands::client::{Client, Options};
 use crate::config::{Config, SystemProperties};
 use crate::os::tls::Dialler;
+use crate::os::tls::testing::{CA, config, request, stores};
 use crate::server::Server;
 use std::io::ErrorKind::{ConnectionReset, NotConnected, UnexpectedEof};
 use std::io::{Read, Write};
@@ -107,5 +108,100 @@ fn a_failed_handshake_is_a_failed_authentication() {
     for line in ["zk_auth_failed_count\t1\n", "zk_unsuccessful_handshake\t1\n"] {
         assert!(told.contains(line), "{line} in {told}");
     }
+    server.stop().unwrap();
+}
+
+/// Stores under this prefix for a server, and a client of the same CA whose certificate has these extensions.
+fn generated(directory: &Path, prefix: &str, extensions: &str) -> (String, Dialler) {
+    let root = request("root", CA).self_signed();
+    let client = stores(
+        &tempfile::tempdir_in(directory).unwrap().keep(),
+        "ssl.",
+        &request("client", extensions).by(&root),
+        &[&root],
+    );
+    let dialler = Dialler::new(&config(&(client + "ssl.hostnameVerification=false"))).unwrap();
+    (stores(directory, prefix, &request("server", "").by(&root), &[&root]), dialler)
+}
+
+/// The response to a request on this port; empty if the connection fails.
+fn exchange(port: u16, dialler: Option<&Dialler>, request: &str) -> String {
+    fn talk(mut stream: impl Read + Write, request: &str) -> String {
+        let mut response = Vec::new();
+        let _ = stream.write_all(request.as_bytes()).and_then(|()| stream.read_to_end(&mut response));
+        String::from_utf8_lossy(&response).into_owned()
+    }
+    match (TcpStream::connect((Ipv4Addr::LOCALHOST, port)), dialler) {
+        (Ok(socket), None) => talk(socket, request),
+        (Ok(socket), Some(dialler)) => {
+            dialler.lock_blocking(socket).map(|stream| talk(stream, request)).unwrap_or_default()
+        }
+        (Err(_), _) => String::new(),
+    }
+}
+
+#[test]
+fn the_admin_server_serves_https_alone_or_beside_http() {
+    for (setting, serves_http) in [("admin.forceHttps", false), ("admin.portUnification", true)] {
+        let directory = tempfile::tempdir().unwrap();
+        let (lines, client) = generated(directory.path(), "ssl.quorum.", "");
+        let admin =
+            "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0\nadmin.needClientAuth=true";
+        let server = start(directory.path(), &format!("{lines}{admin}\n{setting}=true"));
+        let get = |dialler| exchange(server.admin_address().unwrap().port(), dialler, "GET /livez HTTP/1.0\r\n\r\n");
+        assert!(get(Some(&client)).contains("strict-transport-security"));
+        assert_eq!(get(None).contains("200 OK"), serves_http);
+        let anonymous =
+            format!("{}\nssl.hostnameVerification=false", lines.lines().last().unwrap().replacen("quorum.", "", 1));
+        assert_eq!(get(Some(&Dialler::new(&config(&anonymous)).unwrap())), "");
+        server.stop().unwrap();
+    }
+}
+
+#[test]
+fn metrics_are_served_over_https_with_the_expiry_of_the_certificate() {
+    let directory = tempfile::tempdir().unwrap();
+    let (lines, client) = generated(directory.path(), "metricsProvider.ssl.", "");
+    let metrics = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
+                   metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpsPort=0";
+    let server = start(directory.path(), &(lines + metrics));
+    let get = |dialler| exchange(server.metrics_address().unwrap().port(), dialler, "GET /metrics HTTP/1.0\r\n\r\n");
+    assert!(
+        get(Some(&client))
+            .contains("oxkeeper_certificate_expiry_timestamp_seconds{store=\"metricsProvider.ssl.keyStore\"")
+    );
+    assert!(!get(None).contains("200 OK"));
+    server.stop().unwrap();
+}
+
+#[test]
+fn a_client_certificate_must_name_its_address_if_that_is_verified() {
+    for (name, expected) in [("IP:127.0.0.1", "imok"), ("IP:127.0.0.2", "")] {
+        let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
+        let (lines, client) = generated(directory.path(), "ssl.", &format!("subjectAltName={name}"));
+        let settings = format!(
+            "{lines}secureClientPort={port}\nsecureClientPortAddress=127.0.0.1\nssl.clientHostnameVerification=true"
+        );
+        let server = start(directory.path(), &settings);
+        assert_eq!(exchange(port, Some(&client), "ruok"), expected);
+        server.stop().unwrap();
+    }
+}
+
+#[test]
+fn a_silent_crl_server_delays_only_the_client_that_needs_it() {
+    let (directory, port, silent) =
+        (tempfile::tempdir().unwrap(), free_port(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let point = format!("crlDistributionPoints=URI:http://{}/", silent.local_addr().unwrap());
+    let (lines, client) = generated(directory.path(), "ssl.", &point);
+    let settings = "secureClientPortAddress=127.0.0.1\nssl.crl=true\nssl.clientAuth=want\nmaxClientCnxns=0";
+    let server = start(directory.path(), &format!("{lines}secureClientPort={port}\n{settings}"));
+    let anonymous =
+        Dialler::new(&config(&format!("{}\nssl.hostnameVerification=false", lines.lines().last().unwrap()))).unwrap();
+    let waiting = std::thread::spawn(move || exchange(port, Some(&client), "ruok"));
+    let download = silent.accept().unwrap();
+    assert_eq!(exchange(port, Some(&anonymous), "ruok"), "imok");
+    assert_eq!(waiting.join().unwrap(), "", "the download times out");
+    drop(download);
     server.stop().unwrap();
 }

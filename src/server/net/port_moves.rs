@@ -1,0 +1,41 @@
+//! Turns changes of this server's line into moves of its client ports. Must not open a socket.
+
+use crate::config::{ClientAddress, Config, Ensemble, Member};
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+/// The addresses at which one port is to listen, in order. `None` closes it.
+pub(in crate::server) type Moves = Receiver<Option<ClientAddress>>;
+
+/// Tells the threads of the plain and of the secure port what a new configuration changes (`QuorumPeer.processReconfig`).
+pub(in crate::server) struct PortMoves {
+    me: Option<i64>,
+    line: Option<Member>,
+    ports: [Sender<Option<ClientAddress>>; 2],
+}
+
+impl PortMoves {
+    /// With the moves of the plain and of the secure port.
+    pub fn new(config: &Config) -> (PortMoves, [Moves; 2]) {
+        let ((plain, plain_moves), (secure, secure_moves)) = (channel(), channel());
+        let moves = PortMoves { me: config.more.my_id, line: config.own_line().cloned(), ports: [plain, secure] };
+        (moves, [plain_moves, secure_moves])
+    }
+
+    pub fn activate(&mut self, active: &Ensemble) {
+        let Some(line) = self.me.and_then(|me| active.members.get(&me)) else { return };
+        let before = self.line.replace(line.clone());
+        let [plain, secure] = &self.ports;
+        // As in ZooKeeper 3.9, a line without any client address leaves the plain port open.
+        let names_a_port = line.client.is_some() || line.secure_client().is_some();
+        if names_a_port && line.client.as_ref() != before.as_ref().and_then(|before| before.client.as_ref()) {
+            // That thread ends only after this sender.
+            let _ = plain.send(line.client.clone());
+        }
+        let address = line.secure_client();
+        if address != before.as_ref().and_then(Member::secure_client) && secure.send(address.cloned()).is_err() {
+            tracing::error!(
+                "cannot open the secure client port of the new configuration; set ssl.keyStore.location and restart"
+            );
+        }
+    }
+}
