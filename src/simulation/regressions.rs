@@ -93,17 +93,12 @@ impl Server {
         self.step(Input::Packets { link: 1, packets: vec![packet] });
     }
 
-    /// Is elected, and server 2 connects with this accepted epoch.
-    fn greet(&mut self, accepted: u32) {
+    /// Leads server 2 in epoch 1.
+    fn lead(&mut self) {
         self.step(Input::FalseElection(1));
         self.step(Input::PeerOpened(1));
         let info = [2i64.to_bytes(), 0x10000i32.to_bytes(), 0i64.to_bytes()].concat();
-        self.receive(Packet::with(kind::FOLLOWERINFO, Zxid::new(accepted, 0), info));
-    }
-
-    /// Leads server 2 in epoch 1.
-    fn lead(&mut self) {
-        self.greet(0);
+        self.receive(Packet::with(kind::FOLLOWERINFO, Zxid::ZERO, info));
         self.receive(Packet::with(kind::ACKEPOCH, Zxid::ZERO, 0i32.to_bytes()));
         self.step(Input::Timeout);
         self.receive(Packet::bare(kind::ACK, Zxid::new(1, 0)));
@@ -165,15 +160,6 @@ fn order_2_a_leader_proposes_nothing_after_the_close_of_a_local_session() {
     server.submit(1, [Wanted::NewSession { timeout_ms: TIMEOUT_MS }]);
     let write = create("/a", CreateKind::Persistent);
     assert_eq!(appends(&server.write(1, &[write.clone(), Write::CloseSession, write])), 1);
-}
-
-#[test]
-fn a_leader_without_data_steps_down_for_a_voter_that_has_some() {
-    let mut server = Server::start(&plan(false, Sessions::Global));
-    server.greet(2);
-    assert_eq!(server.member.elected(), Some(1));
-    server.receive(Packet::with(kind::ACKEPOCH, Zxid::new(2, 7), 2i32.to_bytes()));
-    assert_eq!(server.member.elected(), None);
 }
 
 #[test]

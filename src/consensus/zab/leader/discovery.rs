@@ -178,8 +178,8 @@ impl Leader {
         if current != -1 || mutant::is(Mutant::AnyAckEpochCounts) {
             if (current, peer) > self.initial && !mutant::is(Mutant::LongerHistoryIgnored) {
                 let why = format!("it is ahead of the leader (current epoch {current}, last zxid {peer})");
-                // It wins the next election. It may be the voter that a safeguard waits for, or the only one with data.
-                if votes && (self.is_guarded() || self.initial.0 <= 0 && current > 0) {
+                // It may be the voter that a safeguard waits for, and it wins the next election.
+                if votes && self.is_guarded() {
                     self.end(format!("server.{member} has connected, and {why}"), out);
                 }
                 return Err(Violation(why));
