@@ -25,6 +25,8 @@ COMMANDS = ("configuration", "connections", "dirs", "dump", "get_trace_mask", "h
 
 # Of the original alone: its queues (src/telemetry/metrics/unused.rs), and how it writes its own configuration into its tree.
 THEIRS = re.compile("learner_handler_qp|zookeeper_write_per_namespace|built on")
+# Metrics of ZooKeeper 3.10, which the referee lacks.
+NEWER = re.compile("zk_op_count_|zk_ttl_node_")
 
 
 def form(text):
@@ -37,7 +39,7 @@ def form(text):
 
 def lines(text):
     """In no order, and each once: sessions may share a moment in which they expire."""
-    return sorted({line for line in form(text).splitlines() if line and not THEIRS.search(line)})
+    return sorted({line for line in form(text).splitlines() if line and not THEIRS.search(line) and not NEWER.match(line)})
 
 
 def shape(value):
