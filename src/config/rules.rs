@@ -397,15 +397,15 @@ impl Config {
     fn settle_peer_type(&mut self) {
         let listed = self.more.my_id.and_then(|id| self.more.ensemble.members.get(&id));
         let role = listed.map_or(PeerType::Participant, |member| member.role);
-        if role != self.peer_type {
+        if role != self.peer_type && self.is_said(name::peer_type) {
             self.note(
                 Loudness::Warn,
                 name::peer_type,
                 None,
                 "differs from the role in the server line, which takes precedence",
             );
-            self.peer_type = role;
         }
+        self.peer_type = role;
     }
 
     fn check_quorum(&self) -> Result<(), ConfigError> {
