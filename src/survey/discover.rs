@@ -188,8 +188,8 @@ fn seed(prober: &Prober, server: &str, read_config: &ReadConfig) -> Result<Seed,
     if report.membership.is_none() && report.role != Role::Standalone {
         if !report.role.serves() {
             return Err(format!(
-                "{server} is running but has no quorum or is still syncing; Apache ZooKeeper does not reveal its server \
-                 list in that state"
+                "{server} is running but has no quorum or is still syncing; it reveals its server list in that state \
+                 only if it is Oxkeeper with statusReport.enabled=true"
             ));
         }
         let (id, membership) = read_config(server)?;

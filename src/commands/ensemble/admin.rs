@@ -122,7 +122,8 @@ fn admin_url(server: &str, report: &Report, target: &Target) -> Result<AdminUrl,
         return Err(match report.disk {
             Some(_) => format!("{server} has no admin server; see admin.enableServer and its log"),
             None => format!(
-                "{server} reports no admin port: Apache ZooKeeper and earlier versions of Oxkeeper lack this command"
+                "{server} reports no admin port. If it is Oxkeeper with statusReport.enabled=false, name the port with \
+                 --admin; Apache ZooKeeper and earlier versions of Oxkeeper lack this command"
             ),
         });
     };
@@ -156,6 +157,8 @@ fn send(target: &Target, url: &AdminUrl, method: &str, command: &str) -> Result<
         401 | 403 => "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on /",
         _ => "",
     };
-    let why = fields["error"].as_str().unwrap_or("the response is not that of an admin server");
+    let why = fields["error"]
+        .as_str()
+        .unwrap_or("the response is not that of an admin server; for HTTPS, begin --admin with https://");
     Err(refused(format!("admin server {}: {}{hint}", url.server, printable::escape(why))))
 }

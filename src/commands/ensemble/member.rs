@@ -48,7 +48,7 @@ pub(super) struct Joiner {
     /// Its server id
     #[arg(value_parser = clap::value_parser!(i64).range(0..=255))]
     pub id: i64,
-    /// Its server line, host:quorumPort:electionPort[;clientPort]. The default client port is that of --server
+    /// Its server line, host:quorumPort:electionPort[;[clientPort][;securePort]]. The default client port is that of --server
     address: String,
 }
 
@@ -59,6 +59,9 @@ pub(crate) struct Add {
     /// Leave it an observer
     #[arg(long)]
     observer: bool,
+    /// Add it although it does not report its id and ports
+    #[arg(long)]
+    no_verify: bool,
     #[command(flatten)]
     options: ChangeOptions,
 }
@@ -120,8 +123,10 @@ impl Joiner {
             return Err(invalid("the server line must have the form host:quorumPort:electionPort[;clientPort]"));
         }
         match parse(&self.address)? {
-            member if member.client.is_some() => Ok(member),
-            _ if target.prober.tls.is_some() => Err(invalid("with TLS, end the server line with ;clientPort")),
+            member if member.client.is_some() || member.secure_client().is_some() => Ok(member),
+            _ if target.prober.tls.is_some() => Err(invalid(
+                "with TLS, end the server line with ;;securePort, or with ;clientPort for a plaintext port",
+            )),
             member => parse(&format!("{member};{}", seed_port(target))),
         }
     }
@@ -136,10 +141,13 @@ fn add(args: &Add, target: &mut Target) -> Result<Outcome, Failure> {
     if args.observer {
         wanted.role = PeerType::Observer;
     }
-    let client = wanted.client.as_ref().expect("a joiner's line has a client address");
+    let uses_tls = target.prober.tls.is_some();
+    let secure = wanted.secure_client().filter(|_| uses_tls);
+    let client = secure.or(wanted.client.as_ref());
+    let client = client.ok_or_else(|| invalid("the server line has only a secure port; connect with TLS"))?;
     let host = if client.host.is_any() { &wanted.addresses[0].host } else { &client.host };
-    // The line names the plaintext port.
-    let ports = [Some(client.port), seed_port(target).parse().ok().filter(|_| target.prober.tls.is_some())];
+    // If the line names only the plaintext port, the secure one may be the same as on the other members.
+    let ports = [Some(client.port), seed_port(target).parse().ok().filter(|_| uses_tls && secure.is_none())];
     let (prober, grace_end) = (target.prober.clone(), Instant::now() + START_GRACE);
     let ask = |port| {
         let address = connect::address(host.as_str(), port);
@@ -152,6 +160,11 @@ fn add(args: &Add, target: &mut Target) -> Result<Outcome, Failure> {
             Err(why) if Instant::now() < grace_end && status.member(wanted.id).is_err() && !args.options.dry_run => {
                 Ok(Step::Wait(why.clone()))
             }
+            Ok(report) if plan::is_unverified(status, wanted.id, report) && !args.no_verify => Err(refused(format!(
+                "server.{} does not report its id and ports, so the server line cannot be checked. Start it with \
+                 statusReport.enabled=true or with conf in 4lw.commands.whitelist, or use --no-verify",
+                wanted.id
+            ))),
             _ => plan::add(status, &wanted, joiner.as_ref().map_err(String::as_str)),
         }
     })

@@ -53,6 +53,12 @@ fn unhealthy_voters(status: &Status) -> String {
     unhealthy.map(|member| format!("server.{}", member.id)).collect::<Vec<_>>().join(", ")
 }
 
+/// Whether a server that is no member yet serves without telling who it is.
+pub(super) fn is_unverified(status: &Status, id: i64, joiner: &Report) -> bool {
+    let is_learner = matches!(joiner.role, Role::Follower | Role::Observer);
+    is_learner && joiner.id.is_none() && !status.ensemble.members.contains_key(&id)
+}
+
 /// `joiner` is what the new server reports, or why it cannot be asked.
 pub(super) fn add(status: &Status, wanted: &Member, joiner: Result<&Report, &str>) -> Result<Step, Failure> {
     if let Some(step) = preconditions(status)? {
@@ -232,6 +238,14 @@ mod tests {
         assert_eq!(brief(add(&ensemble, &Member { id: 3, ..line(4) }, Ok(&follower))), "exit 2");
         assert_eq!(brief(add(&ensemble, &Member { id: 4, ..line(3) }, Ok(&follower))), "exit 2");
         assert_eq!(brief(add(&ensemble, &line(4), Ok(&Report::default()))), "wait");
+    }
+
+    #[test]
+    fn a_joiner_without_an_id_is_unverified_until_it_is_a_member() {
+        let silent = Report { role: Role::Observer, ..Report::default() };
+        assert!(is_unverified(&status("UUU"), 4, &silent));
+        assert!(!is_unverified(&status("UUUo"), 4, &silent));
+        assert!(!is_unverified(&status("UUU"), 4, &Report { id: Some(4), ..silent }));
     }
 
     #[test]

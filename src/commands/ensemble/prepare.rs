@@ -43,8 +43,9 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     }
     // An observer cannot form a quorum with other new servers. The second voter must be a follower to be added.
     own.role = if ensemble.voters().count() > 1 { PeerType::Observer } else { PeerType::Participant };
+    let has_secure_port = own.secure_client().is_some();
     ensemble.members.insert(own.id, own);
-    let lines = configuration(&settings, &ensemble);
+    let lines = configuration(&settings, &ensemble, has_secure_port);
     let myid = data_dir.join("myid");
     std::fs::create_dir_all(&data_dir)
         .and_then(|()| replace_small(&RealDisk, &myid, format!("{}\n", args.joiner.id).as_bytes()))
@@ -58,10 +59,11 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
 }
 
 /// The settings that are not specific to another member, and the server lines.
-fn configuration(settings: &Properties, ensemble: &Ensemble) -> String {
+fn configuration(settings: &Properties, ensemble: &Ensemble, has_secure_port: bool) -> String {
     const REPLACED: [&str; 5] = ["dynamicConfigFile", "clientPort", "clientPortAddress", "peerType", "version"];
+    let is_replaced = |key: &str| REPLACED.contains(&key) || has_secure_port && key.starts_with("secureClientPort");
     let mut text = String::new();
-    for line in settings.entries.iter().filter(|line| !Ensemble::owns(&line.key) && !REPLACED.contains(&&*line.key)) {
+    for line in settings.entries.iter().filter(|line| !Ensemble::owns(&line.key) && !is_replaced(&line.key)) {
         dynamic::put_line(&line.key, &line.value, &mut text);
     }
     text + &dynamic::dynamic_text(ensemble, false) + "\n"
