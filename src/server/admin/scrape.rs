@@ -1,5 +1,5 @@
-//! The page of metrics on its own port (`metricsProvider.httpHost`, `httpPort`, `httpsPort`): `GET /metrics`, and what the original's page
-//! says to everything else. A thread with a small runtime; a slow or silent caller costs a place, and places are few.
+//! The metrics endpoint (`metricsProvider.httpHost`, `httpPort`, `httpsPort`). It serves `GET /metrics`, and answers other requests
+//! as Apache ZooKeeper does. It runs on one thread, and limits the number of connections.
 
 use super::monitor::Monitor;
 use super::words::Output;

@@ -120,9 +120,9 @@ impl Members {
         self.twin(stream, address)
     }
 
-    fn hold<T>(&self, patience: Duration, shaking: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    fn hold<T>(&self, timeout: Duration, handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let _here = self.runtime.enter();
-        self.runtime.block_on(async { tokio::time::timeout(patience, shaking).await })?.map_err(explain)
+        self.runtime.block_on(async { tokio::time::timeout(timeout, handshake).await })?.map_err(explain)
     }
 
     /// The plain end of a locked connection.
