@@ -87,7 +87,7 @@ impl Outstanding {
                 let before = entry.insert(record);
                 (entry.key().clone(), Some(before))
             }
-            EntryRef::Vacant(entry) => (entry.insert_entry_with_key(path.into(), record).key().clone(), None),
+            EntryRef::Vacant(entry) => (entry.insert_entry(record).key().clone(), None),
         };
         if let Some(undo) = &mut self.undo {
             undo.push((path.clone(), before));

@@ -93,7 +93,7 @@ impl<T> Keyed<T> {
             return *place;
         }
         let key = if self.all.len() < KEYS_MAX { key_of(key) } else { OTHER };
-        *self.places.entry(key.into()).or_insert_with(|| {
+        *self.places.entry_ref(key).or_insert_with(|| {
             self.all.push((key.into(), empty()));
             self.all.len() - 1
         })
