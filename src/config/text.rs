@@ -1,6 +1,7 @@
 //! The one reader of the text files that people edit. Editors save them with a byte order mark, in Latin-1 or UTF-16,
 //! and with any kind of line end; all of these give the same text. Must not depend on the syntax of any file.
 
+use std::collections::VecDeque;
 use std::io::{self, BufRead, Read};
 use std::path::Path;
 
@@ -105,6 +106,38 @@ pub(crate) fn lines(mut input: impl BufRead) -> impl Iterator<Item = io::Result<
         Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("a line is longer than {BYTES_MAX} bytes")))
     };
     std::iter::from_fn(move || next().transpose())
+}
+
+/// A stream in UTF-8 without a byte order mark, for a file of any size. Latin-1 is not recognized.
+pub(crate) struct Utf8<R> {
+    input: R,
+    encoding: Encoding,
+    /// The rest of a decoded character.
+    pending: VecDeque<u8>,
+}
+
+impl<R: BufRead> Utf8<R> {
+    pub fn new(mut input: R) -> io::Result<Self> {
+        let (encoding, mark) = Encoding::of(input.fill_buf()?);
+        input.consume(mark);
+        Ok(Utf8 { input, encoding, pending: VecDeque::new() })
+    }
+}
+
+impl<R: BufRead> Read for Utf8<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.encoding == Encoding::Bytes {
+            return self.input.read(buffer);
+        }
+        if self.pending.is_empty() && !self.input.fill_buf()?.is_empty() {
+            let mut units = [0; 4];
+            self.input.read_exact(&mut units[..2])?;
+            let length = if (0xd800..0xdc00).contains(&self.encoding.unit(&units[..2])) { 4 } else { 2 };
+            self.input.read_exact(&mut units[2..length])?;
+            self.pending.extend(self.encoding.decode(&units[..length]).bytes());
+        }
+        self.pending.read(buffer)
+    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use super::json;
 use super::kind::Kind;
 use super::path::check;
+use crate::config::text::Utf8;
 use crate::wire::proto::acl::{ADMIN, Acl, CREATE, DELETE, READ, WRITE};
 use crate::wire::proto::owner::TTL_MAX_MS;
 use base64::Engine;
@@ -11,11 +12,14 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::collections::HashSet;
+use std::io::{self, BufRead, BufReader, Read};
 
 /// What the document says it is.
 pub const FORMAT: &str = "oxkeeper-export";
 /// The version of its form.
 pub const VERSION: u32 = 1;
+/// The longest text of one znode. The whole document has no limit, because a tree has none.
+const ZNODE_BYTES_MAX: usize = 1 << 30;
 
 /// A node of the document.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,10 +84,46 @@ struct RawAcl {
     permissions: String,
 }
 
+/// JSON in which at most `limit` bytes may pass without the end of an object.
+struct Bounded<R> {
+    input: R,
+    limit: usize,
+    length: usize,
+    in_string: bool,
+    is_escaped: bool,
+}
+
+impl<R: Read> Read for Bounded<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(buffer)?;
+        for byte in &buffer[..count] {
+            self.length += 1;
+            if self.length > self.limit {
+                let why = format!("a znode is longer than {} bytes; give a file that export has written", self.limit);
+                return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+            }
+            match (byte, self.in_string) {
+                _ if self.is_escaped => self.is_escaped = false,
+                (b'\\', true) => self.is_escaped = true,
+                (b'"', _) => self.in_string = !self.in_string,
+                (b'}', false) => self.length = 0,
+                _ => {}
+            }
+        }
+        Ok(count)
+    }
+}
+
 impl Document {
-    /// Reads a document, or says what is wrong with it.
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let raw: RawDocument = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    /// Reads a document, or says what is wrong with it. It stops at the first byte that is not JSON.
+    pub fn read(input: impl BufRead) -> Result<Self, String> {
+        Self::read_within(input, ZNODE_BYTES_MAX)
+    }
+
+    fn read_within(input: impl BufRead, limit: usize) -> Result<Self, String> {
+        let input = Utf8::new(input).map_err(|error| error.to_string())?;
+        let input = BufReader::new(Bounded { input, limit, length: 0, in_string: false, is_escaped: false });
+        let raw: RawDocument = serde_json::from_reader(input).map_err(|error| error.to_string())?;
         if raw.format != FORMAT || raw.version != VERSION {
             let (format, version) = (&raw.format, raw.version);
             return Err(format!("unsupported format {format} version {version}; expected {FORMAT} version {VERSION}"));
@@ -171,7 +211,7 @@ mod tests {
         ];
         let lines: Vec<_> = entries.iter().map(entry_text).collect();
         let lines: Vec<_> = lines.iter().map(String::as_str).collect();
-        let read = Document::parse(document(&lines).as_bytes()).unwrap();
+        let read = Document::read(document(&lines).as_bytes()).unwrap();
         assert_eq!((read.path.as_str(), read.nodes.as_slice()), ("/a", &entries[..]));
     }
 
@@ -190,17 +230,47 @@ mod tests {
             (node("/b", &format!(r#""kind": "persistent", "base64": "?", {acl}"#)), "invalid base64"),
         ];
         for (wrong, why) in rows {
-            let error = Document::parse(document(&[&top, &wrong]).as_bytes()).unwrap_err();
+            let error = Document::read(document(&[&top, &wrong]).as_bytes()).unwrap_err();
             assert!(error.contains(why), "{error}");
         }
-        assert!(Document::parse(b"{}").is_err());
-        assert!(Document::parse(document(&[&top]).replace("\"version\": 1", "\"version\": 2").as_bytes()).is_err());
+        assert!(Document::read(&b"{}"[..]).is_err());
+        assert!(Document::read(document(&[&top]).replace("\"version\": 1", "\"version\": 2").as_bytes()).is_err());
+    }
+
+    fn two_znodes() -> String {
+        let entry = |path: &str| {
+            let data = Some("ü🐂\"}\\".into());
+            entry_text(&Entry { path: path.into(), kind: Kind::Persistent, acl: Acl::open_unsafe(), data })
+        };
+        document(&[&entry(""), &entry("/b")])
+    }
+
+    #[test]
+    fn the_limit_is_for_a_znode_and_not_for_the_document() {
+        let text = two_znodes();
+        assert_eq!(Document::read_within(text.as_bytes(), text.len() * 2 / 3).unwrap().nodes.len(), 2);
+        for (start, byte) in [(r#"{"path": "\""#, b'}'), (r#"{"nodes": ["#, b'\n')] {
+            let endless = BufReader::new(start.as_bytes().chain(io::repeat(byte)));
+            assert!(Document::read_within(endless, 1000).unwrap_err().contains("longer than 1000 bytes"));
+        }
+        assert!(Document::read(BufReader::new(io::repeat(0))).unwrap_err().contains("line 1 column 1"));
+    }
+
+    /// PowerShell redirects output into UTF-16.
+    #[test]
+    fn a_document_is_read_with_a_byte_order_mark_and_in_utf_16() {
+        let (expected, marked) =
+            (Document::read(two_znodes().as_bytes()).unwrap(), format!("\u{feff}{}", two_znodes()));
+        let wide = [u16::to_le_bytes, u16::to_be_bytes].map(|order| marked.encode_utf16().flat_map(order).collect());
+        for file in wide.into_iter().chain([marked.into_bytes()]) {
+            assert_eq!(Document::read(&file[..]).unwrap(), expected);
+        }
     }
 
     proptest! {
         #[test]
         fn any_bytes_end_in_an_answer(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = Document::parse(&bytes);
+            let _ = Document::read(&bytes[..]);
         }
     }
 }

@@ -23,8 +23,8 @@ use crate::wire::proto::path::ZOOKEEPER;
 use crate::wire::proto::records::Stat;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::fs::OpenOptions;
-use std::io::{BufWriter, Read, Write};
+use std::fs::{File, OpenOptions};
+use std::io::{BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
 pub(super) const EXPORT: Options = Options::any(&[
@@ -183,14 +183,12 @@ fn write_export(
 
 fn read_document(cx: &Context, file: &str) -> Result<Document, Failure> {
     let failed = |why: &dyn std::fmt::Display| Failure::Said(format!("{file}: {why}"));
-    let mut bytes = Vec::new();
     let read = match file {
         "-" if cx.scripted => return Err(failed(&"standard input is already used for commands; give a file name")),
-        "-" => std::io::stdin().lock().read_to_end(&mut bytes),
-        _ => std::fs::File::open(file).and_then(|mut opened| opened.read_to_end(&mut bytes)),
+        "-" => Document::read(std::io::stdin().lock()),
+        _ => Document::read(BufReader::new(File::open(file).map_err(|error| failed(&error))?)),
     };
-    read.map_err(|error| failed(&error))?;
-    Document::parse(&bytes).map_err(|why| failed(&why))
+    read.map_err(|why| failed(&why))
 }
 
 pub(super) fn import(cx: &Context, args: &Parsed) -> Result<(), Failure> {
