@@ -3,7 +3,7 @@
 
 use nom::branch::alt;
 use nom::bytes::complete::{escaped_transform, tag, take_till, take_until, take_while_m_n, take_while1};
-use nom::character::complete::{anychar, char, multispace1, one_of, satisfy};
+use nom::character::complete::{anychar, char, one_of, satisfy};
 use nom::combinator::{map, map_res, not, opt, recognize, value};
 use nom::multi::{many0, many0_count, many1_count};
 use nom::sequence::{delimited, pair, preceded, separated_pair, terminated};
@@ -69,7 +69,7 @@ fn blank(text: &str) -> Parsed<'_, usize> {
 fn blank_with<'a>(text: &'a str, comment: &'static str) -> Parsed<'a, usize> {
     let block = value((), (tag("/*"), take_until("*/"), tag("*/")));
     let line = value((), (not(tag("/*")), tag(comment), take_till(|letter| matches!(letter, '\n' | '\r'))));
-    many0_count(alt((value((), multispace1), block, line))).parse(text)
+    many0_count(alt((value((), take_while1(is_blank)), block, line))).parse(text)
 }
 
 fn sign<'a>(sign: char) -> impl Parser<&'a str, Output = char, Error = nom::error::Error<&'a str>> {
@@ -98,8 +98,13 @@ fn quoted<'a>(quote: char) -> impl Parser<&'a str, Output = String, Error = nom:
     delimited(char(quote), alt((content, map(tag(""), String::from))), char(quote))
 }
 
+/// Java's blanks, those that come with text from a web page, and the byte order mark of an appended file.
+fn is_blank(letter: char) -> bool {
+    letter <= ' ' || letter.is_whitespace() || letter == '\u{feff}'
+}
+
 fn is_plain(letter: char) -> bool {
-    !letter.is_whitespace() && !"{};=\"".contains(letter)
+    !is_blank(letter) && !"{};=\"".contains(letter)
 }
 
 /// The name of a section, a class, a flag or an option.
@@ -153,10 +158,11 @@ mod tests {
     }
 
     #[test]
-    fn comments_may_begin_anywhere() {
+    fn comments_and_blanks_may_stand_anywhere() {
         let expected = parse("A { b required x=\"1\" y=\"/k\"; };").unwrap();
         for text in [
             "/ remark\rA { b required// remark\n x=1/* remark */y=/k// remark\n; };",
+            "\u{feff}A\u{a0}{\x0c b\u{a0}required x=1\u{a0}y=/k; };\x1a",
             "A/**/{ b required x='1' / remark\n y = /k; };",
         ] {
             assert_eq!(parse(text).as_ref(), Ok(&expected), "{text}");

@@ -35,7 +35,10 @@ pub(crate) fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginMod
         let given = config.more.system.get(name).map(Secret::expose);
         given.or_else(|| known_by_itself(name).map(|(_, value)| value.as_str()))
     };
-    for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
+    for (option, value) in modules.iter_mut().flat_map(|module| &mut module.options) {
+        if has_typographic_quotes(value) {
+            tracing::warn!(?file, option, "the typographic quotes are part of the value; replace them with \"");
+        }
         *value = jaas::expand(value, property).map_err(|named| {
             invalid(format!("cannot expand {named}: the system property is empty or not set (-Dname=value)"))
         })?;
@@ -52,6 +55,11 @@ pub(crate) fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginMod
     }
 }
 
+/// Word processors and web pages put these in place of straight quotes. Java takes them for letters.
+fn has_typographic_quotes(value: &str) -> bool {
+    value.starts_with(['“', '”', '„', '‘']) && value.ends_with(['”', '“', '’'])
+}
+
 /// The Kerberos module of a section.
 pub(crate) fn kerberos(modules: &[LoginModule]) -> Option<&LoginModule> {
     modules.iter().find(|module| module.class == KERBEROS)
@@ -62,4 +70,17 @@ pub(crate) fn password(modules: &[LoginModule]) -> Option<(String, String)> {
     modules
         .iter()
         .find_map(|module| Some((module.options.get("username")?.clone(), module.options.get("password")?.clone())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn typographic_quotes_are_kept_and_recognized() {
+        let sections = jaas::parse("Server { a.B required user_a=“hush” user_b=\"it’s\"; };").unwrap();
+        let found =
+            Vec::from_iter(sections["Server"][0].options.values().map(|it| (&**it, has_typographic_quotes(it))));
+        assert_eq!(found, [("“hush”", true), ("it’s", false)]);
+    }
 }

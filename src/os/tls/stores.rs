@@ -54,6 +54,22 @@ impl Store {
         format!("{}.location: cannot load {}: {why}", self.setting, self.file.display())
     }
 
+    /// The same for a store that was opened with this password, with its likely mistake if the password is the cause.
+    fn flaw_with(&self, why: String, password: &str) -> String {
+        let is_quoted = |quote| password.len() > 1 && password.starts_with(quote) && password.ends_with(quote);
+        let Some(file) = self.password_file.as_ref().filter(|_| why.contains("password")) else {
+            return self.flaw(why);
+        };
+        let mistake = match password {
+            _ if password.is_empty() => "is empty",
+            _ if password.contains('\n') => "has several lines, and all of them count as the password",
+            _ if password.trim() != password => "has blanks around the password, which count as part of it",
+            _ if is_quoted('"') || is_quoted('\'') => "has quotes around the password, which count as part of it",
+            _ => return self.flaw(why),
+        };
+        self.flaw(format!("{why}; the password file {} {mistake}", file.display()))
+    }
+
     fn kind(&self) -> Result<StoreType, String> {
         let ending = self.file.extension().and_then(|ending| ending.to_str()).unwrap_or_default().to_lowercase();
         let by_name = || match ending.as_str() {
@@ -99,7 +115,7 @@ impl Store {
             StoreType::Jks => jks_identities(&bytes, &password),
             StoreType::Bcfks => Err(NO_BCFKS.into()),
         };
-        match found.map_err(|why| self.flaw(why))? {
+        match found.map_err(|why| self.flaw_with(why, &password))? {
             found if found.is_empty() => Err(self.flaw("the store contains no private key")),
             found if found.iter().any(|identity| identity.chain.is_empty()) => {
                 Err(self.flaw("the store contains no certificate for its private key"))
@@ -117,7 +133,7 @@ impl Store {
             StoreType::Jks => jks_trusted(&bytes, &password),
             StoreType::Bcfks => Err(NO_BCFKS.into()),
         };
-        match found.map_err(|why| self.flaw(why))? {
+        match found.map_err(|why| self.flaw_with(why, &password))? {
             found if found.is_empty() => Err(self.flaw(
                 "the store contains no trusted certificate (certificates of key entries do not count); add one with keytool -importcert",
             )),
@@ -227,6 +243,23 @@ mod tests {
                 assert!(pem_identities(file, password).unwrap_err().contains("password"));
             }
         }
+    }
+
+    #[test]
+    fn a_password_file_is_read_however_it_was_saved_or_its_mistake_is_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let store = Store { password_file: Some(file.path().into()), ..store("server.jks", StoreType::Jks) };
+        let open = |text: &str| {
+            std::fs::write(&file, text).unwrap();
+            [store.identities().err(), store.trusted().err()]
+        };
+        assert_eq!(open("\u{feff}password\r\n\r\n"), [None, None]);
+        for (text, mistake) in
+            [("password \n", "blanks"), ("# zk\npassword", "several lines"), ("'password'", "quotes")]
+        {
+            assert!(open(text).into_iter().all(|why| why.unwrap().contains(mistake)), "{text}");
+        }
+        assert!(open("\n")[0].as_ref().unwrap().ends_with("is empty"));
     }
 
     #[test]
