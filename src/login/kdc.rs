@@ -52,15 +52,10 @@ impl Kdcs {
     /// A ticket for `name/host@REALM`. For another realm, each KDC on the way grants a ticket for the next one.
     pub fn service_ticket(&mut self, granting: &Ticket, service: &str) -> Result<Ticket, Failure> {
         let conf = self.source.read();
-        let (kinds, target) = (conf.enctypes("default_tgs_enctypes"), realm_of(service));
-        let mut ticket = granting.clone();
-        for _ in 0..=REALMS_MAX {
-            let Some(realm) = ticket.granting_realm() else { return Ok(ticket) };
-            let wanted =
-                if realm.eq_ignore_ascii_case(target) { service.into() } else { format!("krbtgt/{target}@{realm}") };
-            ticket = self.ask(&conf, realm, &Request::for_service_with(&ticket, &wanted, &kinds, &fresh())?)?;
-        }
-        Err(Failure::NoTrustPath)
+        let kinds = conf.enctypes("default_tgs_enctypes");
+        follow(granting, service, |ticket, realm, wanted, refers| {
+            self.ask(&conf, realm, &Request::for_service_with(ticket, wanted, &kinds, refers, &fresh())?)
+        })
     }
 
     fn ask(&mut self, conf: &Krb5Conf, realm: &str, request: &Request) -> Result<Ticket, Failure> {
@@ -99,5 +94,69 @@ impl Kdcs {
             }
         }
         Err(Failure::Unreached(failures.join("; ")))
+    }
+}
+
+/// Follows trusts to the service's realm, and from there referrals (RFC 6806). `ask` shows a ticket to the KDC of a realm and
+/// requests one for a principal, with or without a referral.
+fn follow(
+    granting: &Ticket,
+    service: &str,
+    mut ask: impl FnMut(&Ticket, &str, &str, bool) -> Result<Ticket, Failure>,
+) -> Result<Ticket, Failure> {
+    let (name, target) = service.rsplit_once('@').unwrap_or((service, ""));
+    let (mut ticket, mut is_referred) = (granting.clone(), false);
+    for _ in 0..=REALMS_MAX {
+        let Some(realm) = ticket.granting_realm() else { return Ok(ticket) };
+        ticket = if is_referred {
+            ask(&ticket, realm, &format!("{name}@{realm}"), true)?
+        } else if !realm.eq_ignore_ascii_case(target) {
+            ask(&ticket, realm, &format!("krbtgt/{target}@{realm}"), false)?
+        } else {
+            // The option for referrals also lets a KDC rename the service, and some KDCs reject it. So it comes second.
+            match ask(&ticket, realm, service, false) {
+                Err(Failure::Denied(denial)) if denial.is_unknown_service() => {
+                    is_referred = true;
+                    ask(&ticket, realm, service, true).map_err(|_| denial)?
+                }
+                answer => answer?,
+            }
+        };
+    }
+    Err(Failure::NoTrustPath)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ticket(service: &str) -> Ticket {
+        Ticket::new("bob@A".into(), service.into(), Vec::new(), Key { kind: 18, bytes: Vec::new() }, 0)
+    }
+
+    /// A refers to B, and B to C, which has `zk/h`. For `zk/circle`, C refers to A.
+    fn requests_for(service: &str) -> (Vec<String>, Result<(), String>) {
+        let mut requests = Vec::new();
+        let found = follow(&ticket("krbtgt/A@A"), service, |_, realm, wanted, refers| {
+            requests.push(format!("{wanted}{}", if refers { "?" } else { "" }));
+            match (realm, wanted.split('@').next().unwrap(), refers) {
+                ("C", "zk/h", _) => Ok(ticket(wanted)),
+                (_, "zk/none", true) => Err(Denial::Refused(13).into()),
+                ("A", "krbtgt/C", _) | ("A", _, true) => Ok(ticket("krbtgt/B@A")),
+                ("B", "krbtgt/C", _) | ("B", _, true) => Ok(ticket("krbtgt/C@B")),
+                ("C", _, true) => Ok(ticket("krbtgt/A@C")),
+                _ => Err(Denial::Refused(7).into()),
+            }
+        });
+        (requests, found.map(drop).map_err(|failure| failure.to_string()))
+    }
+
+    #[test]
+    fn trusts_and_referrals_lead_to_the_realm_of_the_service() {
+        let expected = |requests: &str| (requests.split(' ').map(String::from).collect(), Ok(()));
+        assert_eq!(requests_for("zk/h@C"), expected("krbtgt/C@A krbtgt/C@B zk/h@C"));
+        assert_eq!(requests_for("zk/h@A"), expected("zk/h@A zk/h@A? zk/h@B? zk/h@C?"));
+        assert!(requests_for("zk/none@A").1.unwrap_err().contains("[domain_realm]"));
+        assert!(requests_for("zk/circle@A").1.unwrap_err().contains("more than 6 realms"));
     }
 }

@@ -7,7 +7,7 @@ PATH="$PATH:/usr/sbin"
 PYTHON=/usr/bin/python3 # Debian's, which has kazoo with what it needs for Kerberos.
 for tool in krb5kdc kadmin.local kinit; do command -v $tool >/dev/null || give_up "$tool is missing"; done
 resolve zookeeper || give_up "Java's server cannot be had"
-PORT="$(free_ports 10)" || give_up "no free ports"
+PORT="$(free_ports 11)" || give_up "no free ports"
 KDC_PORT=$PORT
 export KRB5_CONFIG="$WORK/krb5.conf" KRB5_KDC_PROFILE="$WORK/kdc.conf"
 
@@ -127,7 +127,7 @@ fi
     kadmin.local -r OTHER.COM -q "ktadd -k $WORK/eve.keytab eve@OTHER.COM"
 } >>"$WORK/kdc.log" 2>&1
 PORT=$((PORT + 1))
-sed -e "s/= $KDC_PORT/= $PORT/" "$KRB5_KDC_PROFILE" >"$WORK/other-kdc.conf"
+{ sed -e "s/= $KDC_PORT/= $PORT/" "$KRB5_KDC_PROFILE"; printf '[domain_realm]\n.example.com = EXAMPLE.COM\n'; } >"$WORK/other-kdc.conf"
 KRB5_KDC_PROFILE="$WORK/other-kdc.conf" spawn "$WORK/kdc.log" krb5kdc -n -r OTHER.COM
 { sed 's/udp_preference_limit = 1/&465/' "$KRB5_CONFIG"; printf 'OTHER.COM = {\n kdc = 127.0.0.1:%s\n}\n' $PORT; } >"$WORK/udp.conf"
 for _ in {1..50}; do KRB5_CONFIG="$WORK/udp.conf" kinit -k -t "$WORK/eve.keytab" -c "$WORK/eve.tickets" eve@OTHER.COM 2>/dev/null && break; sleep 0.1; done
@@ -145,3 +145,15 @@ ticket-cache short cache udp bob
 trusted-realm plain eve udp eve@OTHER.COM
 CASES
 done
+
+# The client takes the server for one of its own realm, and its KDC refers it to the right one.
+PORT=$((PORT + 1))
+login Server hbase/h1.example.com >"$WORK/referred.jaas"
+sed -e "s/^clientPort=.*/clientPort=$PORT/" -e s/ours-plain/referred/ "$WORK/ours-plain/zoo.cfg" >"$WORK/referred.cfg"
+# shellcheck disable=SC2086
+SERVER_JVMFLAGS="-Djava.security.auth.login.config=$WORK/referred.jaas -Djava.security.krb5.conf=$KRB5_CONFIG" \
+    spawn "$WORK/referred.log" $SERVER_CMD "$WORK/referred.cfg"
+for _ in {1..300}; do (: <>"/dev/tcp/127.0.0.1/$PORT") 2>/dev/null && break; sleep 0.1; done
+found="$(timeout 40 "${SERVER_CMD% server}" cli "-Djava.security.auth.login.config=$WORK/eve.jaas" "-Djava.security.krb5.conf=$WORK/udp.conf" \
+    -Dzookeeper.server.principal=hbase/h1.example.com@OTHER.COM -server "localhost:$PORT" whoami 2>&1 </dev/null)"
+if grep -qx "sasl: eve@OTHER.COM" <<<"$found"; then pass kerberos/cli-referral; else fail kerberos/cli-referral "$found"; fi

@@ -55,6 +55,11 @@ pub fn no_flags() -> Vec<u8> {
     der(Tag::BitString, &[0; 5])
 }
 
+/// The options of a request that allows referrals (`canonicalize` of RFC 6806).
+pub fn referral_flags() -> Vec<u8> {
+    der(Tag::BitString, &[0, 0, 1, 0, 0])
+}
+
 /// Of seconds since 1970.
 pub fn time(seconds: i64) -> Vec<u8> {
     let at = jiff::Timestamp::from_second(seconds).unwrap_or_default();

@@ -3,7 +3,8 @@
 
 use super::ciphers::Cipher;
 use super::der::{
-    application, content, elements, integer, list, message, no_flags, number, octets, principal, record, sequence, time,
+    application, content, elements, integer, list, message, no_flags, number, octets, principal, record,
+    referral_flags, sequence, time,
 };
 use super::initiator::{CLIENT, Fresh, Ticket};
 use super::{AES_ENCTYPES, Fields, Key, VERSION};
@@ -56,6 +57,11 @@ impl Denial {
         matches!(self, Denial::Unopened | Denial::Refused(24 | 31))
     }
 
+    /// Whether the service is not in this KDC's realm.
+    pub(crate) fn is_unknown_service(&self) -> bool {
+        *self == Denial::Refused(7)
+    }
+
     /// Whether this KDC is out of order, and another may know better.
     pub fn is_of_kdc(&self) -> bool {
         matches!(self, Denial::Malformed | Denial::Refused(29 | 52))
@@ -66,7 +72,7 @@ fn meaning(code: i64) -> &'static str {
     match code {
         1 | 18 | 23 => "the principal is expired or locked in the KDC",
         6 => "the KDC does not know this principal",
-        7 => "the KDC does not know that service",
+        7 => "the KDC does not know that service; check its name, and its realm in [domain_realm] of krb5.conf",
         14 => "the KDC has no key of a permitted encryption type for this principal or for the service",
         24 | 31 => {
             "pre-authentication failed: the KDC has other keys than the keytab, or the keytab was made with another salt"
@@ -75,7 +81,7 @@ fn meaning(code: i64) -> &'static str {
         32 => "the ticket has expired",
         37 => "the clock skew between this machine and the KDC is too great",
         52 => "the reply is too large for UDP",
-        68 => "the KDC serves another realm",
+        68 => "the KDC serves another realm; name the principal with the realm that holds its account",
         _ => "the KDC rejected the request",
     }
 }
@@ -87,6 +93,8 @@ pub struct Request {
     kind: u8,
     nonce: u32,
     service: String,
+    /// The reply may hold a ticket-granting ticket for another realm instead.
+    allows_referral: bool,
     /// One of them opens the reply.
     keys: Vec<Key>,
 }
@@ -120,30 +128,41 @@ impl Request {
         }
         let realm = client.rsplit('@').next().unwrap_or_default();
         let (service, nonce) = (format!("krbtgt/{realm}@{realm}"), fresh.small_number());
-        let body = body(&principal(CLIENT, client).1, &service, nonce, &kinds);
-        Ok(Request { message: request(AS_REQ, proof, &body), kind: AS_REQ, nonce, service, keys })
+        let body = body(&no_flags(), &principal(CLIENT, client).1, &service, nonce, &kinds);
+        Ok(Request {
+            message: request(AS_REQ, proof, &body),
+            kind: AS_REQ,
+            nonce,
+            service,
+            allows_referral: false,
+            keys,
+        })
     }
 
     /// For a ticket for `name/host@REALM`, by the one that the login has brought.
     pub fn for_service(granting: &Ticket, service: &str, fresh: &Fresh) -> Result<Self, Denial> {
-        Self::for_service_with(granting, service, &AES_ENCTYPES, fresh)
+        Self::for_service_with(granting, service, &AES_ENCTYPES, false, fresh)
     }
 
-    /// The same, for a session key of one of these encryption types.
+    /// The same, for a session key of one of these encryption types. With `refers`, the KDC may refer to another realm.
     pub(crate) fn for_service_with(
         granting: &Ticket,
         service: &str,
         kinds: &[i64],
+        refers: bool,
         fresh: &Fresh,
     ) -> Result<Self, Denial> {
         let (session, nonce) = (&granting.session, fresh.small_number());
-        let body = body(&[], service, nonce, kinds);
+        let body = body(&if refers { referral_flags() } else { no_flags() }, &[], service, nonce, kinds);
         let cipher = Cipher::of(session.kind).ok_or(Denial::OldCipher)?;
         let checksum = cipher.sign(&session.bytes, CHECKSUM, &body).ok_or(Denial::Malformed)?;
         let proof =
             granting.show(PROOF, (cipher.checksum_kind(), &checksum), None, fresh).map_err(|_| Denial::Malformed)?;
         let message = request(TGS_REQ, Some((PA_TGS_REQ, proof)), &body);
-        Ok(Request { message, kind: TGS_REQ, nonce, service: service.to_owned(), keys: vec![session.clone()] })
+        // A KDC without a direct trust to the wanted realm grants a ticket for a realm on the way.
+        let allows_referral = refers || service.starts_with("krbtgt/");
+        let (service, keys) = (service.to_owned(), vec![session.clone()]);
+        Ok(Request { message, kind: TGS_REQ, nonce, service, allows_referral, keys })
     }
 
     /// What the KDC has answered.
@@ -168,20 +187,19 @@ impl Request {
         // Some give both replies the second type.
         let part = application(opened, 25).or_else(|| application(opened, 26))?;
         let service = part.name(9, 10)?;
-        // A KDC without a direct trust to the wanted realm grants a ticket for a realm on the way.
-        let is_step = self.kind == TGS_REQ && [&service, &self.service].iter().all(|name| name.starts_with("krbtgt/"));
-        let answers =
-            number(part.get(2)?)? == i64::from(self.nonce) && (is_step || service.eq_ignore_ascii_case(&self.service));
+        let is_referral = self.allows_referral && service.starts_with("krbtgt/");
+        let answers = number(part.get(2)?)? == i64::from(self.nonce)
+            && (is_referral || service.eq_ignore_ascii_case(&self.service));
         let (client, sealed) = (reply.name(3, 4)?, reply.get(5)?.to_vec());
         answers.then_some(Ticket { client, service, sealed, session: part.within(0)?.key()?, until_s: part.time(7)? })
     }
 }
 
 /// `KDC-REQ-BODY`, for a ticket that lasts as long as it may.
-fn body(client: &[u8], service: &str, nonce: u32, kinds: &[i64]) -> Vec<u8> {
+fn body(options: &[u8], client: &[u8], service: &str, nonce: u32, kinds: &[i64]) -> Vec<u8> {
     let ((realm, service), kinds) = (principal(SERVICE, service), list(kinds.iter().copied().map(integer)));
     let nonce = integer(nonce.into());
-    record(&[(0, &no_flags()), (1, client), (2, &realm), (3, &service), (5, &time(0)), (7, &nonce), (8, &kinds)])
+    record(&[(0, options), (1, client), (2, &realm), (3, &service), (5, &time(0)), (7, &nonce), (8, &kinds)])
 }
 
 fn request(kind: u8, proof: Option<(i64, Vec<u8>)>, body: &[u8]) -> Vec<u8> {

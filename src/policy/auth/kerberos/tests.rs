@@ -184,6 +184,17 @@ fn a_login_brings_a_ticket_and_that_one_another_which_the_service_takes() {
 }
 
 #[test]
+fn a_referral_counts_only_if_the_request_allows_it() {
+    let granting = login().read(&granted(10, (OWN, 3), 5, &["krbtgt", "A.COM"])).unwrap();
+    let read = |refers| {
+        let request = Request::for_service_with(&granting, "zookeeper/h@A.COM", &[18], refers, &fresh(6)).unwrap();
+        request.read(&granted(12, (SESSION, 8), 6, &["krbtgt", "B.COM"]))
+    };
+    assert_eq!(read(true).unwrap().granting_realm(), Some("B.COM"));
+    assert_eq!(read(false).err(), Some(Denial::Malformed));
+}
+
+#[test]
 fn a_reply_counts_only_for_its_own_request() {
     let read = |key, nonce, service| login().read(&granted(10, (key, 3), nonce, &[service, "A.COM"])).err();
     assert_eq!(read(OWN, 4, "krbtgt"), Some(Denial::Malformed), "an old one");
