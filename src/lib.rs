@@ -66,7 +66,7 @@ pub use commands::command_line::run as run_command_line;
 pub use commands::{bench, cli, client, dev, tools, top};
 pub use consensus::{membership, quorum, zab};
 #[doc(hidden)]
-pub use login::fuzz_login_files;
+pub use login::fuzz_logins;
 pub use os::{clock, signals, tls};
 pub use policy::{auth, guard, throttle};
 pub use state::{engine, tree};

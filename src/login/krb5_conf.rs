@@ -2,7 +2,7 @@
 //! line that it cannot use. Must not contact a KDC or a name server.
 
 use crate::config::{Config, text};
-use crate::policy::auth::kerberos::{AES_ENCTYPES, RC4_HMAC, SKEW_S};
+use crate::policy::auth::kerberos::{AES_ENCTYPES, ALL_ENCTYPES, RC4_HMAC, SKEW_S};
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,7 +29,6 @@ const ENCTYPES: &[(&str, &[i64])] = &[
     ("aes", &AES_ENCTYPES),
     ("default", ALL_ENCTYPES),
 ];
-const ALL_ENCTYPES: &[i64] = &[18, 17, 20, 19, RC4_HMAC];
 
 /// Where the Kerberos configuration comes from: the file, and the system properties that override it.
 #[derive(Clone, Default)]

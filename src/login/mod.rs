@@ -17,7 +17,7 @@ pub(crate) use keytab::tests::entry as keytab_entry;
 pub(crate) use krb5_conf::{Krb5Conf, Krb5Source};
 pub(crate) use ticket_cache::TicketCache;
 
-use crate::policy::auth::kerberos::Fresh;
+use crate::policy::auth::kerberos::{self, ALL_ENCTYPES, Fresh, Request};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The time and the random values for one Kerberos message.
@@ -51,11 +51,14 @@ fn without_file_type(name: &str) -> &str {
     name.split_once(':').filter(|(kind, _)| is_file(kind)).map_or(name, |(_, path)| path)
 }
 
-/// For the fuzzer: parses the bytes as a keytab, a ticket cache, a krb5.conf and a JAAS file. Opens no file.
-pub fn fuzz_login_files(bytes: &[u8]) {
-    let _ = keytab::keys_in(bytes, "zookeeper/h@A.COM", "keytab".as_ref());
+/// For the fuzzer: parses the bytes as Kerberos messages, a keytab, a ticket cache, a krb5.conf and a JAAS file. Opens no file.
+pub fn fuzz_logins(bytes: &[u8]) {
+    kerberos::fuzz::messages(bytes);
+    if let Ok(keys) = keytab::keys_in(bytes, "zookeeper/h@A.COM", "keytab".as_ref()) {
+        let _ = Request::login_with("zookeeper/h@A.COM", &keys, ALL_ENCTYPES, Some(ALL_ENCTYPES), &fresh());
+    }
     if let Some(ticket) = ticket_cache::granting_ticket(bytes).flatten() {
-        let _ = crate::policy::auth::kerberos::Request::for_service(&ticket, "zookeeper/h@A.COM", &fresh());
+        let _ = Request::for_service(&ticket, "zookeeper/h@A.COM", &fresh());
     }
     let text = crate::config::text::normalize(bytes);
     let conf = Krb5Conf::parse(&text);

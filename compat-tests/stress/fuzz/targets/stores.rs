@@ -1,4 +1,4 @@
-//! Key stores and trust stores in JKS and PEM, which Oxkeeper parses itself, and the certificates in them.
+//! Key stores and trust stores in JKS, PEM and PKCS12, and the certificates in them.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -17,6 +17,8 @@ fuzz_target!(|bytes: &[u8]| {
             let password: Vec<u8> = PASSWORD.encode_utf16().flat_map(u16::to_be_bytes).collect();
             (StoreType::Jks, openssl::sha::sha1(&[&password[..], b"Mighty Aphrodite", bytes].concat()).to_vec())
         }
+        // The corpus has stores without a MAC and without encryption.
+        Some(0x30) => (StoreType::Pkcs12, Vec::new()),
         _ => (StoreType::Pem, Vec::new()),
     };
     std::fs::write(&*FILE, [bytes, &checksum].concat()).expect("the temporary directory is writable");

@@ -3,6 +3,7 @@
 
 mod ciphers;
 mod der;
+pub(crate) mod fuzz;
 mod initiator;
 mod kdc;
 mod rc4_hmac;
@@ -26,6 +27,8 @@ pub const SKEW_S: i64 = 300;
 pub(crate) const AES_ENCTYPES: [i64; 4] = [18, 17, 20, 19];
 /// The encryption type rc4-hmac.
 pub(crate) const RC4_HMAC: i64 = 23;
+/// All supported encryption types.
+pub(crate) const ALL_ENCTYPES: &[i64] = &[18, 17, 20, 19, RC4_HMAC];
 const UNSUPPORTED_ENCTYPE: Refusal = Refusal::Kerberos(
     "the ticket has an encryption type that is unsupported or not in permitted_enctypes of krb5.conf: give the service AES \
      keys, or set allow_weak_crypto = true for RC4",
