@@ -112,7 +112,7 @@ impl Security {
 /// What a start makes of the data directories.
 pub(super) struct Recovery<D> {
     /// With the membership that the data directory holds.
-    config: Config,
+    pub config: Config,
     storage: Storage<D>,
     membership: Option<Membership<D>>,
     pub data: storage::Loaded,

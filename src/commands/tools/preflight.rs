@@ -74,12 +74,11 @@ pub(super) fn examine(file: &Path, properties: &[String], loads_data: bool) -> V
     findings.extend(other_owner(&config));
     findings.extend(java_differences(file, &config, &system, &dirs));
     findings.extend(exposures(&config));
-    let (settings, logged) = with_warnings(|| rehearse_settings(&config, user.is_some()));
+    // The data may hold a newer membership, with other ports.
+    let effective = loads_data.then(|| data(&config, user.is_some(), &mut findings)).flatten();
+    let (settings, logged) = with_warnings(|| rehearse_settings(effective.as_ref().unwrap_or(&config), user.is_some()));
     findings.extend(logged.into_iter().map(|text| Finding::new(Level::Warning, text)));
     findings.extend(settings.err().map(|error| Finding::new(Level::Risk, error.to_string())));
-    if loads_data {
-        findings.extend(data(&config, user.is_some()));
-    }
     findings.sort_by_key(|finding| finding.level);
     findings
 }
@@ -93,26 +92,24 @@ fn finding_of(remark: &Note) -> Option<Finding> {
     (remark.loudness > Loudness::Debug).then(|| Finding::new(level, remark.to_string()))
 }
 
-fn data(config: &Config, is_in_use: bool) -> Vec<Finding> {
+/// Adds the findings about the data. Returns the configuration that the server would run with.
+fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option<Config> {
     let progress = indicatif::ProgressBar::new_spinner().with_message("loading the data");
     progress.enable_steady_tick(std::time::Duration::from_millis(200));
-    let (loaded, logged) = with_warnings(|| rehearse_recovery(config, is_in_use));
+    let (loaded, mut logged) = with_warnings(|| rehearse_recovery(config, is_in_use));
     progress.finish_and_clear();
     // What a running server is writing looks like the remains of a crash.
     let is_unfinished =
         |text: &str| is_in_use && ["torn tail", "invalid snapshot"].iter().any(|part| text.contains(part));
-    let mut findings: Vec<_> = logged.into_iter().map(|text| Finding::new(Level::Warning, text)).collect();
-    findings.iter_mut().filter(|finding| is_unfinished(&finding.text)).for_each(|finding| finding.level = Level::Fine);
-    findings.dedup();
-    findings.extend(match loaded {
-        Ok(Some(data)) if data.zxid.0 > 0 => {
-            Some(note(format!("the data loads: {} znodes at zxid {}", data.nodes, data.zxid)))
-        }
-        Ok(Some(_)) => Some(note(format!("there are no transactions in {} yet", config.data_dir.display()))),
-        Ok(None) => None,
-        Err(error) => Some(Finding::new(Level::Risk, error.to_string())),
-    });
-    findings
+    logged.dedup();
+    let level = |text: &str| if is_unfinished(text) { Level::Fine } else { Level::Warning };
+    findings.extend(logged.into_iter().map(|text| Finding::new(level(&text), text)));
+    let data = loaded.map_err(|error| findings.push(Finding::new(Level::Risk, error.to_string()))).ok()?;
+    findings.extend(data.tree.map(|(zxid, nodes)| match zxid.0 > 0 {
+        true => note(format!("the data loads: {nodes} znodes at zxid {zxid}")),
+        false => note(format!("there are no transactions in {} yet", config.data_dir.display())),
+    }));
+    Some(data.config)
 }
 
 /// The system properties that a server would get.
@@ -246,5 +243,50 @@ impl<S: tracing::Subscriber> tracing_subscriber::Layer<S> for Warnings {
                 if field.name() == "message" { write!(line, "{value:?}") } else { write!(line, " {field}={value:?}") };
         });
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    /// The worst finding for server.1 with these lines, in which `P0` to `P7` stand for free ports.
+    fn worst(lines: &str) -> (Level, String) {
+        // No other test binds this address, so the ports stay free.
+        const HOST: &str = "127.0.0.80";
+        let home = tempfile::tempdir().unwrap();
+        std::fs::write(home.path().join("myid"), "1").unwrap();
+        let mut text = format!(
+            "initLimit=5\nsyncLimit=5\nclientPort=P0\nclientPortAddress={HOST}\nadmin.serverAddress={HOST}\n\
+             admin.serverPort=P7\nserver.1={HOST}:P1:P2\n{}",
+            lines.replace("HOST", HOST)
+        );
+        for (at, listener) in [(); 8].map(|()| TcpListener::bind((HOST, 0)).unwrap()).into_iter().enumerate() {
+            text = text.replace(&format!("P{at}"), &listener.local_addr().unwrap().port().to_string());
+        }
+        std::fs::write(home.path().join("zoo.cfg"), format!("dataDir={}\n{text}", home.path().display())).unwrap();
+        let finding = examine(&home.path().join("zoo.cfg"), &[], true).pop().unwrap();
+        (finding.level, finding.text)
+    }
+
+    #[test]
+    fn shared_ports_and_a_disabled_admin_server_are_found() {
+        let others = "server.2=HOST:P3:P4\nserver.3=HOST:P5:P6\n";
+        for (lines, level, expected) in [
+            (others.to_owned(), Level::Fine, ""),
+            ("server.2=127.0.0.81:P1:P2\nserver.3=127.0.0.82:P1:P2".into(), Level::Fine, ""),
+            (others.replace("P4", "P2"), Level::Risk, "server.1 and the election port of server.2 are both"),
+            (others.replace("P4", "P0"), Level::Risk, "clientPort and the election port of server.2"),
+            (others.replace("P3", "P1"), Level::Warning, "server.1 and the quorum port of server.2"),
+            (others.replace("P4", "P4;P0"), Level::Warning, "clientPort and the client port of server.2"),
+            (others.replace("P6", "P4"), Level::Warning, "server.2 and the election port of server.3"),
+            (format!("{others}observerMasterPort=P0"), Level::Warning, "it is also clientPort"),
+            (format!("{others}admin.forceHttps=true"), Level::Warning, "admin.forceHttps needs"),
+            (format!("{others}admin.portUnification=true"), Level::Warning, "admin.portUnification needs"),
+        ] {
+            let found = worst(&lines);
+            assert!(found.0 == level && found.1.contains(expected), "{lines}: {found:?}");
+        }
     }
 }

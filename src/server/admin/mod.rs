@@ -5,3 +5,6 @@ pub(super) mod http;
 pub(super) mod monitor;
 pub(super) mod scrape;
 pub(super) mod words;
+
+/// An HTTP port, and its TLS side if it has one.
+pub(super) type HttpEndpoint = (super::net::endpoint::Endpoint, Option<std::sync::Arc<super::security::tls::Https>>);

@@ -1,10 +1,12 @@
 //! The metrics endpoint (`metricsProvider.httpHost`, `httpPort`, `httpsPort`). It serves `GET /metrics`, and answers other requests
 //! as Apache ZooKeeper does. It runs on one thread, and limits the number of connections.
 
+use super::HttpEndpoint;
 use super::monitor::Monitor;
 use super::words::Output;
 use crate::config::Config;
 use crate::server::net::addresses::{bind, look_up, place_of};
+use crate::server::net::endpoint::Endpoint;
 use crate::server::net::limits::{Callers, Connections};
 use crate::server::security::tls::Https;
 use crate::server::{ServerError, thread};
@@ -45,22 +47,34 @@ enum Answer {
 /// A bound port, and its TLS side if it has one.
 pub struct Port(TcpListener, SocketAddr, Option<Arc<Https>>);
 
-/// Listens, if the configured provider has a page: on one port or two, the plain one first.
-pub fn listen(config: &Config) -> Result<Option<Vec<Port>>, ServerError> {
+/// The ports of the page, each with its TLS side, the plain one first. Empty if the configured provider has no page.
+pub(in crate::server) fn endpoints(config: &Config) -> Result<Vec<HttpEndpoint>, ServerError> {
     if crate::server::provider_of(config) != crate::telemetry::metrics::Provider::Prometheus {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     let plain = config.metrics_plain_port().filter(|port| Some(*port) != config.metrics_https_port());
-    let ports = [(plain, None), (config.metrics_https_port(), Https::of_metrics(config)?)].into_iter();
-    let ports = ports.filter_map(|(port, https)| Some(open(&config.metrics_http_host, port?, https)));
-    ports.collect::<Result<_, _>>().map(Some)
+    let ports = [
+        ("metricsProvider.httpPort", plain, None),
+        ("metricsProvider.httpsPort", config.metrics_https_port(), Https::of_metrics(config)?),
+    ];
+    let host = &config.metrics_http_host;
+    let endpoint = |key, port| match look_up(host, port).first() {
+        Some(address) => Ok(Endpoint::at(key, *address, true)),
+        None => {
+            let error = io::Error::other(format!("cannot resolve {host} (metricsProvider.httpHost)"));
+            Err(ServerError::Listen { address: SocketAddr::new([0, 0, 0, 0].into(), port), error })
+        }
+    };
+    ports.into_iter().filter_map(|(key, port, https)| Some(endpoint(key, port?).map(|at| (at, https)))).collect()
 }
 
-fn open(host: &str, port: u16, https: Option<Arc<Https>>) -> Result<Port, ServerError> {
-    let Some(address) = look_up(host, port).into_iter().next() else {
-        let error = io::Error::other(format!("cannot resolve {host} (metricsProvider.httpHost)"));
-        return Err(ServerError::Listen { address: SocketAddr::new([0, 0, 0, 0].into(), port), error });
-    };
+/// Listens on the [`endpoints`], if there are any.
+pub fn listen(config: &Config) -> Result<Option<Vec<Port>>, ServerError> {
+    let ports = endpoints(config)?.into_iter().map(|(endpoint, https)| open(endpoint.addresses[0], https));
+    Ok(Some(ports.collect::<Result<Vec<_>, _>>()?).filter(|ports| !ports.is_empty()))
+}
+
+fn open(address: SocketAddr, https: Option<Arc<Https>>) -> Result<Port, ServerError> {
     let open = || {
         let listener = bind(address)?;
         let address = place_of(&listener, address.ip())?;

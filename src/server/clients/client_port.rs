@@ -36,9 +36,7 @@ impl ClientPort {
     /// The port for TLS, which listens if `secureClientPort` is set.
     pub fn open_secure(config: &Config) -> Result<(ClientPort, Option<SocketAddr>, Listeners), ServerError> {
         let (mut port, listeners) = ClientPort::closed(config);
-        if let Some(number) = config.secure_client_port {
-            let address =
-                SocketAddr::new(config.secure_client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), number);
+        if let Some(address) = secure_address(config) {
             tracing::info!("binding to port {address} for TLS");
             let failed = |error| ServerError::Listen { address, error };
             let listener = listen_on(address, port.backlog, port.keep_alive).map_err(failed)?;
@@ -55,21 +53,10 @@ impl ClientPort {
         config: &Config,
         secure: Option<SocketAddr>,
     ) -> Result<(ClientPort, SocketAddr, Listeners), ServerError> {
-        require_one(config)?;
         let (mut port, listeners) = ClientPort::closed(config);
-        let Some(number) = config.client_port else {
-            let address = match secure {
-                Some(address) => address,
-                None => {
-                    tracing::warn!(
-                        "no client port is configured: this member serves no clients until a reconfiguration names one"
-                    );
-                    SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0)
-                }
-            };
-            return Ok((port, address, listeners));
+        let Some(address) = plain_address(config)? else {
+            return Ok((port, secure.unwrap_or(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0)), listeners));
         };
-        let address = SocketAddr::new(config.client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), number);
         tracing::info!("binding to port {address}");
         let listener = listen_on(address, port.backlog, port.keep_alive)
             .map_err(|error| ServerError::Listen { address, error })?;
@@ -152,14 +139,24 @@ impl ClientPort {
     }
 }
 
-/// A standalone server needs a client port; a member can get one from a reconfiguration.
-pub(super) fn require_one(config: &Config) -> Result<(), ServerError> {
-    match config.client_port.or(config.secure_client_port).is_some() || config.is_quorum() {
-        true => Ok(()),
-        false => {
-            Err(ServerError::Unsupported("neither clientPort nor secureClientPort is set; set one of them".into()))
+/// Where the plaintext port listens. A standalone server needs a client port of either kind; a member can get one from a
+/// reconfiguration.
+pub(super) fn plain_address(config: &Config) -> Result<Option<SocketAddr>, ServerError> {
+    if config.client_port.or(config.secure_client_port).is_none() {
+        if !config.is_quorum() {
+            let why = "neither clientPort nor secureClientPort is set; set one of them";
+            return Err(ServerError::Unsupported(why.into()));
         }
+        tracing::warn!("no client port is configured: this member serves no clients until a reconfiguration names one");
     }
+    let host = config.client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into());
+    Ok(config.client_port.map(|port| SocketAddr::new(host, port)))
+}
+
+/// Where the TLS port listens.
+pub(super) fn secure_address(config: &Config) -> Option<SocketAddr> {
+    let host = config.secure_client_port_address.unwrap_or(Ipv6Addr::UNSPECIFIED.into());
+    config.secure_client_port.map(|port| SocketAddr::new(host, port))
 }
 
 fn patiently(open: impl Fn() -> io::Result<TcpListener>) -> io::Result<TcpListener> {

@@ -8,6 +8,7 @@ mod secure_port;
 
 use super::admin::words::Words;
 use super::driver::Driver;
+use super::net::endpoint::Endpoint;
 use super::net::limits::Connections;
 use super::net::port_moves::Moves;
 use super::{ServerError, provider_of, thread};
@@ -100,13 +101,11 @@ impl Ports {
     }
 }
 
-/// Refuses what [`Ports::open`] refuses before it binds a port.
-pub(super) fn check_ports(config: &Config) -> Result<(), ServerError> {
-    client_port::require_one(config)?;
-    if SecurePort::is_wanted(config) {
-        secure_port::context(config, false)?;
-    }
-    Ok(())
+/// The ports that [`Ports::open`] binds. Refuses what it refuses before that.
+pub(super) fn endpoints(config: &Config) -> Result<Vec<Endpoint>, ServerError> {
+    let secure = secure_port::first_context(config)?.and(client_port::secure_address(config));
+    let ports = [("secureClientPort", secure), ("clientPort", client_port::plain_address(config)?)];
+    Ok(ports.into_iter().filter_map(|(key, address)| Some(Endpoint::at(key, address?, true))).collect())
 }
 
 fn run_or_exit(

@@ -35,22 +35,11 @@ pub struct SecurePort {
 impl SecurePort {
     /// Listens where the configuration says; `None` where it says nothing of TLS. What comes is served by [`Work::run`].
     pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, ClientPort, Work)>, ServerError> {
-        let context = match config.may_serve_tls().then(|| context(config, false)) {
-            None => return Ok(None),
-            Some(Err(error)) if !Self::is_wanted(config) => {
-                tracing::warn!(%error, "a reconfiguration will not be able to open a secure client port");
-                return Ok(None);
-            }
-            Some(context) => context?,
-        };
+        let Some(context) = first_context(config)? else { return Ok(None) };
         let (port, address, listeners) = ClientPort::open_secure(config)?;
         let (undecided, coming) = unbounded_channel();
         let work = Work { config: config.clone(), context, listeners, coming };
         Ok(Some((Arc::new(SecurePort { address, undecided }), port, work)))
-    }
-
-    pub fn is_wanted(config: &Config) -> bool {
-        config.secure_client_port.is_some() || config.client_port_unification
     }
 
     /// Finds out what a connection to the plain port speaks.
@@ -60,7 +49,19 @@ impl SecurePort {
     }
 }
 
-pub(super) fn context(config: &Config, is_reload: bool) -> Result<Arc<ServerConfig>, Flaw> {
+/// The TLS settings of a start; `None` if the server serves no TLS.
+pub(super) fn first_context(config: &Config) -> Result<Option<Arc<ServerConfig>>, Flaw> {
+    let is_wanted = config.secure_client_port.is_some() || config.client_port_unification;
+    match config.may_serve_tls().then(|| context(config, false)) {
+        Some(Err(error)) if !is_wanted => {
+            tracing::warn!(%error, "a reconfiguration will not be able to open a secure client port");
+            Ok(None)
+        }
+        context => context.transpose(),
+    }
+}
+
+fn context(config: &Config, is_reload: bool) -> Result<Arc<ServerConfig>, Flaw> {
     let settings = Settings::of_clients(config).reloading(is_reload);
     settings.accepting(&settings.parts()?)
 }

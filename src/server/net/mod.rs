@@ -2,6 +2,7 @@
 //! Must not depend on any other part of the server.
 
 pub(super) mod addresses;
+pub(super) mod endpoint;
 pub(super) mod limits;
 pub(super) mod log_limit;
 pub(super) mod own_names;

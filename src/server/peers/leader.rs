@@ -1,13 +1,13 @@
 //! The accepting side of quorum connections: a leader's quorum port, or a follower's `observerMasterPort`. Each
 //! learner gets one thread that reads and one that sends. Must not depend on the state of the protocol.
 
-use super::Peers;
 use super::allowance::Allowances;
 use super::handshakes::Handshakes;
 use super::link::{Link, PacketReader};
+use super::{Peers, ports};
 use crate::consensus::zab::{Packet, ServerId, kind};
 use crate::member::{Disconnect, Port};
-use crate::server::net::addresses::{anywhere, bind, look_up};
+use crate::server::net::addresses::bind;
 use crate::server::net::log_limit::LogLimit;
 use crate::server::net::own_names::RETRY_PAUSE;
 use crate::server::{ServerError, locked, thread};
@@ -111,16 +111,7 @@ impl Shared {
 
     /// Binds the addresses of this server's own line. One of several is enough.
     fn bind(&self) -> Result<Vec<TcpListener>, ServerError> {
-        let peers = &self.peers;
-        let number = |quorum| if self.port == Port::Quorum { quorum } else { peers.observer_master_port() };
-        let own = peers.directory.quorum_ports(peers.me).into_iter().map(|(host, port)| (host, number(port)));
-        // Each entry lists alternatives.
-        let mut wanted: Vec<Vec<SocketAddr>> = match peers.config.quorum_listen_on_all_ips {
-            true => own.map(|(_, port)| anywhere(port).to_vec()).collect(),
-            false => own.flat_map(|(host, port)| look_up(&host, port)).map(|address| vec![address]).collect(),
-        };
-        wanted.sort_unstable();
-        wanted.dedup();
+        let wanted = ports::learners(&self.peers.config, &self.peers.directory, self.peers.me, self.port);
         let mut failure =
             ServerError::Unsupported("cannot resolve the host name in this server's own server.N line".into());
         let mut open = |address| bind(address).map_err(|error| failure = ServerError::Listen { address, error }).ok();

@@ -10,11 +10,13 @@ mod handshakes;
 mod leader;
 mod learner;
 mod link;
+mod ports;
 
 pub(super) use election::Election;
 pub(super) use leader::Listener;
 pub(super) use learner::dial;
 pub(super) use link::Link;
+pub(super) use ports::endpoints;
 
 use super::ServerError;
 use super::net::log_limit::LogLimit;
@@ -96,7 +98,7 @@ impl Peers {
 
     /// `observerMasterPort`.
     fn observer_master_port(&self) -> u16 {
-        u16::try_from(self.config.observer_master_port).unwrap_or(0)
+        ports::observer_master(&self.config)
     }
 }
 

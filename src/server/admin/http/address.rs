@@ -1,35 +1,28 @@
 //! Where the admin server listens.
 
 use super::Bound;
-use crate::server::net::addresses::{bind as listen, look_up, place_of};
+use crate::server::net::addresses::{bind as listen, place_of};
+use crate::server::net::endpoint::Endpoint;
 use std::io;
 use std::net::SocketAddr;
 
 /// The port could not be had.
 #[derive(Debug, thiserror::Error)]
-#[error("the admin server cannot listen on {host}:{port}: {error}")]
+#[error("the admin server cannot listen on {name}: {error}")]
 pub struct Refused {
-    host: String,
-    port: u16,
+    name: String,
     error: io::Error,
 }
 
-/// Listens at the first address of `host` that can be had; port 0 takes any.
-pub fn bind(host: &str, port: u16) -> Result<Bound, Refused> {
+/// Listens on the first address that is free; port 0 takes any.
+pub(super) fn bind(endpoint: &Endpoint) -> Result<Bound, Refused> {
     let open = |address: SocketAddr| -> io::Result<Bound> {
         let listener = listen(address)?;
         listener.set_nonblocking(true)?;
         let address = place_of(&listener, address.ip())?;
         Ok((listener, address))
     };
-    let mut failure = io::Error::other("cannot resolve the host name");
-    for address in look_up(host, port) {
-        match open(address) {
-            Ok(bound) => return Ok(bound),
-            Err(error) => failure = error,
-        }
-    }
-    Err(Refused { host: host.to_owned(), port, error: failure })
+    endpoint.open(open).map_err(|error| Refused { name: endpoint.name.clone(), error })
 }
 
 #[cfg(test)]
@@ -38,6 +31,7 @@ mod tests {
 
     #[test]
     fn localhost_is_where_java_has_it() {
+        let bind = |host, port| bind(&Endpoint::new("admin.serverPort", host, port, true));
         assert_eq!(bind("localhost", 0).unwrap().1.ip().to_string(), "127.0.0.1");
         assert!(
             bind("nobody.invalid", 0)

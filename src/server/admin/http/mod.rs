@@ -23,6 +23,7 @@ mod tests;
 pub use address::Refused as AdminRefused;
 pub use history::Row;
 
+use super::HttpEndpoint;
 use super::monitor::Monitor;
 use super::words::Words;
 use crate::config::Config;
@@ -30,6 +31,7 @@ use crate::policy::auth::Policy;
 use crate::server::disk::measures::Measures;
 use crate::server::disk::snapshots::Snapshotter;
 use crate::server::driver::Driver;
+use crate::server::net::endpoint::Endpoint;
 use crate::server::net::limits::Connections;
 use crate::server::security::tls::Https;
 use crate::server::{ServerError, thread};
@@ -160,13 +162,9 @@ pub struct AdminServer {
 }
 
 impl AdminServer {
-    /// Listens and answers, if the configuration wants it. A port that is taken ends the start of a standalone server,
-    /// as in the original; a member of an ensemble, and a server that was told nothing, go on without.
-    pub fn start(
-        config: &Config,
-        policy: Arc<Policy>,
-        trace_mask: Arc<AtomicI64>,
-    ) -> Result<Option<AdminServer>, ServerError> {
+    /// The admin port and its TLS side, if the configuration has one. As in Apache ZooKeeper, a standalone server
+    /// requires the port. A member of an ensemble, and a server without a configuration, continue without it.
+    pub(in crate::server) fn endpoint(config: &Config) -> Result<Option<HttpEndpoint>, ServerError> {
         if !config.admin_enable_server {
             return Ok(None);
         }
@@ -183,10 +181,21 @@ impl AdminServer {
         if config.admin_need_client_auth && !config.admin_force_https {
             tracing::warn!("admin.needClientAuth does not apply to plain HTTP; set admin.forceHttps=true");
         }
-        let bound = address::bind(&config.admin_server_address, config.admin_server_port);
-        let (listener, address) = match bound {
+        let (host, port) = (&config.admin_server_address, config.admin_server_port);
+        let is_required = !config.is_quorum() && !config.is_embedded_admin_port();
+        Ok(Some((Endpoint::new("admin.serverPort", host, port, is_required), https)))
+    }
+
+    /// Listens on the [`AdminServer::endpoint`], and answers.
+    pub fn start(
+        config: &Config,
+        policy: Arc<Policy>,
+        trace_mask: Arc<AtomicI64>,
+    ) -> Result<Option<AdminServer>, ServerError> {
+        let Some((endpoint, https)) = Self::endpoint(config)? else { return Ok(None) };
+        let (listener, address) = match address::bind(&endpoint) {
             Ok(bound) => bound,
-            Err(error) if config.is_quorum() || config.is_embedded_admin_port() => {
+            Err(error) if !endpoint.is_required => {
                 tracing::warn!(%error, "continuing without the admin server");
                 return Ok(None);
             }

@@ -4,9 +4,10 @@
 use super::{HostPort, Shared, bracketed, invalid};
 use crate::consensus::quorum::Greeting;
 use crate::os::tls::HANDSHAKE;
-use crate::server::net::addresses::{anywhere, bind, look_up};
+use crate::server::net::addresses::{bind, look_up};
 use crate::server::net::log_limit::LogLimit;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
+use crate::server::peers::ports;
 use crate::server::{ServerError, locked, thread};
 use socket2::SockRef;
 use std::io::{self, Read};
@@ -36,12 +37,7 @@ impl Listeners {
     /// Closes the listeners, and listens on this server's current addresses.
     pub fn replace(&mut self, shared: &Arc<Shared>) -> Result<(), ServerError> {
         self.close();
-        let mut addresses = shared.peers.directory.own_election_ports();
-        if shared.peers.config.quorum_listen_on_all_ips {
-            addresses.iter_mut().for_each(|(host, _)| host.clear());
-            addresses.sort();
-            addresses.dedup();
-        }
+        let addresses = ports::election(&shared.peers.config, &shared.peers.directory);
         let alive = Arc::new(AtomicUsize::new(addresses.len()));
         for address in addresses {
             let one = Arc::new(Listener::default());
@@ -141,14 +137,11 @@ impl Listener {
 /// Binds, with so many attempts a second apart; 0 never gives up. A name that does not resolve yet costs none, nor for a
 /// while does one that resolves to another host. `None` when it was told to end.
 fn bind_with_retries(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) -> io::Result<Option<TcpListener>> {
-    let (host, port) = address;
+    let (host, _) = address;
     let mut failed = 0;
     let (began, warnings) = (Instant::now(), LogLimit::<&str>::default());
     while !closed() {
-        let found = match host.as_str() {
-            "" => anywhere(*port).to_vec(),
-            host => look_up(host, *port),
-        };
+        let found = ports::resolve(address);
         let mut outcome = Err(io::ErrorKind::NotFound.into());
         for candidate in &found {
             outcome = bind(*candidate);

@@ -1,0 +1,65 @@
+//! The addresses on which a member listens for other members. Must not depend on a socket.
+
+use super::directory::{Directory, HostPort};
+use crate::config::Config;
+use crate::consensus::zab::ServerId;
+use crate::member::Port;
+use crate::server::net::addresses::{anywhere, look_up};
+use crate::server::net::endpoint::Endpoint;
+use std::net::SocketAddr;
+
+/// The election ports, of which one must be open. The empty host stands for all addresses of this machine.
+pub(super) fn election(config: &Config, directory: &Directory) -> Vec<HostPort> {
+    let mut addresses = directory.own_election_ports();
+    if config.quorum_listen_on_all_ips {
+        addresses.iter_mut().for_each(|(host, _)| host.clear());
+        addresses.sort();
+        addresses.dedup();
+    }
+    addresses
+}
+
+/// The alternatives for one of the [`election`] ports.
+pub(super) fn resolve((host, port): &HostPort) -> Vec<SocketAddr> {
+    if host.is_empty() { anywhere(*port).to_vec() } else { look_up(host, *port) }
+}
+
+/// The addresses on which learners are accepted. Each entry lists alternatives.
+pub(super) fn learners(config: &Config, directory: &Directory, me: ServerId, port: Port) -> Vec<Vec<SocketAddr>> {
+    let number = |quorum| if port == Port::Quorum { quorum } else { observer_master(config) };
+    let own = directory.quorum_ports(me).into_iter().map(|(host, port)| (host, number(port)));
+    let mut wanted: Vec<Vec<SocketAddr>> = match config.quorum_listen_on_all_ips {
+        true => own.map(|(_, port)| anywhere(port).to_vec()).collect(),
+        false => own.flat_map(|(host, port)| look_up(&host, port)).map(|address| vec![address]).collect(),
+    };
+    wanted.sort_unstable();
+    wanted.dedup();
+    wanted
+}
+
+/// `observerMasterPort`, or 0.
+pub(super) fn observer_master(config: &Config) -> u16 {
+    u16::try_from(config.observer_master_port).unwrap_or(0)
+}
+
+/// All these ports. Only the election port is open in every role.
+pub(in crate::server) fn endpoints(config: &Config) -> Vec<Endpoint> {
+    let Some(me) = config.more.my_id.filter(|_| config.is_quorum()) else { return Vec::new() };
+    let directory = Directory::new(config, me);
+    let of_election = |at: HostPort| Endpoint {
+        key: format!("the election port of server.{me}"),
+        name: format!("{}:{}", if at.0.is_empty() { "*" } else { &at.0 }, at.1),
+        addresses: resolve(&at),
+        is_required: true,
+    };
+    let mut all = Vec::from_iter(election(config, &directory).into_iter().map(of_election));
+    let master = (observer_master(config) > 0).then(|| (Port::ObserverMaster, "observerMasterPort".to_owned()));
+    for (port, key) in [(Port::Quorum, format!("the quorum port of server.{me}"))].into_iter().chain(master) {
+        let addresses = learners(config, &directory, me, port).concat();
+        // One of these addresses is enough.
+        if let Some(name) = addresses.first().map(SocketAddr::to_string) {
+            all.push(Endpoint { key, name, addresses, is_required: false });
+        }
+    }
+    all
+}
