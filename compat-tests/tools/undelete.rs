@@ -123,6 +123,18 @@ fn existing_znodes_change_only_with_overwrite_and_with_permission() {
 }
 
 #[test]
+fn the_files_of_another_server_are_refused() {
+    let (zk, other) = (Fixture::start(), Fixture::start());
+    other.script(&["create /config", "create /app x", "deleteall /app"]);
+    zk.script(&["create /config", "set /config 1", "set /config 2"]);
+    let undelete = format!("undelete /app {}", other.home.path().join("data").display());
+
+    zk.fails(&undelete, "are not from the ensemble");
+    assert_eq!(zk.ok("cli -q ls /"), "[config, zookeeper]\n");
+    assert!(zk.ok(&format!("{undelete} --no-verify")).contains("created 1"));
+}
+
+#[test]
 fn a_second_run_finishes_an_interrupted_undelete() {
     let zk = Fixture::start();
     zk.script(&["create /app x auth::cdrwa", "create /app/a", "create /app/b", "export -o before.json /app"]);

@@ -126,17 +126,10 @@ fn replay(
     (exact_from, until): (Zxid, Zxid),
     mut before_delete: impl FnMut(&Tree, &TxnHeader, &str),
 ) -> Result<Tree, Failure> {
-    let elsewhere = |why: &str| Failure::new(format!("{why}. Use an older backup, or the files of another member"));
-    let base = base_for(dirs, exact_from).map_err(|failure| elsewhere(&failure.text))?;
-    let path = dirs.snapshots.join(&base.name);
-    let file = RealDisk.open(&path).map_err(StoreError::io(&path, "open the snapshot"))?;
     let mut loader = Loader { top, replay: Replay::new(Tree::new(OWNERS, false)) };
-    loader.clear();
-    read_snapshot(Decompress::new(FileStream::new(Arc::new(file), 0), base.compression), base.zxid, &mut loader)
-        .map_err(|why| elsewhere(&format!("{}: {why}", path.display())))?;
-
+    let base = load_base(dirs, exact_from, &mut loader)?;
     let mut tree = loader.replay.tree;
-    let scanned = scan(dirs, (Some(base.zxid), Some(until)), |record| {
+    let scanned = scan(dirs, (Some(base), Some(until)), |record| {
         if matches!(record.txn, Txn::CloseSession { .. }) {
             tree.apply(&record.header, &record.txn, None);
         }
@@ -152,12 +145,27 @@ fn replay(
         return Err(elsewhere(gap));
     }
     // The start of an epoch is a valid zxid without a transaction.
-    match scanned.last.map_or(base.zxid, |(zxid, _)| zxid) {
+    match scanned.last.map_or(base, |(zxid, _)| zxid) {
         reached if reached < until && until.counter() > 0 => {
             Err(elsewhere(&format!("transaction {until} is not in the logs; the last one before it is {reached}")))
         }
         _ => Ok(tree),
     }
+}
+
+/// Reads the newest snapshot that has seen nothing after `zxid`. Returns the transaction after which a replay begins.
+pub(super) fn load_base(dirs: &Dirs, zxid: Zxid, into: &mut impl Restore) -> Result<Zxid, Failure> {
+    let base = base_for(dirs, zxid).map_err(|failure| elsewhere(&failure.text))?;
+    let path = dirs.snapshots.join(&base.name);
+    let file = RealDisk.open(&path).map_err(StoreError::io(&path, "open the snapshot"))?;
+    into.clear();
+    read_snapshot(Decompress::new(FileStream::new(Arc::new(file), 0), base.compression), base.zxid, into)
+        .map_err(|why| elsewhere(&format!("{}: {why}", path.display())))?;
+    Ok(base.zxid)
+}
+
+fn elsewhere(why: &str) -> Failure {
+    Failure::new(format!("{why}. Use an older backup, or the files of another member"))
 }
 
 fn is_loaded(path: &str, top: &str) -> bool {

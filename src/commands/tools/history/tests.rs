@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use super::origin::{Sample, contradiction};
 use super::past::{as_of, find_deletions, removed_by};
 use crate::commands::tools::backup::OWNERS;
 use crate::commands::tools::testing::{cases, contents, golden, text};
@@ -131,6 +132,25 @@ fn a_deletion_is_undone_with_what_other_clients_wrote_during_it() {
     assert_eq!(as_of(&dirs, "/p/a", Zxid(2)).unwrap().len(), 5);
     assert!(as_of(&dirs, "/p/a", Zxid(5)).unwrap().is_empty());
     assert!(as_of(&dirs, "/p/a", Zxid(9)).is_err());
+}
+
+#[test]
+fn files_are_foreign_only_if_the_ensemble_contradicts_them() {
+    const DAY: i64 = 86_400;
+    let (_home, dirs) = logged(&[(1, DAY, node("/a")), (1, DAY, node("/b")), (1, DAY + 1, delete("/a"))]);
+    for (live_zxid, (path, czxid, second), expected) in [
+        (3, ("/b", 2, DAY), None),
+        (9, ("/later", 5, DAY - 60), None),
+        (1, ("/a", 1, DAY), Some("the ensemble is only at 0x1")),
+        (9, ("/b", 2, DAY + 1), Some("no such change")),
+        (9, ("/other", 3, DAY + 1), Some("no such change")),
+        (9, ("/older", 5, 1), Some("the earlier transaction 0x3")),
+    ] {
+        let sample = Sample { zxid: Zxid(live_zxid), creations: [(path.into(), (Zxid(czxid), second * 1000))].into() };
+        let found = contradiction(&dirs, Zxid(2), sample).unwrap();
+        assert_eq!(found.is_some(), expected.is_some(), "{path}: {found:?}");
+        assert!(found.unwrap_or_default().contains(expected.unwrap_or_default()), "{path}");
+    }
 }
 
 #[test]

@@ -7,10 +7,11 @@ use std::io::Write;
 use clap::Args;
 use serde::Serialize;
 
+use super::origin;
 use super::past::{Deletion, Znodes, as_of, find_deletions, removed_by};
 use super::scan::{Source, is_within, parse_moment, parse_path};
 use crate::commands::client::{Client, CreateMode};
-use crate::commands::connect::{self, ConnectArgs};
+use crate::commands::connect::{self, ConnectArgs, Connector};
 use crate::commands::subtree::{self, Failed, Found, Step};
 use crate::commands::tools::backup::last_wanted;
 use crate::commands::tools::output::{Failure, Output, complain, count_bar, rfc3339};
@@ -46,6 +47,9 @@ pub(crate) struct Undelete {
     /// Check the permissions and list what would be done, without changing a znode.
     #[arg(long, short = 'n')]
     dry_run: bool,
+    /// Use the files although they are not from this ensemble, or it was restored or rebuilt since.
+    #[arg(long)]
+    no_verify: bool,
     #[command(flatten)]
     connection: ConnectArgs,
     /// Print one JSON object.
@@ -80,6 +84,9 @@ pub(crate) fn undelete(args: &Undelete, out: &mut Output) -> Result<u8, Failure>
     }
     let (connector, dirs) = (args.connection.connector().map_err(Failure::new)?, args.source.dirs()?);
     let (zxid, deletion, znodes) = reconstruct(args, &dirs)?;
+    if !args.no_verify {
+        verify_origin(&connector, &dirs, zxid, target)?;
+    }
 
     let mut report = Report { path: target, zxid: zxid.to_string(), dry_run: args.dry_run, ..Report::default() };
     let mut steps = Vec::new();
@@ -101,13 +108,7 @@ pub(crate) fn undelete(args: &Undelete, out: &mut Output) -> Result<u8, Failure>
         };
         steps.push(Step::new(path, znode.data.as_deref(), &znode.acl, mode));
     }
-    connect::runtime().map_err(Failure::new)?.block_on(async {
-        let client = connector.connect().await.map_err(Failure::new)?;
-        let written = write(args, &client, target, &mut steps).await;
-        // The session has no ephemeral znodes, so it may as well expire.
-        let _ = client.close().await;
-        written
-    })?;
+    in_session(&connector, async |client| write(args, client, target, &mut steps).await)??;
 
     report.add(&steps, args.overwrite);
     if args.json {
@@ -123,6 +124,29 @@ pub(crate) fn undelete(args: &Undelete, out: &mut Output) -> Result<u8, Failure>
         report.print(out)?;
     }
     Ok(0)
+}
+
+/// Does `work` in a session of its own. No session stays open while files are read, because it would send no pings.
+fn in_session<T>(connector: &Connector, work: impl AsyncFnOnce(&Client) -> T) -> Result<T, Failure> {
+    connect::runtime().map_err(Failure::new)?.block_on(async {
+        let client = connector.connect().await.map_err(Failure::new)?;
+        let result = work(&client).await;
+        // The session has no ephemeral znodes, so it may as well expire.
+        let _ = client.close().await;
+        Ok(result)
+    })
+}
+
+fn verify_origin(connector: &Connector, dirs: &Dirs, zxid: Zxid, target: &str) -> Result<(), Failure> {
+    let servers = connector.servers.join(",");
+    let sample = in_session(connector, async |client| origin::sample(client, target).await)?;
+    let sample = sample.map_err(|error| Failure::new(format!("{servers}: {error}. Nothing was changed")))?;
+    let Some(why) = origin::contradiction(dirs, zxid, sample)? else { return Ok(()) };
+    Err(Failure::new(format!(
+        "the files in {} are not from the ensemble at {servers}: {why}. Nothing was changed. Check --server and the \
+         source. If the ensemble was restored or rebuilt, or to copy the subtree from another one, add --no-verify",
+        dirs.snapshots.display()
+    )))
 }
 
 /// The znodes to restore, the transaction that they are from, and the deletion that this undoes.

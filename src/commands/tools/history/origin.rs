@@ -1,0 +1,103 @@
+//! Looks for evidence that a data directory or a backup is not from the running ensemble. ZooKeeper has no ensemble id,
+//! but a znode keeps the zxid and the time of its creation, and the files of its ensemble have recorded both.
+
+use std::collections::BTreeMap;
+
+use super::past::load_base;
+use super::scan::{operations, scan};
+use crate::commands::client::{Client, Error};
+use crate::commands::tools::output::{Failure, rfc3339};
+use crate::store::{Dirs, NodeRefused, Restore, SnapshotNode};
+use crate::wire::printable::escape;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::txn::{Txn, TxnDigest, TxnRecord};
+use crate::wire::proto::{ErrorCode, Zxid, path};
+
+/// Children of the root that are compared.
+const SAMPLES_MAX: usize = 64;
+/// A root with more children is not listed, because the response could exceed `jute.maxbuffer`.
+const CHILDREN_MAX: i32 = 2_000;
+/// How far the clocks of two leaders may differ.
+const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
+
+/// What the running ensemble shows of its history.
+pub(super) struct Sample {
+    pub zxid: Zxid,
+    /// The zxid and the time of the creation of some znodes, by path.
+    pub creations: BTreeMap<String, (Zxid, i64)>,
+}
+
+/// Reads `target`, its ancestors and some children of the root, as far as their ACLs allow.
+pub(super) async fn sample(client: &Client, target: &str) -> Result<Sample, Error> {
+    fn permitted<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match result {
+            Err(Error::Server(ErrorCode::NO_AUTH)) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+    client.sync("/").await?;
+    let ancestors = std::iter::successors(Some(target), |below| Some(path::split(below)?.0));
+    let mut paths: Vec<String> = ancestors.take_while(|path| path.len() > 1).map(Into::into).collect();
+    let root = permitted(client.exists("/", false).await)?.flatten();
+    if root.is_some_and(|root| root.num_children <= CHILDREN_MAX) {
+        let children = permitted(client.children("/", false).await)?.into_iter().flat_map(|(children, _)| children);
+        paths.extend(children.take(SAMPLES_MAX).map(|name| format!("/{name}")));
+    }
+    let mut creations = BTreeMap::new();
+    for path in paths {
+        // The server's own znodes come from no transaction.
+        let stat = permitted(client.exists(&path, false).await)?.flatten().filter(|stat| stat.czxid > 0);
+        creations.extend(stat.map(|stat| (path, (Zxid(stat.czxid), stat.ctime))));
+    }
+    Ok(Sample { zxid: Zxid(client.last_zxid()), creations })
+}
+
+/// How the files contradict the sample, if they do. They must be complete up to `zxid`.
+pub(super) fn contradiction(dirs: &Dirs, zxid: Zxid, sample: Sample) -> Result<Option<String>, Failure> {
+    // The start of an epoch is no transaction, so a member need not show it.
+    if sample.zxid < zxid && zxid.counter() > 0 {
+        return Ok(Some(format!("they reach transaction {zxid}, but the ensemble is only at {}", sample.zxid)));
+    }
+    let mut unseen = Unseen(sample.creations);
+    let base = load_base(dirs, zxid, &mut unseen)?;
+    let scanned = scan(dirs, (Some(base), None), |record| {
+        for (path, ..) in operations(record).filter(|(.., txn)| matches!(txn, Txn::Create(_))) {
+            unseen.mark_seen(path, (record.header.zxid(), record.header.time_ms));
+        }
+        Ok(())
+    });
+    // After a gap or damage, the absence of a transaction proves nothing.
+    let last = scanned.ok().filter(|scanned| scanned.gaps.is_empty()).and_then(|scanned| scanned.last);
+    let (reach, reach_ms) = last.unwrap_or((zxid, i64::MIN));
+    Ok(unseen.0.iter().find_map(|(path, &(czxid, ctime))| {
+        let created = format!("the ensemble created {} in transaction {czxid} at {}", escape(path), rfc3339(ctime));
+        if czxid <= reach {
+            return Some(format!("{created}, and they have no such change"));
+        }
+        let is_too_early = ctime < reach_ms.saturating_sub(CLOCK_SKEW_MAX_MS);
+        is_too_early.then(|| format!("{created}, but they date the earlier transaction {reach} {}", rfc3339(reach_ms)))
+    }))
+}
+
+/// The sampled creations that the files have not shown yet.
+struct Unseen(BTreeMap<String, (Zxid, i64)>);
+
+impl Unseen {
+    fn mark_seen(&mut self, path: &str, creation: (Zxid, i64)) {
+        if self.0.get(path) == Some(&creation) {
+            self.0.remove(path);
+        }
+    }
+}
+
+impl Restore for Unseen {
+    fn clear(&mut self) {}
+    fn session(&mut self, _: i64, _: i32) {}
+    fn acl(&mut self, _: i64, _: Vec<Acl>) {}
+    fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
+        self.mark_seen(node.path, (Zxid(node.stat.czxid), node.stat.ctime));
+        Ok(())
+    }
+    fn snapshot_done(&mut self, _: Zxid, _: Option<(Zxid, TxnDigest)>, _: Option<Zxid>) {}
+    fn replay(&mut self, _: &TxnRecord<'_>, _: &[u8]) {}
+}
