@@ -11,6 +11,7 @@ import base64
 import hashlib
 import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -44,6 +45,8 @@ class Ensemble:
         ports = iter(free_ports(20))
         self.client, self.quorum, self.election, self.admin = ({n: next(ports) for n in range(1, 6)} for _ in range(4))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.server_flags = JAVA_FLAGS
+        self.client_flags = ""
         for n in range(1, 6):
             (home / str(n)).mkdir()
             self.config(n).write_text(
@@ -65,7 +68,7 @@ class Ensemble:
 
     def start(self, n: int, java: bool = False) -> None:
         command = [str(TESTS / "lib" / "java-server")] if java else [self.program, "server"]
-        environment = os.environ | {"SERVER_JVMFLAGS": JAVA_FLAGS}
+        environment = os.environ | {"SERVER_JVMFLAGS": self.server_flags}
         with open(self.home / str(n) / "log", "ab") as log:
             self.processes[n] = subprocess.Popen([*command, self.config(n)], stdout=log, stderr=log, env=environment)
 
@@ -73,8 +76,14 @@ class Ensemble:
         self.processes[n].send_signal(how)
         self.processes.pop(n).wait()
 
+    def prepare_again(self, n: int) -> None:
+        """Empties a server that has been a member, and writes its configuration."""
+        shutil.rmtree(self.home / str(n) / "data", ignore_errors=True)
+        self.at(1, 0, "member", "prepare", *self.joiner(n), str(self.config(n)))
+
     def run(self, code: int, *arguments: str) -> str:
-        result = subprocess.run([self.program, *arguments], capture_output=True, text=True, timeout=150, check=False)
+        result = subprocess.run([self.program, *arguments], capture_output=True, text=True, timeout=150, check=False,
+                                env=os.environ | {"CLIENT_JVMFLAGS": self.client_flags})
         output = result.stdout + result.stderr
         assert result.returncode == code, f"{arguments}: exit code {result.returncode}, expected {code}:\n{output}"
         return result.stdout if "--json" in arguments else output
@@ -119,6 +128,30 @@ class Writer(threading.Thread):
                 continue
 
 
+def hung_java_leader(ensemble: Ensemble) -> None:
+    """A follower can open no session then, and status does not wait for one longer than for a member."""
+    leader = ensemble.wait()["leader"]
+    ensemble.processes[leader].send_signal(signal.SIGSTOP)
+    output = ensemble.run(2, "status", "--server", f"127.0.0.1:{ensemble.client[leader % 3 + 1]}", "--response-timeout", "2")
+    ensemble.processes[leader].send_signal(signal.SIGCONT)
+    assert "within 2s" in output and "the leader may hang" in output, output
+
+
+def change_under_java_leader(ensemble: Ensemble) -> None:
+    ensemble.wait()
+    add = ["member", "add", *ensemble.joiner(4)]
+    ensemble.prepare_again(4)
+    ensemble.start(4)
+    assert "--auth" in ensemble.at(1, 1, *add, "--dry-run")
+    assert "observer" in ensemble.at(1, 0, *add, "--dry-run", "--auth", AUTH)
+    ensemble.at(1, 0, *add, "--auth", AUTH)
+    status = ensemble.wait()
+    assert (ensemble.voters(), status["members"][status["leader"] - 1]["implementation"]) == ([1, 2, 3, 4], "zookeeper")
+    ensemble.at(1, 0, "member", "remove", "4", "--auth", AUTH)
+    ensemble.stop(4)
+    assert ensemble.voters() == [1, 2, 3]
+
+
 def migrate(ensemble: Ensemble) -> None:
     assert {member["implementation"] for member in ensemble.wait()["members"]} == {"zookeeper"}
     assert "restart server" in ensemble.at(1, 1, "move-leader")
@@ -149,7 +182,7 @@ def move_leader(ensemble: Ensemble) -> None:
 
 
 def log_level(ensemble: Ensemble) -> None:
-    assert "expected a level" in ensemble.at(1, 1, "log-level", "debgu")
+    assert "expected a level" in ensemble.at(1, 2, "log-level", "debgu")
     assert ensemble.at(1, 0, "log-level", "warn", "--all").count("warn") == 3
     assert ensemble.at(2, 0, "log-level").split()[-1] == "warn"
     ensemble.run(0, "cli", "-server", f"127.0.0.1:{ensemble.client[1]}", "setAcl", "/", "world:anyone:crwd")
@@ -178,7 +211,7 @@ def grow(ensemble: Ensemble) -> None:
     for n in (4, 5):
         add = ["member", "add", *ensemble.joiner(n)]
         assert "Start server" in ensemble.at(1, 2, *add, "--dry-run")
-        ensemble.at(1, 0, "member", "prepare", *ensemble.joiner(n), str(ensemble.config(n)))
+        ensemble.prepare_again(n)
         ensemble.start(n)
         assert "--auth" in ensemble.at(1, 1, *add)
         assert "--auth" in ensemble.at(1, 1, *add, "--dry-run")
@@ -200,6 +233,35 @@ def shrink(ensemble: Ensemble) -> None:
     assert "not a member" in ensemble.at(1, 2, "member", "remove", "4")
     ensemble.at(1, 0, "member", "remove", "4", "--if-exists")
     assert ensemble.voters() == [1, 2, 3]
+
+
+def change_with_sasl(ensemble: Ensemble) -> None:
+    """Where clients must authenticate, the status report is off, so a new member must be told to identify itself."""
+    jaas, module = ensemble.home / "jaas.conf", "org.apache.zookeeper.server.auth.DigestLoginModule required"
+    jaas.write_text(f'Server {{ {module} user_admin="secret"; }};\nClient {{ {module} username="admin" password="secret"; }};\n')
+    login = f"-Djava.security.auth.login.config={jaas}"
+    ensemble.server_flags += (f" {login} -Dzookeeper.sessionRequireClientSASLAuth=true -Dzookeeper.superUser=admin"
+                              " -Dzookeeper.authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
+    for n in (1, 2, 3):
+        ensemble.stop(n)
+        ensemble.start(n)
+    ensemble.client_flags = login
+    ensemble.wait()
+    add = ["member", "add", *ensemble.joiner(4)]
+    ensemble.prepare_again(4)
+    ensemble.start(4)
+    assert "--no-verify" in ensemble.at(1, 1, *add)
+    ensemble.stop(4)
+    ensemble.server_flags += " -Dzookeeper.4lw.commands.whitelist=srvr,conf"
+    ensemble.start(4)
+    wrong_port = f"127.0.0.1:{ensemble.quorum[5]}:{ensemble.election[4]};127.0.0.1:{ensemble.client[4]}"
+    assert "has the ports" in ensemble.at(1, 2, "member", "add", "4", wrong_port)
+    ensemble.client_flags = ""
+    ensemble.at(1, 2, *add)
+    ensemble.client_flags = login
+    ensemble.at(1, 0, *add)
+    assert ensemble.voters() == [1, 2, 3, 4]
+    ensemble.at(1, 0, "member", "remove", "4")
 
 
 def refusals(ensemble: Ensemble) -> None:
@@ -256,8 +318,10 @@ def main() -> int:
                 client.sync()
                 assert writer.acknowledged and set(writer.acknowledged) <= set(client.children("/")), f"server.{n} lacks writes"
 
-        steps: list[Callable[[Ensemble], None]] = [migrate] if options.java else [refusals]
-        steps += [roll, move_leader, log_level, dead_member, grow, shrink, nothing_is_lost]
+        steps: list[Callable[[Ensemble], None]] = [refusals]
+        if options.java:
+            steps = [hung_java_leader, change_under_java_leader, migrate]
+        steps += [roll, move_leader, log_level, dead_member, grow, shrink, nothing_is_lost, change_with_sasl]
         try:
             for n in (1, 2, 3):
                 ensemble.start(n, options.java)

@@ -74,21 +74,21 @@ pub(super) fn move_leader(args: &MoveLeader, target: &mut Target) -> Result<Outc
 }
 
 pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome, Failure> {
-    let urls: Result<Vec<_>, _> = match &args.admin {
-        Some(admin) => Ok(vec![AdminUrl::parse(admin)]),
+    let urls: Vec<_> = match &args.admin {
+        Some(admin) => vec![AdminUrl::parse(admin)],
         None if args.all => {
             let status = target.status()?;
-            status.members.iter().map(|member| member_url(&status, member.id, target).map_err(refused)).collect()
+            let urls = status.members.iter().map(|member| member_url(&status, member.id, target));
+            urls.collect::<Result<_, _>>().map_err(refused)?
         }
         None => {
             let url = |server: &String| {
                 let report = target.prober.report(server).map_err(|error| invalid(format!("{server}: {error}")))?;
                 admin_url(server, &report, target).map_err(refused)
             };
-            target.connector.servers.iter().map(url).collect()
+            target.connector.servers.iter().map(url).collect::<Result<_, _>>()?
         }
     };
-    let urls = urls?;
     let run_on_all = |method, command: &str| -> Result<Vec<Value>, Failure> {
         urls.iter()
             .map(|url| Ok(json!({"admin": url.server, "filter": send(target, url, method, command)?["filter"]})))
@@ -157,8 +157,8 @@ fn send(target: &Target, url: &AdminUrl, method: &str, command: &str) -> Result<
         401 | 403 => "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on /",
         _ => "",
     };
-    let why = fields["error"]
-        .as_str()
-        .unwrap_or("the response is not that of an admin server; for HTTPS, begin --admin with https://");
-    Err(refused(format!("admin server {}: {}{hint}", url.server, printable::escape(why))))
+    let why = fields["error"].as_str();
+    let failure: fn(String) -> Failure = if response.status == 400 || why.is_none() { invalid } else { refused };
+    let why = why.unwrap_or("the response is not that of an admin server; for HTTPS, begin --admin with https://");
+    Err(failure(format!("admin server {}: {}{hint}", url.server, printable::escape(why))))
 }

@@ -123,17 +123,30 @@ struct Target {
 
 impl Target {
     fn status(&self) -> Result<Status, Failure> {
+        self.status_within(SESSION_TIMEOUT.max(self.prober.timeout))
+    }
+
+    /// `session_timeout` applies if the server list must be read through a session, as on a Java server.
+    fn status_within(&self, session_timeout: Duration) -> Result<Status, Failure> {
         let connector = self.connector.clone();
         let read_config: ReadConfig = Arc::new(move |server| {
-            in_session(&connector, server, SESSION_TIMEOUT, async |client| {
+            let started = Instant::now();
+            in_session(&connector, server, session_timeout, async |client| {
                 let read = client.get_data(path::CONFIG, false).await;
                 let (text, _) = read.map_err(|error| format!("{server}: cannot read {}: {error}", path::CONFIG))?;
                 // The first byte of a session id is the id of the server that created it.
                 let id = i64::from(client.session().id.to_be_bytes()[0]);
                 Ok((id, String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()))
+            })
+            .map_err(|why| match started.elapsed() < session_timeout {
+                true => why,
+                false => format!(
+                    "{why}. It responds to srvr, but needs its leader for a session, so the leader may hang. To see the \
+                     members without a session, put conf into 4lw.commands.whitelist; to wait longer, use --response-timeout"
+                ),
             })?
         });
-        self.prober.survey(&self.connector.servers, &read_config, SESSION_TIMEOUT).map_err(invalid)
+        self.prober.survey(&self.connector.servers, &read_config, session_timeout + POLL_INTERVAL).map_err(invalid)
     }
 }
 
@@ -144,15 +157,19 @@ fn in_session<T>(
     timeout: Duration,
     work: impl AsyncFnOnce(&Client) -> T,
 ) -> Result<T, String> {
-    let session = async {
-        let client = connector.connect_to(server).await?;
-        let result = work(&client).await;
+    connect::runtime()?.block_on(async {
+        let session = async {
+            let client = connector.connect_to(server).await?;
+            let result = work(&client).await;
+            Ok::<_, String>((client, result))
+        };
+        let timed = tokio::time::timeout(timeout, session).await;
+        let (client, result) =
+            timed.map_err(|_| format!("{server}: no response to a client session within {timeout:?}"))??;
         // A session that is not closed expires.
         let _ = tokio::time::timeout(POLL_INTERVAL, client.close()).await;
         Ok(result)
-    };
-    let timed = connect::runtime()?.block_on(async { tokio::time::timeout(timeout, session).await });
-    timed.unwrap_or_else(|_| Err(format!("{server}: no response to a client session within {timeout:?}")))
+    })
 }
 
 /// Paces a wait, and shows its progress on standard error.

@@ -25,8 +25,11 @@ pub(crate) struct Args {
 
 pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> {
     let mut waiter = Waiter::new(args.timeout);
+    // A SASL login takes several round trips, and may need a KDC.
+    let is_urgent = !args.wait && !target.connector.configuration.wants_sasl;
     loop {
-        let status = match target.status() {
+        let status = if is_urgent { target.status_within(target.prober.timeout) } else { target.status() };
+        let status = match status {
             Ok(status) => status,
             Err(failure) if args.wait && waiter.pause(&failure.text) => continue,
             Err(failure) => return Err(failure),
