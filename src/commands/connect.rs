@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::commands::cli::{Configuration, credentials, four_letter};
 use crate::commands::client::{self, Client, Options};
-use crate::config::{Properties, SystemProperties};
+use crate::config::SystemProperties;
 use crate::os::tls::Dialler;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:2181";
@@ -47,11 +47,7 @@ impl ConnectArgs {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let mut system = four_letter::properties(variable);
         if let Some(file) = &self.client_configuration {
-            let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
-            let bytes = crate::config::text::read_bytes(file).map_err(|error| failed(&error))?;
-            for property in &Properties::parse(&bytes).map_err(|error| failed(&error))?.entries {
-                system.set(&property.key, &property.value, "--client-configuration");
-            }
+            Configuration::read_file(file, &mut system).map_err(|why| format!("{}: {why}", file.display()))?;
         }
         let servers = self.server.clone().or_else(|| variable("OXKEEPER_SERVER"));
         let auth = self.auth.clone().or_else(|| variable("OXKEEPER_AUTH"));

@@ -7,6 +7,7 @@ use super::session::Settings;
 use crate::commands::client::Login;
 use crate::config::{Properties, SystemProperties, text};
 use crate::os::tls::Dialler;
+use std::path::Path;
 use std::time::Duration;
 
 /// What is shown for --help.
@@ -164,14 +165,19 @@ impl Configuration {
             system.set(key, value, "the command line");
         }
         if let Some(file) = &arguments.configuration {
-            let wrong = |why: String| format!("Error while processing {file}: {why}");
-            let bytes = text::read_bytes(file.as_ref()).map_err(|error| wrong(error.to_string()))?;
-            let said = Properties::parse(&bytes).map_err(|error| wrong(error.to_string()))?;
-            for property in &said.entries {
-                system.set(&property.key, &property.value, "-client-configuration");
-            }
+            Self::read_file(file.as_ref(), &mut system)
+                .map_err(|why| format!("Error while processing {file}: {why}"))?;
         }
         Self::of(&system)
+    }
+
+    /// Adds the properties of a client configuration file to `system`.
+    pub(crate) fn read_file(file: &Path, system: &mut SystemProperties) -> Result<(), String> {
+        let bytes = text::read_bytes(file).map_err(|error| error.to_string())?;
+        for property in &Properties::parse(&bytes).map_err(|error| error.to_string())?.entries {
+            system.set(&property.key, &property.value, "--client-configuration");
+        }
+        Ok(())
     }
 
     /// By these properties alone.

@@ -17,6 +17,7 @@ use std::process::ExitCode;
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueHint};
 use serde_json::json;
 
+use super::connect::ConnectArgs;
 use super::tools::{self, Failure, Output};
 use super::{bench, cli, dev, ensemble, top};
 use crate::config::{self, SystemProperties};
@@ -32,6 +33,10 @@ Environment:
   CLIENT_JVMFLAGS            The same for the commands that connect to a server, for TLS and SASL
 
 For the options of a command, run it with --help. The manual is in /usr/share/doc/oxkeeper/docs.";
+
+/// The shell's `--server` is that of zkCli.sh.
+const SHELL_SERVER_HELP: &str =
+    "Connect string, with an optional chroot [default: $OXKEEPER_SERVER, or localhost:2181]";
 
 /// A drop-in replacement for the Apache ZooKeeper server
 ///
@@ -106,16 +111,10 @@ struct ServerArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("server", |server| server.help(SHELL_SERVER_HELP)))]
 struct ShellArgs {
-    /// Connect string, with an optional chroot [default: localhost:2181]
-    #[arg(long, value_name = "HOST:PORT,...")]
-    server: Option<String>,
-    /// Client properties for TLS and SASL
-    #[arg(long, value_name = "FILE")]
-    client_configuration: Option<PathBuf>,
-    /// Authenticate, for example with digest:user:password
-    #[arg(long, value_name = "SCHEME:CREDENTIALS")]
-    auth: Option<String>,
+    #[command(flatten)]
+    connection: ConnectArgs,
     /// Print results as JSON, one object per line
     #[arg(long)]
     json: bool,
