@@ -166,6 +166,26 @@ fn a_member_is_started_again_and_nobody_outlives_a_dev_that_was_killed() {
 }
 
 #[test]
+fn json_output_is_one_object_per_event() {
+    let folder = tempfile::tempdir().unwrap();
+    // Not the ports of the other tests.
+    let port = ports() + 4;
+    let dev = Dev::start(folder.path(), port, &["--servers", "1", "--format", "json"]);
+    let next = |event: &str| loop {
+        let line: serde_json::Value = serde_json::from_str(&dev.lines.recv_timeout(PATIENCE).unwrap()).unwrap();
+        if line["event"] == event {
+            return line;
+        }
+    };
+    let ready = next("ready");
+    assert_eq!(ready["servers"], format!("127.0.0.1:{port}"));
+    assert_eq!(ready["members"][0]["role"], "standalone");
+    kill("KILL", ready["members"][0]["process"].as_u64().unwrap() as u32);
+    assert_eq!(next("exited")["member"], 1);
+    next("stopped");
+}
+
+#[test]
 fn what_cannot_be_started_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -12,17 +12,24 @@ pub(super) struct Args {
     file: PathBuf,
     /// The key whose value is printed; nothing is printed if it is not set. Without a key, the number in the file
     key: Option<String>,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
 }
 
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
     let failed = |why: &dyn std::fmt::Display| Failure::with_code(2, format!("{}: {why}", args.file.display()));
     let bytes = text::read_bytes(&args.file).map_err(|error| failed(&error))?;
-    if let Some(key) = &args.key {
+    let value = if let Some(key) = &args.key {
         let properties = Properties::parse(&bytes).map_err(|error| failed(&error))?;
-        writeln!(out, "{}", properties.get(key).map_or("", |property| &property.value))?;
+        properties.get(key).map(|property| property.value.clone())
     } else {
         let number = text::normalize(&bytes).split_whitespace().next().unwrap_or_default().parse::<i64>();
-        writeln!(out, "{}", number.map_err(|error| failed(&error))?)?;
+        Some(number.map_err(|error| failed(&error))?.to_string())
+    };
+    match args.json {
+        true => writeln!(out, "{}", serde_json::json!({"key": args.key, "value": value}))?,
+        false => writeln!(out, "{}", value.unwrap_or_default())?,
     }
     Ok(0)
 }

@@ -67,6 +67,30 @@ fn format_json_sets_the_json_flag() {
 }
 
 #[test]
+fn every_command_with_a_result_takes_format_json() {
+    let without = commands(&tree()).into_iter().filter(|command| {
+        let found = command.split_whitespace().fold(tree(), |outer, name| outer.find_subcommand(name).unwrap().clone());
+        !found.has_subcommands() && found.get_arguments().all(|arg| arg.get_id() != "format")
+    });
+    // The first writes a log, and the others write files of a fixed format.
+    assert_eq!(Vec::from_iter(without), ["server ", "sample-config ", "completions ", "man "]);
+}
+
+/// The shell parses its own arguments, as zkCli.sh does. If it skipped an option, the value would be its command.
+#[test]
+fn the_shell_takes_every_option_that_the_tree_declares_for_it() {
+    let tree = tree();
+    let options = tree.find_subcommand("cli").unwrap().get_arguments().filter(|arg| arg.get_action().takes_values());
+    let options = Vec::from_iter(options.filter_map(Arg::get_long));
+    assert_eq!(options, ["server", "client-configuration", "auth", "format"]);
+    for option in options {
+        // The invalid timeout ends the shell before it connects, with another exit code than the missing file.
+        let line = format!("-timeout x --{option} json -client-configuration /no/such/file");
+        assert_eq!(cli::run(arguments(&line), |_| None), 2, "{option}");
+    }
+}
+
+#[test]
 fn completions_name_commands_and_options() {
     for shell in [generate::Shell::Bash, generate::Shell::Zsh, generate::Shell::Fish] {
         let script = String::from_utf8(generate::completions(shell)).unwrap();

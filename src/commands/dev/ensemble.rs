@@ -6,6 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use serde_json::json;
 
 use super::member::{self, Member};
 use super::plan::{Place, Plan};
@@ -72,11 +73,8 @@ impl Ensemble {
             told: None,
             was_whole: false,
         };
-        ensemble.console.say(&format!(
-            "starting {} members in {}",
-            ensemble.slots.len(),
-            ensemble.plan.folder.display()
-        ));
+        let text = format!("starting {} members in {}", ensemble.slots.len(), ensemble.plan.folder.display());
+        ensemble.console.say("starting", &text, &[("directory", json!(ensemble.plan.folder.to_string_lossy()))]);
         for at in 0..ensemble.slots.len() {
             if let Err(error) = ensemble.start_member(at) {
                 ensemble.end(0);
@@ -112,7 +110,7 @@ impl Ensemble {
             self.start_again();
             self.tell();
             if self.slots.iter().all(|slot| slot.process.is_none() && slot.again_at.is_none()) {
-                self.console.say("all members have exited");
+                self.console.say("stopped", "all members have exited", &[]);
                 return 1;
             }
         }
@@ -131,7 +129,8 @@ impl Ensemble {
                 }
                 false => format!("to restart it: oxkeeper server {}", slot.place.config().display()),
             };
-            self.console.say(&format!("member {} exited: {}; {next}", slot.place.id, member::how(status)));
+            let text = format!("member {} exited: {}; {next}", slot.place.id, member::how(status));
+            self.console.say("exited", &text, &[("member", json!(slot.place.id))]);
         }
     }
 
@@ -140,7 +139,11 @@ impl Ensemble {
             if self.slots[at].again_at.is_some_and(|due| due <= Instant::now()) {
                 let id = self.slots[at].place.id;
                 if let Err(error) = self.start_member(at) {
-                    self.console.say(&format!("cannot restart member {id}: {error}"));
+                    self.console.say(
+                        "error",
+                        &format!("cannot restart member {id}: {error}"),
+                        &[("member", json!(id))],
+                    );
                 }
             }
         }
@@ -154,23 +157,23 @@ impl Ensemble {
             return;
         }
         let before = self.told.as_ref().map(|(state, _)| *state);
+        let (servers, table) = (self.plan.connection_string(), table(&known));
+        let say = |event, text: String| {
+            self.console.say(event, &text, &[("servers", json!(servers)), ("members", json!(known))]);
+        };
         match now {
-            // Until everybody is there, who comes in which order is of no interest.
+            // The order in which the members first come up is of no interest.
             State::Partly | State::Down if !self.was_whole => {}
             State::Whole if !self.was_whole => {
-                let servers = self.plan.connection_string();
-                self.console.say(&format!(
-                    "ready: {servers}\n{}\nTry: oxkeeper cli -server {servers}\nCtrl-C stops the ensemble; its data stays in {}",
-                    table(&known),
-                    self.plan.folder.display()
-                ));
+                let data = self.plan.folder.display();
+                let hints =
+                    format!("Try: oxkeeper cli -server {servers}\nCtrl-C stops the ensemble; its data stays in {data}");
+                say("ready", format!("ready: {servers}\n{table}\n{hints}"));
             }
-            State::Whole => self.console.say(&format!("all members are serving again:\n{}", table(&known))),
-            State::Partly => {
-                self.console.say(&format!("serving with a quorum, but not all members are up:\n{}", table(&known)))
-            }
+            State::Whole => say("healthy", format!("all members are serving again:\n{table}")),
+            State::Partly => say("degraded", format!("serving with a quorum, but not all members are up:\n{table}")),
             State::Down if before != Some(State::Down) => {
-                self.console.say(&format!("no leader, not serving clients:\n{}", table(&known)));
+                say("unavailable", format!("no leader, not serving clients:\n{table}"));
             }
             State::Down => {}
         }
@@ -180,7 +183,7 @@ impl Ensemble {
 
     /// Ends all members; a second signal does not wait for them.
     fn end(&mut self, code: u8) -> u8 {
-        self.console.say("stopping the members");
+        self.console.say("stopping", "stopping the members", &[]);
         self.signal(Signal::TERM);
         let deadline = Instant::now() + PATIENCE;
         let mut killed = false;
@@ -191,7 +194,8 @@ impl Ensemble {
                 slot.process = None;
                 // 143: it has ended in order, because it was asked to.
                 if status.code() != Some(143) {
-                    self.console.say(&format!("member {} exited: {}", slot.place.id, member::how(status)));
+                    let text = format!("member {} exited: {}", slot.place.id, member::how(status));
+                    self.console.say("exited", &text, &[("member", json!(slot.place.id))]);
                 }
             }
             if !killed && (again || Instant::now() > deadline) {
@@ -199,7 +203,7 @@ impl Ensemble {
                 self.signal(Signal::KILL);
             }
         }
-        self.console.say("all members have stopped");
+        self.console.say("stopped", "all members have stopped", &[]);
         code
     }
 

@@ -47,6 +47,9 @@ pub struct Args {
     /// Show the members' logs at the level of OXKEEPER_LOG, instead of only warnings and errors
     #[arg(short, long)]
     verbose: bool,
+    /// Print one JSON object per event
+    #[arg(long)]
+    json: bool,
 }
 
 /// Runs until a signal comes or no member is left. The exit code is that of the signal, 1 when the members are gone, and
@@ -56,7 +59,7 @@ pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
 }
 
 pub(crate) fn execute(args: &Args) -> ExitCode {
-    let console = report::Console::to_stdout();
+    let console = report::Console::to_stdout(args.json);
     let started = plan::Plan::make(args).and_then(|plan| ensemble::Ensemble::start(plan, args, console));
     match started {
         Ok(ensemble) => ExitCode::from(ensemble.run()),

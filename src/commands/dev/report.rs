@@ -3,6 +3,8 @@
 use std::io::{self, IsTerminal, Write};
 use std::sync::Mutex;
 
+use serde_json::{Value, json};
+
 /// Colours of the members' numbers, in turn: what a dark and a light terminal both show well.
 const COLOURS: [u8; 6] = [36, 35, 33, 32, 34, 31];
 
@@ -10,25 +12,34 @@ const COLOURS: [u8; 6] = [36, 35, 33, 32, 34, 31];
 pub struct Console {
     out: Mutex<io::Stdout>,
     coloured: bool,
+    is_json: bool,
 }
 
 impl Console {
     /// Coloured on a terminal, unless NO_COLOR is set.
-    pub fn to_stdout() -> Self {
+    pub fn to_stdout(is_json: bool) -> Self {
         let out = io::stdout();
         let coloured = out.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-        Console { out: Mutex::new(out), coloured }
+        Console { out: Mutex::new(out), coloured, is_json }
     }
 
     /// A line of a member.
     pub fn member(&self, id: u8, line: &str) {
+        if self.is_json {
+            return self.write(&format!("{}\n", json!({"event": "log", "member": id, "message": line})));
+        }
         let colour = COLOURS[usize::from(id.wrapping_sub(1)) % COLOURS.len()];
         self.line(&id.to_string(), colour, line);
     }
 
-    /// Lines of this program.
-    pub fn say(&self, text: &str) {
-        text.lines().for_each(|line| self.line("dev", 1, line));
+    /// An event: `text`, or as JSON its name, the first line of `text`, and `fields`.
+    pub fn say(&self, event: &str, text: &str, fields: &[(&str, Value)]) {
+        if !self.is_json {
+            return text.lines().for_each(|line| self.line("dev", 1, line));
+        }
+        let mut object = json!({"event": event, "message": text.lines().next().map(|line| line.trim_end_matches(':'))});
+        fields.iter().for_each(|(name, value)| object[*name] = value.clone());
+        self.write(&format!("{object}\n"));
     }
 
     fn line(&self, who: &str, colour: u8, line: &str) {
@@ -36,7 +47,11 @@ impl Console {
             true => format!("\x1b[{colour}m{who:>3} |\x1b[0m {line}\n"),
             false => format!("{who:>3} | {line}\n"),
         };
-        // Whoever reads may be gone; the ensemble goes on.
+        self.write(&line);
+    }
+
+    /// The ensemble keeps running if the reader has gone.
+    fn write(&self, line: &str) {
         let mut out = self.out.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
     }
@@ -48,7 +63,7 @@ pub fn complain(text: &str) {
 }
 
 /// A member as it is known now.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Known {
     /// Its number.
     pub id: u8,

@@ -63,7 +63,7 @@ fn a_mended_copy_is_written_only_where_the_operator_says_yes() {
     // What is left of the file: nothing, a copy as damaged as before, a mended one.
     for (answers, expected) in [("a\n", None), ("", None), ("maybe\nno\n", Some(2)), ("q\nYes\n", Some(0))] {
         let copy = folder.path().join("copy");
-        let args = Recover { file: log.clone(), yes: false, verbose: false, output: Some(copy.clone()) };
+        let args = Recover { file: log.clone(), yes: false, verbose: false, output: Some(copy.clone()), json: false };
         let code = recover(&args, &mut Output::to(std::io::sink()), &mut answers.as_bytes()).unwrap();
         assert_eq!((code, copy.exists()), (0, expected.is_some()), "{answers:?}");
         if let Some(verdict) = expected {
@@ -98,6 +98,12 @@ fn a_log_is_chopped_behind_a_transaction_that_it_holds() {
     // 551 bytes and these words are the original's.
     assert!(code == 0 && printed.ends_with("Chopping at 50 new log has 5 records\n"), "{printed}");
     assert_eq!(std::fs::metadata(format!("{log}.chopped80")).unwrap().len(), 551);
+    let json = |words: &[&str]| {
+        let printed = text(&[&["txnlog"], words, &[&log, "--json"]].concat()).1;
+        serde_json::from_str::<serde_json::Value>(&printed).unwrap()
+    };
+    assert_eq!(json(&["chop", "-z", "0x4d"])["records"], 2);
+    assert_eq!(json(&["recover", "--yes"])["file"], format!("{log}.fixed"));
     let (code, _, complaint) = text(&["txnlog", "chop", &log, "-z", "0x900"]);
     assert_eq!((code, complaint.as_str()), (1, "Failed to chop log.4c"));
     assert!(!Path::new(&format!("{log}.chopped2304")).exists(), "half a copy is left");
@@ -189,6 +195,10 @@ fn init_makes_a_member_and_removes_nothing_unasked() {
     assert_eq!((code, printed.contains("No myid provided")), (0, true));
     assert_eq!(text(&["init", &data, "--log-dir", &logs, "--force", "--myid", "0"]).0, 0, "as the original");
     assert!(!Path::new(&format!("{data}/version-2/snapshot.0")).exists());
+
+    let (_, printed, _) = text(&["init", "--configfile", &config, "--force", "--myid=4", "--no-initialize", "--json"]);
+    let expected = serde_json::json!({"dataDir": data, "dataLogDir": logs, "myid": 4, "initialize": false});
+    assert_eq!((printed, marked(&data)), (format!("{expected}\n"), false));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use serde_json::json;
 
 use super::live;
 use super::output::{Failure, Output};
@@ -32,6 +33,9 @@ pub struct Init {
     /// Do not create the `initialize` marker: the member then gets its data from the leader.
     #[arg(long)]
     no_initialize: bool,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Makes them.
@@ -58,19 +62,28 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
         replace_small(&RealDisk, path, text.as_bytes())
             .map_err(|error| Failure::new(format!("{}: cannot write: {error}", path.display())))
     };
-    match args.myid {
-        Some(id) => {
-            writeln!(out, "Using myid of {id}")?;
-            write(&data_dir.join("myid"), &format!("{id}\n"))?;
-        }
-        None => writeln!(
-            out,
-            "No myid provided, be sure to specify it in {} if using non-standalone",
-            data_dir.join("myid").display()
-        )?,
+    let (myid, marker) = (data_dir.join("myid"), data_dir.join("initialize"));
+    if let Some(id) = args.myid {
+        write(&myid, &format!("{id}\n"))?;
     }
     if !args.no_initialize {
-        write(&data_dir.join("initialize"), "")?;
+        write(&marker, "")?;
+    } else if marker.is_file() {
+        // An earlier `init` has left it, and it would let the empty member vote.
+        let removed = RealDisk.remove(&marker).and_then(|()| RealDisk.sync_dir(&data_dir));
+        removed.map_err(|error| Failure::new(format!("{}: cannot remove: {error}", marker.display())))?;
+    }
+    match args.myid {
+        _ if args.json => {
+            let (data, logs, initialize) = (data_dir.to_string_lossy(), log_dir.to_string_lossy(), !args.no_initialize);
+            writeln!(
+                out,
+                "{}",
+                json!({"dataDir": data, "dataLogDir": logs, "myid": args.myid, "initialize": initialize})
+            )?;
+        }
+        Some(id) => writeln!(out, "Using myid of {id}")?,
+        None => writeln!(out, "No myid provided, be sure to specify it in {} if using non-standalone", myid.display())?,
     }
     Ok(0)
 }

@@ -49,6 +49,9 @@ pub struct Dump {
 pub struct OneFile {
     /// The snapshot file.
     file: PathBuf,
+    /// Has no effect: the output is always JSON.
+    #[arg(long = "json", id = "json")]
+    _json: bool,
 }
 
 /// Runs a command; the result is the exit code.

@@ -6,6 +6,7 @@ use std::io::{BufRead, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use serde_json::json;
 
 use super::{bad_length, dirs_around, head_line, line, name, no_mark, open, parse_zxid, unreadable, zxid_of};
 use crate::commands::tools::live;
@@ -29,6 +30,9 @@ pub struct Recover {
     /// The output file. Default: FILE.fixed.
     #[arg(short = 'o', long)]
     pub(in crate::commands::tools) output: Option<PathBuf>,
+    /// Print one JSON object. Needs --yes.
+    #[arg(long)]
+    pub(in crate::commands::tools) json: bool,
 }
 
 /// Arguments of `chop`.
@@ -42,6 +46,9 @@ pub struct Chop {
     /// The output file. Default: FILE.chopped followed by the zxid in decimal.
     #[arg(short = 'o', long)]
     output: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
 }
 
 /// A log file being written, removed again when it is not finished.
@@ -107,6 +114,11 @@ fn beside(file: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
+/// The destinations of the text and of the JSON.
+fn outputs<'a>(is_json: bool, out: &'a mut Output, discarded: &'a mut Output) -> (&'a mut Output, &'a mut Output) {
+    if is_json { (discarded, out) } else { (out, discarded) }
+}
+
 enum Answer {
     Yes,
     No,
@@ -135,6 +147,11 @@ fn ask(out: &mut Output, answers: &mut impl BufRead) -> Result<Answer, Failure> 
 /// Copies every record, with a new checksum where the operator agrees. Where no more can be read, the copy ends, and the exit
 /// code is 1.
 pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> Result<u8, Failure> {
+    if args.json && !args.yes {
+        return Err(Failure::with_code(2, "with JSON output, the command cannot ask about each checksum: add --yes"));
+    }
+    let mut discarded = Output::to(std::io::sink());
+    let (out, json) = outputs(args.json, out, &mut discarded);
     let (mut scan, header) = open(&args.file)?;
     let mut copy = Copy::create(args.output.clone().unwrap_or_else(|| beside(&args.file, ".fixed")), "Recovery")?;
     writeln!(out, "{}", head_line(header))?;
@@ -189,6 +206,12 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
     if let Some(name) = newest_log(&args.file) {
         allow_end(&args.file, last.unwrap_or(Zxid(name.zxid.0 - 1)));
     }
+    let complete = torn.is_none() && left_out.is_none();
+    writeln!(
+        json,
+        "{}",
+        json!({"file": path.to_string_lossy(), "records": count, "fixed": fixed, "complete": complete})
+    )?;
     if let Some(Failure { text, code }) = torn {
         warn_of_name(&path);
         let text = format!("{text}\n{} has been written with the {count} records in front of it", path.display());
@@ -217,6 +240,8 @@ fn behind(scan: &LogScan<RealDisk>, at: u64) -> Result<Option<String>, Failure> 
 
 /// Copies the records up to a zxid.
 pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
+    let mut discarded = Output::to(std::io::sink());
+    let (out, json) = outputs(args.json, out, &mut discarded);
     let (mut scan, header) = open(&args.file)?;
     let path = args.output.clone().unwrap_or_else(|| beside(&args.file, &format!(".chopped{}", args.zxid.0)));
     let mut copy = Copy::create(path.clone(), "Chopped")?;
@@ -247,6 +272,7 @@ pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
     }
     copy.finish()?;
     writeln!(out, "Chopping at {:x} new log has {count} records", args.zxid.0)?;
+    writeln!(json, "{}", json!({"file": path.to_string_lossy(), "records": count, "zxid": args.zxid.to_string()}))?;
     out.flush()?;
     allow_end(&args.file, args.zxid);
     warn_of_name(&path);
