@@ -7,6 +7,7 @@ use super::past::load_base;
 use super::scan::{operations, scan};
 use crate::commands::client::{Client, Error};
 use crate::commands::tools::output::{Failure, rfc3339};
+use crate::config::{Ensemble, MemberAddress};
 use crate::store::{Dirs, NodeRefused, Restore, SnapshotNode};
 use crate::wire::printable::escape;
 use crate::wire::proto::acl::Acl;
@@ -18,20 +19,28 @@ const SAMPLES_MAX: usize = 64;
 /// A root with more children is not listed, because the response could exceed `jute.maxbuffer`.
 const CHILDREN_MAX: i32 = 2_000;
 /// How far the clocks of two leaders may differ.
-const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
+const CLOCK_SKEW_MAX_MS: i64 = 10_000;
 
 /// What the running ensemble shows of its history.
 pub(super) struct Sample {
     pub zxid: Zxid,
     /// The zxid and the time of the creation of some znodes, by path.
     pub creations: BTreeMap<String, (Zxid, i64)>,
+    /// The addresses in the server list.
+    pub members: Vec<MemberAddress>,
+}
+
+/// The addresses in the data of `/zookeeper/config`. A standalone server has none.
+pub(super) fn members_of(config: Option<&[u8]>) -> Vec<MemberAddress> {
+    let ensemble = Ensemble::parse_text(&String::from_utf8_lossy(config.unwrap_or_default()), false, true);
+    ensemble.unwrap_or_default().members.into_values().flat_map(|member| member.addresses).collect()
 }
 
 /// Reads `target`, its ancestors and some children of the root, as far as their ACLs allow.
 pub(super) async fn sample(client: &Client, target: &str) -> Result<Sample, Error> {
     fn permitted<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
-            Err(Error::Server(ErrorCode::NO_AUTH)) => Ok(None),
+            Err(Error::Server(ErrorCode::NO_AUTH | ErrorCode::NO_NODE)) => Ok(None),
             result => result.map(Some),
         }
     }
@@ -49,7 +58,8 @@ pub(super) async fn sample(client: &Client, target: &str) -> Result<Sample, Erro
         let stat = permitted(client.exists(&path, false).await)?.flatten().filter(|stat| stat.czxid > 0);
         creations.extend(stat.map(|stat| (path, (Zxid(stat.czxid), stat.ctime))));
     }
-    Ok(Sample { zxid: Zxid(client.last_zxid()), creations })
+    let config = permitted(client.get_data(path::CONFIG, false).await)?.and_then(|(data, _)| data);
+    Ok(Sample { zxid: Zxid(client.last_zxid()), creations, members: members_of(config.as_deref()) })
 }
 
 /// How the files contradict the sample, if they do. They must be complete up to `zxid`.
@@ -58,18 +68,30 @@ pub(super) fn contradiction(dirs: &Dirs, zxid: Zxid, sample: Sample) -> Result<O
     if sample.zxid < zxid && zxid.counter() > 0 {
         return Ok(Some(format!("they reach transaction {zxid}, but the ensemble is only at {}", sample.zxid)));
     }
-    let mut unseen = Unseen(sample.creations);
-    let base = load_base(dirs, zxid, &mut unseen)?;
+    let sampled = sample.creations.len();
+    let mut files = Files { unseen: sample.creations, members: Vec::new() };
+    let base = load_base(dirs, zxid, &mut files)?;
     let scanned = scan(dirs, (Some(base), None), |record| {
-        for (path, ..) in operations(record).filter(|(.., txn)| matches!(txn, Txn::Create(_))) {
-            unseen.mark_seen(path, (record.header.zxid(), record.header.time_ms));
+        for (path, _, txn) in operations(record) {
+            match txn {
+                Txn::Create(_) => files.mark_seen(path, (record.header.zxid(), record.header.time_ms)),
+                Txn::SetData { data, .. } if path == path::CONFIG => files.members = members_of(*data),
+                _ => {}
+            }
         }
         Ok(())
     });
+    // An ensemble can move to other hosts. A common znode shows that it has.
+    let is_related = files.unseen.len() < sampled || files.members.iter().any(|at| sample.members.contains(at));
+    if let Some((theirs, ours)) = files.members.first().zip(sample.members.first()).filter(|_| !is_related) {
+        let (theirs, ours) = (theirs.to_string(), ours.to_string());
+        let (theirs, ours) = (escape(&theirs), escape(&ours));
+        return Ok(Some(format!("their server list ({theirs}, ...) has no member of the ensemble ({ours}, ...)")));
+    }
     // After a gap or damage, the absence of a transaction proves nothing.
     let last = scanned.ok().filter(|scanned| scanned.gaps.is_empty()).and_then(|scanned| scanned.last);
     let (reach, reach_ms) = last.unwrap_or((zxid, i64::MIN));
-    Ok(unseen.0.iter().find_map(|(path, &(czxid, ctime))| {
+    Ok(files.unseen.iter().find_map(|(path, &(czxid, ctime))| {
         let created = format!("the ensemble created {} in transaction {czxid} at {}", escape(path), rfc3339(ctime));
         if czxid <= reach {
             return Some(format!("{created}, and they have no such change"));
@@ -79,23 +101,31 @@ pub(super) fn contradiction(dirs: &Dirs, zxid: Zxid, sample: Sample) -> Result<O
     }))
 }
 
-/// The sampled creations that the files have not shown yet.
-struct Unseen(BTreeMap<String, (Zxid, i64)>);
+/// What the files have shown so far.
+struct Files {
+    /// The sampled creations that they lack.
+    unseen: BTreeMap<String, (Zxid, i64)>,
+    /// The addresses in their last server list.
+    members: Vec<MemberAddress>,
+}
 
-impl Unseen {
+impl Files {
     fn mark_seen(&mut self, path: &str, creation: (Zxid, i64)) {
-        if self.0.get(path) == Some(&creation) {
-            self.0.remove(path);
+        if self.unseen.get(path) == Some(&creation) {
+            self.unseen.remove(path);
         }
     }
 }
 
-impl Restore for Unseen {
+impl Restore for Files {
     fn clear(&mut self) {}
     fn session(&mut self, _: i64, _: i32) {}
     fn acl(&mut self, _: i64, _: Vec<Acl>) {}
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
         self.mark_seen(node.path, (Zxid(node.stat.czxid), node.stat.ctime));
+        if node.path == path::CONFIG {
+            self.members = members_of(node.data);
+        }
         Ok(())
     }
     fn snapshot_done(&mut self, _: Zxid, _: Option<(Zxid, TxnDigest)>, _: Option<Zxid>) {}

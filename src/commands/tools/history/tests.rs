@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::origin::{Sample, contradiction};
+use super::origin::{Sample, contradiction, members_of};
 use super::past::{as_of, find_deletions, removed_by};
 use crate::commands::tools::backup::OWNERS;
 use crate::commands::tools::testing::{cases, contents, golden, text};
@@ -140,17 +140,30 @@ fn files_are_foreign_only_if_the_ensemble_contradicts_them() {
     let (_home, dirs) = logged(&[(1, DAY, node("/a")), (1, DAY, node("/b")), (1, DAY + 1, delete("/a"))]);
     for (live_zxid, (path, czxid, second), expected) in [
         (3, ("/b", 2, DAY), None),
-        (9, ("/later", 5, DAY - 60), None),
+        (9, ("/later", 5, DAY - 5), None),
         (1, ("/a", 1, DAY), Some("the ensemble is only at 0x1")),
         (9, ("/b", 2, DAY + 1), Some("no such change")),
         (9, ("/other", 3, DAY + 1), Some("no such change")),
         (9, ("/older", 5, 1), Some("the earlier transaction 0x3")),
     ] {
-        let sample = Sample { zxid: Zxid(live_zxid), creations: [(path.into(), (Zxid(czxid), second * 1000))].into() };
+        let creations = [(path.into(), (Zxid(czxid), second * 1000))].into();
+        let sample = Sample { zxid: Zxid(live_zxid), creations, members: Vec::new() };
         let found = contradiction(&dirs, Zxid(2), sample).unwrap();
         assert_eq!(found.is_some(), expected.is_some(), "{path}: {found:?}");
         assert!(found.unwrap_or_default().contains(expected.unwrap_or_default()), "{path}");
     }
+}
+
+#[test]
+fn files_with_other_members_are_foreign_unless_they_share_a_znode() {
+    let config = (OpCode::RECONFIG, set("/zookeeper/config", b"server.1=a:1:2\nserver.2=b:1:2\nversion=1").1);
+    let (_home, dirs) = logged(&[(1, 1, config), (1, 1, node("/a"))]);
+    let is_foreign = |servers: &str, czxid| {
+        let (creations, members) = ([("/a".into(), (Zxid(czxid), 1000))].into(), members_of(Some(servers.as_bytes())));
+        contradiction(&dirs, Zxid(2), Sample { zxid: Zxid(9), creations, members }).unwrap().is_some()
+    };
+    let found = [is_foreign("server.1=x:1:2", 5), is_foreign("server.1=x:1:2", 2), is_foreign("server.2=b:1:2", 5)];
+    assert_eq!(found, [true, false, false]);
 }
 
 #[test]
