@@ -142,6 +142,7 @@ def change_under_java_leader(ensemble: Ensemble) -> None:
     add = ["member", "add", *ensemble.joiner(4)]
     ensemble.prepare_again(4)
     ensemble.start(4)
+    assert "--auth" in ensemble.at(1, 1, *add)
     assert "--auth" in ensemble.at(1, 1, *add, "--dry-run")
     assert "observer" in ensemble.at(1, 0, *add, "--dry-run", "--auth", AUTH)
     ensemble.at(1, 0, *add, "--auth", AUTH)
@@ -252,6 +253,10 @@ def change_with_sasl(ensemble: Ensemble) -> None:
     ensemble.start(4)
     assert "--no-verify" in ensemble.at(1, 1, *add)
     ensemble.stop(4)
+    # It has taken the ensemble's server list, which lacks its own line.
+    assert "member prepare again" in ensemble.run(2, "check", str(ensemble.config(4)))
+    assert "holds data" in ensemble.at(1, 1, "member", "prepare", *ensemble.joiner(5), str(ensemble.config(4)))
+    ensemble.at(1, 0, "member", "prepare", *ensemble.joiner(4), str(ensemble.config(4)))
     ensemble.server_flags += " -Dzookeeper.4lw.commands.whitelist=srvr,conf"
     ensemble.start(4)
     wrong_port = f"127.0.0.1:{ensemble.quorum[5]}:{ensemble.election[4]};127.0.0.1:{ensemble.client[4]}"

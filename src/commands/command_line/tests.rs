@@ -82,7 +82,7 @@ fn the_shell_takes_every_option_that_the_tree_declares_for_it() {
     let tree = tree();
     let options = tree.find_subcommand("cli").unwrap().get_arguments().filter(|arg| arg.get_action().takes_values());
     let options = Vec::from_iter(options.filter_map(Arg::get_long));
-    assert_eq!(options, ["server", "client-configuration", "auth", "format"]);
+    assert_eq!(options, ["client-configuration", "auth", "server", "format"]);
     for option in options {
         // The invalid timeout ends the shell before it connects, with another exit code than the missing file.
         let line = format!("-timeout x --{option} json -client-configuration /no/such/file");

@@ -79,7 +79,10 @@ pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome,
         None if args.all => {
             let status = target.status()?;
             let urls = status.members.iter().map(|member| member_url(&status, member.id, target));
-            urls.collect::<Result<_, _>>().map_err(refused)?
+            let advice = |why| {
+                refused(format!("{why}; nothing was changed. Name the other members with --server, without --all"))
+            };
+            urls.collect::<Result<_, _>>().map_err(advice)?
         }
         None => {
             let url = |server: &String| {

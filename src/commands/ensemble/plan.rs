@@ -53,10 +53,10 @@ fn unhealthy_voters(status: &Status) -> String {
     unhealthy.map(|member| format!("server.{}", member.id)).collect::<Vec<_>>().join(", ")
 }
 
-/// Whether a server that is no member yet serves without telling who it is.
+/// Whether a server that is no member yet serves without telling its id and ports.
 pub(super) fn is_unverified(status: &Status, id: i64, joiner: &Report) -> bool {
     let is_learner = matches!(joiner.role, Role::Follower | Role::Observer);
-    is_learner && joiner.id.is_none() && !status.ensemble.members.contains_key(&id)
+    is_learner && joiner.id.and(joiner.peer_ports).is_none() && !status.ensemble.members.contains_key(&id)
 }
 
 /// `joiner` is what the new server reports, or why it cannot be asked.
@@ -133,7 +133,11 @@ fn joiner_obstacle(status: &Status, wanted: &Member, joiner: Result<&Report, &st
         Report { peer_ports: Some(own), .. } if !ports(wanted).contains(own) => {
             format!("has the ports {}:{}", own.0, own.1)
         }
-        _ if !report.role.serves() => return Ok(Some(report.reason.clone().unwrap_or_else(|| "it is syncing".into()))),
+        _ if !report.role.serves() => {
+            // Further sentences advise a member after quorum loss, which a new server is not.
+            let reason = report.reason.as_deref().and_then(|reason| reason.split(". ").next());
+            return Ok(Some(reason.unwrap_or("it is syncing").into()));
+        }
         _ if report.ensemble().is_none_or(knows_leader) => return Ok(None),
         _ => "belongs to another ensemble".into(),
     };
@@ -237,7 +241,8 @@ mod tests {
         assert_eq!(brief(add(&ensemble, &line(4), Err("connection refused"))), "exit 2");
         assert_eq!(brief(add(&ensemble, &Member { id: 3, ..line(4) }, Ok(&follower))), "exit 2");
         assert_eq!(brief(add(&ensemble, &Member { id: 4, ..line(3) }, Ok(&follower))), "exit 2");
-        assert_eq!(brief(add(&ensemble, &line(4), Ok(&Report::default()))), "wait");
+        let empty = Report { reason: Some("it has no data. Run oxkeeper recover".into()), ..Report::default() };
+        assert_eq!(add(&ensemble, &line(4), Ok(&empty)), Ok(Step::Wait("server.4: it has no data".into())));
     }
 
     #[test]
@@ -245,7 +250,9 @@ mod tests {
         let silent = Report { role: Role::Observer, ..Report::default() };
         assert!(is_unverified(&status("UUU"), 4, &silent));
         assert!(!is_unverified(&status("UUUo"), 4, &silent));
-        assert!(!is_unverified(&status("UUU"), 4, &Report { id: Some(4), ..silent }));
+        let named = Report { id: Some(4), ..silent };
+        assert!(is_unverified(&status("UUU"), 4, &named));
+        assert!(!is_unverified(&status("UUU"), 4, &Report { peer_ports: Some((2888, 3888)), ..named }));
     }
 
     #[test]

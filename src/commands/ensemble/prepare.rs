@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::member::Joiner;
 use super::{Common, Failure, Outcome, Target, invalid, refused};
-use crate::config::{Ensemble, PeerType, Properties, dynamic, text};
+use crate::config::{Config, Ensemble, Member, PeerType, Properties, SystemProperties, dynamic, text};
 use crate::store::{Dirs, RealDisk, replace_small, replace_small_like};
 
 #[derive(Debug, clap::Args)]
@@ -30,16 +30,24 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     let bytes = text::read_bytes(source).map_err(|error| failed(source, &error))?;
     let settings = Properties::parse(&bytes).map_err(|error| failed(source, &error))?;
     let data_dir = PathBuf::from(&settings.get("dataDir").ok_or_else(|| failed(source, &"dataDir is not set"))?.value);
-    if Dirs::new(&data_dir, None).list_snapshots(&RealDisk).is_ok_and(|snapshots| !snapshots.is_empty()) {
-        return Err(refused(format!("{} holds data; a new member must begin empty", data_dir.display())));
-    }
     let status = target.status()?;
     status
         .member(status.leader.unwrap_or(-1))
         .map_err(|_| refused(format!("there is no ensemble to join: {}", status.summary)))?;
     let mut ensemble = status.ensemble;
-    if ensemble.members.contains_key(&own.id) || ensemble.is_hierarchical() {
-        return Err(invalid(format!("server.{} is a member already, or the ensemble has groups or weights", own.id)));
+    if ensemble.members.contains_key(&own.id) {
+        return Err(invalid(format!("server.{} is a member already; choose another id", own.id)));
+    }
+    if ensemble.is_hierarchical() {
+        return Err(invalid("the ensemble has groups or weights; change it with reconfig -members in oxkeeper cli"));
+    }
+    let dirs = Dirs::new(&data_dir, None);
+    let has_data = dirs.list_snapshots(&RealDisk).is_ok_and(|snapshots| !snapshots.is_empty());
+    if has_data && !has_followed(&args.file, own.id, &data_dir, &ensemble) {
+        return Err(refused(format!(
+            "{} holds data, and a new member must begin empty. If it is not needed, stop its server and move it away",
+            dirs.snapshots.display()
+        )));
     }
     // An observer cannot form a quorum with other new servers. The second voter must be a follower to be added.
     own.role = if ensemble.voters().count() > 1 { PeerType::Observer } else { PeerType::Participant };
@@ -56,6 +64,17 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     let text =
         format!("wrote {} and {}; start the server, and run oxkeeper member add", args.file.display(), myid.display());
     Ok(Outcome { code: 0, text, json: json!({"config": args.file.to_string_lossy(), "myid": myid.to_string_lossy()}) })
+}
+
+/// Whether the server of `file` has its data from this ensemble. A server that follows without being a member takes the
+/// ensemble's server list, which lacks its own line, so it needs a new configuration before its next start.
+fn has_followed(file: &Path, id: i64, data_dir: &Path, ensemble: &Ensemble) -> bool {
+    Config::load(file, &SystemProperties::default()).is_ok_and(|config| {
+        let listed = &config.more.ensemble.members;
+        let is_member = |old: &Member| ensemble.members.get(&old.id).is_some_and(|now| now.addresses == old.addresses);
+        let is_same_server = config.more.my_id == Some(id) && config.data_dir == data_dir;
+        is_same_server && !listed.contains_key(&id) && listed.values().any(is_member)
+    })
 }
 
 /// The settings that are not specific to another member, and the server lines.

@@ -141,7 +141,12 @@ impl Words {
         settings.secure_client_port = self.secure_client_port.load(Ordering::Relaxed);
         if let (Some(member), Some(ensemble)) = (&mut settings.member, self.driver.ensemble()) {
             let (init_limit, sync_limit) = (member.init_limit, member.sync_limit);
-            *member = MemberSettings { init_limit, sync_limit, ..settings_of(&ensemble, settings.server_id) };
+            let active = MemberSettings { init_limit, sync_limit, ..settings_of(&ensemble, settings.server_id) };
+            let at_start = std::mem::replace(member, active);
+            // A server that waits for `reconfig -add` is not listed, and listens on the ports of its start.
+            if member.quorum_ports.is_empty() {
+                (member.quorum_ports, member.election_ports) = (at_start.quorum_ports, at_start.election_ports);
+            }
             if self.driver.status().mode == Role::ReadOnly {
                 // As `ReadOnlyZooKeeperServer.dumpConf`.
                 member.membership = None;

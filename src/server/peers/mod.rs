@@ -114,6 +114,6 @@ pub(super) fn check_listed(config: &Config) -> Result<(), ServerError> {
     let ids = members.keys().map(i64::to_string).collect::<Vec<_>>().join(", ");
     Err(ServerError::Unsupported(format!(
         "myid says {me}, but the configuration has no server.{me} line (it lists {ids}); correct myid or \
-         the server list"
+         the server list. If this server is about to join, run oxkeeper member prepare again"
     )))
 }

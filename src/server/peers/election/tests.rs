@@ -268,7 +268,8 @@ fn a_server_with_the_same_id_is_refused_and_one_without_a_line_does_not_start() 
     let refusal = start(&config, 2).err().unwrap().to_string();
     assert_eq!(
         refusal,
-        "myid says 2, but the configuration has no server.2 line (it lists 1, 3); correct myid or the server list"
+        "myid says 2, but the configuration has no server.2 line (it lists 1, 3); correct myid or the server list. \
+         If this server is about to join, run oxkeeper member prepare again"
     );
 }
 
