@@ -3,7 +3,7 @@
 #   docker build -f docker/Dockerfile -t oxkeeper .
 #
 # Build arguments:
-#   BUILD_IMAGE    Image that compiles the binary.
+#   BUILD_IMAGE    Image that compiles the binary. It needs Rust, a C compiler, and make and Perl for OpenSSL.
 #   RUNTIME_IMAGE  Base image. It needs apt-get, and a libc at least as new as that of BUILD_IMAGE.
 #   BINARY         `source` compiles the binary; `prebuilt` uses target/release/oxkeeper. With Buildah 1.28, always pass it.
 #   PROFILE        Cargo profile. `quick` builds in half the time but produces a slower binary.
