@@ -21,9 +21,11 @@ pub(super) fn moved_session(packet: &Packet) -> Option<SessionId> {
 }
 
 impl<S: SharedTree> Step<'_, S> {
-    /// On a leader: the owner of the sessions that use a link. A listed member keeps them when it connects again.
+    /// On a leader: the owner of the sessions that use a link. A listed member keeps them when it connects again, and
+    /// what is still on its earlier link is then refused.
     pub(super) fn owner_of(&mut self, link: LinkId) -> u64 {
-        let member = self.member.role.as_leader().leader.member(link);
+        let leader = &self.member.role.as_leader().leader;
+        let member = leader.member(link).filter(|_| !leader.is_replaced(link));
         let listed = &self.member.quorum().membership.active().members;
         member.filter(|id| listed.contains_key(id)).map_or(link, |id| MEMBER | id as u64)
     }

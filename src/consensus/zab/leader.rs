@@ -144,6 +144,8 @@ struct Link {
     doubts: usize,
     /// The last commit came before its acknowledgement.
     done_without: bool,
+    /// A later connection has the same server id.
+    is_replaced: bool,
 }
 
 impl Link {
@@ -353,6 +355,11 @@ impl Leader {
         self.links.get(&link).map(|link| link.member).filter(|member| *member >= 0)
     }
 
+    /// Whether a later connection has come with the server id of this one.
+    pub(crate) fn is_replaced(&self, link: LinkId) -> bool {
+        self.links.get(&link).is_some_and(|link| link.is_replaced)
+    }
+
     /// Whether who is at the other end of a link acknowledges what is proposed.
     pub fn votes(&self, link: LinkId) -> bool {
         self.links.get(&link).is_some_and(|link| !link.observer)
@@ -386,6 +393,7 @@ impl Leader {
             round: 0,
             doubts: 0,
             done_without: false,
+            is_replaced: false,
         };
         self.links.insert(link, opened);
     }

@@ -16,6 +16,24 @@ fn an_invalid_forwarded_request_is_refused_by_a_transaction() {
 }
 
 #[test]
+fn order_2_a_write_on_the_earlier_link_of_an_observer_is_refused() {
+    let mut world = Setup::ensemble(&[1], &[7]).lead();
+    world.join(7, kind::OBSERVERINFO);
+    world.peer_sends(7, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 0, OpCode::CREATE_SESSION, &TIMEOUT_MS));
+    world.input(Input::PeerOpened(8));
+    let info = [7i64.to_bytes(), crate::consensus::zab::PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
+    world.peer_sends(8, kind::OBSERVERINFO, z(0), &info);
+    world.peer_sends(
+        7,
+        kind::REQUEST,
+        Zxid(-1),
+        &forward::ForwardedRequest::placeholder(SESSION, 1).packet(&[]).data.unwrap(),
+    );
+    let (_, record) = world.unlogged.pop().unwrap();
+    assert_eq!(TxnRecord::decode(&record).unwrap().txn, Txn::Error { err: ErrorCode::SESSION_MOVED.0 });
+}
+
+#[test]
 fn bounded_the_record_of_a_refused_write_does_not_keep_the_memory_of_its_request() {
     let mut world = World::leader();
     let data = forwarded(SESSION, 1, OpCode::DELETE_CONTAINER, &Raw(vec![0; 1 << 20]));

@@ -25,15 +25,14 @@ impl Leader {
             return Err(Violation(format!("its accepted epoch (zxid {}) is the highest possible one", packet.zxid)));
         }
         let observer = packet.kind == kind::OBSERVERINFO;
-        // A member has one connection: the newest. Whatever it said by an older one counts no more. Observers say nothing that counts, and
-        // several may have one id, as with the original.
-        let older: Vec<LinkId> = self
-            .links
-            .iter()
-            .filter(|(other, link)| **other != id && link.step != Step::Greeting && link.member == member)
-            .filter(|(_, link)| !(observer && link.observer))
-            .map(|(id, _)| *id)
-            .collect();
+        // A voter has one connection, the newest. Several observers may have one id, as in Apache ZooKeeper.
+        let mut older = Vec::new();
+        for (other, link) in &mut self.links {
+            if *other != id && link.step != Step::Greeting && link.member == member {
+                link.is_replaced = true;
+                older.extend((!(observer && link.observer)).then_some(*other));
+            }
+        }
         for older in older {
             self.close(
                 older,
