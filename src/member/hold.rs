@@ -5,7 +5,7 @@
 //! again they are delivered, and the requests that the new history lacks are submitted again.
 //!
 //! A request that was sent in an earlier epoch and is not in the new history can never take effect. In the same epoch
-//! it may still be on its way, so its connection is closed.
+//! it may still be on its way, so its connection is closed, and its session too if that is local.
 
 use super::pending::{Pending, Requester, Work};
 use super::propose::THIS_SERVER;
@@ -32,6 +32,8 @@ pub(super) struct Hold {
     epoch: i64,
     /// They may have seen every transaction up to this one.
     visible: Zxid,
+    /// No transaction up to this one answers a later request. An observer gets them only once they are committed.
+    made: Zxid,
     /// When each is disconnected; the earliest is last.
     connections: Vec<(i64, SessionId, ConnectionKey)>,
     /// The requests without a transaction, for each session in their order.
@@ -149,7 +151,9 @@ impl<S: SharedTree> Step<'_, S> {
         let mut connections = Vec::from_iter(sessions.map(|it| (until_ms(&it), it.id, it.connection)));
         connections.sort_unstable_by(|left, right| right.cmp(left));
         let (epoch, visible) = (self.member.status.epoch_start.0 >> 32, self.shared.read(Tree::zxid));
-        let mut hold = Hold { epoch, visible, connections, requests: HashMap::new(), results: vec![], result_bytes: 0 };
+        let made = self.member.role.learning().map_or(visible, |learning| learning.learner.last_made());
+        let mut hold =
+            Hold { epoch, visible, made, connections, requests: HashMap::new(), results: vec![], result_bytes: 0 };
         requests.sort_unstable_by_key(|(_, request)| request.requester.order);
         for (session, request) in requests {
             if self.member.engine.table_of(session).connection(session) == Some(request.requester.connection) {
@@ -269,6 +273,8 @@ impl<S: SharedTree> Step<'_, S> {
                     kept += 1;
                 } else {
                     self.drop_client(session, connection);
+                    // A leader does not know a local session, so it could not refuse these writes once it has resumed.
+                    self.member.engine.local_sessions.remove(session);
                 }
             }
             // The deliveries may register watches.
@@ -282,6 +288,7 @@ impl<S: SharedTree> Step<'_, S> {
             "resuming the clients that waited for a leader"
         );
         if self.member.mode().forwards() {
+            self.member.role.as_learner().learner.note_made(hold.made);
             self.report_sessions(self.member.role.history().last());
         }
         waiting.sort_unstable_by_key(|(_, requester)| requester.order);

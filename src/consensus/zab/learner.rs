@@ -196,6 +196,11 @@ impl Learner {
         self.made.max(self.history.last())
     }
 
+    /// Takes over [`Learner::last_made`] of an earlier connection.
+    pub(crate) fn note_made(&mut self, zxid: Zxid) {
+        self.made = self.made.max(zxid);
+    }
+
     fn send(&self, packet: &Packet, out: &mut Vec<Output>) {
         out.push(Output::Send { link: LEADER, packet: packet.encode() });
     }
@@ -496,7 +501,7 @@ impl Learner {
             kind::PING => out.push(Output::Pong(zxid)),
             kind::SYNC => out.push(Output::Synced),
             kind::REVALIDATE => {
-                self.made = self.made.max(zxid);
+                self.note_made(zxid);
                 out.push(Output::Revalidated(data));
             }
             // As in the original, what is unknown does no harm.

@@ -115,6 +115,24 @@ fn the_same_leader_may_still_have_a_write_so_its_connection_is_closed() {
 }
 
 #[test]
+fn order_2_a_held_session_on_an_observer_does_not_get_the_reply_to_an_older_request() {
+    let mut world = World::observer();
+    world.leader_sends_txn(kind::INFORM, 1, 0, OpCode::CREATE_SESSION, Txn::CreateSession { timeout_ms: TIMEOUT_MS });
+    world.settle();
+    let client = world.resume(2);
+    lose_leader(&mut world);
+    world.advance(TIMES.tick_ms);
+    begin_sync(&mut world, 1, kind::DIFF, z(1));
+    world.finish_sync();
+    world.wake();
+    world.create(client, 1, "/lock", 0);
+    assert_eq!(forwarded_xids(&mut world), [1]);
+    world.leader_sends_create(kind::INFORM, 2, 1, "/lock");
+    world.settle();
+    assert_eq!(world.results(client), []);
+}
+
+#[test]
 fn a_held_connection_is_closed_a_third_of_its_timeout_after_the_leader_was_heard() {
     let (mut world, client) = follower_with_client();
     world.advance(1_000);
@@ -188,6 +206,17 @@ fn a_local_session_survives_the_election() {
     world.create(client, 1, "/b", 0);
     assert!(world.member.engine.is_local(world.session(client)));
     assert_eq!(forwarded_xids(&mut world), [1]);
+}
+
+#[test]
+fn order_2_a_local_session_ends_if_the_same_leader_may_still_have_its_write() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.local_sessions = true).follow();
+    let (writer, reader) = (world.connect(0), world.connect(0));
+    let sessions = [world.session(writer), world.session(reader)];
+    world.create(writer, 1, "/b", 0);
+    lose_leader(&mut world);
+    rejoin(&mut world, 1);
+    assert_eq!(sessions.map(|session| world.member.engine.is_local(session)), [false, true]);
 }
 
 #[test]
