@@ -30,6 +30,14 @@ impl<S: SharedTree> Step<'_, S> {
         member.filter(|id| listed.contains_key(id)).map_or(link, |id| MEMBER | id as u64)
     }
 
+    /// On a leader: a session that comes from `creator` has been created. The client of a local session may have moved
+    /// before its upgrade arrived, and the REVALIDATE that waits is about to be answered as valid.
+    pub(super) fn set_first_owner(&mut self, session: SessionId, creator: u64) {
+        let moved_to = self.member.role.as_leader().leader.revalidating(session);
+        let owner = moved_to.map_or(creator, |link| self.owner_of(link));
+        self.member.engine.sessions.set_owner(session, owner);
+    }
+
     /// Tells this server's learners that a session is now elsewhere, except the one that it has moved `to`.
     pub(super) fn announce_move(&mut self, session: SessionId, to: Option<LinkId>) {
         let links = match &self.member.role {

@@ -83,6 +83,7 @@ impl<S: SharedTree> Step<'_, S> {
         if engine.before(session, op, &requester.body, self.member.settings.field_max) == Before::Upgrade
             && let Some(timeout_ms) = engine.upgrade(session)
         {
+            self.set_first_owner(session, THIS_SERVER);
             self.prepare_own(tree, batch, session, OpCode::CREATE_SESSION, &timeout_ms.to_bytes());
         }
         let engine = &mut self.member.engine;
@@ -128,7 +129,7 @@ impl<S: SharedTree> Step<'_, S> {
         let error = match (op, Reader::unlimited(body).int()) {
             (OpCode::CREATE_SESSION, Ok(timeout_ms)) => {
                 sessions.track(session, timeout_ms, self.now.ms());
-                sessions.set_owner(session, owner);
+                self.set_first_owner(session, owner);
                 None
             }
             (OpCode::CREATE_SESSION, Err(_)) => Some(ErrorCode::MARSHALLING_ERROR),

@@ -123,6 +123,25 @@ fn a_leader_disconnects_a_client_whose_session_moves_to_a_follower() {
     assert!(!world.is_closed(newer));
 }
 
+#[test]
+fn order_2_a_session_that_moves_before_its_upgrade_arrives_belongs_to_its_new_member() {
+    let mut world = World::leader();
+    world.join(3, kind::FOLLOWERINFO);
+    world.peer_sends(3, kind::REVALIDATE, Zxid(-1), &touch(SESSION));
+    world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 0, OpCode::CREATE_SESSION, &TIMEOUT_MS));
+    for (link, is_refused) in [(2, true), (3, false)] {
+        world.peer_sends(
+            link,
+            kind::REQUEST,
+            Zxid(-1),
+            &forwarded(SESSION, 1, OpCode::CREATE, &create_request("/a", 0)),
+        );
+        let (_, record) = world.unlogged.last().unwrap();
+        let moved = Txn::Error { err: ErrorCode::SESSION_MOVED.0 };
+        assert_eq!(TxnRecord::decode(record).unwrap().txn == moved, is_refused);
+    }
+}
+
 /// The error may belong to an older request with the same xid, and clients fail on replies that are out of order.
 #[test]
 fn order_2_session_moved_withdraws_the_reads_before_the_write() {

@@ -75,6 +75,12 @@ impl Leader {
         !waits
     }
 
+    /// The last link whose REVALIDATE of this session still waits.
+    pub(crate) fn revalidating(&self, session: i64) -> Option<LinkId> {
+        let is_for_it = |asked: &[u8]| asked.starts_with(&session.to_be_bytes());
+        self.doubts.learners.iter().rev().find(|(.., asked)| is_for_it(asked)).map(|(_, link, _)| *link)
+    }
+
     fn doubt(&mut self, id: LinkId, asked: &[u8], out: &mut Vec<Output>) {
         let Some(link) = self.links.get_mut(&id) else { return };
         match asked.first_chunk() {
