@@ -142,13 +142,15 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Checks the epoch of LEADERINFO. A leader with an older epoch than this server's data may not know yet that it
     /// was replaced. If that lasts, a quorum has agreed on other data, and would lose it in an election with this server.
+    /// An epoch that the votes do not name yet is not established, and has no data.
     fn accepts_epoch(&mut self, epoch: i64) -> bool {
         let (now_ms, epochs) = (self.now.ms(), self.member.role.as_learner().epochs);
         let (pause_ms, sync_ms) = (self.member.settings.check_interval_ms, self.member.settings.times.sync_ms);
         let quorum = self.member.quorum();
         quorum.wants_snapshot = false;
         if epoch < epochs.current {
-            let has_lasted = now_ms - *quorum.stale_leaders_since_ms.get_or_insert(now_ms) >= sync_ms;
+            let is_established = quorum.election.vote().epoch == epoch;
+            let has_lasted = is_established && now_ms - *quorum.stale_leaders_since_ms.get_or_insert(now_ms) >= sync_ms;
             if has_lasted && self.member.settings.self_healing {
                 self.refuse_older_epoch(epochs.current, epoch);
             } else if has_lasted {

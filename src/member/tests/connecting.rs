@@ -134,14 +134,19 @@ fn a_follower_listens_for_observers_only_while_it_serves() {
 
 #[test]
 fn leaders_with_an_older_epoch_are_rejected_and_foreign_after_sync_limit() {
-    for (current, heals, is_fatal, stays_out) in
-        [(3, false, true, false), (3, true, false, true), (1, true, false, false)]
-    {
+    for (current, established, heals, is_fatal, stays_out) in [
+        (3, 1, false, true, false),
+        (3, 1, true, false, true),
+        (1, 1, true, false, false),
+        (3, 0, true, false, false),
+        (3, 0, false, false, false),
+    ] {
         let setup = Setup { epochs: Epochs { accepted: 3, current }, ..Setup::ensemble(&[1, 2, 3], &[]) };
         let mut world = setup.with(|setup| setup.member.self_healing = heals).start();
         while world.now_ms <= TIMES.sync_ms {
             assert!(!world.has_output(|output| matches!(output, Output::Fatal(_))) && world.member.guard().is_none());
             world.connect_to_leader();
+            world.member.quorum().election.set_epoch(established);
             let link = world.leader_link();
             world.leader_sends(kind::LEADERINFO, z(0), &[]);
             assert_eq!((world.member.elected(), world.peer_reads(link, kind::ACKEPOCH)), (None, None));
