@@ -158,6 +158,19 @@ fn a_wiped_voter_counts_only_when_all_voters_are_present() {
 }
 
 #[test]
+fn only_a_voter_that_is_ahead_ends_the_wait_for_empty_voters() {
+    for (member, leads_on) in [(2, false), (6, true)] {
+        let mut world =
+            with_data().with(|setup| setup.markers.state.as_mut().unwrap().standalone_after = Some(z(3).0)).lead();
+        world.greet(2, kind::FOLLOWERINFO);
+        connect_learner(&mut world, 3, 0, Zxid(-1));
+        world.peer_closes(2);
+        connect_learner(&mut world, member, 1, z(3));
+        assert_eq!(world.member.elected().is_some(), leads_on, "{member}");
+    }
+}
+
+#[test]
 fn an_empty_voter_counts_if_it_has_never_run_or_the_operator_says_so() {
     let changes: [fn(&mut Setup); 3] = [
         |setup| setup.markers.state.as_mut().unwrap().never_seen = vec![2],

@@ -178,7 +178,7 @@ impl Leader {
             if (current, peer) > self.initial && !mutant::is(Mutant::LongerHistoryIgnored) {
                 let why = format!("it is ahead of the leader (current epoch {current}, last zxid {peer})");
                 // It may be the voter that a safeguard waits for, and it wins the next election.
-                if votes && self.is_guarded() {
+                if votes && self.is_guarded() && self.voter_sets().any(|voters| voters.contains(member)) {
                     self.end(format!("server.{member} has connected, and {why}"), out);
                 }
                 return Err(Violation(why));
