@@ -22,12 +22,14 @@ pub struct Stall {
     began_ms: AtomicI64,
     length_ms: AtomicI64,
     until_ms: AtomicI64,
+    /// Since when input was unread at its end.
+    unread_ms: AtomicI64,
 }
 
 impl Default for Stall {
     fn default() -> Self {
-        let [began_ms, length_ms, until_ms] = [0; 3].map(AtomicI64::new);
-        Stall { writing_since_ms: AtomicI64::new(NEVER), began_ms, length_ms, until_ms }
+        let [began_ms, length_ms, until_ms, unread_ms] = [0; 4].map(AtomicI64::new);
+        Stall { writing_since_ms: AtomicI64::new(NEVER), began_ms, length_ms, until_ms, unread_ms }
     }
 }
 
@@ -62,8 +64,10 @@ impl Stall {
     pub fn now(&self, us: i64, wall_ms: i64) -> Now {
         let now_ms = us / 1_000;
         let (read_until_ms, stalled_ms) = match self.current(now_ms) {
-            Some(since_ms) => (since_ms, now_ms - since_ms),
-            None if now_ms < self.until_ms.load(Relaxed) => (self.began_ms.load(Relaxed), self.length_ms.load(Relaxed)),
+            Some(since_ms) => (self.unread_since(since_ms), now_ms - since_ms),
+            None if now_ms < self.until_ms.load(Relaxed) => {
+                (self.unread_ms.load(Relaxed), self.length_ms.load(Relaxed))
+            }
             None => (now_ms, 0),
         };
         Now { us, wall_ms, read_until_ms, stalled_ms }
@@ -74,9 +78,35 @@ impl Stall {
         Some(self.writing_since_ms.load(Relaxed)).filter(|since_ms| now_ms.saturating_sub(*since_ms) >= STALL_MS)
     }
 
+    /// A stall that begins right after another one has left no time to read that one's backlog. It reaches back no
+    /// further, so sessions still expire on a server whose disk stalls again and again.
+    fn unread_since(&self, began_ms: i64) -> i64 {
+        let follows = began_ms < self.until_ms.load(Relaxed) - BACKLOG_MS + STALL_MS;
+        if follows { self.began_ms.load(Relaxed).min(began_ms) } else { began_ms }
+    }
+
     fn record(&self, began_ms: i64, length_ms: i64, now_ms: i64) {
+        self.unread_ms.store(self.unread_since(began_ms), Relaxed);
         self.began_ms.store(began_ms, Relaxed);
         self.length_ms.store(length_ms, Relaxed);
         self.until_ms.store(now_ms + BACKLOG_MS, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_right_after_another_keeps_its_backlog_unread() {
+        let stall = Stall::default();
+        stall.wakes(800, 1_000, 2_500);
+        stall.begins(2_500);
+        assert_eq!(stall.read_until(2_650), 800);
+        stall.ends(2_700);
+        assert_eq!(stall.read_until(2_700), 800);
+        stall.begins(2_700);
+        stall.ends(2_900);
+        assert_eq!([2_900, 3_900].map(|now_ms| stall.read_until(now_ms)), [2_500, 3_900]);
     }
 }
