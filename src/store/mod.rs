@@ -67,6 +67,8 @@ pub use restore::{NodeRefused, Restore, SnapshotNode};
 pub use sim_disk::SimDisk;
 pub use snapshot::{BadSnapshot, STREAM_END, SnapshotSummary, read_snapshot, read_stream};
 pub use snapshot_writer::{SnapshotWriter, WRITE_SNAPSHOT, encode_node, encode_tables};
+#[cfg(any(test, feature = "simulation"))]
+pub(crate) use supersede::INCOMPLETE;
 pub use supersede::{
     SUPERSEDED, begin_copy, end_copy, forget_outdated, forget_superseded, is_incomplete, remove_unfinished, supersede,
 };

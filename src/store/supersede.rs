@@ -86,7 +86,7 @@ pub(super) fn set_aside_stranded<D: Disk>(
 
 /// The copy that was begun and written, while files of another history may still stand beside it.
 fn cut_off_copy<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, StoreError> {
-    let Some(copy) = named_in(disk, dirs, BEGUN)?.pop() else { return Ok(None) };
+    let Some(copy) = named_in(disk, dirs, BEGUN)?.pop().flatten() else { return Ok(None) };
     Ok(dirs.list_snapshots(disk)?.iter().any(|snapshot| snapshot.zxid == copy).then_some(copy))
 }
 
@@ -199,7 +199,7 @@ pub fn forget_outdated<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>, S
 }
 
 /// Says of which snapshots, one to a line: they are copies, and hold parts of transactions that had not come when they were written.
-const INCOMPLETE: &str = "incomplete-copy";
+pub(crate) const INCOMPLETE: &str = "incomplete-copy";
 /// Says of which snapshot: it is a copy that is being written, and once it is there, files of two histories stand side by side.
 const BEGUN: &str = "begun-copy";
 
@@ -222,10 +222,11 @@ pub fn is_incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<bool, StoreError>
     Ok(incomplete(disk, dirs)?.is_some())
 }
 
-/// The zxid of the newest snapshot, if it is such a copy.
+/// The zxid of the newest snapshot, if it is from an interrupted SNAP sync. A damaged marker may have named it.
 fn incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, StoreError> {
-    let copies = named_in(disk, dirs, INCOMPLETE)?;
-    Ok(dirs.list_snapshots(disk)?.first().map(|newest| newest.zxid).filter(|newest| copies.contains(newest)))
+    let named = named_in(disk, dirs, INCOMPLETE)?;
+    let is_named = |newest: &Zxid| named.iter().any(|line| line.is_none_or(|zxid| zxid == *newest));
+    Ok(dirs.list_snapshots(disk)?.first().map(|newest| newest.zxid).filter(is_named))
 }
 
 /// Replaces one of the two marks, durably.
@@ -235,14 +236,14 @@ fn name_in<D: Disk>(disk: &D, dirs: &Dirs, mark: &str, zxids: impl Iterator<Item
     replace_small(disk, &path, text.as_bytes()).map_err(StoreError::io(&path, "write the file"))
 }
 
-/// The snapshots that one of the two marks names.
-fn named_in<D: Disk>(disk: &D, dirs: &Dirs, mark: &str) -> Result<Vec<Zxid>, StoreError> {
+/// The zxid in each line of one of the two markers; `None` for a damaged line.
+fn named_in<D: Disk>(disk: &D, dirs: &Dirs, mark: &str) -> Result<Vec<Option<Zxid>>, StoreError> {
     let path = dirs.snapshots.join(mark);
     let text = match read_small(disk, &path, 64) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         read => read.map_err(StoreError::io(&path, "read the file"))?,
     };
-    Ok(String::from_utf8_lossy(&text).lines().filter_map(|line| i64::from_str_radix(line, 16).ok()).map(Zxid).collect())
+    Ok(String::from_utf8_lossy(&text).lines().map(|line| i64::from_str_radix(line, 16).ok().map(Zxid)).collect())
 }
 
 /// Removes snapshots that were never finished, while nobody writes one: they take space. With them goes what a test for space has
@@ -517,6 +518,16 @@ mod tests {
         }
         snapshot(&disk, &dirs, Zxid(7));
         assert!(!is_incomplete(&disk, &dirs).expect("it is there"));
+    }
+
+    #[test]
+    fn a_damaged_marker_stands_for_the_newest_snapshot() {
+        let (disk, dirs) = with_history(1);
+        install(&disk, &dirs, Zxid::new(4, 7)).expect("room for it");
+        for damaged in [&b"4000p0007\n"[..], b"400000007*", &[0; 10]] {
+            disk.install(&dirs.snapshots.join(INCOMPLETE), damaged.to_vec());
+            assert!(is_incomplete(&disk, &dirs).expect("it is there"), "{damaged:?}");
+        }
     }
 
     /// The others have lost their data, and lead; their second copy must not take what the first one has left.
