@@ -15,7 +15,7 @@ use crate::reactor::{Submission, Wanted};
 use crate::state::engine::{ConnectionKey, Rules};
 use crate::storage::{LogEntry, Storage};
 use crate::store::markers::STATE;
-use crate::store::{self, Disk, EpochFile, SUPERSEDED, SimDisk};
+use crate::store::{self, Disk, EpochFile, INCOMPLETE, SUPERSEDED, SimDisk, WATERMARK};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::path::CONFIG;
 use crate::wire::proto::session::first_id;
@@ -174,6 +174,7 @@ impl World {
             return false;
         }
         self.count(fault);
+        self.nodes[n].files.has_lost_watermark |= name_of(&path) == WATERMARK;
         self.say(n, format_args!("{accident:?} in {} at {at}", path.display()));
         self.note(n, "has a file damaged", accident as i64, keeps_running.into());
         if keeps_running {
@@ -223,6 +224,7 @@ impl World {
             let is_needed = self.plan.grows || state.as_ref().is_some_and(|it| it.standalone_after.is_some());
             let lacks = |file| matches!(store::read_epoch(&node.disk, node.storage.dirs(), file), Ok(None));
             return match name_of(path) {
+                INCOMPLETE => true,
                 STATE => is_needed || lacks(EpochFile::Accepted) || lacks(EpochFile::Current),
                 name if name.ends_with("Epoch") => state.is_none(),
                 // After a Java server's SNAP sync, it alone shows that the older logs do not lead up to the newer ones.
@@ -235,6 +237,7 @@ impl World {
         match (name_of(path), epoch(EpochFile::Accepted), epoch(EpochFile::Current)) {
             ("acceptedEpoch", Some(accepted), current) => current.is_none_or(|current| accepted >= current),
             ("currentEpoch", Some(accepted), Some(current)) => accepted >= current,
+            (INCOMPLETE, ..) => !store::is_incomplete(&copy, node.storage.dirs()).unwrap_or(true),
             _ => false,
         }
     }

@@ -91,6 +91,7 @@ counters! {
     QuorumLost = "ensemble waits, because too many members are damaged",
     UnnoticedRollback = "undetectable: a quorum needs a member that was rolled back",
     UnnoticedTail = "undetectable: a quorum needs a member whose log has lost its unrecorded end",
+    UnnoticedGap = "undetectable: the last log of an epoch is lost together with durableZxid",
     FoundedAgain = "undetectable: members without data found a new ensemble",
     AllCopiesLost = "undetectable: all voters are present, and those that were ahead have lost their data",
     DivergenceCopied = "undetectable: a SNAP sync copies a corrupted tree before a digest shows it",

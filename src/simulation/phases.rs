@@ -62,7 +62,12 @@ impl World {
         phase(self, RECOVERY_MS, World::serves, "the ensemble does not serve")?;
         phase(self, PHASE_MS, World::has_cleaned_up, "a session, ephemeral node, empty container or TTL node stays")?;
         let is_settled = |world: &World| world.has_cleaned_up() && world.is_settled();
-        phase(self, PHASE_MS, is_settled, "a server does not apply all that is committed")
+        phase(self, PHASE_MS, is_settled, "a server does not apply all that is committed")?;
+        if self.has_unseen_divergence() {
+            self.end_run(0, Situation::DivergenceUnseen);
+            return Err("nothing has shown the divergence");
+        }
+        Ok(())
     }
 
     fn all_processes(&self, holds: impl Fn(&Process) -> bool) -> bool {
@@ -157,12 +162,16 @@ impl World {
         let Some(newest) = pending.max_by_key(|membership| membership.last_seen().version) else { return false };
         let (active, next) = (Voters::of(newest.active()), Voters::of(newest.last_seen()));
         let longest = |votes_now| {
-            let voters = members().filter(|(id, ..)| active.contains(*id) || next.contains(*id));
+            let may_lead = |id| if active.contains(id) { active.weight(id) > 0 } else { next.weight(id) > 0 };
+            let voters = members().filter(|(id, node, _)| may_lead(*id) && node.files.is_trusted());
             let voters = voters.filter(|(id, ..)| active.contains(*id) == votes_now);
             voters.map(|(_, node, _)| (node.files.current_epoch, node.files.durable)).max()
         };
         let version = newest.last_seen().version;
-        let has_heard = |id| members().any(|(of, _, membership)| of == id && membership.last_seen().version >= version);
+        let has_heard = |id| {
+            members()
+                .any(|(of, node, known)| of == id && node.files.is_trusted() && known.last_seen().version >= version)
+        };
         longest(false) > longest(true) && !(active.is_quorum(has_heard) && next.is_quorum(has_heard))
     }
 

@@ -37,6 +37,8 @@ pub struct Files {
     pub fuzzy_until: Zxid,
     /// A leader's snapshot, or a backup, that may be on disk after a crash.
     pub(super) installing: Option<(Zxid, SnapshotEnd)>,
+    /// The snapshot with the same zxid that was there before.
+    pub(super) replaced: Option<Vec<u8>>,
     pub restoring: Option<(Zxid, Vec<u8>)>,
     /// Older files do not lead to the newest snapshot: a Java server has left them, or a backup was restored.
     pub has_leftovers: bool,
@@ -48,6 +50,8 @@ pub struct Files {
     pub is_damaged: bool,
     /// What `durableZxid` recorded at the last start with damaged files.
     pub(super) watermark: Zxid,
+    /// That file itself was damaged since the last SNAP sync.
+    pub has_lost_watermark: bool,
     /// The member has found that it cannot use its files.
     pub(super) is_lost: bool,
     /// Its tree was corrupted since the last SNAP sync.
@@ -84,8 +88,8 @@ impl Files {
     }
 
     /// From here on a start may find the leader's snapshot, or what was there before.
-    pub fn begin_install(&mut self, zxid: Zxid, end: SnapshotEnd, leaves_old_files: bool) {
-        self.installing = Some((zxid, end));
+    pub fn begin_install(&mut self, zxid: Zxid, end: SnapshotEnd, replaced: Option<Vec<u8>>, leaves_old_files: bool) {
+        (self.installing, self.replaced) = (Some((zxid, end)), replaced);
         self.has_leftovers |= leaves_old_files;
         self.durable = self.durable.min(zxid);
     }
@@ -94,6 +98,7 @@ impl Files {
         self.adopt_snapshot(zxid);
         (self.durable, self.has_leftovers) = (zxid, leaves_old_files);
         self.is_damaged &= leaves_old_files;
+        self.has_lost_watermark = false;
         (self.is_lost, self.has_standalone_writes) = (false, false);
     }
 
@@ -167,6 +172,13 @@ impl World {
         let zxids = || replayed.0.iter().map(|(zxid, _)| *zxid);
         if let Some((before, zxid)) = [base].into_iter().chain(zxids()).zip(zxids()).find(|(a, b)| !b.follows(*a)) {
             return self.fail(n, format_args!("D7: its log goes from {before} to {zxid}"));
+        }
+        if files.replaced.take().is_some_and(|replaced| Some(replaced) == snapshot_of(disk, storage.dirs(), base)) {
+            files.installing = None;
+        }
+        let expected = files.count_until(last) - files.count_until(base);
+        if files.has_lost_watermark && files.installing.is_none() && replayed.0.len() < expected {
+            return self.end_run(n, Situation::UnnoticedGap);
         }
         files.adopt_snapshot(base);
         files.transactions.append(&mut replayed.0);
@@ -312,6 +324,12 @@ fn check_diffs(node: &Node, last: Zxid) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// The contents of the snapshot file with this zxid.
+pub fn snapshot_of(disk: &SimDisk, dirs: &Dirs, zxid: Zxid) -> Option<Vec<u8>> {
+    let snapshot = dirs.list_snapshots(disk).ok()?.into_iter().find(|snapshot| snapshot.zxid == zxid)?;
+    disk.content(&dirs.snapshots.join(snapshot.name))
 }
 
 /// A copy of the disk that has lost its newest snapshot, if there is an older one.

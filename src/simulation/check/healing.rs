@@ -2,6 +2,7 @@
 //! prevent. A run that reaches one of those ends there, and is counted.
 
 use super::files::Files;
+use crate::consensus::membership::parse;
 use crate::consensus::zab::{ServerId, Voters};
 use crate::simulation::coverage::{SITUATIONS, Situation};
 use crate::simulation::driver::Process;
@@ -49,6 +50,7 @@ impl Files {
         let history = (self.current_epoch, self.durable);
         let harm = self.harm.get_or_insert(Harm { loss, accepted_epoch: self.accepted_epoch, history });
         (harm.loss, harm.accepted_epoch) = (harm.loss.max(loss), harm.accepted_epoch.max(self.accepted_epoch));
+        harm.history = harm.history.max(history);
         self.is_damaged |= loss == Loss::Damage;
         self.acknowledged = self.acknowledged.max(self.durable);
     }
@@ -57,6 +59,11 @@ impl Files {
     pub fn replace(&mut self, other: Files, loss: Loss) {
         self.suffer(loss);
         *self = Files { harm: self.harm, acknowledged: self.acknowledged, version: self.version, ..other };
+    }
+
+    /// Whether its member stands for election with this data.
+    pub fn is_trusted(&self) -> bool {
+        !self.is_lost && !self.has_standalone_writes
     }
 
     pub(super) fn is_wiped(&self) -> bool {
@@ -97,7 +104,14 @@ impl World {
     /// weight 0. The ensemble must then wait (H5).
     pub fn has_lost_quorum(&self) -> bool {
         let is_trusted = |files: &Files| files.has_served && !files.has_standalone_writes;
-        let sets = self.voter_sets(self.nodes.iter().filter_map(|node| node.process.as_deref()));
+        let mut sets = self.voter_sets(self.nodes.iter().filter_map(|node| node.process.as_deref()));
+        let states = self.nodes.iter().filter(|_| self.plan.grows).filter_map(|node| node.storage.markers().state);
+        sets.extend(
+            states
+                .flat_map(|state| state.server_lists)
+                .filter_map(|list| parse(list.as_bytes()).ok())
+                .map(|list| Voters::of(&list)),
+        );
         sets.iter().any(|voters| voters.ids().any(|id| self.files(id).is_lost || voters.weight(id) == 0))
             && self.nodes.iter().any(|node| node.files.harm.is_some())
             && sets.iter().any(|voters| !voters.is_quorum(|id| is_trusted(self.files(id))))
@@ -153,6 +167,14 @@ impl World {
         if differs && can_know && std::mem::replace(&mut p.role.has_seen_mismatch, true) {
             self.fail(p.n, "H4: serves on after a digest mismatch");
         }
+    }
+
+    /// Whether a member has a corrupted tree, and has compared no digest since it last began to serve.
+    pub fn has_unseen_divergence(&self) -> bool {
+        let mut processes =
+            self.nodes.iter().filter(|node| node.files.is_diverged).filter_map(|node| node.process.as_ref());
+        let last = self.history.committed.iter().rev().map(|it| it.zxid).find(|zxid| self.history.has_digest(*zxid));
+        processes.any(|p| last <= Some(p.role.synced))
     }
 
     /// A corrupted tree agrees with the digests of its own member, so only a learner that has seen a mismatch can know.

@@ -17,7 +17,7 @@ mod protocol;
 mod report;
 mod sessions;
 
-pub use files::{Files, Transactions};
+pub use files::{Files, Transactions, snapshot_of};
 pub use healing::{Loss, Servers};
 pub use history::{Found, History, Seen, first_tree, read_backup};
 pub use judge::Issued;

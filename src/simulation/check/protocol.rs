@@ -71,8 +71,8 @@ pub struct LinkView {
     history: Zxid,
     has_new_leader: bool,
     is_observer: bool,
-    /// No SNAP sync was free when it was ready for one.
-    had_to_wait: bool,
+    /// The links whose SNAP syncs were running when it was ready for one.
+    syncs_before: Vec<LinkId>,
     /// SNAP came after the core had stopped. The reader then takes the snapshot for a malformed packet.
     pub has_ignored_snap: bool,
 }
@@ -328,7 +328,7 @@ impl World {
     /// A packet is about to be given to the core.
     pub fn check_received(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
         self.say(p.n, format_args!("receives on {id:x}: type {} {}", packet.kind, packet.zxid));
-        let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p) } else { 0 };
+        let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p).collect() } else { Vec::new() };
         let Some(link) = p.links.get_mut(&id) else { return };
         let view = &mut link.view;
         view.has_ignored_snap |= packet.kind == kind::SNAP && p.role.has_stopped;
@@ -338,7 +338,7 @@ impl World {
             }
             kind::OBSERVERINFO => view.is_observer = true,
             kind::ACKEPOCH => {
-                view.had_to_wait = snap_syncs >= self.plan.settings.snap_syncs_max;
+                view.syncs_before = snap_syncs;
                 let current = Reader::unlimited(packet.data.as_deref().unwrap_or_default()).int().map_or(-1, i64::from);
                 // A leader rejects a learner that is ahead of it.
                 if current != -1 && (current, packet.zxid) <= (self.nodes[p.n].files.current_epoch, p.role.last) {
@@ -420,12 +420,15 @@ impl World {
         }
     }
 
-    /// An observer waits while `leader.maxConcurrentSnapSyncs` are running.
+    /// An observer waits while `leader.maxConcurrentSnapSyncs` are running. A voter does not wait, so its sync may begin
+    /// after the observer has its permit.
     pub fn check_snap_sync(&mut self, p: &Process, id: LinkId) {
         let Some(view) = p.links.get(&id).map(|link| &link.view).filter(|view| view.is_observer) else { return };
-        if snap_syncs(p) >= self.plan.settings.snap_syncs_max {
-            self.fail(p.n, format_args!("BOUNDED: starts an observer's SNAP sync beside {} others", snap_syncs(p)));
-        } else if view.had_to_wait {
+        let counts = |other: &LinkId| p.links[other].view.is_observer || view.syncs_before.contains(other);
+        let (running, limit) = (snap_syncs(p).filter(counts).count(), self.plan.settings.snap_syncs_max);
+        if running >= limit {
+            self.fail(p.n, format_args!("BOUNDED: starts an observer's SNAP sync beside {running} others"));
+        } else if view.syncs_before.len() >= limit {
             self.reach(Situation::SyncLimited);
         }
     }
@@ -456,6 +459,6 @@ impl World {
     }
 }
 
-fn snap_syncs(p: &Process) -> usize {
-    p.links.values().filter(|link| link.sends_snapshot()).count()
+fn snap_syncs(p: &Process) -> impl Iterator<Item = LinkId> {
+    p.links.iter().filter(|(_, link)| link.sends_snapshot()).map(|(id, _)| *id)
 }

@@ -4,7 +4,7 @@
 use super::{Death, Process, Task};
 use crate::consensus::zab::LinkId;
 use crate::member::{Done, Input, Job, MembershipChange};
-use crate::simulation::check::read_backup;
+use crate::simulation::check::{read_backup, snapshot_of};
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::network::SnapshotEnd;
 use crate::simulation::plan::{INIT_MS, empty_tree};
@@ -365,11 +365,12 @@ impl World {
         let may_be_java = !self.is_calm && self.plan.settings.read_only_after_ms.is_none();
         let files = &self.nodes[p.n].files;
         let as_java = may_be_java && files.durable < zxid && !files.is_damaged && self.chance(self.plan.java_syncs);
+        let replaced = snapshot_of(&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), zxid);
         if !self.is_calm && self.chance(0.3) {
             self.burn_fuse(p.n, 30);
         }
         let node = &mut self.nodes[p.n];
-        node.files.begin_install(zxid, end, as_java);
+        node.files.begin_install(zxid, end, replaced, as_java);
         if as_java {
             node.storage.write_snapshot(&*p.tree(), true)?;
             node.storage.epochs(zxid)?;
