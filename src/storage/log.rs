@@ -8,12 +8,18 @@ use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Limits of what is synced and acknowledged at once: a slow disk that makes progress must not look as if it hung.
 const GROUP_BYTES_MAX: usize = 4 << 20;
 const GROUP_ENTRIES_MAX: usize = 10_000;
+
+/// The default of `snapCount`. Unless it is set, it grows by one for each [`SNAPSHOT_BYTES_PER_TRANSACTION`] of the newest
+/// snapshot, so that the disk writes for each transaction do not grow with the tree.
+const SNAP_COUNT: u64 = 100_000;
+const SNAPSHOT_BYTES_PER_TRANSACTION: u64 = 2_000;
+/// Bounds the replay at a start.
+const SNAP_COUNT_MAX: u64 = 2_000_000;
 
 /// A transaction that waits for the log.
 #[derive(Debug, Clone)]
@@ -42,10 +48,10 @@ pub(crate) struct Group<'a> {
 
 /// The writing end of the log. After any error nothing more may be acknowledged, and the server must stop.
 pub(crate) struct TxnLog<D: Disk> {
+    storage: Storage<D>,
     writer: LogWriter<D>,
     policy: SnapshotPolicy,
     random: StdRng,
-    now_us: Arc<dyn Fn() -> i64 + Send + Sync>,
     /// Transactions since the last snapshot began.
     transactions: u64,
     /// [`LogStats::bytes`] when it began.
@@ -70,15 +76,23 @@ impl<D: Disk> Storage<D> {
     /// `unsaved` transactions count towards the next snapshot already: see [`Storage::finish_start`].
     pub(crate) fn open_log(&self, options: LogOptions, seed: u64, unsaved: u64) -> TxnLog<D> {
         let mut random = StdRng::seed_from_u64(seed);
-        let snap_count = u64::try_from(self.config.snap_count).unwrap_or(2);
         TxnLog {
+            storage: self.clone(),
             writer: LogWriter::new(&self.disk, &self.dirs, options),
-            policy: SnapshotPolicy::new(snap_count, self.config.snap_size_limit_kb, random.random()),
+            policy: self.snapshot_policy(random.random()),
             random,
-            now_us: self.now_us.clone(),
             transactions: unsaved,
             bytes_at_snapshot: 0,
         }
+    }
+
+    /// When the next snapshot is due.
+    fn snapshot_policy(&self, random: (u64, u64)) -> SnapshotPolicy {
+        let mut count = u64::try_from(self.config.snap_count).unwrap_or(2);
+        if count == SNAP_COUNT && !self.config.is_said("snapCount") {
+            count = (self.newest_snapshot_bytes() / SNAPSHOT_BYTES_PER_TRANSACTION).clamp(SNAP_COUNT, SNAP_COUNT_MAX);
+        }
+        SnapshotPolicy::new(count, self.config.snap_size_limit_kb, random)
     }
 }
 
@@ -110,7 +124,7 @@ impl<D: Disk> TxnLog<D> {
         }
         self.writer.roll()?;
         (self.transactions, self.bytes_at_snapshot) = (0, self.writer.stats().bytes);
-        self.policy.taken(self.random.random());
+        self.policy = self.storage.snapshot_policy(self.random.random());
         Ok(true)
     }
 
@@ -131,16 +145,16 @@ impl<D: Disk> TxnLog<D> {
         mut durable: impl FnMut(&Group<'_>),
     ) -> Result<(), StoreError> {
         while let (entries @ [.., last], later) = rest.split_at(group_length(rest)) {
-            let (begun_us, syncs) = ((self.now_us)(), self.writer.stats().syncs);
+            let (begun_us, syncs) = ((self.storage.now_us)(), self.writer.stats().syncs);
             entries.iter().for_each(|entry| self.writer.append(entry.zxid, &entry.record));
-            let appended_us = (self.now_us)();
+            let appended_us = (self.storage.now_us)();
             commit(&mut self.writer)?;
             self.transactions += entries.len() as u64;
             let stats = self.writer.stats();
             durable(&Group {
                 entries,
                 last: last.zxid,
-                times_us: [begun_us, appended_us, (self.now_us)()],
+                times_us: [begun_us, appended_us, (self.storage.now_us)()],
                 sync_time: (stats.syncs > syncs).then_some(stats.sync_time_last),
                 stats,
                 open_bytes: self.writer.current_bytes(),
@@ -165,6 +179,8 @@ fn group_length(entries: &[LogEntry]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
+    use crate::store::RealDisk;
 
     #[test]
     fn a_large_batch_is_acknowledged_in_groups() {
@@ -174,5 +190,27 @@ mod tests {
         assert_eq!(length(20_000, 1), GROUP_ENTRIES_MAX);
         assert_eq!(length(10, GROUP_BYTES_MAX), 1);
         assert_eq!(length(10, GROUP_BYTES_MAX / 2), 2);
+    }
+
+    #[test]
+    fn the_interval_grows_with_the_snapshot_unless_snap_count_is_set() {
+        for (line, snapshot_bytes, count) in [
+            ("", 1_000, 100_000),
+            ("", 2_000_000_000, 1_000_000),
+            ("", 20_000_000_000, 2_000_000),
+            ("snapCount=100000", 2_000_000_000, 100_000),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let text = format!("dataDir={}\nclientPort=2181\n{line}", directory.path().display());
+            let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &Default::default()).unwrap();
+            let storage = Storage::new(RealDisk, &config, || 0);
+            storage.open(|_| Ok(())).unwrap();
+            std::fs::File::create(storage.dirs.snapshots.join("snapshot.1")).unwrap().set_len(snapshot_bytes).unwrap();
+            assert_eq!(
+                storage.snapshot_policy((0, 0)),
+                SnapshotPolicy::new(count, 4 << 20, (0, 0)),
+                "{snapshot_bytes}"
+            );
+        }
     }
 }
