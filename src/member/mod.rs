@@ -56,7 +56,7 @@ use crate::state::engine::{ConnectionKey, Engine, Rules};
 use crate::state::tree::Tree;
 use crate::store::markers::Markers;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use role::{Ending, Flushing, Leading, Next, Role};
 use std::collections::VecDeque;
 

@@ -14,7 +14,7 @@ use crate::wire::jute::Encode;
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{ErrorCode, OpCode};
-use rand::Rng;
+use rand::RngExt;
 use std::sync::Arc;
 
 /// An admitted request that takes its place in the order of transactions.

@@ -89,7 +89,7 @@ impl WatchedPaths {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     #[test]
     fn shards_range_from_one_size_to_its_double() {

@@ -567,7 +567,7 @@ mod tests {
 
     #[test]
     fn incremental_counts_match_a_recount() {
-        use rand::{Rng, SeedableRng};
+        use rand::{RngExt, SeedableRng};
         let (mut rng, mut watches) = (rand::rngs::StdRng::seed_from_u64(1), Watches::default());
         let kinds = [WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::PersistentRecursive];
         watches.journal();

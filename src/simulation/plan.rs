@@ -15,7 +15,7 @@ use crate::state::tree::{OwnerRules, Tree};
 use crate::store::{Filling, LogOptions};
 use crate::telemetry::metrics::Provider;
 use crate::wire::proto::JUTE_MAX_BUFFER;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use std::sync::Arc;

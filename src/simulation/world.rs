@@ -12,7 +12,7 @@ use super::plan::{GROWN_VOTERS, Plan};
 use crate::consensus::quorum::Notification;
 use crate::store::sim_disk::Faults as DiskFaults;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::fmt::Arguments;

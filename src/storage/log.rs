@@ -7,7 +7,7 @@ use crate::store::{Disk, LogOptions, LogStats, LogWriter, SnapshotPolicy, StoreE
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
 /// Limits of what is synced and acknowledged at once: a slow disk that makes progress must not look as if it hung.

@@ -89,7 +89,7 @@ mod tests {
     use super::super::{RealDisk, SimDisk};
     use super::*;
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Pieces of any length, some of them written by others, one behind the other. Returns how many were written here.
     fn fill<D: Disk>(disk: &D, path: &Path, seed: u64) -> usize {

@@ -8,7 +8,7 @@ use crate::server::{Place, Process};
 use crate::wire::{Refusal, Wire};
 use oxkeeper::client::Session;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

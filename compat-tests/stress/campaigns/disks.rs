@@ -5,7 +5,7 @@ use crate::Args;
 use crate::campaign::Campaign;
 use crate::server::{Place, Process};
 use crate::wire::Wire;
-use rand::Rng;
+use rand::RngExt;
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};

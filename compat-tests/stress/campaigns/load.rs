@@ -8,7 +8,7 @@ use oxkeeper::client::Session;
 use oxkeeper::jute::{Decode, Reader};
 use oxkeeper::proto::records::{MultiHeader, Stat};
 use oxkeeper::proto::{ErrorCode, OpCode};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};

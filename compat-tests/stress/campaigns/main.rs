@@ -11,7 +11,7 @@ mod wire;
 
 use campaign::Campaign;
 use clap::{Parser, ValueEnum};
-use rand::Rng;
+use rand::RngExt;
 use server::{Place, tail};
 use std::path::PathBuf;
 use std::process::ExitCode;

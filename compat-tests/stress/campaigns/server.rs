@@ -189,7 +189,7 @@ pub fn tail(log: &Path, lines: usize) -> String {
 
 /// A port nobody listens on.
 fn free_port() -> Result<u16, String> {
-    use rand::Rng;
+    use rand::RngExt;
     for _ in 0..500 {
         let port = rand::rng().random_range(PORTS);
         if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {

@@ -7,7 +7,7 @@ use super::watches::{Received, Watches, event_name, lists};
 use crate::commands::client::{self, Client, Error, Events, Login, Options, addresses};
 use crate::os::tls::Dialler;
 use crate::wire::proto::ErrorCode;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};

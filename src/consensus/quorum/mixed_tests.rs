@@ -6,7 +6,7 @@ use super::membership::Membership;
 use super::notification::{Notification, PeerState, Vote};
 use crate::wire::proto::Zxid;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How long a leader waits for its followers, ms (`initLimit`).

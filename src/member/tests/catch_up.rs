@@ -4,7 +4,7 @@ use super::*;
 use crate::reactor::CatchUps;
 use crate::reactor::event::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED};
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// The paths of data, exist, child, persistent and recursive watches.
 type Lists<'a> = [&'a [&'a str]; 5];
@@ -77,8 +77,7 @@ fn watch_4_a_client_that_returns_gets_the_same_events_as_one_that_stayed() {
     for seed in 0..60 {
         let mut random = rand::rngs::StdRng::seed_from_u64(seed);
         let (mut world, writer, stays, since) = start(1 << 20);
-        let mut pick =
-            |paths: &[&'static str], count| Vec::from_iter(paths.choose_multiple(&mut random, count).copied());
+        let mut pick = |paths: &[&'static str], count| Vec::from_iter(paths.sample(&mut random, count).copied());
         let (present, absent, recursive) = (&PATHS[..2], &PATHS[2..], seed as usize % 3);
         let lists = [pick(present, 1), pick(absent, 2), pick(present, 1), pick(&PATHS, 2), pick(&PATHS, recursive)];
         let lists = lists.each_ref().map(Vec::as_slice);

@@ -16,7 +16,7 @@ use crate::simulation::world::{Event, World};
 use crate::storage::Storage;
 use crate::store::{SimDisk, StoreError};
 use crate::wire::proto::path::CONFIG;
-use rand::Rng;
+use rand::RngExt;
 use std::path::Path;
 
 /// How a process ends.
