@@ -183,8 +183,8 @@ impl<D: Disk> LogScan<D> {
         if body == 0 {
             return Ok(Some(ScanEnd::Clean));
         }
-        let left = self.file.len()?.saturating_sub(self.window.position());
-        if (FRAME_HEAD + body) as u64 > left {
+        let is_read = self.window.bytes().len() >= FRAME_HEAD + body;
+        if !is_read && (FRAME_HEAD + body) as u64 > self.file.len()?.saturating_sub(self.window.position()) {
             // Longer than any field of a client, in a file that ends first: the length is wrong, not the end.
             let cut = body <= 2 * crate::wire::proto::JUTE_MAX_BUFFER;
             return Ok(Some(if cut { ScanEnd::Cut } else { ScanEnd::Length(length) }));
