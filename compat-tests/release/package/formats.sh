@@ -47,6 +47,7 @@ done
 
 # The RPM's scripts, in a small Debian: no RPM distribution is at hand.
 [ "$(id -u)" = 0 ] || { skip formats/rpm-scripts "needs root"; exit; }
+[[ " $* " == *" $(uname -m) "* ]] || { skip formats/rpm-scripts "needs the RPM of this machine's architecture"; exit; }
 # shellcheck source=/dev/null
 . "$COMPAT/release/image/base.sh"
 { debian_tools debootstrap && debian_base; } || give_up "$(cat "$WORK/why")"
