@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 /// Nothing that is waited for takes so long.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A `dev` and the lines it has not been asked for yet.
 struct Dev {
@@ -39,10 +39,10 @@ impl Dev {
     fn until(&self, words: &str, more: usize) -> Vec<String> {
         let mut seen = Vec::new();
         loop {
-            let line = self.lines.recv_timeout(PATIENCE);
+            let line = self.lines.recv_timeout(TIMEOUT);
             let line = line.unwrap_or_else(|_| panic!("no line with {words:?}:\n{}", seen.join("\n")));
             if line.starts_with("dev | ") && line.contains(words) {
-                let behind = (0..more).map(|_| self.lines.recv_timeout(PATIENCE).unwrap());
+                let behind = (0..more).map(|_| self.lines.recv_timeout(TIMEOUT).unwrap());
                 return std::iter::once(line).chain(behind).collect();
             }
             seen.push(line);
@@ -172,7 +172,7 @@ fn json_output_is_one_object_per_event() {
     let port = ports() + 4;
     let dev = Dev::start(folder.path(), port, &["--servers", "1", "--format", "json"]);
     let next = |event: &str| loop {
-        let line: serde_json::Value = serde_json::from_str(&dev.lines.recv_timeout(PATIENCE).unwrap()).unwrap();
+        let line: serde_json::Value = serde_json::from_str(&dev.lines.recv_timeout(TIMEOUT).unwrap()).unwrap();
         if line["event"] == event {
             return line;
         }
