@@ -2,13 +2,13 @@
 //! the state it will meet (`outstandingChanges` of the original).
 
 use crate::policy::auth::IndexedAcl;
-use crate::state::tree::{AclId, Tree};
+use crate::state::tree::{AclId, Node, NodeId, Owner, Tree};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::records::StatPersisted;
 use crate::wire::proto::session::SessionId;
-use hashbrown::HashMap;
 use hashbrown::hash_map::{Entry, EntryRef};
-use std::collections::{BTreeSet, VecDeque};
+use hashbrown::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The access list of a node that may not be in the tree yet.
@@ -43,12 +43,24 @@ struct Change {
     owner: SessionId,
 }
 
+/// A closeSession that deletes nodes of the tree.
+#[derive(Debug)]
+struct Close {
+    zxid: Zxid,
+    session: SessionId,
+    /// The changes that have no record. The metrics count two for each node, its own and its parent's, as on the Java server.
+    changes: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Outstanding {
     by_path: HashMap<Arc<str>, Record>,
     in_order: VecDeque<Change>,
     /// Paths of changes behind which a session owns the node, in their order.
     by_owner: HashMap<SessionId, VecDeque<Arc<str>>>,
+    closes: VecDeque<Close>,
+    /// The sessions of `closes`.
+    closing: HashSet<SessionId>,
     /// What a multi overwrote, to be put back when it fails.
     undo: Option<Vec<(Arc<str>, Option<Record>)>>,
     /// Changes put in and, once applied, taken out, since the start.
@@ -65,7 +77,9 @@ impl Outstanding {
         {
             return record.node.clone();
         }
-        tree.get(path).map(|node| NodeView {
+        let is_closing =
+            |node: &Node| matches!(tree.owner(node), Owner::Session(owner) if self.closing.contains(&owner));
+        tree.get(path).filter(|node| !is_closing(node)).map(|node| NodeView {
             stat: node.stat,
             children: node.children().len() as i64,
             acl: AclOf::Stored(node.acl()),
@@ -123,6 +137,10 @@ impl Outstanding {
     }
 
     pub(super) fn applied(&mut self, zxid: Zxid) {
+        while let Some(close) = self.closes.pop_front_if(|close| close.zxid <= zxid) {
+            self.removed += close.changes;
+            self.closing.remove(&close.session);
+        }
         while let Some(change) = self.in_order.pop_front_if(|change| change.zxid <= zxid) {
             self.removed += 1;
             self.disown(change.owner, VecDeque::pop_front);
@@ -144,15 +162,42 @@ impl Outstanding {
         }
     }
 
-    /// Paths of the nodes that a session will own once everything in flight is applied.
-    pub(super) fn ephemerals(&self, tree: &Tree, session: SessionId) -> BTreeSet<String> {
-        let in_tree = tree.ephemerals(session).map(|id| tree.path(id));
-        let in_flight = self.by_owner.get(&session).into_iter().flatten().map(|path| path.to_string());
-        // Deleted, or deleted and made anew by somebody else: not this session's any more.
-        let stays = |path: &String| match self.by_path.get(path.as_str()) {
-            Some(record) => record.node.as_ref().is_some_and(|node| node.stat.ephemeral_owner == session),
-            None => true,
+    /// Deletes and visits the session's ephemeral nodes that have no change in flight. They get no record each, so that a session with
+    /// many of them ends quickly. Returns their parents, with the number of children that each loses; the caller puts those changes.
+    pub(super) fn close(
+        &mut self,
+        tree: &Tree,
+        zxid: Zxid,
+        session: SessionId,
+        mut visit: impl FnMut(&str, &Node),
+    ) -> BTreeMap<NodeId, i64> {
+        let (mut parents, mut count) = (BTreeMap::new(), 0);
+        if self.closing.contains(&session) {
+            return parents;
+        }
+        tree.visit_ephemerals(session, |id, path| {
+            if !self.by_path.contains_key(path) {
+                count += 1;
+                *parents.entry(tree.node(id).parent()).or_default() += 1;
+                visit(path, tree.node(id));
+            }
+        });
+        if count > 0 {
+            let changes = 2 * count - parents.len() as u64;
+            self.queued += changes;
+            self.closes.push_back(Close { zxid, session, changes });
+            self.closing.insert(session);
+        }
+        parents
+    }
+
+    /// The nodes that have a change in flight and that the session will own once all changes are applied.
+    pub(super) fn changing_ephemerals(&self, session: SessionId) -> BTreeSet<Arc<str>> {
+        // A later change may have deleted the node, or given its path to another session.
+        let stays = |path: &&Arc<str>| {
+            let node = self.by_path.get(*path).and_then(|record| record.node.as_ref());
+            node.is_some_and(|node| node.stat.ephemeral_owner == session)
         };
-        in_tree.chain(in_flight).filter(stays).collect()
+        self.by_owner.get(&session).into_iter().flatten().filter(stays).cloned().collect()
     }
 }

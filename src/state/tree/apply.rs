@@ -206,13 +206,23 @@ impl Tree {
         let (parent_path, _) = path::split(full).ok_or(ErrorCode::NO_NODE)?;
         let parent = self.find(parent_path).ok_or(ErrorCode::NO_NODE)?;
         // Also when the node is gone already: the parent may have been written before it was deleted.
-        if context.zxid > self.node(parent).stat.pzxid {
+        self.raise_pzxid(parent, parent_path, context.zxid);
+        let id = self.find(full).filter(|id| *id != NodeId::ROOT).ok_or(ErrorCode::NO_NODE)?;
+        self.delete_node(context, id, full, changes);
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn raise_pzxid(&mut self, parent: NodeId, parent_path: &str, zxid: i64) {
+        if zxid > self.node(parent).stat.pzxid {
             self.sub_digest(parent_path, parent);
-            self.pages.get_mut(parent).stat.pzxid = context.zxid;
+            self.pages.get_mut(parent).stat.pzxid = zxid;
             self.add_digest(parent_path, parent);
         }
-        let id = self.find(full).filter(|id| *id != NodeId::ROOT).ok_or(ErrorCode::NO_NODE)?;
-        let (acl, bytes) = (self.node(id).acl, self.node(id).data_len() as i64);
+    }
+
+    fn delete_node(&mut self, context: Context, id: NodeId, full: &str, changes: &mut Changes<'_>) {
+        let node = self.node(id);
+        let (parent, acl, bytes) = (node.parent, node.acl, node.data_len() as i64);
         self.remember(context.zxid, ChangeKind::Deleted, full, acl, self.node(parent).acl);
         if let Some(changes) = changes {
             changes.push(self.change(context, ChangeKind::Deleted, full, acl, parent));
@@ -220,7 +230,6 @@ impl Tree {
         self.remove(id, full);
         self.watch_quota_node(full, false);
         self.count_quota(full, -1, -bytes);
-        Ok(Outcome::Done)
     }
 
     fn set_data(
@@ -275,10 +284,20 @@ impl Tree {
         for path in paths.into_iter().flatten() {
             let _ = self.delete(context, path.as_deref().unwrap_or(""), changes);
         }
-        let mut owned: Vec<_> = self.ephemerals(context.client_id).map(|id| self.path(id)).collect();
-        owned.sort_unstable();
-        for path in owned {
-            let _ = self.delete(context, &path, changes);
+        let (mut text, mut owned) = (String::new(), Vec::new());
+        self.visit_ephemerals(context.client_id, |id, path| {
+            owned.push((id, text.len()..text.len() + path.len()));
+            text.push_str(path);
+        });
+        owned.sort_by_key(|(_, range)| &text.as_bytes()[range.clone()]);
+        self.ephemerals.remove(&context.client_id);
+        for (id, range) in owned {
+            // In a fuzzy snapshot it may have been below another of these nodes.
+            if self.node(id).is_live() {
+                let (parent_path, _) = path::split(&text[range.clone()]).expect("ephemeral nodes have parents");
+                self.raise_pzxid(self.node(id).parent, parent_path, context.zxid);
+                self.delete_node(context, id, &text[range], changes);
+            }
         }
     }
 

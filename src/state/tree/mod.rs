@@ -283,6 +283,24 @@ impl Tree {
         self.ephemerals.get(&session).into_iter().flatten().copied()
     }
 
+    /// Visits the ephemeral nodes of a session with their paths, in the order in which they lie in memory.
+    pub(crate) fn visit_ephemerals(&self, session: SessionId, mut visit: impl FnMut(NodeId, &str)) {
+        let mut ids = Vec::from_iter(self.ephemerals(session));
+        ids.sort_unstable();
+        let mut path = String::new();
+        for siblings in ids.chunk_by(|a, b| self.node(*a).parent == self.node(*b).parent) {
+            path.clear();
+            self.path_into(self.node(siblings[0]).parent, &mut path);
+            path.push('/');
+            let name_start = path.len();
+            for id in siblings {
+                path.truncate(name_start);
+                path.push_str(self.node(*id).name());
+                visit(*id, &path);
+            }
+        }
+    }
+
     /// Sessions that own ephemerals.
     pub fn ephemeral_owners(&self) -> impl Iterator<Item = SessionId> {
         self.ephemerals.keys().copied()

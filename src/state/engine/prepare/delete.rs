@@ -55,16 +55,20 @@ impl Engine {
 
     /// The node goes, its parent has one child less.
     pub(super) fn put_deleted(&mut self, at: &Txnal<'_>, full: &str) {
-        if let Some((parent_path, _)) = path::split(full)
-            && let Ok(parent) = self.node(at, parent_path)
-        {
-            let mut after = parent.clone();
-            after.children -= 1;
-            after.stat.pzxid = at.zxid.0;
-            self.put(at, parent_path, Some(&parent), Some(after));
+        if let Some((parent_path, _)) = path::split(full) {
+            self.put_fewer_children(at, parent_path, 1);
         }
         let node = self.node(at, full).ok();
         self.put(at, full, node.as_ref(), None);
+    }
+
+    pub(super) fn put_fewer_children(&mut self, at: &Txnal<'_>, parent_path: &str, count: i64) {
+        if let Ok(parent) = self.node(at, parent_path) {
+            let mut after = parent.clone();
+            after.children -= count;
+            after.stat.pzxid = at.zxid.0;
+            self.put(at, parent_path, Some(&parent), Some(after));
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! createSession and closeSession.
 
 use super::{Engine, Refusal, Txnal, Undecodable};
+use crate::state::tree::digest;
 use crate::wire::jute::Reader;
 use crate::wire::proto::OpCode;
 use crate::wire::proto::txn::Txn;
@@ -17,18 +18,34 @@ impl Engine {
         Ok(Ok(()))
     }
 
-    /// Names every ephemeral the session will own by then: those in the tree, with what is in flight. More names than a record may
-    /// have are left out, as before there were any (ZOOKEEPER-4306): whoever applies it finds the nodes by their owner.
+    /// Lists every ephemeral node that the session will own by then. If the paths do not fit into a record, it has none, as in older
+    /// releases (ZOOKEEPER-4306): each server then finds the nodes by their owner.
     pub(super) fn close_session(&mut self, at: &Txnal<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
         let session = at.request.session;
-        let owned = self.outstanding.ephemerals(at.tree, session);
-        owned.iter().for_each(|path| self.put_deleted(at, path));
-        if self.rules.close_session_paths {
-            let (start, paths) = (out.len(), owned.iter().map(|path| Some(path.as_str().into())).collect());
-            Txn::CloseSession { paths: Some(paths) }.encode(OpCode::CLOSE_SESSION, out);
-            if out.len() - start > at.body_max() {
-                out.truncate(start);
+        let mut paths = self.rules.close_session_paths.then(Vec::new);
+        let mut bytes = size_of::<i32>();
+        let mut list = |path: &str| {
+            bytes += size_of::<i32>() + path.len();
+            paths.take_if(|_| bytes > at.body_max());
+            paths.iter_mut().for_each(|paths| paths.push(Some(path.to_owned().into())));
+        };
+        let changing = self.outstanding.changing_ephemerals(session);
+        let parents = self.outstanding.close(at.tree, at.zxid, session, |path, node| {
+            list(path);
+            if self.rules.digest && digest::counts(path) {
+                self.digest = self.digest.wrapping_sub(digest::node_digest(at.tree.content_crc(node), &node.stat));
             }
+        });
+        for (parent, count) in parents {
+            self.put_fewer_children(at, &at.tree.path(parent), count);
+        }
+        for path in changing {
+            list(&path);
+            self.put_deleted(at, &path);
+        }
+        if let Some(mut paths) = paths {
+            paths.sort();
+            Txn::CloseSession { paths: Some(paths) }.encode(OpCode::CLOSE_SESSION, out);
         }
         self.sessions.set_closing(session);
         Ok(())

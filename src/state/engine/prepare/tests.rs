@@ -115,6 +115,46 @@ fn the_end_of_a_session_names_what_it_will_own_by_then() {
 }
 
 #[test]
+fn the_nodes_of_a_closing_session_are_gone_for_the_requests_behind_it() {
+    const OTHER: i64 = 2;
+    let mut server = Server::new();
+    server.engine.sessions.track(OTHER, 5000, 0);
+    for (path, flags) in [("/p", 0), ("/q", 0), ("/p/a", 1), ("/q/a", 1), ("/p/b", 1), ("/q/b", 1)] {
+        server.does(OpCode::CREATE, &create(path, flags, "world"), &[]);
+    }
+    let set = |path: &str| SetDataRequest { path: Some(path.into()), data: None, version: -1 }.to_bytes();
+    let delete = PathVersionRequest { path: Some("/p".into()), version: -1 }.to_bytes();
+    let requests = [
+        (OTHER, OpCode::SET_DATA, set("/p/b")),
+        (SESSION, OpCode::CLOSE_SESSION, Vec::new()),
+        (OTHER, OpCode::SET_DATA, set("/q/b")),
+        (OTHER, OpCode::CREATE, create("/q/a", 1, "world")),
+        (SESSION, OpCode::CLOSE_SESSION, Vec::new()),
+        (OTHER, OpCode::DELETE, delete),
+    ];
+    let records = requests.map(|(session, op, body)| {
+        let (request, mut record) =
+            (Request { session, xid: 1, op, body: &body, identities: &[], time_ms: 0, field_max: MAX }, Vec::new());
+        server.engine.prepare(&server.tree, &request, &mut record);
+        record
+    });
+    let mut errors = Vec::new();
+    for (index, record) in records.iter().enumerate() {
+        let TxnRecord { header, txn, digest } = TxnRecord::decode(record).unwrap();
+        server.tree.apply(&header, &txn, None);
+        server.engine.applied(header.zxid());
+        match txn {
+            Txn::Error { err } => errors.push((index, ErrorCode(err))),
+            _ => assert_eq!(digest.unwrap().tree_digest as u64, server.tree.digest(), "request {index}"),
+        }
+    }
+    assert_eq!(errors, [(2, ErrorCode::NO_NODE)]);
+    assert!(server.tree.get("/p").is_none());
+    assert_eq!(server.tree.get("/q/a").unwrap().stat.ephemeral_owner, OTHER);
+    assert_eq!(server.engine.outstanding.queued, server.engine.outstanding.removed);
+}
+
+#[test]
 fn a_multi_that_grows_beyond_a_record_is_refused_and_leaves_nothing() {
     let identities: Vec<Id> =
         (0..9).map(|number| Id { scheme: "digest".into(), id: format!("{number:0>99}").into() }).collect();
