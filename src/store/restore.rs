@@ -37,6 +37,12 @@ pub trait Restore {
     fn acl(&mut self, key: i64, acl: Vec<Acl>);
     /// A node of the snapshot.
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused>;
+    /// Optional, before the first node: promises a call of [`Restore::nodes_done`], so that work on the nodes can be done in bulk.
+    fn nodes_begin(&mut self) {}
+    /// After the last node. It may still refuse one of them.
+    fn nodes_done(&mut self) -> Result<(), NodeRefused> {
+        Ok(())
+    }
     /// The snapshot was whole. `zxid` is the one of its name: everything up to it is in, and replay starts after it.
     /// `digest` is the tree's digest after a transaction that may be later; `last_zxid` is where the walk ended.
     fn snapshot_done(&mut self, zxid: Zxid, digest: Option<(Zxid, TxnDigest)>, last_zxid: Option<Zxid>);

@@ -186,6 +186,7 @@ impl<R: Read> SnapshotFile<R> {
     /// All nodes up to the end mark; says how many.
     fn nodes(&mut self, restore: &mut impl Restore) -> Result<u64, BadSnapshot> {
         let mut count = 0;
+        restore.nodes_begin();
         loop {
             match parse_node(self.window.bytes()) {
                 Step::Node(node, used) => {
@@ -207,6 +208,7 @@ impl<R: Read> SnapshotFile<R> {
                 }
                 Step::Want(bytes) => self.ensure(bytes)?,
                 Step::End => {
+                    restore.nodes_done().map_err(|refused| self.bad(refused.0))?;
                     self.window.consume(END.len());
                     return Ok(count);
                 }

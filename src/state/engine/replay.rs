@@ -96,6 +96,14 @@ impl Restore for Replay {
             .map_err(|error| NodeRefused(error.to_string()))
     }
 
+    fn nodes_begin(&mut self) {
+        self.tree.restore_in_bulk();
+    }
+
+    fn nodes_done(&mut self) -> Result<(), NodeRefused> {
+        self.tree.restore_bulk_done().map_err(|error| NodeRefused(error.to_string()))
+    }
+
     fn snapshot_done(&mut self, zxid: Zxid, digest: Option<(Zxid, TxnDigest)>, last_zxid: Option<Zxid>) {
         self.fuzzy_until = self.fuzzy_until.max(last_zxid.unwrap_or_default());
         self.tree.restore_snapshot_done(zxid);

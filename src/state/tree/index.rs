@@ -15,17 +15,26 @@ struct Entry {
     id: NodeId,
 }
 
+impl Entry {
+    fn spread(&self) -> u64 {
+        spread(self.hash)
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Index {
     parts: Vec<HashTable<Entry>>,
     seed: FixedState,
+    /// While a snapshot is loaded: the entries that are not in their parts yet. Filling one part at a time keeps it in the CPU cache.
+    deferred: Option<Vec<Vec<Entry>>>,
 }
 
 impl Index {
     /// An index whose hashes strangers cannot predict: the seed is drawn anew for each.
     pub(super) fn new() -> Self {
         let seed = RandomState::default().hash_one(0x6f78_6b65_6570_6572_u64);
-        Index { parts: (0..PARTS).map(|_| HashTable::new()).collect(), seed: FixedState::with_seed(seed) }
+        let parts = (0..PARTS).map(|_| HashTable::new()).collect();
+        Index { parts, seed: FixedState::with_seed(seed), deferred: None }
     }
 
     pub(super) fn hash(&self, path: &str) -> u32 {
@@ -39,7 +48,30 @@ impl Index {
     }
 
     pub(super) fn insert(&mut self, hash: u32, id: NodeId) {
-        self.parts[part(hash)].insert_unique(spread(hash), Entry { hash, id }, |other| spread(other.hash));
+        match &mut self.deferred {
+            Some(deferred) => deferred[part(hash)].push(Entry { hash, id }),
+            None => drop(self.parts[part(hash)].insert_unique(spread(hash), Entry { hash, id }, Entry::spread)),
+        }
+    }
+
+    /// Nodes that are inserted from now on cannot be found before [`Index::catch_up`].
+    pub(super) fn defer(&mut self) {
+        self.deferred.get_or_insert_with(|| (0..PARTS).map(|_| Vec::new()).collect());
+    }
+
+    /// Ends the deferral. Fails with a node that has the parent and the name of another.
+    pub(super) fn catch_up(&mut self, pages: &Pages) -> Result<(), NodeId> {
+        let key = |entry: &Entry| (pages.get(entry.id).parent, pages.get(entry.id).name());
+        for (part, entries) in self.parts.iter_mut().zip(self.deferred.take().unwrap_or_default()) {
+            part.reserve(entries.len(), Entry::spread);
+            for entry in entries {
+                if part.find(entry.spread(), |other| other.hash == entry.hash && key(other) == key(&entry)).is_some() {
+                    return Err(entry.id);
+                }
+                part.insert_unique(entry.spread(), entry, Entry::spread);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn remove(&mut self, hash: u32, id: NodeId) {

@@ -29,8 +29,19 @@ pub enum RestoreError {
 pub(super) struct Restoring {
     keys: HashMap<i64, AclId>,
     has_root: bool,
-    /// The last parent, since siblings come together.
-    parent: Option<(String, NodeId)>,
+    /// See [`Tree::restore_in_bulk`].
+    is_bulk: bool,
+    /// The path of the last node.
+    path: String,
+    /// That node and some of its ancestors, each with the length of its path. In a depth-first order, the next parent is among them.
+    ancestors: Vec<(usize, NodeId)>,
+}
+
+impl Restoring {
+    fn ancestor(&mut self, path: &str) -> Option<NodeId> {
+        while self.ancestors.pop_if(|(length, _)| *length > path.len()).is_some() {}
+        self.ancestors.last().filter(|(length, _)| self.path[..*length] == *path).map(|(_, id)| *id)
+    }
 }
 
 impl Tree {
@@ -69,23 +80,43 @@ impl Tree {
             self.restoring.has_root = true;
             self.acls.add_node(acl);
             self.insert_root(stat, acl, data);
+            self.restoring.ancestors = vec![(0, NodeId::ROOT)];
+            if self.restoring.is_bulk {
+                self.index.defer();
+            }
             return Ok(());
         };
-        let parent = match &self.restoring.parent {
-            Some((path, id)) if path == parent_path => *id,
-            _ => {
+        let parent = match self.restoring.ancestor(parent_path) {
+            Some(id) => id,
+            None => {
+                self.restore_bulk_done()?;
                 let id = self.find_parent(parent_path).filter(|_| self.restoring.has_root);
                 let id = id.ok_or_else(|| RestoreError::ParentMissing(full.into()))?;
-                self.restoring.parent = Some((parent_path.into(), id));
+                self.restoring.ancestors = vec![(parent_path.len(), id)];
                 id
             }
         };
-        if self.find(full).is_some() {
+        self.restoring.path.clear();
+        self.restoring.path.push_str(full);
+        if full == "/" || (!self.restoring.is_bulk && self.find(full).is_some()) {
             return Err(RestoreError::Twice(full.into()));
         }
         self.acls.add_node(acl);
-        self.insert(parent, full, name, data, acl, stat);
+        let id = self.insert(parent, full, name, data, acl, stat);
+        self.restoring.ancestors.push((full.len(), id));
         Ok(())
+    }
+
+    /// Makes the nodes that follow faster to load, as long as their order is depth-first, as in all snapshots that servers write.
+    /// They are indexed, and checked for duplicates, only in [`Tree::restore_bulk_done`].
+    pub(crate) fn restore_in_bulk(&mut self) {
+        self.restoring.is_bulk = true;
+    }
+
+    /// Indexes the nodes that were loaded in bulk. After an error the tree must be emptied.
+    pub(crate) fn restore_bulk_done(&mut self) -> Result<(), RestoreError> {
+        self.restoring.is_bulk = false;
+        self.index.catch_up(&self.pages).map_err(|id| RestoreError::Twice(self.path(id)))
     }
 
     /// Makes room for the root of a snapshot; its sessions and access lists came before.
@@ -150,12 +181,8 @@ impl Tree {
             if let Some(id) = self.find(&path) {
                 let (parent_path, _) = path::split(&path).expect("ephemerals have parents");
                 let parent = self.find(parent_path).expect("a live node has a parent");
-                // The original deletes with the zxid it has: the parent's pzxid moves up to it.
-                if self.zxid.0 > self.node(parent).stat.pzxid {
-                    self.sub_digest(parent_path, parent);
-                    self.pages.get_mut(parent).stat.pzxid = self.zxid.0;
-                    self.add_digest(parent_path, parent);
-                }
+                // The Java server deletes them with its last zxid.
+                self.raise_pzxid(parent, parent_path, self.zxid.0);
                 self.remove(id, &path);
             }
         }
@@ -170,5 +197,42 @@ impl Tree {
             }
         });
         sum
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tree::OwnerRules;
+
+    /// The paths that can be found afterwards.
+    fn load(paths: &[&'static str], is_bulk: bool) -> Result<Vec<&'static str>, RestoreError> {
+        let mut tree = Tree::new(OwnerRules::default(), true);
+        if is_bulk {
+            tree.restore_in_bulk();
+        }
+        paths.iter().try_for_each(|path| tree.restore_node(path, None, -1, StatPersisted::default()))?;
+        tree.restore_bulk_done()?;
+        Ok(paths.iter().copied().filter(|path| tree.find(path).is_some_and(|id| tree.path(id) == *path)).collect())
+    }
+
+    #[test]
+    fn loading_in_bulk_accepts_and_refuses_the_same_nodes() {
+        let twice = |path: &str| Some(RestoreError::Twice(path.into()));
+        let orphan = |path: &str| Some(RestoreError::ParentMissing(path.into()));
+        for (paths, error) in [
+            (&["", "/a", "/a/x", "/a/x/é", "/a/y", "/b", "/b/x"][..], None),
+            (&["", "/a", "/b", "/a/x", "/b/x", "/a/x/1", "/ab", "/ab/x"], None),
+            (&["", "/a", "/a/x", "/b", "/a"], twice("/a")),
+            (&["", "/a", "/b", "/a/x", "/b"], twice("/b")),
+            (&["", "/"], twice("/")),
+            (&["", "/a", "/b/x"], orphan("/b/x")),
+            (&["", "//x"], orphan("//x")),
+            (&["/a"], orphan("/a")),
+        ] {
+            let expected = error.map_or(Ok(paths.to_vec()), Err);
+            assert_eq!(load(paths, false), expected);
+            assert_eq!(load(paths, true), expected, "in bulk");
+        }
     }
 }
