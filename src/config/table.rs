@@ -179,7 +179,7 @@ methods {
 }
 "Transaction log and snapshots" {
     snap_count: i32 = Key::prop("snapCount", IntOrDefault, "100000", Now).bound(RaisedTo(2)),
-        "Transactions between snapshots. The actual number is random, between half of this value and this value. Unless it is set, it grows with the tree: one for each 2,000 bytes of the newest snapshot, from 100000 up to 2000000.";
+        "Transactions between snapshots. The actual number is random, between half of this value and this value. Unless it is set, it grows with the tree: one for each 500 bytes of the newest snapshot, from 100000 up to 4000000.";
     snap_size_limit_kb: i64 = Key::prop("snapSizeLimitInKb", IntOrDefault, "4194304", Now).unit(Kilobytes),
         "Transaction log bytes between snapshots, randomized like snapCount; 0 or less means unlimited.";
     prealloc_size_kb: i64 = Key::prop("preAllocSize", DecimalOrDefault, "65536", Now).unit(Kilobytes),

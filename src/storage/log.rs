@@ -17,9 +17,9 @@ const GROUP_ENTRIES_MAX: usize = 10_000;
 /// The default of `snapCount`. Unless it is set, it grows by one for each [`SNAPSHOT_BYTES_PER_TRANSACTION`] of the newest
 /// snapshot, so that the disk writes for each transaction do not grow with the tree.
 const SNAP_COUNT: u64 = 100_000;
-const SNAPSHOT_BYTES_PER_TRANSACTION: u64 = 2_000;
+const SNAPSHOT_BYTES_PER_TRANSACTION: u64 = 500;
 /// Bounds the replay at a start.
-const SNAP_COUNT_MAX: u64 = 2_000_000;
+const SNAP_COUNT_MAX: u64 = 4_000_000;
 
 /// A transaction that waits for the log.
 #[derive(Debug, Clone)]
@@ -86,13 +86,19 @@ impl<D: Disk> Storage<D> {
         }
     }
 
+    /// The effective `snapCount`.
+    pub(super) fn snap_count(&self) -> u64 {
+        match u64::try_from(self.config.snap_count).unwrap_or(2) {
+            SNAP_COUNT if !self.config.is_said("snapCount") => {
+                (self.newest_snapshot_bytes() / SNAPSHOT_BYTES_PER_TRANSACTION).clamp(SNAP_COUNT, SNAP_COUNT_MAX)
+            }
+            count => count,
+        }
+    }
+
     /// When the next snapshot is due.
     fn snapshot_policy(&self, random: (u64, u64)) -> SnapshotPolicy {
-        let mut count = u64::try_from(self.config.snap_count).unwrap_or(2);
-        if count == SNAP_COUNT && !self.config.is_said("snapCount") {
-            count = (self.newest_snapshot_bytes() / SNAPSHOT_BYTES_PER_TRANSACTION).clamp(SNAP_COUNT, SNAP_COUNT_MAX);
-        }
-        SnapshotPolicy::new(count, self.config.snap_size_limit_kb, random)
+        SnapshotPolicy::new(self.snap_count(), self.config.snap_size_limit_kb, random)
     }
 }
 
@@ -196,8 +202,8 @@ mod tests {
     fn the_interval_grows_with_the_snapshot_unless_snap_count_is_set() {
         for (line, snapshot_bytes, count) in [
             ("", 1_000, 100_000),
-            ("", 2_000_000_000, 1_000_000),
-            ("", 20_000_000_000, 2_000_000),
+            ("", 500_000_000, 1_000_000),
+            ("", 20_000_000_000, 4_000_000),
             ("snapCount=100000", 2_000_000_000, 100_000),
         ] {
             let directory = tempfile::tempdir().unwrap();

@@ -6,6 +6,7 @@
 
 mod load;
 mod log;
+mod pace;
 mod repair;
 mod scrub;
 mod snapshot;

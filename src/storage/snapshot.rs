@@ -2,6 +2,7 @@
 //! transactions may be applied between steps. No step writes while it has the tree. Must not depend on a lock.
 
 use super::Storage;
+use super::pace::Pace;
 use crate::config::SnapshotCompression;
 use crate::mutant::{self, Mutant};
 use crate::state::tree::{SnapshotWalk, Tree};
@@ -9,6 +10,7 @@ use crate::store::{self, Compression, Disk, STREAM_END, SnapshotWriter, StoreErr
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Nodes that the server encodes in one step. A transaction waits that long to be applied.
 pub(crate) const NODES_PER_STEP: usize = 32;
@@ -109,6 +111,27 @@ impl<D: Disk> Storage<D> {
         loop {
             if let Some(snapshot) = job.step(tree, NODES_PER_STEP)? {
                 return Ok(snapshot);
+            }
+        }
+    }
+
+    /// Writes a snapshot beside the clients' load, and calls `pause` for the pauses that [`Pace`] asks for.
+    pub(crate) fn write_paced_snapshot(
+        &self,
+        tree: &impl ReadTree,
+        mut pause: impl FnMut(Duration),
+    ) -> Result<Snapshot, StoreError> {
+        let (zxid, nodes) = tree.read(|tree| (tree.zxid(), tree.node_count() as u64));
+        let mut pace = Pace::new(zxid, nodes, self.snap_count(), (self.now_us)());
+        let mut job = self.begin_snapshot(false);
+        loop {
+            if let Some(snapshot) = job.step(tree, NODES_PER_STEP)? {
+                return Ok(snapshot);
+            }
+            let written = job.attempt.as_ref().map_or(0, |attempt| attempt.nodes);
+            if let Some(length) = pace.pause(written, (self.now_us)(), || tree.read(Tree::zxid)) {
+                pause(length);
+                pace.resume((self.now_us)());
             }
         }
     }

@@ -22,9 +22,8 @@ use crate::wire::proto::txn::TxnDigest;
 
 /// Encoded bytes that are gathered before they are summed and written.
 const BUFFER: usize = 256 << 10;
-/// The file is synced each time so many bytes were written: one sync of a large file at the end would hold up the syncs
-/// of the log for seconds.
-const SYNC_EVERY: u64 = 8 << 20;
+/// The file is synced each time so many bytes were written, because a sync of the log may have to wait for all of them.
+const SYNC_EVERY: u64 = 1 << 20;
 /// What an error says was being done when a snapshot could not be written; what there was of it is gone then.
 pub const WRITE_SNAPSHOT: &str = "write the snapshot";
 

@@ -19,6 +19,8 @@ pub struct Snapshotter {
     host: Arc<dyn Host>,
     storage: Storage<RealDisk>,
     running: AtomicBool,
+    /// Somebody waits for the snapshot lock, so a background snapshot does not pause.
+    is_awaited: AtomicBool,
     measures: Arc<Measures>,
     /// The files that a restart would read.
     pub(super) files: LiveFiles,
@@ -68,6 +70,7 @@ impl Snapshotter {
             host,
             storage,
             running: AtomicBool::new(false),
+            is_awaited: AtomicBool::new(false),
             measures,
             written: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
@@ -132,7 +135,7 @@ impl Snapshotter {
         let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
             // On Linux this is a property of the thread. Without it the snapshot is written all the same.
             let _ = rustix::process::nice(NICENESS);
-            if let Err(error) = me.take() {
+            if let Err(error) = me.take_paced() {
                 me.measures.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
                 tracing::error!(%error, "the snapshot failed; the transaction logs still hold all data");
             }
@@ -164,8 +167,10 @@ impl Snapshotter {
     /// Waits until no snapshot is being written, and keeps others from it until what it returns is dropped.
     pub fn lock(&self) -> SnapshotLock<'_> {
         while self.running.swap(true, Ordering::AcqRel) {
+            self.is_awaited.store(true, Ordering::Relaxed);
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
+        self.is_awaited.store(false, Ordering::Relaxed);
         SnapshotLock(&self.running)
     }
 
@@ -182,6 +187,15 @@ impl Snapshotter {
         self.measures.with(|readings| readings.record(metrics::SNAPSHOTTIME, snapshot.took_ms));
         self.files.snapshot_written(snapshot.path.clone(), snapshot.bytes, snapshot.zxid);
         self.written.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn take_paced(&self) -> Result<Snapshot, StoreError> {
+        let pause = |length| {
+            if !self.is_awaited.load(Ordering::Relaxed) {
+                std::thread::sleep(length);
+            }
+        };
+        self.storage.write_paced_snapshot(self.host.tree(), pause).inspect(|snapshot| self.record(snapshot))
     }
 
     /// Writes a snapshot on this thread; the caller holds the lock.
