@@ -18,7 +18,7 @@ import time
 
 import scenario
 from kafka_security import secure_for_kafka
-from leader_changes import leader_changes
+from leader_changes import leader_changes, systems_leader_changes
 from scenario import JAVA3, OX3, Ensemble, check_everything
 
 COMPAT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..")
@@ -168,6 +168,7 @@ def members_are_replaced(ensemble, done, over):
 scenario.SCENARIOS = [
     ("migration", migration, JAVA3),
     ("leader-changes", leader_changes, OX3),
+    ("systems-leader-changes", systems_leader_changes, OX3),
     ("kafka-members-die", lambda kinds: system("kafka", kinds, members_die), OX3),
     ("hbase-members-die", lambda kinds: system("hbase", kinds, members_die), OX3),
     ("kafka-flow", flow, JAVA3),

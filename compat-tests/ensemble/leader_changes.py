@@ -1,8 +1,9 @@
-"""A scenario of clients.py: Curator and kazoo hold leaderships and locks on a member that stays up, while the ensemble's
-leader changes LEADER_CHANGES times (default 6). Neither library may report SUSPENDED."""
+"""Scenarios of clients.py: real clients work on a member that stays up, while the ensemble's leader changes LEADER_CHANGES
+times (default 6). None of them may be disconnected."""
 
 import json
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -13,10 +14,12 @@ from pathlib import Path
 from admin import move_leader
 from failover import with_admin_servers
 from scenario import Ensemble, freeze, wait_for
-from zk import mode
+from zk import mode, word
 
 SURVIVOR = 1
 SESSION_TIMEOUT_MS = 60000
+CHANGES = int(os.environ.get("LEADER_CHANGES", "6"))
+SYSTEMS = Path(__file__).resolve().parent.parent / "systems"
 
 
 def change_leader(ensemble: Ensemble, admin: dict[int, tuple[str, int]], causes: Counter[str]) -> None:
@@ -37,8 +40,18 @@ def change_leader(ensemble: Ensemble, admin: dict[int, tuple[str, int]], causes:
         ensemble.start(leader)
 
 
+def change_leaders(ensemble: Ensemble, admin: dict[int, tuple[str, int]]) -> dict[str, int]:
+    """Returns how often each cause occurred."""
+    causes: Counter[str] = Counter()
+    for _ in range(CHANGES):
+        change_leader(ensemble, admin, causes)
+        ensemble.leader()
+        time.sleep(0.3)
+    return dict(causes)
+
+
 def leader_changes(kinds: dict[int, str]) -> str:
-    count = int(os.environ.get("LEADER_CHANGES", "6"))
+    """Curator and kazoo hold leaderships and locks."""
     ensemble, admin = with_admin_servers(kinds, SESSION_TIMEOUT_MS)
     clients: dict[str, subprocess.Popen[str]] = {}
     try:
@@ -50,21 +63,54 @@ def leader_changes(kinds: dict[int, str]) -> str:
             clients[name] = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         for name, client in clients.items():
             assert client.stdout and client.stdout.readline() == "ready\n", f"{name} did not start"
-        causes: Counter[str] = Counter()
-        for _ in range(count):
-            change_leader(ensemble, admin, causes)
-            ensemble.leader()
-            time.sleep(0.3)
+        causes = change_leaders(ensemble, admin)
         end.touch()
         reports = {name: json.loads(client.communicate(timeout=60)[0]) for name, client in clients.items()}
         for name, report in reports.items():
             assert (report["suspended"], report["leaderships"]) == (0, 1), f"{name} noticed a leader change: {reports}"
-            assert report["counter"] == report["increments"] >= count, f"{name} lost or repeated a write: {reports}"
+            assert report["counter"] == report["increments"] >= CHANGES, f"{name} lost or repeated a write: {reports}"
         ensemble.trees()
         increments = sum(report["increments"] for report in reports.values())
-        return f"{dict(causes)}: no SUSPENDED, both leaderships kept, {increments} increments under a lock"
+        return f"{causes}: no SUSPENDED, both leaderships kept, {increments} increments under a lock"
     finally:
         for client in clients.values():
             client.kill()
             client.wait()
+        ensemble.end()
+
+
+def connections(ensemble: Ensemble) -> set[tuple[str, str]]:
+    """The address and the session of each client of the member that stays up."""
+    return set(re.findall(r"/(\S+?)\[.*sid=(0x[0-9a-f]+)", word(ensemble.client(SURVIVOR), "cons")))
+
+
+def systems_leader_changes(kinds: dict[int, str]) -> str:
+    """Kafka moves messages and a Flink job takes checkpoints, both with their default session timeouts."""
+    ensemble, admin = with_admin_servers(kinds, SESSION_TIMEOUT_MS)
+    flows: dict[Path, subprocess.Popen[bytes]] = {}
+    try:
+        ensemble.start_led_by_3()
+        environment = {**os.environ, "ZK_CONNECT": f"127.0.0.1:{ensemble.client(SURVIVOR)}", "SESSION_MS": "18000"}
+        for name in ("kafka", "flink"):
+            end = Path(ensemble.folder, name)
+            with end.with_suffix(".log").open("w") as log:
+                flows[end] = subprocess.Popen([SYSTEMS / name / "flow.sh", end], stdout=log, stderr=log, env=environment)
+            while not end.with_suffix(".flows").exists():
+                assert flows[end].poll() is None, end.with_suffix(".log").read_text()[-3000:]
+                time.sleep(0.2)
+        before = connections(ensemble)
+        assert len(before) >= 3, f"two brokers and Flink must be connected: {before}"
+        causes = change_leaders(ensemble, admin)
+        assert before <= connections(ensemble), f"these connections were closed: {before - connections(ensemble)}"
+        results = []
+        for end, flow in flows.items():
+            end.touch()
+            code, text = flow.wait(120), end.with_suffix(".log").read_text()
+            assert code == 0, f"{end.name} exited with {code}: {text[-3000:]}"
+            results.append(f"{end.name}: {text.rpartition('ok: ')[2].splitlines()[0]}")
+        return f"{causes}: all {len(before)} connections kept; {'; '.join(results)}"
+    finally:
+        for flow in flows.values():
+            flow.terminate()
+            flow.wait()
         ensemble.end()

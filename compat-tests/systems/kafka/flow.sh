@@ -6,7 +6,7 @@
 . "$LIB/server.sh"
 . "$COMPAT/systems/kafka/brokers.sh"
 begin kafka-flow 900
-SESSION_MS=10000
+SESSION_MS=${SESSION_MS:-10000}
 prepare
 start_broker 1; start_broker 2
 step registration 110 brokers 2
