@@ -7,7 +7,7 @@ use super::process::Sample;
 use super::progress::Progress;
 use super::report::{self, Report};
 use super::setup;
-use super::snapshot::{Lookout, Reads};
+use super::snapshot::{Lookout, READS, Requests, WRITES};
 use super::stats::{Class, Outcome};
 use super::storm::{self, Storm};
 use super::watch::{Fanout, WatchKind};
@@ -294,7 +294,7 @@ fn idle(args: &Args, place: &Place) -> Result<Report, Error> {
     Ok(report)
 }
 
-/// Reads while snapshots are written.
+/// Reads and writes while snapshots are written.
 fn snapshot(args: &Args, place: &Place) -> Result<Report, Error> {
     let lookout = Lookout::start(args)?;
     let plan = Plan {
@@ -308,11 +308,14 @@ fn snapshot(args: &Args, place: &Place) -> Result<Report, Error> {
     };
     let readers = Engine::open(place, args.sessions as usize)?;
     let writer = Engine::open(place, 1)?;
-    let mut reads =
-        Reads { keyed: keyed(Kind::Snapshot, KeyedKind::Get, args, 0), during: Arc::clone(&lookout.during) };
-    let mut writes = keyed(Kind::Snapshot, KeyedKind::Set, args, 1);
+    let requests = |asks, stream, classes| Requests {
+        keyed: keyed(Kind::Snapshot, asks, args, stream),
+        classes,
+        during: Arc::clone(&lookout.during),
+    };
+    let (mut reads, mut writes) = (requests(KeyedKind::Get, 0, READS), requests(KeyedKind::Set, 1, WRITES));
     let write_plan = Plan { rate: Some(args.write_rate), progress: Arc::default(), ..plan.clone() };
-    let classes = [reads.classes(), &[Class::aside("set")]].concat();
+    let classes = [READS, WRITES, &[Class::aside("set")]].concat();
     let bar = Progress::start(&Kind::Snapshot.name(), args, &plan, None);
     let (mut outcome, written, samples) = std::thread::scope(|scope| {
         let reader = scope.spawn(|| readers.run(&mut reads, &plan));
@@ -323,7 +326,9 @@ fn snapshot(args: &Args, place: &Place) -> Result<Report, Error> {
         Ok::<_, io::Error>((read, written, watcher.finish()?))
     })?;
     drop(bar);
-    outcome.latencies.extend(written.latencies);
+    let mut all_writes = written.latencies[0].clone();
+    all_writes.add(written.latencies[1].clone());
+    outcome.latencies.extend(written.latencies.into_iter().chain([all_writes]));
     outcome.add(Outcome { latencies: Vec::new(), ..written });
     let mut report = reported(Kind::Snapshot, args, &classes, outcome, &samples, args.duration.as_secs_f64());
     report.more.insert("snapshots".into(), lookout.written()?.into());

@@ -1,5 +1,5 @@
-//! Reads while the server writes a snapshot: one thread reads at a steady rate, one writes, one looks at the data
-//! directory and says when a snapshot file grows. The reads are counted apart by what it says.
+//! Requests while the server writes a snapshot: one thread reads at a steady rate, one writes, and one watches the data
+//! directory for a growing snapshot file. Requests are counted separately for the times with and without one.
 
 use super::args::Args;
 use super::connection::Tag;
@@ -22,18 +22,25 @@ const QUIET: Duration = Duration::from_millis(200);
 /// Where a data directory keeps its files.
 const VERSION_DIRECTORY: &str = "version-2";
 
-/// Reads outside of and during snapshots.
+/// The classes of reads.
+pub const READS: &[Class] = &[Class::new("usual"), Class::new("during snapshot")];
+/// The classes of writes.
+pub const WRITES: &[Class] = &[Class::aside("set usual"), Class::aside("set in snapshot")];
+
+/// Requests outside of and during snapshots.
 #[derive(Debug)]
-pub struct Reads {
-    /// What is read.
+pub struct Requests {
+    /// What is requested.
     pub keyed: Keyed,
+    /// [`READS`] or [`WRITES`].
+    pub classes: &'static [Class],
     /// True while a snapshot is written.
     pub during: Arc<AtomicBool>,
 }
 
-impl Workload for Reads {
+impl Workload for Requests {
     fn classes(&self) -> &'static [Class] {
-        const { &[Class::new("usual"), Class::new("during snapshot")] }
+        self.classes
     }
 
     fn next(&mut self, index: usize, now_ns: u64, out: &mut Vec<u8>) -> Option<Tag> {
