@@ -70,9 +70,26 @@ def leader_moves(kinds: dict[int, str]) -> str:
         ensemble.end()
 
 
+def idle_leader_moves(kinds: dict[int, str]) -> str:
+    """The leadership goes round twice while nobody writes. Every member has a client."""
+    ensemble, admin = with_admin_servers(kinds, IDLE_MS)
+    try:
+        ensemble.start_led_by_3()
+        clients = [Client(ensemble.client(n), IDLE_MS, wait=60) for n in kinds]
+        for _ in range(6):
+            leader = ensemble.leader()
+            assert move_leader(admin[leader], leader % 3 + 1) == 200, ensemble.tail(leader)
+            for client in clients:
+                client.ping()
+        return "no connection closed"
+    finally:
+        ensemble.end()
+
+
 if __name__ == "__main__":
     scenario.SCENARIOS = [
         ("ox-leader-moves", leader_moves, OX3),
+        ("ox-idle-leader-moves", idle_leader_moves, OX3),
         ("leader-moves-to-java", leader_moves, {1: "ox", 2: "java", 3: "ox"}),
     ]
     sys.exit(scenario.main())

@@ -150,8 +150,9 @@ impl<S: SharedTree> Step<'_, S> {
         let until_ms = |it: &Connected| if it.has_moved { now_ms } else { deadline_ms(heard_ms, it) };
         let mut connections = Vec::from_iter(sessions.map(|it| (until_ms(&it), it.id, it.connection)));
         connections.sort_unstable_by(|left, right| right.cmp(left));
-        let (epoch, visible) = (self.member.status.epoch_start.0 >> 32, self.shared.read(Tree::zxid));
-        let made = self.member.role.learning().map_or(visible, |learning| learning.learner.last_made());
+        let (epoch, visible) = (self.member.status.epoch_start.0 >> 32, self.shared.read(Tree::last_transaction));
+        let made =
+            self.member.role.learning().map_or(Zxid(epoch << 32).max(visible), |learning| learning.learner.last_made());
         let mut hold =
             Hold { epoch, visible, made, connections, requests: HashMap::new(), results: vec![], result_bytes: 0 };
         requests.sort_unstable_by_key(|(_, request)| request.requester.order);

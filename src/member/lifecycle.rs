@@ -225,6 +225,8 @@ impl<S: SharedTree> Step<'_, S> {
         let Role::Flushing(Flushing { mut history, next, .. }) = self.member.role.take() else { unreachable!() };
         match next {
             Next::Election { not_before_ms } => {
+                let last = history.forget_epoch_start();
+                self.shared.write(|tree| tree.set_zxid(last));
                 if mutant::is(Mutant::VoteOfCommitted) {
                     history.reset(committed);
                 }

@@ -16,7 +16,7 @@ use crate::state::tree::Tree;
 use crate::telemetry::talkers::{Ledger, Place, Tally, path_of};
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
-use crate::wire::proto::{ErrorCode, OpCode};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use compact_str::CompactString;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -86,8 +86,6 @@ pub struct WaitingRead {
     pub(super) since_ms: i64,
     /// The estimated size of its reply.
     pub(super) reply_bytes: usize,
-    /// The zxid floor of its connection.
-    pub(super) zxid_floor: i64,
 }
 
 impl WaitingRead {
@@ -176,8 +174,8 @@ pub struct Connection {
     pub(super) asked_ms: Option<i64>,
     /// It came while there was no leader.
     pub(super) read_only: bool,
-    /// No reply has a lower zxid (MONOTONE). It is the last zxid that the client had seen when it connected, if the tree here was
-    /// behind that, and otherwise 0. A leader reports the start of its epoch before the first transaction; the tree is the same.
+    /// No reply has a lower zxid (MONOTONE). It is the last start of an epoch that the client has seen, or 0. A leader reports that
+    /// zxid before its first transaction, while the same tree has a lower one on other members, and on this one after an election.
     pub(super) zxid_floor: i64,
     pub(super) lane: VecDeque<Waiting>,
     pub(super) writes_in_flight: usize,
@@ -363,8 +361,7 @@ impl Connection {
         self.lane_bytes += QUEUED_BYTES + body.len();
         let reply_bytes = reply_bytes(tree, op, body, &self.identities) + self.largest_write;
         let (body, identities) = (body.into(), self.identities.clone());
-        let read =
-            WaitingRead { xid, op, body, identities, refused, since_ms, reply_bytes, zxid_floor: self.zxid_floor };
+        let read = WaitingRead { xid, op, body, identities, refused, since_ms, reply_bytes };
         self.lane.push_back(Waiting::Read(read));
         reply_bytes
     }
@@ -473,7 +470,7 @@ impl Connection {
     pub(super) fn answered_ahead(&mut self, answer: &[u8]) -> usize {
         let estimate = self.reads_ahead.pop_front().unwrap_or(0);
         self.carried_bytes -= estimate;
-        self.put(answer);
+        self.put_reply(answer);
         estimate
     }
 
@@ -505,6 +502,9 @@ impl Connection {
 
     /// A reply of this connection was made: the numbers of `cons` and `srvr`.
     pub(super) fn replied(&mut self, op: OpCode, xid: i32, zxid: i64, since_ms: i64, now_ms: i64) -> i64 {
+        if Zxid(zxid).counter() == 0 {
+            self.zxid_floor = self.zxid_floor.max(zxid);
+        }
         let latency = (now_ms - since_ms).max(0);
         let stats = &mut self.stats;
         stats.sent += 1;

@@ -93,7 +93,7 @@ impl Delivery {
         read: &WaitingRead,
         request: &ReadRequest<'_>,
     ) -> bool {
-        let room = Room { zxid_floor: read.zxid_floor, ..Room::whole(self.reply_max(undelivered)) };
+        let room = Room::whole(self.reply_max(undelivered));
         self.put_read(room, tree, policy, number, read.since_ms, request)
     }
 

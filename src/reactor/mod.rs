@@ -411,7 +411,7 @@ impl Reactor {
                         self.free.push((number, true));
                         continue;
                     }
-                    connection.put_write_reply(reply);
+                    connection.put_reply(reply);
                     if self.settings.ensemble {
                         self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.lane.len() as i64 + 1);
                     }

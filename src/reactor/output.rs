@@ -24,9 +24,9 @@ impl Connection {
         self.output.reply(xid, zxid.max(self.zxid_floor), error)
     }
 
-    /// Appends the reply to a write. The committing thread does not know the connection's zxid floor, so the header is encoded here.
-    pub(super) fn put_write_reply(&mut self, reply: &[u8]) {
-        if self.zxid_floor == 0 || matches!(self.state, State::Closing) {
+    /// Appends a reply from the committing thread, which does not know the connection's zxid floor.
+    pub(super) fn put_reply(&mut self, reply: &[u8]) {
+        if self.zxid_floor == 0 || reply.is_empty() || matches!(self.state, State::Closing) {
             return self.put(reply);
         }
         let mut reader = Reader::unlimited(&reply[size_of::<i32>()..]);

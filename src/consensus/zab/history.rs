@@ -233,6 +233,14 @@ impl History {
         (self.applied, self.logged, self.decided) = (start, start, start);
     }
 
+    /// Undoes [`History::begin_epoch`] if no transaction has followed, as a restart would. The other members have never heard of that
+    /// zxid: to a new leader, this member would seem to be ahead of it, or to need a snapshot. Returns the last zxid.
+    pub(crate) fn forget_epoch_start(&mut self) -> Zxid {
+        assert!(self.pending.is_empty(), "transactions are not applied");
+        (self.applied, self.logged, self.decided) = (self.newest, self.newest, self.newest);
+        self.newest
+    }
+
     /// The oldest and the newest that is remembered; with nothing remembered, behind the last one.
     fn bounds(&self) -> (Zxid, Zxid) {
         match (self.recent.front(), self.recent.back()) {

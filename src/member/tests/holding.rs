@@ -253,6 +253,54 @@ fn a_leader_hands_over_once_its_successor_has_everything() {
     assert_eq!(world.results(client), [(1, ErrorCode::OK)]);
 }
 
+/// The leader of epoch 2, which has no transaction yet, and a client from epoch 1. The log ends at transaction 1.
+fn leader_of_an_idle_epoch() -> (World, Client) {
+    let mut world = World::leader();
+    let client = world.connect_with_quorum();
+    world.input(Input::MoveLeader(Some(2)));
+    world.settle();
+    world.elect(1);
+    world.join(3, kind::FOLLOWERINFO);
+    assert_eq!(world.tree().zxid(), Zxid::new(2, 0));
+    (world, client)
+}
+
+#[test]
+fn the_leader_of_an_idle_epoch_rejoins_with_its_last_transaction() {
+    let (mut world, client) = leader_of_an_idle_epoch();
+    world.get(client, 1, "/", false);
+    world.input(Input::MoveLeader(Some(3)));
+    world.settle();
+    begin_sync(&mut world, 3, kind::DIFF, z(1));
+    assert_eq!(world.peer_reads(world.leader_link(), kind::ACKEPOCH).unwrap().zxid, z(1));
+    end_sync(&mut world, 3);
+    world.get(client, 2, "/", false);
+    let zxids = Vec::from_iter(world.replies(client).iter().map(|reply| reply.zxid));
+    assert_eq!(zxids, [Zxid::new(2, 0).0; 2], "the client's zxid never goes back");
+}
+
+#[test]
+fn clients_are_held_when_the_first_transaction_of_an_epoch_is_truncated() {
+    let (mut world, client) = leader_of_an_idle_epoch();
+    world.create(client, 1, "/a", 0);
+    world.peer_closes(3);
+    world.advance(i64::from(TIMEOUT_MS) / 4);
+    world.settle();
+    begin_sync(&mut world, 3, kind::TRUNC, z(1));
+    world.wake();
+    assert!(!world.is_closed(client));
+}
+
+#[test]
+fn a_snapshot_from_an_idle_epoch_is_named_after_its_last_transaction() {
+    for (peer, expected) in [(Zxid(-1), z(1)), (Zxid::new(1, 0), z(1)), (z(2), Zxid::new(2, 0))] {
+        let (mut world, _) = leader_of_an_idle_epoch();
+        world.member.settings.force_snapshot_sync = true;
+        world.begin_join(7, kind::OBSERVERINFO, peer);
+        assert_eq!(world.peer_reads(7, kind::SNAP).unwrap().zxid, expected, "{peer}");
+    }
+}
+
 #[test]
 fn a_handshake_that_waits_for_a_ping_round_is_closed_when_the_other_clients_are_held() {
     let mut world = World::leader();

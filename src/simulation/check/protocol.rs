@@ -301,8 +301,9 @@ impl World {
         if epochs.accepted < accepted || epochs.current < current {
             self.fail(n, format_args!("D6: had epochs {accepted} and {current}, and has {epochs:?}"));
         }
-        // The start of an epoch is not a transaction.
-        if last.counter() != 0 && last != durable && !self.nodes[n].files.is_lost {
+        // The start of an epoch is not a transaction, so the vote must name what is on disk.
+        let last = if last.counter() == 0 { durable } else { last };
+        if last != durable && !self.nodes[n].files.is_lost {
             self.fail(n, format_args!("D9: takes {last} for the end of its log, and its disk ends at {durable}"));
         }
         (p.role.last, p.role.awaits_vote) = (last, true);
