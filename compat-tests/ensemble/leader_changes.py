@@ -110,7 +110,8 @@ def systems_leader_changes(kinds: dict[int, str]) -> str:
             results.append(f"{end.name}: {text.rpartition('ok: ')[2].splitlines()[0]}")
         return f"{causes}: all {len(before)} connections kept; {'; '.join(results)}"
     finally:
-        for flow in flows.values():
+        for end, flow in flows.items():
+            end.touch()
             flow.terminate()
             flow.wait()
         ensemble.end()

@@ -85,6 +85,8 @@ bookie 1
 step bookie-back 60 up 2 3
 killed "${BOOKIE[2]}"
 step second-bookie-killed 120 more 3000 3500
+# A bookie exits if the znode of its previous session is still there.
+step second-bookie-gone 60 up 2 2
 bookie 2
 if restart_server; then step server-restarted 120 more 3500 4000; fi
 note "the other broker stands still until its session has expired"
