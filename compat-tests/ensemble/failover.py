@@ -71,16 +71,22 @@ def leader_moves(kinds: dict[int, str]) -> str:
 
 
 def idle_leader_moves(kinds: dict[int, str]) -> str:
-    """The leadership goes round twice while nobody writes. Every member has a client."""
+    """The leadership goes round twice while nobody writes. Every member has a client. Then two members pass it back and forth."""
     ensemble, admin = with_admin_servers(kinds, IDLE_MS)
     try:
         ensemble.start_led_by_3()
         clients = [Client(ensemble.client(n), IDLE_MS, wait=60) for n in kinds]
+        assert move_leader(admin[3], 1, body="id=2") == 400, "a parameter in the body was ignored"
         for _ in range(6):
             leader = ensemble.leader()
             assert move_leader(admin[leader], leader % 3 + 1) == 200, ensemble.tail(leader)
             for client in clients:
                 client.ping()
+        down = ensemble.leader() % 3 + 1
+        ensemble.kill(down)
+        for _ in range(4):
+            leader = ensemble.leader()
+            assert move_leader(admin[leader], 6 - leader - down) == 200, ensemble.tail(leader)
         return "no connection closed"
     finally:
         ensemble.end()

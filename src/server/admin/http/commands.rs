@@ -9,7 +9,7 @@ use crate::telemetry::admin::commands::{COMMANDS, named};
 use crate::telemetry::admin::json::{self, Fields};
 use crate::telemetry::admin::{Command, View, Work, jackson};
 use crate::wire::proto::acl::{self, Id};
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -114,9 +114,12 @@ async fn run_action(shared: &Shared, called: &str, post: bool, request: Request)
     if !shared.settings.move_leader_enabled {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "admin.moveLeader.enabled is off");
     }
-    // A misspelt `id` would hand over to any member.
+    // A misspelt or misplaced `id` would hand over to any member.
     if parameters.keys().any(|name| name != "id") {
         return refuse(StatusCode::BAD_REQUEST, "the only parameter is id");
+    }
+    if !request.body().is_end_stream() {
+        return refuse(StatusCode::BAD_REQUEST, "the request must have no body; put id in the URL: move_leader?id=3");
     }
     move_leader::run(running, parameters.get("id")).await
 }
