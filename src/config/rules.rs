@@ -16,6 +16,7 @@ use super::servers::{ClientAddress, Ensemble};
 use super::table::{Config, name};
 use super::text::normalize;
 use super::value::{PeerType, exit_unresolved, resolve, shown, whole_number};
+use crate::wire::proto::path;
 
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
@@ -187,10 +188,17 @@ impl Config {
                     .ok_or_else(|| self.blame(key, format!("{entry:?} is not of the form name=requestsPerSecond")))?;
             }
         }
-        let is_path = |prefix: &&String| prefix.starts_with('/') && !prefix.contains("//");
+        // Another separator or a wildcard makes a valid path, which would silently cover nothing.
+        let is_path = |prefix: &&String| {
+            let is_valid = path::is_valid(prefix)
+                || prefix.strip_suffix('/').is_some_and(|rest| rest != "/" && path::is_valid(rest));
+            is_valid && !prefix.contains(" /") && !prefix.contains(";/") && !prefix.ends_with('*')
+        };
         if let Some(prefix) = self.linearizable_reads_prefixes().iter().find(|prefix| !is_path(prefix)) {
-            return Err(self
-                .blame(name::linearizable_reads_prefixes, format!("{prefix:?} is not a znode path, such as /locks")));
+            let why = format!(
+                "{prefix:?} is not a znode path, such as /locks; separate paths by commas, and use no wildcards"
+            );
+            return Err(self.blame(name::linearizable_reads_prefixes, why));
         }
         match self.request_rate_prefixes.iter().find(|entry| !entry.starts_with('/')) {
             Some(entry) => {

@@ -43,6 +43,14 @@ fn warns(config: &Config, key: &str, words: &str) {
 }
 
 #[test]
+fn a_linearizable_prefix_that_would_cover_nothing_is_refused() {
+    for value in ["locks", "/a//b", "//", "/b /c", "/a;/b", "/d/*", "/e/../f"] {
+        let error = refusal(&format!("linearizableReads.prefixes={value}"));
+        assert!(error.to_string().contains("is not a znode path"), "{value}: {error}");
+    }
+}
+
+#[test]
 fn a_refusal_says_what_where_and_what_to_do() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("zoo.cfg");
