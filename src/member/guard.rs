@@ -45,7 +45,7 @@ impl Guard {
 }
 
 const IF_LOST: &str = "If that cannot happen, stop all members, run `oxkeeper recover ZOO_CFG` on the one with the newest \
-     data, and `oxkeeper recover --rejoin ZOO_CFG` on the others";
+     data, and `oxkeeper recover --rejoin ZOO_CFG` on the others. This can lose writes, so each command first shows its plan";
 
 impl fmt::Display for Guard {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -63,7 +63,8 @@ impl fmt::Display for Guard {
             Guard::NoDatabase => write!(
                 out,
                 "this member has no data and does not vote (db.autocreate=false). It takes a snapshot from the leader as \
-                 soon as a quorum of the other members has one; a new ensemble needs `oxkeeper init`. {IF_LOST}"
+                 soon as a quorum of the other members has one. {IF_LOST}. Run `oxkeeper init` only for a new ensemble, in \
+                 which no member has data"
             ),
             Guard::Empty(leader) => write!(
                 out,
@@ -72,7 +73,7 @@ impl fmt::Display for Guard {
             ),
             Guard::EmptyVoters(ids) => write!(
                 out,
-                "the voters {ids:?} have no data and do not count: a stopped voter may have committed writes that this \
+                "the voters {ids:?} have no usable data and do not count: a stopped voter may have committed writes that this \
                  member lacks. Start the other voters. {IF_LOST}"
             ),
             Guard::EarlierVoters(ids) => write!(

@@ -59,11 +59,11 @@ impl<D: Disk> Storage<D> {
             return Ok(loaded);
         }
         let (epochs, Markers { state, committed, .. }) = (store::examine_epochs(disk, dirs, last)?, self.markers());
-        let is_missing = |file| matches!(store::read_epoch(disk, dirs, file), Ok(None));
+        let is_missing = |file: &EpochFile| matches!(store::read_epoch(disk, dirs, *file), Ok(None));
         if state.is_some_and(|state| *state.accepted.end() > 0)
-            && [EpochFile::Accepted, EpochFile::Current].into_iter().any(is_missing)
+            && let Some(file) = [EpochFile::Accepted, EpochFile::Current].into_iter().find(is_missing)
         {
-            return Err(StoreError::Epoch { path: dirs.snapshots.clone(), why: "an epoch file is missing".into() });
+            return Err(StoreError::Epoch { path: file.path(dirs), why: "this epoch file is missing".into() });
         }
         let what = if loaded.recovered.fresh != Fresh::No && epochs.current > 0 {
             format!("there is no snapshot, although this member took part in epoch {}", epochs.current)

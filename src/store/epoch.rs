@@ -36,7 +36,7 @@ pub struct Epochs {
 }
 
 impl EpochFile {
-    fn path(self, dirs: &Dirs) -> PathBuf {
+    pub(crate) fn path(self, dirs: &Dirs) -> PathBuf {
         dirs.snapshots.join(match self {
             EpochFile::Accepted => "acceptedEpoch",
             EpochFile::Current => "currentEpoch",

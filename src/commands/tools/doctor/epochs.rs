@@ -2,7 +2,7 @@
 
 use super::{Finding, Level, Report};
 use crate::commands::tools::output::Failure;
-use crate::commands::tools::recover::{UNDO, data_set_aside};
+use crate::commands::tools::recover::{UNDO, data_set_aside, is_interrupted};
 use crate::store::markers::{self, Markers};
 use crate::store::{Dirs, EpochFile, MEMBER_REMEDY, RealDisk, examine_epochs, folder_of, read_epoch};
 use crate::wire::proto::Zxid;
@@ -38,6 +38,11 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         }
     }
     check_markers(dirs, last, report);
+    if is_interrupted(dirs) {
+        let finding =
+            Finding::new(Level::Warning, "`oxkeeper recover` was interrupted while it changed these files".to_owned());
+        report.findings.push(finding.remedy("Run the same command again before you start the server"));
+    }
     for dir in data_set_aside(dirs) {
         let text = format!("{}: data that `oxkeeper recover` has set aside. {UNDO}", dir.display());
         report.findings.push(Finding::new(Level::Fine, text));

@@ -77,6 +77,11 @@ struct Member {
     pending: Option<Journal>,
 }
 
+/// Whether a run was interrupted here, and no server has written since.
+pub(super) fn is_interrupted(dirs: &Dirs) -> bool {
+    matches!(Journal::pending(dirs), Ok(Some(_)))
+}
+
 /// Shows the plan, and carries it out with `--yes`.
 pub fn run(args: &Recover, out: &mut Output) -> Result<u8, Failure> {
     let places = places(args)?;

@@ -67,6 +67,7 @@ impl<'a> Plan<'a> {
                     .into(),
             );
             plan.warnings.extend(members.iter().filter_map(outdated_membership));
+            plan.warnings.extend(members.iter().filter_map(missing_id));
             return Ok(plan);
         }
         let resumed = members.iter().find_map(|member| {
@@ -265,6 +266,17 @@ impl<'a> Plan<'a> {
 
 fn shown(ensemble: &Ensemble) -> String {
     ensemble.to_string().replace('\n', " ")
+}
+
+/// A warning about a directory that may not be a member's at all.
+fn missing_id(member: &Member) -> Option<String> {
+    let file = folder_of(&member.dirs.snapshots).join("myid");
+    (!file.exists()).then(|| {
+        format!(
+            "{} is missing: check the path. A new disk needs `oxkeeper init DIR --myid ID --no-initialize` first",
+            file.display()
+        )
+    })
 }
 
 /// A warning if the saved membership of a member that rejoins will replace its configured one.

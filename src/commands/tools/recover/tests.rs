@@ -275,12 +275,23 @@ fn an_interrupted_run_is_completed_with_the_same_choice() {
 }
 
 #[test]
+fn rejoin_warns_of_a_directory_without_an_id() {
+    let directory = tempfile::tempdir().unwrap();
+    let warns = || text(&["recover", "--rejoin", directory.path().to_str().unwrap()]).1.contains("myid is missing");
+    assert!(warns());
+    fs::write(directory.path().join("myid"), "1\n").unwrap();
+    assert!(!warns());
+}
+
+#[test]
 fn an_interrupted_run_is_forgotten_once_a_server_has_written() {
     let made = Made::new(1).log(1, 1..=2, 0);
     fs::create_dir(made.file(FORCE_ELECTION)).unwrap();
     assert_refused(&[made.name()], "cannot");
     fs::remove_dir(made.file(FORCE_ELECTION)).unwrap();
+    assert!(text(&["doctor", made.name()]).1.contains("was interrupted"));
     let made = made.log(2, 1..=1, 0);
+    assert!(!text(&["doctor", made.name()]).1.contains("was interrupted"));
     assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x200000001");
 }
 
