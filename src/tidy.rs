@@ -14,7 +14,7 @@ const RULES: &[(&str, &str)] = &[
     ("wire::jute", ""),
     ("wire::printable", ""),
     ("wire::proto", "wire::jute"),
-    ("config", ""),
+    ("config", "wire"),
     ("os::clock", ""),
     ("os::signals", ""),
     ("os::tls", "wire::printable config"),
