@@ -100,6 +100,11 @@ impl<D: Disk> Storage<D> {
         if let Err(error) = store::markers::end_forced_election(&self.disk, &self.dirs) {
             tracing::error!(%error, "cannot remove the marker of `oxkeeper recover`; remove it before the next start");
         }
+        if self.heals()
+            && let Err(error) = store::markers::create_committed(&self.disk, &self.dirs)
+        {
+            tracing::debug!(%error, "cannot create the file for the last committed transaction");
+        }
         if let Err(error) = store::end_copy(&self.disk, &self.dirs) {
             tracing::warn!(%error, "cannot record that the SNAP sync is complete; after a restart this server serves no clients until \
                  it has synchronized with a leader");

@@ -41,6 +41,17 @@ fn a_member_starts_without_data_whichever_small_files_are_damaged() {
 }
 
 #[test]
+fn the_committed_marker_exists_before_a_member_serves_and_is_never_reset() {
+    let (storage, _) = member(0, &[]);
+    storage.save_member_state(&store::markers::MemberState::new(9)).unwrap();
+    storage.complete_sync();
+    assert!(storage.disk.is_file(&storage.dirs.snapshots.join("committedZxid")));
+    storage.save_committed(&store::markers::Committed { zxid: 7, ..Default::default() });
+    storage.complete_sync();
+    assert_eq!(storage.markers().committed.zxid, 7);
+}
+
+#[test]
 fn a_member_in_its_first_epoch_notices_a_missing_epoch_file() {
     let (storage, _) = member(0, &[Zxid::new(1, 1)]);
     storage

@@ -147,6 +147,15 @@ pub fn write_member_state(disk: &impl Disk, dirs: &Dirs, state: &MemberState) ->
     replace_small(disk, &path, encode(state).as_bytes()).map_err(StoreError::io(&path, "write the file"))
 }
 
+/// Creates the file before it is needed. That takes two fsyncs, and a member that is killed meanwhile would have recorded nothing.
+pub fn create_committed(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
+    if disk.is_file(&dirs.snapshots.join(COMMITTED)) {
+        Ok(())
+    } else {
+        write_committed(disk, dirs, &Committed::default())
+    }
+}
+
 /// Only the first write is synced: an older value is still true.
 pub fn write_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed) -> Result<(), StoreError> {
     let (path, text) = (dirs.snapshots.join(COMMITTED), format!("{:SECTOR$}", encode(committed)));
