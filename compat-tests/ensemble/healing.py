@@ -205,15 +205,35 @@ damaged_and_lagging = partial(
 )
 
 
+def found_another_ensemble(ensemble: Members, writes: int) -> list[str]:
+    """Stops member 1 in epoch 1. The others lose their data and take new writes. Returns the writes of member 1."""
+    ensemble.stop(1, 2, 3)
+    ensemble.wipe(2, 3)
+    ensemble.start(2, 3)
+    ensemble.leader()
+    survivors, ensemble.acknowledged = ensemble.acknowledged, []
+    ensemble.write(2, "other", writes)
+    return survivors
+
+
+def survivor_with_a_later_accepted_epoch(kinds: Kinds) -> str:
+    """A shutdown that begins with the leader can leave that epoch. A new election would mix the two histories."""
+    with serving(kinds) as ensemble:
+        found_another_ensemble(ensemble, 5)
+        (ensemble.files(1) / "acceptedEpoch").write_text("2")
+        leader = ensemble.leader()
+        ensemble.start(1)
+        wait_for(lambda: "a member cannot join" in ensemble.log(leader))
+        assert not mode(ensemble.client(1)) and mode(ensemble.client(leader)) == "leader", ensemble.modes()
+        ensemble.stop(1)
+        ensemble.check()
+        return "the leader keeps the survivor out"
+
+
 def two_empty_members(kinds: Kinds, keeps_survivor: bool, writes: int = 5) -> str:
     """Members 2 and 3 found a new ensemble. Member 1 stays out until the operator has chosen one of the histories."""
     with serving(kinds) as ensemble:
-        ensemble.stop()
-        ensemble.wipe(2, 3)
-        ensemble.start(2, 3)
-        ensemble.leader()
-        survivors, ensemble.acknowledged = ensemble.acknowledged, []
-        ensemble.write(2, "other", writes)
+        survivors = found_another_ensemble(ensemble, writes)
         ensemble.start(1)
         ensemble.expect_guard(1, "foreign_history")
         if keeps_survivor:
@@ -373,6 +393,7 @@ scenario.SCENARIOS = [
     ("java-lags-beside-damaged", damaged_and_lagging, {1: "ox", 2: "java", 3: "ox"}),
     ("ox-two-empty-members", partial(two_empty_members, keeps_survivor=True), OX3),
     ("ox-survivor-rejoins", partial(two_empty_members, keeps_survivor=False), OX3),
+    ("ox-survivor-accepted-later-epoch", survivor_with_a_later_accepted_epoch, OX3),
     ("java-two-empty-members", partial(two_empty_members, keeps_survivor=True), {1: "ox", 2: "java", 3: "java"}),
     ("ox-foreign-diff", partial(two_empty_members, keeps_survivor=True, writes=60), OX3),
     ("ox-wiped-beside-leader", followers_wiped_beside_the_leader, OX3),

@@ -6,7 +6,7 @@ use super::moves::moved_session;
 use super::pending::Pending;
 use super::role::{Leading, Phase, Role, Stage};
 use super::{Disconnect, Fatal, Member, Output, Process, SharedTree, Step};
-use crate::consensus::zab::{self, LEADER, LinkId, Packet, kind};
+use crate::consensus::zab::{self, LEADER, LinkId, Packet, ServerId, kind};
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 
@@ -140,6 +140,18 @@ impl<S: SharedTree> Step<'_, S> {
         self.perform(out);
     }
 
+    /// The leader steps down for a voter that has accepted a later epoch, unless its vote shows another history.
+    fn voter_has_later_epoch(&mut self, link: LinkId, member: ServerId, accepted: i64) {
+        let (vote, now_ms) = (self.member.quorum().election.own_vote_of(member), self.now.ms());
+        let (leader, mut out) = (&mut self.member.role.as_leader().leader, Vec::new());
+        if vote.is_some_and(|vote| leader.never_proposed(vote.zxid)) {
+            leader.keep_out(link, "transactions of this epoch that this leader has not proposed", now_ms, &mut out);
+        } else {
+            leader.outrun(link, accepted, vote.map(|vote| vote.epoch), now_ms, &mut out);
+        }
+        self.perform(out);
+    }
+
     /// Checks the epoch of LEADERINFO. A leader with an older epoch than this server's data may not know yet that it
     /// was replaced. If that lasts, a quorum has agreed on other data, and would lose it in an election with this server.
     /// An epoch that the votes do not name yet is not established, and has no data.
@@ -232,11 +244,7 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Refuse { client, expired } => self.refuse_session(client, expired),
             zab::Output::Touched(data) => self.sessions_touched(&data),
             zab::Output::SyncOf(link) => self.relay_sync(link),
-            zab::Output::Outrun { link, member, accepted } => {
-                let (current, mut out) = (self.member.quorum().election.epoch_of(member), Vec::new());
-                self.member.role.as_leader().leader.outrun(link, accepted, current, self.now.ms(), &mut out);
-                self.perform(out);
-            }
+            zab::Output::Outrun { link, member, accepted } => self.voter_has_later_epoch(link, member, accepted),
             zab::Output::Pong(zxid) => self.report_sessions(zxid),
             zab::Output::Synced => self.sync_answered(),
             zab::Output::Revalidated(data) => self.revalidated(&data),

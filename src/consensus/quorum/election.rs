@@ -101,8 +101,8 @@ pub struct Election {
     asking: BTreeSet<ServerId>,
     /// Who was answered last: what it had said, and when.
     answered: BTreeMap<ServerId, (Vote, i64)>,
-    /// Epochs of voters' data, as each told it when it voted for itself.
-    epochs: BTreeMap<ServerId, i64>,
+    /// Each voter's last vote for itself, which names the epoch and the last zxid of its data.
+    own_votes: BTreeMap<ServerId, Vote>,
     /// Of each server whose configuration is another: what was last said of it.
     remarks: Vec<(ServerId, String)>,
     /// What the oracle says, where there is one: whether this server may go on alone.
@@ -130,7 +130,7 @@ impl Election {
             electors: None,
             asking: BTreeSet::new(),
             answered: BTreeMap::new(),
-            epochs: BTreeMap::new(),
+            own_votes: BTreeMap::new(),
             remarks: Vec::new(),
             oracle: None,
             was_unanimous: false,
@@ -264,7 +264,11 @@ impl Election {
 
     /// The epoch of a voter's data, as far as it has told it.
     pub fn epoch_of(&self, voter: ServerId) -> Option<i64> {
-        self.epochs.get(&voter).copied()
+        self.own_vote_of(voter).map(|vote| vote.epoch)
+    }
+
+    pub(crate) fn own_vote_of(&self, voter: ServerId) -> Option<Vote> {
+        self.own_votes.get(&voter).copied()
     }
 
     /// Whether all voters took part in the last election and chose its leader, which so has the longest history.
@@ -358,7 +362,7 @@ impl Election {
             };
         }
         if told.state == PeerState::Looking && told.vote.leader == from {
-            self.epochs.insert(from, told.vote.epoch);
+            self.own_votes.insert(from, told.vote);
         }
         let voice = self.membership.is_voter(self.me);
         let Some(search) = &mut self.search else {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::consensus::quorum::{Notification, PeerState, Vote};
+use crate::consensus::zab;
 
 /// A Java follower forwards whatever its client sends. The client gets an error, and the follower stays connected.
 #[test]
@@ -109,6 +110,21 @@ fn a_newer_configuration_in_a_vote_restarts_the_election() {
     world.input(Input::Vote { from: 2, notification });
     let last = last_vote(&world);
     assert!(last.config.ends_with(b"version=7") && last.vote.round == vote.round + 1, "{last:?}");
+}
+
+#[test]
+fn a_leader_steps_down_for_a_later_accepted_epoch_unless_the_voter_has_another_history() {
+    for (last, keeps_leading) in [(z(0), false), (z(1), false), (z(2), true)] {
+        let mut world = World::leader();
+        world.connect_with_quorum();
+        let vote = Vote { leader: 3, zxid: last, round: 1, epoch: 1 };
+        let notification = Notification::new(PeerState::Looking, vote, &servers(&[1, 2, 3], &[], 0));
+        world.input(Input::Vote { from: 3, notification });
+        world.input(Input::PeerOpened(3));
+        let info = [3i64.to_bytes(), zab::PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
+        world.peer_sends(3, kind::FOLLOWERINFO, Zxid::new(2, 0), &info);
+        assert_eq!(world.member.elected() == Some(1), keeps_leading, "{last}");
+    }
 }
 
 /// One of two voters, which the oracle lets lead alone.

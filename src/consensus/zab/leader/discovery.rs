@@ -70,20 +70,13 @@ impl Leader {
         Ok(())
     }
 
-    /// A voter that has accepted a later epoch than this one may not follow in it. As a rule it has accepted a leader that came to
-    /// nothing, and the term ends for one behind that, whoever votes then: the original goes on without it for as long as the term lasts,
-    /// and with a member less to lose. But `current` is the epoch of its data, as it voted: if that is later than what a quorum has agreed on here, the data
-    /// is none of this ensemble's, and would win the next election. Then it hears which epoch this is, and stays outside.
+    /// A voter that has accepted a later epoch cannot follow in this one. Usually that epoch was never established, and
+    /// the leader steps down so that the next epoch includes the voter. Apache ZooKeeper runs on without it. But if
+    /// `current`, the epoch of the voter's data, is later too, that data is not this ensemble's, and the voter stays out.
     pub fn outrun(&mut self, id: LinkId, accepted: i64, current: Option<i64>, now_ms: i64, out: &mut Vec<Output>) {
         let Some(member) = self.member(id) else { return };
         if current.is_some_and(|current| current > self.epoch) {
-            tracing::error!(
-                member,
-                "a member cannot join: it has data of a later epoch than the ensemble. Either its data belongs to \
-                 another ensemble, or a quorum of this one has lost data. Stop that member until you know which \
-                 data is right: it would win the next election"
-            );
-            self.tell_epoch(id, now_ms, out);
+            self.keep_out(id, "data of a later epoch than the ensemble", now_ms, out);
         } else {
             out.push(Output::WriteEpoch(EpochFile::Accepted, accepted));
             self.end(
@@ -91,6 +84,21 @@ impl Leader {
                 out,
             );
         }
+    }
+
+    /// Whether `zxid` is of this epoch, but was not proposed here. Only another ensemble can have written it.
+    pub(crate) fn never_proposed(&self, zxid: Zxid) -> bool {
+        i64::from(zxid.epoch()) == self.epoch && zxid.counter() > 0 && zxid > self.history.last()
+    }
+
+    /// Refuses a voter whose `data` would win the next election. It hears this epoch, which it cannot accept.
+    pub(crate) fn keep_out(&mut self, id: LinkId, data: &str, now_ms: i64, out: &mut Vec<Output>) {
+        tracing::error!(
+            member = self.member(id),
+            "a member cannot join: it has {data}. Either its data belongs to another ensemble, or a quorum of this one \
+             has lost data. Stop that member until you know which data is right: it would win the next election"
+        );
+        self.tell_epoch(id, now_ms, out);
     }
 
     /// Once a quorum has told its epochs, the next one is this term's: on disk before anybody hears of it.
