@@ -34,7 +34,7 @@ def form(text):
     text = re.sub(r"\b[A-Z][a-z]{2} [A-Z][a-z]{2}(?= \d\d \d\d:)", "DAY", text)
     text = re.sub(r"/tmp/ensemble-\w+/\d", "DIR", text)
     text = re.sub(r"0x[0-9a-f]+", "#", text)
-    return re.sub(r"-?\d+(\.\d+)?", "#", text)
+    return re.sub(r"-?\d+(\.\d+(E-?\d+)?)?", "#", text)
 
 
 def lines(text):
