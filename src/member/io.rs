@@ -294,6 +294,8 @@ pub struct Status {
     pub is_stopping: bool,
     /// The first zxid of the epoch in which clients are served, or 0.
     pub epoch_start: Zxid,
+    /// The same, but it outlasts the epoch: a client that has seen this zxid may return in read-only mode.
+    pub last_epoch_start: Zxid,
     /// This server's share of `globalOutstandingLimit` is the limit divided by this.
     pub outstanding_divisor: i32,
     /// When clients began to be served. When it changes, the statistics of `stat` begin anew, as in Apache ZooKeeper.
@@ -306,6 +308,7 @@ impl Status {
         mode: Mode::Looking,
         is_stopping: false,
         epoch_start: Zxid::ZERO,
+        last_epoch_start: Zxid::ZERO,
         outstanding_divisor: 1,
         serving_since_ms: 0,
     };

@@ -129,6 +129,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.emit(Output::Listen(Some(Port::ObserverMaster)));
         }
         (self.member.status.epoch_start, self.member.status.serving_since_ms) = (epoch_start, self.now.ms());
+        self.member.status.last_epoch_start = epoch_start;
         self.publish_status();
         self.note_committed(false);
         tracing::info!(epoch, role = ?mode, "serving clients");

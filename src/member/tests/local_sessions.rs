@@ -197,6 +197,22 @@ fn read_only_mode_resumes_no_global_session_and_ends_with_an_election() {
     assert_eq!(session_of(&world.handshake(session_of(&answer), Some(true)).1), session_of(&answer));
 }
 
+#[test]
+fn read_only_mode_accepts_a_client_that_has_seen_the_start_of_an_idle_epoch() {
+    let mut world = with_local_sessions(true).with(|setup| setup.member.read_only_after_ms = Some(100)).lead();
+    world.member.ending = Some(Ending { why: "the test ends the role".into(), pause_ms: 0 });
+    world.input(Input::Timeout);
+    world.advance(100);
+    world.wake();
+    assert_eq!(world.status.mode, Mode::ReadOnly);
+    for (seen, is_refused) in [(z(0), false), (z(1), true)] {
+        let client = world.open(0);
+        world.send_body(client, &[connect_request(0, seen.0), true.to_bytes()].concat());
+        world.settle();
+        assert_eq!(world.is_closed(client), is_refused, "{seen}");
+    }
+}
+
 /// A fuzzy snapshot holds parts of transactions that have not arrived.
 #[test]
 fn read_only_mode_does_not_serve_an_incomplete_snap_sync() {

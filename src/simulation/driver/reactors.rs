@@ -196,7 +196,7 @@ impl World {
         }
         *is_woken = false;
         reactor.set_read_only(p.status.mode == Mode::ReadOnly);
-        reactor.set_begun(p.status.epoch_start);
+        reactor.set_begun(p.status.last_epoch_start);
         reactor.set_sharers(p.status.outstanding_divisor);
         reactor.set_pause_changes(p.shared.pause_changes.get(), turn);
         reactor.run(&p.shared.tree.borrow(), mailbox.deliveries.take(), input, p.member.outstanding(), now_ms, turn);
