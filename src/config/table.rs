@@ -550,7 +550,7 @@ methods {
         "Whether a learner closes its connection in the background.";
     leader_connect_delay_during_retry_ms: Millis =
         Key::prop("leaderConnectDelayDuringRetryMs", IntOrDefault, "100", Now).unit(Milliseconds),
-        "Pause between attempts to connect to the leader.";
+        "Longest pause between attempts to connect to the leader; at least 10. The pauses double from 1 ms.";
     observer_reconnect_delay_ms: i64 =
         Key::prop("observer.reconnectDelayMs", IntOrDefault, "0", Now).unit(Milliseconds),
         "Upper bound of the random delay before an observer connects to the leader.";

@@ -8,9 +8,9 @@ use rand::seq::SliceRandom;
 use std::collections::VecDeque;
 
 /// How often the leader is dialled.
-const ATTEMPTS_MAX: u32 = 20;
-/// The first pause is short: both servers have just finished the election, and the leader opens its port a moment later.
-const FIRST_PAUSE_MS: i64 = 10;
+const ATTEMPTS_MAX: u32 = 25;
+/// The pause between attempts grows to at least this, even if `leaderConnectDelayDuringRetryMs` is less.
+const STEADY_PAUSE_MIN_MS: i64 = 10;
 /// How long an observer tries the followers, which may still be synchronizing. After that it learns from the leader.
 /// A pending reconfiguration may make the leader wait for this observer, so it is at most half of `initLimit`.
 const OBSERVER_MASTERS_TIMEOUT_MS: i64 = 2_000;
@@ -61,6 +61,12 @@ impl Dial {
     pub fn is_waiting_for(&self, link: LinkId) -> bool {
         matches!(self.attempt, Attempt::Outstanding(dialled, _) if dialled == link)
     }
+}
+
+/// The pause after this many failed attempts. It doubles from 1 ms, because a follower usually finishes the election a moment
+/// before its leader opens the port, and clients wait meanwhile.
+fn pause_ms(failures: u32, redial_ms: i64) -> i64 {
+    2i64.saturating_pow(failures - 1).min(redial_ms.max(STEADY_PAUSE_MIN_MS))
 }
 
 /// Whether this server dialled a link, rather than accepted it.
@@ -151,7 +157,7 @@ impl<S: SharedTree> Step<'_, S> {
             }
             Target::Leader { since_ms, failures } => {
                 *failures += 1;
-                let pause_ms = if *failures == 1 { redial_ms.min(FIRST_PAUSE_MS) } else { redial_ms };
+                let pause_ms = pause_ms(*failures, redial_ms);
                 let elapsed_ms = now_ms - *since_ms;
                 // A port that accepted a connection a moment ago and refuses one now belongs to a leader that stepped down.
                 let was_open = dial.closed_early > 0 && !observes;
@@ -183,8 +189,7 @@ impl<S: SharedTree> Step<'_, S> {
             );
         }
         dial.closed_early += 1;
-        let pause_ms =
-            if dial.closed_early == 1 { redial_ms.min(FIRST_PAUSE_MS) } else { redial_ms.max(FIRST_PAUSE_MS) };
+        let pause_ms = pause_ms(dial.closed_early, redial_ms);
         let (target, attempt) = self.leader_as_target(now_ms + pause_ms);
         (self.dial().target, self.dial().attempt) = (target, attempt);
     }

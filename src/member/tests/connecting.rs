@@ -27,7 +27,8 @@ fn has_voted(world: &World) -> bool {
 
 #[test]
 fn the_leader_is_dialled_until_the_attempts_or_the_time_run_out() {
-    for (timeout_ms, pause_ms, attempts, last_ms) in [(5_000, 100, 20, 1_810), (0, 0, 1, 0), (5_000, 9_000, 2, 10)] {
+    for (timeout_ms, pause_ms, attempts, last_ms) in [(5_000, 100, 25, 1_827), (0, 0, 1, 0), (5_000, 9_000, 13, 4_095)]
+    {
         let mut setup = Setup::ensemble(&[1, 2, 3], &[]);
         (setup.member.connect_timeout_ms, setup.member.redial_delay_ms) = (timeout_ms, pause_ms);
         let mut world = setup.start();
@@ -35,6 +36,14 @@ fn the_leader_is_dialled_until_the_attempts_or_the_time_run_out() {
         let dialled = refuse_all(&mut world);
         assert_eq!((dialled.len(), dialled.last()), (attempts, Some(&(last_ms, 2, Port::Quorum))));
     }
+}
+
+#[test]
+fn the_pause_between_attempts_doubles_up_to_the_configured_one() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+    world.elect(2);
+    let times = Vec::from_iter(refuse_all(&mut world).into_iter().map(|(at_ms, ..)| at_ms));
+    assert_eq!(times[..10], [0, 1, 3, 7, 15, 31, 63, 127, 227, 327]);
 }
 
 /// The votes of the other members would lead this server back to the same leader.
