@@ -5,8 +5,8 @@
 use std::collections::HashMap;
 
 use nom::branch::alt;
-use nom::bytes::complete::{take_till, take_while, take_while_m_n};
-use nom::character::complete::{anychar, char, line_ending, none_of, one_of};
+use nom::bytes::complete::{take_till, take_till1, take_while, take_while_m_n};
+use nom::character::complete::{anychar, char, line_ending, one_of};
 use nom::combinator::{eof, map, map_opt, not, opt, value};
 use nom::multi::fold_many0;
 use nom::sequence::{pair, preceded, terminated};
@@ -105,9 +105,9 @@ fn nothing(input: &str) -> IResult<&str, ()> {
 
 /// A key, its separator and its value, up to the end of the logical line.
 fn entry(input: &str) -> IResult<&str, (String, String)> {
-    let key = characters(preceded(not(one_of("=: \t\x0c\r\n")), character));
+    let key = text_until(|c| matches!(c, '=' | ':') || is_blank(c));
     let mark = opt(terminated(one_of("=:"), blanks));
-    let value = characters(preceded(not(one_of("\r\n")), character));
+    let value = text_until(|_| false);
     map((blanks, key, blanks, mark, value, end_of_line), |(_, key, _, _, value, _)| (key, value)).parse(input)
 }
 
@@ -121,13 +121,7 @@ fn continuation(input: &str) -> IResult<&str, ()> {
     value((), (char('\\'), end_of_line, take_while(is_blank))).parse(input)
 }
 
-/// One unit of a key or a value in UTF-16, as escapes are; a continuation is none.
-fn character(input: &str) -> IResult<&str, Unit> {
-    let plain = map(none_of("\\"), Unit::Char);
-    alt((value(Unit::Nothing, continuation), plain, preceded(char('\\'), escape))).parse(input)
-}
-
-fn escape(input: &str) -> IResult<&str, Unit> {
+fn escape(input: &str) -> IResult<&str, Unit<'_>> {
     let hexadecimal = take_while_m_n(4, 4, |c: char| c.is_ascii_hexdigit());
     let code = map_opt(preceded(char('u'), hexadecimal), |digits| u16::from_str_radix(digits, 16).ok());
     let control =
@@ -137,19 +131,22 @@ fn escape(input: &str) -> IResult<&str, Unit> {
 }
 
 #[derive(Clone, Copy)]
-enum Unit {
-    Nothing,
+enum Unit<'a> {
+    Plain(&'a str),
     Char(char),
     Utf16(u16),
 }
 
-/// Text made of units; two escapes may make one character, half of a pair is a replacement character.
-fn characters<'a>(
-    unit: impl Parser<&'a str, Output = Unit, Error = nom::error::Error<&'a str>>,
+/// A key or a value, up to a separator or the end of the logical line. Escapes are UTF-16: two may make one character, and
+/// half of a pair is a replacement character.
+fn text_until<'a>(
+    is_separator: impl Fn(char) -> bool,
 ) -> impl Parser<&'a str, Output = String, Error = nom::error::Error<&'a str>> {
+    let plain = map(take_till1(move |c| matches!(c, '\\' | '\r' | '\n') || is_separator(c)), Unit::Plain);
+    let unit = alt((plain, value(Unit::Plain(""), continuation), preceded(char('\\'), escape)));
     let units = fold_many0(unit, Vec::new, |mut units: Vec<u16>, unit| {
         match unit {
-            Unit::Nothing => {}
+            Unit::Plain(text) => units.extend(text.encode_utf16()),
             Unit::Char(c) => units.extend_from_slice(c.encode_utf16(&mut [0; 2])),
             Unit::Utf16(code) => units.push(code),
         }

@@ -220,7 +220,7 @@ def strangers(arguments):
             more = ensemble.text(id).count("\n") - lines[id]
             assert more < LINES_MAX, f"member {id} has written {more} lines: {ensemble.text(id)[-2000:]}"
             assert grown[id] < MEMORY_MAX / MIB, f"member {id} has grown by {grown[id]:.0f} MiB"
-        assert ensemble.leader() == leader, "strangers made another leader"
+        assert ensemble.leader() == leader, f"the leader has changed: {ensemble.text(leader)[-4000:]}"
         assert writer.longest < STALL_MAX, f"a write took {writer.longest:.1f} s"
         return (f"{said} offences, {crowds} connections in crowds; {writer.count} writes, {writer.longest:.2f} s at most; grown by "
                 f"{max(grown.values()):.0f} MiB, {max(threads.values())} threads")

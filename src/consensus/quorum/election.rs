@@ -16,6 +16,10 @@ const NOMINATION_MS: i64 = 1_000;
 /// Servers without a vote that are answered once there is a leader; more have to ask again.
 const ASKING_MAX: usize = 64;
 
+/// A member that has a leader parses the configuration in a vote only if it exceeds its own by at most this many bytes. It
+/// could only log the difference, and parsing delays its pings and writes.
+const COMPARED_EXCESS_MAX: usize = 4 << 10;
+
 /// Servers whose last question is remembered.
 const ANSWERED_MAX: usize = 256;
 
@@ -354,7 +358,9 @@ impl Election {
         if from == self.me {
             return;
         }
-        self.compare(from, &told.config, out);
+        if self.search.is_some() || told.config.len() <= self.membership.text().len() + COMPARED_EXCESS_MAX {
+            self.compare(from, &told.config, out);
+        }
         if !self.membership.is_voter(from) {
             // Only who looks: two servers that do not know each other as voters would answer without end.
             return if told.state == PeerState::Looking {
@@ -617,6 +623,19 @@ mod tests {
         assert_eq!(election.deadline_ms(), Some(1_000 + FINALIZE_WAIT_MS));
         election.voter_unreachable(1, 1_005);
         assert_eq!(election.deadline_ms(), Some(1_005));
+    }
+
+    #[test]
+    fn bounded_a_member_with_a_leader_parses_no_configuration_that_is_much_longer_than_its_own() {
+        for (has_leader, lines, is_parsed) in [(true, 1, true), (true, 1_000, false), (false, 1_000, true)] {
+            let (mut election, mut out) = (supported(), Vec::new());
+            if has_leader {
+                election.tick(FINALIZE_WAIT_MS, &mut Vec::new());
+            }
+            let config = b"server.1=a:1:2\n".repeat(lines);
+            election.receive(99, &Notification { config, ..looking(99, 1) }, 0, &mut out);
+            assert_eq!(out.iter().any(|output| matches!(output, Output::Differs(99, _))), is_parsed, "{lines}");
+        }
     }
 
     #[test]
