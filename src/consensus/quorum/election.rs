@@ -209,7 +209,9 @@ impl Election {
         search.proposal = search.initial;
         if let Some((leader, _)) = search.nominee.filter(|(_, until_ms)| now_ms < *until_ms) {
             // Of equal logs the highest id would win. Zab does not rely on the vote: the leader checks its followers' logs.
-            search.proposal = Vote { leader, zxid: search.initial.zxid.next(), ..search.initial };
+            // After a SNAP sync in an idle epoch, a follower votes with the start of that epoch.
+            let last = search.initial.zxid.max(Zxid(search.initial.epoch << 32));
+            search.proposal = Vote { leader, zxid: last.next(), ..search.initial };
         }
         if !self.membership.may_stand(self.me, round) {
             // An empty log of no epoch: nobody agrees with that, and everybody answers with a candidate of his own.
@@ -636,6 +638,16 @@ mod tests {
             election.receive(99, &Notification { config, ..looking(99, 1) }, 0, &mut out);
             assert_eq!(out.iter().any(|output| matches!(output, Output::Differs(99, _))), is_parsed, "{lines}");
         }
+    }
+
+    #[test]
+    fn a_nominee_wins_against_a_snapshot_from_the_start_of_an_idle_epoch() {
+        let mut election = supported();
+        election.nominate(1);
+        election.look(Zxid::new(1, 7), 2, 0, &mut Vec::new());
+        let vote = Vote { leader: 2, zxid: Zxid::new(2, 0), round: 2, epoch: 2 };
+        election.receive(2, &Notification::new(PeerState::Looking, vote, THREE), 0, &mut Vec::new());
+        assert_eq!(election.vote().leader, 1);
     }
 
     #[test]
