@@ -210,6 +210,11 @@ impl Pages {
         }
     }
 
+    /// The live nodes, in the order in which they lie in memory.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (NodeId, &Node)> {
+        (0..).map(NodeId).zip(self.pages.iter().flatten()).filter(|(_, node)| node.is_live())
+    }
+
     pub(super) fn len(&self) -> usize {
         self.live
     }

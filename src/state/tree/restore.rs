@@ -148,13 +148,7 @@ impl Tree {
     /// Everything is replayed: unused lists go. Returns paths whose access list is lost.
     pub fn restore_done(&mut self) -> Vec<String> {
         self.acls.purge_unused();
-        let mut lost = Vec::new();
-        super::Walk::default().chunk(self, usize::MAX, |path, node| {
-            if node.acl == AclId::UNRESOLVED {
-                lost.push(path.to_owned());
-            }
-        });
-        lost
+        self.pages.iter().filter(|(_, node)| node.acl == AclId::UNRESOLVED).map(|(id, _)| self.path(id)).collect()
     }
 
     /// Owners of ephemerals that are in no table; a standalone server removes them at start. TTL nodes are not among them: while
