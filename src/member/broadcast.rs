@@ -143,11 +143,16 @@ impl<S: SharedTree> Step<'_, S> {
     /// The leader steps down for a voter that has accepted a later epoch, unless its vote shows another history.
     fn voter_has_later_epoch(&mut self, link: LinkId, member: ServerId, accepted: i64) {
         let (vote, now_ms) = (self.member.quorum().election.own_vote_of(member), self.now.ms());
-        let (leader, mut out) = (&mut self.member.role.as_leader().leader, Vec::new());
-        if vote.is_some_and(|vote| leader.never_proposed(vote.zxid)) {
-            leader.keep_out(link, "transactions of this epoch that this leader has not proposed", now_ms, &mut out);
-        } else {
-            leader.outrun(link, accepted, vote.map(|vote| vote.epoch), now_ms, &mut out);
+        let (Leading { leader, foreign, .. }, mut out) = (self.member.role.as_leader(), Vec::new());
+        // A voter that has decided to stay out votes with -1, and still has that history.
+        let is_known = |last: Zxid| foreign.get(&member).is_some_and(|known| last == *known || last == Zxid(-1));
+        match vote {
+            Some(vote) if is_known(vote.zxid) => leader.tell_epoch(link, now_ms, &mut out),
+            Some(vote) if leader.epoch() < Some(vote.epoch) || leader.never_proposed(vote.zxid) => {
+                foreign.insert(member, vote.zxid);
+                leader.keep_out(link, now_ms, &mut out);
+            }
+            _ => leader.outrun(link, accepted, None, now_ms, &mut out),
         }
         self.perform(out);
     }

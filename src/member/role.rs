@@ -81,11 +81,14 @@ pub(super) struct Leading {
     pub warn_ms: i64,
     /// When each learner was last heard.
     pub heard: BTreeMap<ServerId, i64>,
+    /// The last zxid of each voter that is kept out for another history. This leader's own zxids may reach it later.
+    pub foreign: BTreeMap<ServerId, Zxid>,
 }
 
 impl Leading {
     pub fn new(leader: Leader, phase: Phase, warn_ms: i64) -> Box<Leading> {
-        Box::new(Leading { leader, phase, learners: Default::default(), warn_ms, heard: BTreeMap::new() })
+        let (learners, heard, foreign) = Default::default();
+        Box::new(Leading { leader, phase, learners, warn_ms, heard, foreign })
     }
 
     pub fn standalone(tree: &Tree, settings: &Settings, now: Now) -> Box<Leading> {

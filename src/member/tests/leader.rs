@@ -112,19 +112,43 @@ fn a_newer_configuration_in_a_vote_restarts_the_election() {
     assert!(last.config.ends_with(b"version=7") && last.vote.round == vote.round + 1, "{last:?}");
 }
 
+/// Server 3 has accepted epoch 2, and its log ends at `last`. It votes and connects.
+fn voter_with_a_later_epoch(world: &mut World, link: LinkId, last: Zxid) {
+    let vote = Vote { leader: 3, zxid: last, round: 1, epoch: last.0 >> 32 };
+    let notification = Notification::new(PeerState::Looking, vote, &servers(&[1, 2, 3], &[], 0));
+    world.input(Input::Vote { from: 3, notification });
+    world.input(Input::PeerOpened(link));
+    let info = [3i64.to_bytes(), zab::PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
+    world.peer_sends(link, kind::FOLLOWERINFO, Zxid::new(2, 0), &info);
+}
+
 #[test]
 fn a_leader_steps_down_for_a_later_accepted_epoch_unless_the_voter_has_another_history() {
-    for (last, keeps_leading) in [(z(0), false), (z(1), false), (z(2), true)] {
+    for (last, keeps_leading) in [(Zxid(-1), false), (z(0), false), (z(1), false), (z(2), true)] {
         let mut world = World::leader();
         world.connect_with_quorum();
-        let vote = Vote { leader: 3, zxid: last, round: 1, epoch: 1 };
-        let notification = Notification::new(PeerState::Looking, vote, &servers(&[1, 2, 3], &[], 0));
-        world.input(Input::Vote { from: 3, notification });
-        world.input(Input::PeerOpened(3));
-        let info = [3i64.to_bytes(), zab::PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
-        world.peer_sends(3, kind::FOLLOWERINFO, Zxid::new(2, 0), &info);
+        voter_with_a_later_epoch(&mut world, 3, last);
         assert_eq!(world.member.elected() == Some(1), keeps_leading, "{last}");
     }
+}
+
+#[test]
+fn a_voter_with_another_history_stays_out_when_the_leader_reaches_its_zxid() {
+    let mut world = World::leader();
+    voter_with_a_later_epoch(&mut world, 3, z(1));
+    world.connect_with_quorum();
+    voter_with_a_later_epoch(&mut world, 4, z(1));
+    assert_eq!(world.member.elected(), Some(1));
+    voter_with_a_later_epoch(&mut world, 5, Zxid::ZERO);
+    assert_eq!(world.member.elected(), None, "the voter has given up that history");
+}
+
+#[test]
+fn a_voter_with_data_of_a_later_epoch_causes_no_election_when_it_stops_voting() {
+    let mut world = World::leader();
+    voter_with_a_later_epoch(&mut world, 3, Zxid::new(2, 1));
+    voter_with_a_later_epoch(&mut world, 4, Zxid(-1));
+    assert_eq!(world.member.elected(), Some(1));
 }
 
 /// One of two voters, which the oracle lets lead alone.

@@ -76,7 +76,7 @@ impl Leader {
     pub fn outrun(&mut self, id: LinkId, accepted: i64, current: Option<i64>, now_ms: i64, out: &mut Vec<Output>) {
         let Some(member) = self.member(id) else { return };
         if current.is_some_and(|current| current > self.epoch) {
-            self.keep_out(id, "data of a later epoch than the ensemble", now_ms, out);
+            self.keep_out(id, now_ms, out);
         } else {
             out.push(Output::WriteEpoch(EpochFile::Accepted, accepted));
             self.end(
@@ -91,12 +91,13 @@ impl Leader {
         i64::from(zxid.epoch()) == self.epoch && zxid.counter() > 0 && zxid > self.history.last()
     }
 
-    /// Refuses a voter whose `data` would win the next election. It hears this epoch, which it cannot accept.
-    pub(crate) fn keep_out(&mut self, id: LinkId, data: &str, now_ms: i64, out: &mut Vec<Output>) {
+    /// Refuses a voter whose data would win the next election. It hears this epoch, which it cannot accept.
+    pub(crate) fn keep_out(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
         tracing::error!(
             member = self.member(id),
-            "a member cannot join: it has {data}. Either its data belongs to another ensemble, or a quorum of this one \
-             has lost data. Stop that member until you know which data is right: it would win the next election"
+            "a member cannot join: it has data of a later epoch than the ensemble, or transactions that this leader has \
+             not proposed. Either its data belongs to another ensemble, or a quorum of this one has lost data. Stop that \
+             member until you know which data is right: it would win the next election"
         );
         self.tell_epoch(id, now_ms, out);
     }
@@ -154,7 +155,7 @@ impl Leader {
             && self.earlier_voters_agree(counts)
     }
 
-    fn tell_epoch(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
+    pub(crate) fn tell_epoch(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
         let link = self.links.get_mut(&id).expect("the caller has it");
         link.step = Step::Accepting;
         link.deadline_ms = now_ms + self.times.init_ms;
