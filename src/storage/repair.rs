@@ -23,7 +23,7 @@ impl<D: Disk> Storage<D> {
                 markers::give_up_for(disk, dirs, &path)?;
             }
         }
-        let loss = match markers::data_loss(disk, dirs) {
+        let mut loss = match markers::data_loss(disk, dirs) {
             Some(reason) if self.heals() => reason,
             Some(reason) => {
                 let why = format!(
@@ -45,6 +45,9 @@ impl<D: Disk> Storage<D> {
         // The member must be able to read its epochs. Other files stay as they are.
         if store::examine_epochs(disk, dirs, Zxid(-1)).is_err() {
             markers::mark_data_lost(disk, dirs, &loss)?;
+        }
+        if disk.is_file(&dirs.snapshots.join(markers::RECOVERY_JOURNAL)) {
+            loss.push_str("; `oxkeeper recover` was interrupted here: stop all members and run it again");
         }
         let mut tree = self.empty_tree();
         tree.set_zxid(Zxid(-1));

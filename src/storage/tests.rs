@@ -41,6 +41,14 @@ fn a_member_starts_without_data_whichever_small_files_are_damaged() {
 }
 
 #[test]
+fn a_member_without_usable_data_names_an_interrupted_recovery() {
+    let (storage, _) = member(0, &[]);
+    store::markers::mark_data_lost(&storage.disk, &storage.dirs, "a damaged log").unwrap();
+    storage.disk.install(&storage.dirs.snapshots.join(store::markers::RECOVERY_JOURNAL), Vec::new());
+    assert!(storage.load().unwrap().loss.unwrap().contains("was interrupted"));
+}
+
+#[test]
 fn the_committed_marker_exists_before_a_member_serves_and_is_never_reset() {
     let (storage, _) = member(0, &[]);
     storage.save_member_state(&store::markers::MemberState::new(9)).unwrap();

@@ -21,6 +21,8 @@ const COMMITTED: &str = "committedZxid";
 pub const DATA_LOST: &str = "dataLost";
 /// Created by `oxkeeper recover`, and removed when the member serves.
 pub const FORCE_ELECTION: &str = "forceElection";
+/// Exists while `oxkeeper recover` replaces files.
+pub const RECOVERY_JOURNAL: &str = "unfinished-recovery.json";
 /// All marker files. None of them is true of other data.
 pub const MARKERS: [&str; 4] = [STATE, COMMITTED, DATA_LOST, FORCE_ELECTION];
 /// [`COMMITTED`] is rewritten in place, so it must fit into one sector.

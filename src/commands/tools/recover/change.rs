@@ -9,10 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::names_in;
 use crate::commands::tools::output::Failure;
+use crate::store::markers::RECOVERY_JOURNAL;
 use crate::store::{Dirs, Disk, LogName, RealDisk, SnapshotName, StoreError, folder_of, replace_small};
 
-/// The journal, beside the snapshots.
-pub const JOURNAL: &str = "unfinished-recovery.json";
 /// The subdirectory for the new files.
 const STAGING: &str = "unfinished-recovery";
 
@@ -31,7 +30,7 @@ pub struct Journal {
 impl Journal {
     /// The change that an interrupted run has left, unless a server has written here since.
     pub fn pending(dirs: &Dirs) -> Result<Option<Journal>, Failure> {
-        let bytes = fs::read(dirs.snapshots.join(JOURNAL)).unwrap_or_default();
+        let bytes = fs::read(dirs.snapshots.join(RECOVERY_JOURNAL)).unwrap_or_default();
         let Ok(journal) = serde_json::from_slice::<Journal>(&bytes) else { return Ok(None) };
         let is_known =
             |name: &String| [&journal.old, &journal.kept, &journal.new].iter().any(|names| names.contains(name));
@@ -49,7 +48,7 @@ impl Journal {
         chosen: Option<i64>,
         stage: impl FnOnce(&Dirs) -> Result<(), Failure>,
     ) -> Result<Journal, Failure> {
-        let (path, staging) = (dirs.snapshots.join(JOURNAL), dirs.snapshots.join(STAGING));
+        let (path, staging) = (dirs.snapshots.join(RECOVERY_JOURNAL), dirs.snapshots.join(STAGING));
         if path.exists() {
             remove_durably(dirs, &path)?;
         }
@@ -89,7 +88,7 @@ impl Journal {
         new.iter().try_for_each(|name| move_file(&staging.join(name), &dirs.snapshots.join(name)))?;
         // An empty directory that stays does no harm.
         let _ = fs::remove_dir(&staging);
-        remove_durably(dirs, &dirs.snapshots.join(JOURNAL))
+        remove_durably(dirs, &dirs.snapshots.join(RECOVERY_JOURNAL))
     }
 }
 

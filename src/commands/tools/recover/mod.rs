@@ -57,7 +57,8 @@ struct Member {
     /// As the operator named it.
     name: PathBuf,
     dirs: Dirs,
-    /// The server list of its zoo.cfg, if one was named.
+    /// Its server id and its server list, if a zoo.cfg was named.
+    id: Option<i64>,
     configured: Option<Ensemble>,
     /// False if its zoo.cfg turns self-healing off.
     heals: bool,
@@ -153,8 +154,9 @@ fn places(args: &Recover) -> Result<Vec<(&Path, Dirs)>, Failure> {
 /// Whether a directory has been used, and nothing shows that its logs were here.
 fn are_logs_elsewhere(dirs: &Dirs) -> Result<bool, Failure> {
     let names = names_in(&dirs.snapshots)?;
-    let is_sign =
-        |name: &String| name.contains("log.") || [WATERMARK, FORCE_ELECTION, change::JOURNAL].contains(&&**name);
+    let is_sign = |name: &String| {
+        name.contains("log.") || [WATERMARK, FORCE_ELECTION, markers::RECOVERY_JOURNAL].contains(&&**name)
+    };
     let has_epoch = matches!(read_epoch(&RealDisk, dirs, EpochFile::Accepted), Ok(Some(1..)));
     let is_used = |name: &String| name.contains("snapshot.") && (has_epoch || name != "snapshot.0");
     Ok(names.iter().any(is_used) && !names.iter().any(is_sign))
@@ -178,6 +180,7 @@ fn examine(name: &Path, dirs: Dirs) -> Result<Member, Failure> {
         standalone_after: state.and_then(|state| state.standalone_after).map(Zxid).filter(has_more),
         committed,
         set_aside: data_set_aside(&dirs),
+        id: config.as_ref().and_then(|config| config.more.my_id),
         configured: config.map(|config| config.more.ensemble),
         accepted_epoch: epoch(EpochFile::Accepted),
         current_epoch: epoch(EpochFile::Current),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::change::{self, JOURNAL, Journal};
+use super::change::{self, Journal};
 use super::history::History;
 use super::{ASIDE, Member, Recover};
 use crate::commands::tools::doctor::OWNERS;
@@ -61,6 +61,12 @@ impl<'a> Plan<'a> {
         let aside = format!("{ASIDE}{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ"));
         let mut plan = Plan { start: None, emptied: members.iter().collect(), aside, warnings: Vec::new() };
         if args.rejoin {
+            if members.len() > 1 && names_all_voters(members) {
+                return Err(Failure::new(
+                    "--rejoin on all voters would start an empty ensemble. Leave out the member whose data you want to \
+                     keep, or run the command without --rejoin to let it choose. Nothing was changed",
+                ));
+            }
             plan.warnings.push(
                 "writes that only these members have are lost to the ensemble: make sure that another member has the \
                  data"
@@ -151,6 +157,8 @@ impl<'a> Plan<'a> {
         let shared = shared.max(Some(chosen.start()).filter(|start| *start <= theirs.last));
         // The start of an epoch is not a transaction.
         let shares_nothing = shared == Some(Zxid::ZERO) && theirs.last.counter() > 0;
+        let committed = Zxid(other.committed.zxid).min(theirs.last);
+        let lacks_committed = chosen.start() <= theirs.last && shared.is_some_and(|shared| shared < committed);
         if differs || shares_nothing {
             if !is_superseded {
                 return Err(Failure::new(format!(
@@ -162,6 +170,13 @@ impl<'a> Plan<'a> {
             }
             self.warnings
                 .push(format!("{name}: its current data, up to {}, is another history and is lost", theirs.last));
+        } else if lacks_committed && !is_superseded {
+            return Err(Failure::new(format!(
+                "{} has the later epoch, but lacks transactions up to {committed} that {name} knows to be committed. Run \
+                 `oxkeeper recover` on the member whose data you want to keep, and `oxkeeper recover --rejoin` on the \
+                 others. Nothing was changed",
+                member.name.display()
+            )));
         } else if let Some(shared) = shared.filter(|shared| *shared < theirs.last && theirs.last.counter() > 0) {
             let last = theirs.last;
             self.warnings
@@ -268,6 +283,12 @@ fn shown(ensemble: &Ensemble) -> String {
     ensemble.to_string().replace('\n', " ")
 }
 
+fn names_all_voters(members: &[Member]) -> bool {
+    let is_named = |id| members.iter().any(|member| member.id == Some(id));
+    let mut lists = members.iter().filter_map(|member| member.configured.as_ref());
+    lists.any(|list| list.voters().next().is_some() && list.voters().all(|voter| is_named(voter.id)))
+}
+
 /// A warning about a directory that may not be a member's at all.
 fn missing_id(member: &Member) -> Option<String> {
     let file = folder_of(&member.dirs.snapshots).join("myid");
@@ -310,7 +331,7 @@ fn replaceable(dirs: &Dirs) -> Result<Vec<String>, Failure> {
         STATE_FILES.contains(&name)
             || ["myid", RESET_FILE].contains(&name)
             || name.contains(".cfg")
-            || name.starts_with(JOURNAL)
+            || name.starts_with(markers::RECOVERY_JOURNAL)
     };
     Ok(change::all_names(dirs)?.into_iter().filter(|name| !stays(name)).collect())
 }

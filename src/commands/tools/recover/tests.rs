@@ -258,7 +258,7 @@ fn an_interrupted_run_is_completed_with_the_same_choice() {
         let (damaged, other) = (Made::new(1).log(1, 1..=5, 0), Made::new(1).log(1, 1..=3, 0));
         damaged.flip("log.100000001", 20);
         obstacle.iter().for_each(|name| drop(fs::remove_file(damaged.file(name))));
-        let obstacle = obstacle.map_or_else(|| other.file(change::JOURNAL), |name| damaged.file(name));
+        let obstacle = obstacle.map_or_else(|| other.file(markers::RECOVERY_JOURNAL), |name| damaged.file(name));
         let before = contents(damaged.dir.path());
         fs::create_dir(&obstacle).unwrap();
         assert_refused(&[other.name(), damaged.name()], "cannot");
@@ -363,4 +363,32 @@ fn a_server_starts_on_recovered_golden_directories() {
             assert_eq!((&before["safeUpTo"], state(&before)), (&after["safeUpTo"], state(&after)), "{case}: {done}");
         }
     }
+}
+
+#[test]
+fn a_later_epoch_is_not_chosen_over_committed_transactions() {
+    let (later, complete) = (Made::new(2).log(1, 1..=3, 0), Made::new(1).log(1, 1..=5, 0));
+    markers::write_member_state(&RealDisk, &complete.dirs, &MemberState::new(1)).unwrap();
+    let commit = |counter| {
+        let committed = Committed { zxid: Zxid::new(1, counter).0, ..Committed::default() };
+        markers::write_committed(&RealDisk, &complete.dirs, &committed).unwrap();
+    };
+    commit(3);
+    assert_eq!(recover(&[later.name(), complete.name()])["chosen"], later.name());
+    commit(4);
+    assert_refused(&[later.name(), complete.name()], "lacks transactions up to 0x100000004");
+}
+
+#[test]
+fn not_all_voters_can_rejoin_at_once() {
+    let members = [1, 2, 3].map(|id| (id, Made::new(1).log(1, 1..=3, 0)));
+    let files = members.each_ref().map(|(id, made)| {
+        let (dir, servers) = (made.name(), "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6");
+        let file = format!("{dir}/zoo.cfg");
+        fs::write(format!("{dir}/myid"), id.to_string()).unwrap();
+        fs::write(&file, format!("dataDir={dir}\nclientPort=2181\ninitLimit=10\nsyncLimit=5\n{servers}")).unwrap();
+        file
+    });
+    assert_refused(&["--rejoin", &files[0], &files[1], &files[2]], "would start an empty ensemble");
+    assert_eq!(recover(&["--rejoin", "--yes", &files[1], &files[2]])["applied"], true);
 }
