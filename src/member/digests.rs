@@ -58,7 +58,7 @@ impl Digests {
     }
 
     pub fn sample(&mut self, zxid: Zxid, digest: u64) {
-        if zxid.0 % INTERVAL == 0 {
+        if zxid.0 % INTERVAL == 0 && zxid > self.synced {
             self.samples.push_back((zxid, digest as i64));
             if self.samples.len() > SAMPLES_MAX {
                 self.samples.pop_front();

@@ -73,6 +73,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn replace_tree(&mut self, mut tree: Tree, is_partial: bool) {
         self.member.is_partial = is_partial;
+        self.member.digests.samples.clear();
         self.shared.write(|current| std::mem::swap(current, &mut tree));
         self.reset_sessions();
     }

@@ -156,6 +156,21 @@ fn each_written_node_counts_for_its_namespace() {
     assert_eq!(summed(&readings, metrics::WRITE_PER_NAMESPACE, "b"), (2, 4 + 4));
 }
 
+#[test]
+fn no_digest_is_sampled_before_a_snapshot_is_complete() {
+    let mut world = super::connecting::replacing_files(kind::SNAP, z(127));
+    world.finish_job(Done::Received(super::connecting::tree_at(z(127))));
+    world.finish_job(Done::Installed);
+    for counter in 128..=256 {
+        world.leader_sends_create(kind::PROPOSAL, counter, 0, &format!("/{counter}"));
+        world.leader_commits(counter);
+        if counter == 130 {
+            world.finish_sync();
+        }
+    }
+    assert_eq!(world.member.digests(), [(z(256), world.tree().digest() as i64)]);
+}
+
 /// Transactions of the sync may be in the snapshot already, and a digest of another version cannot be compared.
 #[test]
 fn digest_mismatches_are_counted_after_the_sync() {
