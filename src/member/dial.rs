@@ -205,12 +205,14 @@ impl<S: SharedTree> Step<'_, S> {
         quorum.learner_master = master;
         let (observes, version) = (quorum.membership.observes(), quorum.membership.active().version);
         let mut learner = Learner::new(quorum.me, observes, version, history, epochs, times, self.now.ms(), &mut out);
-        if self.member.quorum().wants_snapshot {
+        // A follower may lag behind the transactions of which an incomplete snapshot holds parts, so its DIFF would not complete it.
+        let is_observer_master = matches!(dial.target, Target::ObserverMasters { .. });
+        if self.member.quorum().wants_snapshot || is_observer_master && self.member.is_partial {
             learner.want_copy();
         }
         self.restrict(&mut learner, epochs, dial.leader);
         self.member.digests.begin_role();
-        if matches!(dial.target, Target::ObserverMasters { .. }) {
+        if is_observer_master {
             tracing::info!(master, "connected to a follower's observerMasterPort");
         }
         self.member.role = Role::Learning(Box::new(Learning {

@@ -129,6 +129,18 @@ fn an_observer_whose_master_did_not_synchronize_it_dials_the_leader_next() {
 }
 
 #[test]
+fn atomic_an_observer_master_replaces_an_incomplete_snapshot() {
+    for (is_partial, last) in [(true, Zxid(-1)), (false, z(5))] {
+        let setup =
+            Setup { is_partial, epochs: Epochs { accepted: 1, current: 1 }, ..with_observer_masters(&[2, 3], &[1]) };
+        let mut world = setup.with(|setup| setup.tree.set_zxid(z(5))).start();
+        world.connect_to_leader();
+        world.leader_sends(kind::LEADERINFO, z(0), &[]);
+        assert_eq!(world.peer_reads(world.leader_link(), kind::ACKEPOCH).unwrap().zxid, last);
+    }
+}
+
+#[test]
 fn a_follower_listens_for_observers_only_while_it_serves() {
     let mut world = with_observer_masters(&[1, 2, 3], &[]).follow();
     let listens = |output: &Output| matches!(output, Output::Listen(Some(Port::ObserverMaster)));
