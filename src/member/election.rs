@@ -4,7 +4,7 @@ use super::lifecycle::REPORT_INTERVAL_MS;
 use super::role::{Leaderless, Looking, ReadOnly, Role};
 use super::{Job, Output, SharedTree, Step};
 use crate::config::Ensemble;
-use crate::consensus::quorum::{self, Election, Notification};
+use crate::consensus::quorum::{self, Election, Notification, PeerState};
 use crate::consensus::zab::ServerId;
 use crate::telemetry::metrics;
 
@@ -83,7 +83,14 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn vote_received(&mut self, from: ServerId, notification: &Notification) {
         let now_ms = self.now.ms();
         self.voter_heard(from, notification);
-        if self.member.quorum().healing.shuns(notification) {
+        let quorum = self.member.quorum();
+        if quorum.healing.shuns(from, notification, now_ms) {
+            // Only a new round withdraws a vote.
+            let candidate = quorum.election.vote().leader;
+            if quorum.election.state() == PeerState::Looking && quorum.healing.is_supporter(candidate, now_ms) {
+                let voters = quorum.election.membership().clone();
+                self.restart_election(voters);
+            }
             return;
         }
         // An operator who sets `leader.maxTimeToWaitForEpoch` has chosen how long a leader waits.

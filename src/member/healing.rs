@@ -17,7 +17,10 @@ use crate::mutant::{self, Mutant};
 use crate::store::markers::{Markers, MemberState};
 use crate::store::{EpochFile, Epochs};
 use crate::wire::proto::Zxid;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a voter is no candidate after it has voted for a leader from which this member has diverged.
+const SUPPORTER_TIMEOUT_MS: i64 = 5_000;
 
 /// How long an empty member may take to join before that is logged as an error.
 const JOIN_MS: i64 = 5_000;
@@ -45,6 +48,8 @@ pub(super) struct Healing {
     newcomers: BTreeSet<ServerId>,
     /// The voters that have sent a notification to this process.
     heard: BTreeSet<ServerId>,
+    /// When each voter last voted for the leader from which this member has diverged.
+    supporters: BTreeMap<ServerId, i64>,
     /// The operator has declared this member's data the start of the ensemble.
     is_forced: bool,
     /// The server list of the leader with which this member synchronizes, unless a reconfig made it.
@@ -78,6 +83,7 @@ impl Healing {
             saved: markers.state.clone(),
             newcomers,
             heard: BTreeSet::new(),
+            supporters: BTreeMap::new(),
             is_forced: markers.forces_election,
             leaders_list: None,
             guard: None,
@@ -97,10 +103,19 @@ impl Healing {
     }
 
     /// Whether this is a vote for the leader from which this member has diverged. If a majority differs from that
-    /// leader, it must not be elected again.
-    pub fn shuns(&self, notification: &Notification) -> bool {
-        let is_for = |leader| notification.state == PeerState::Looking && notification.vote.leader == leader;
-        matches!(self.distrust, Some(Distrust::Diverged { leader, .. }) if is_for(leader))
+    /// leader, it must not be elected again. Votes for its supporters are ignored too: those never learn that they have won.
+    pub fn shuns(&mut self, from: ServerId, notification: &Notification, now_ms: i64) -> bool {
+        let (Some(Distrust::Diverged { leader, .. }), PeerState::Looking) = (&self.distrust, notification.state) else {
+            return false;
+        };
+        if notification.vote.leader == *leader && self.heard.contains(&from) {
+            self.supporters.insert(from, now_ms);
+        }
+        notification.vote.leader == *leader || self.is_supporter(notification.vote.leader, now_ms)
+    }
+
+    pub fn is_supporter(&self, voter: ServerId, now_ms: i64) -> bool {
+        self.supporters.get(&voter).is_some_and(|voted_ms| now_ms - voted_ms < SUPPORTER_TIMEOUT_MS)
     }
 
     fn distrust_guard(&self) -> Option<Guard> {

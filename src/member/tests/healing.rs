@@ -2,6 +2,7 @@
 
 use super::connecting::tree_at;
 use super::*;
+use crate::consensus::quorum::{Notification, PeerState, Vote};
 use crate::store::markers::{Committed, MemberState};
 use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
 
@@ -256,21 +257,42 @@ fn a_newer_snapshot_of_another_history_is_refused() {
     assert_eq!((world.status.mode, guard(&world)), (Mode::Looking, Some("foreign_history")));
 }
 
+/// The leader commits transaction 1 with a digest that this follower does not have.
+fn diverge(world: &mut World) {
+    let header = TxnHeader { client_id: SESSION, cxid: 1, zxid: z(1).0, time_ms: 0, op: OpCode::CREATE.0 };
+    let (txn, digest) =
+        (create_txn("/a", CreateKind::Persistent), TxnDigest { version: DIGEST_VERSION, tree_digest: 1 });
+    let mut record = Vec::new();
+    TxnRecord { header, txn, digest: Some(digest) }.encode(&mut record);
+    world.leader_sends(kind::PROPOSAL, z(1), &record);
+    world.leader_commits(1);
+}
+
 #[test]
 fn a_member_stops_serving_at_a_digest_mismatch_and_asks_the_same_leader_for_a_snapshot() {
     for (epoch, takes_snapshot) in [(1, true), (2, false)] {
         let mut world = World::follower();
         let client = world.resume(0);
-        let header = TxnHeader { client_id: SESSION, cxid: 1, zxid: z(1).0, time_ms: 0, op: OpCode::CREATE.0 };
-        let (txn, digest) =
-            (create_txn("/a", CreateKind::Persistent), TxnDigest { version: DIGEST_VERSION, tree_digest: 1 });
-        let mut record = Vec::new();
-        TxnRecord { header, txn, digest: Some(digest) }.encode(&mut record);
-        world.leader_sends(kind::PROPOSAL, z(1), &record);
-        world.leader_commits(1);
+        diverge(&mut world);
         assert!(world.is_closed(client));
         assert_eq!((world.status.mode, guard(&world)), (Mode::Looking, Some("diverged")));
         world.advance(TIMES.tick_ms);
         assert_eq!(offer_epoch(&mut world, epoch).0 == Zxid(-1), takes_snapshot);
+    }
+}
+
+#[test]
+fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
+    let voters = [1, 2, 3, 4, 5];
+    let mut world = Setup::ensemble(&voters, &[]).follow();
+    diverge(&mut world);
+    world.advance(TIMES.tick_ms);
+    // After a pause, server 3 votes for a candidate, and this member then votes for the expected one.
+    for (pause_ms, leader, expected) in [(0, 3, 3), (0, 2, 1), (0, 3, 1), (5_000, 3, 3)] {
+        world.advance(pause_ms);
+        let vote = Vote { leader, zxid: z(9), ..world.member.quorum().election.vote() };
+        let notification = Notification::new(PeerState::Looking, vote, &servers(&voters, &[], 0));
+        world.input(Input::Vote { from: 3, notification });
+        assert_eq!(world.member.quorum().election.vote().leader, expected);
     }
 }
