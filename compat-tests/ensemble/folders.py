@@ -131,7 +131,11 @@ def strange_folder(kinds, epoch):
         time.sleep(1)
         ensemble.start(leader)
         later = settled(ensemble, patience=20)
-        write(ensemble, 2, "later", 1)
+        if 2 in later or kinds[1] == "ox":
+            write(ensemble, 2, "later", 1)
+        else:
+            with open(f"{ensemble.folder}/2/log", errors="replace") as file:
+                assert "lacks committed transactions" in file.read(), f"member 2 neither serves nor refuses the leader\n{ensemble.tail(2)}"
         ended = ensemble.processes[1].poll()
         story = f"(ours, strange) at once {at_once}, after another election {later}" + (f", member 1 has ended with {ended}" if ended else "")
         if "ox" not in kinds.values():
