@@ -100,9 +100,17 @@ impl World {
                 self.count(Fault::PowerDuringStart);
             }
             Err(Refusal::Store(StoreError::Io { .. } | StoreError::DiskFull { .. } | StoreError::Poisoned { .. })) => {}
+            // A real server that its own files do not list needs its operator anyway, who prepares it to join again.
+            Err(Refusal::Outdated { .. }) if self.nodes[n].files.is_damaged && !self.lists_itself(n) => self.wipe(n),
             Err(error) => self.fail(n, format_args!("D5/D7: does not start: {error}")),
         }
         self.within(100, 1_500, Event::Boot(n));
+    }
+
+    fn lists_itself(&self, n: usize) -> bool {
+        let me = n as ServerId + 1;
+        read_config(&self.plan, &self.nodes[n].disk, me)
+            .is_ok_and(|config| config.more.ensemble.members.contains_key(&me))
     }
 
     /// The same steps as `Server::start`.
