@@ -24,7 +24,7 @@ pub(super) struct NodeView {
     pub stat: StatPersisted,
     pub children: i64,
     pub acl: AclOf,
-    pub content_crc: u32,
+    pub digest: u32,
     pub data_len: usize,
 }
 
@@ -83,7 +83,7 @@ impl Outstanding {
             stat: node.stat,
             children: node.children().len() as i64,
             acl: AclOf::Stored(node.acl()),
-            content_crc: tree.content_crc(node),
+            digest: node.digest(),
             data_len: node.data_len(),
         })
     }

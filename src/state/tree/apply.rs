@@ -189,11 +189,7 @@ impl Tree {
     /// Replay over a fuzzy snapshot may meet a parent that has counted further already: the counter never goes back.
     fn raise_cversion(&mut self, parent: NodeId, parent_path: &str, cversion: i32, zxid: i64) {
         if cversion > self.node(parent).stat.cversion {
-            self.sub_digest(parent_path, parent);
-            let stat = &mut self.pages.get_mut(parent).stat;
-            stat.cversion = cversion;
-            stat.pzxid = zxid;
-            self.add_digest(parent_path, parent);
+            self.change_stat(parent, parent_path, |stat| (stat.cversion, stat.pzxid) = (cversion, zxid));
         }
     }
 
@@ -214,9 +210,7 @@ impl Tree {
 
     pub(super) fn raise_pzxid(&mut self, parent: NodeId, parent_path: &str, zxid: i64) {
         if zxid > self.node(parent).stat.pzxid {
-            self.sub_digest(parent_path, parent);
-            self.pages.get_mut(parent).stat.pzxid = zxid;
-            self.add_digest(parent_path, parent);
+            self.change_stat(parent, parent_path, |stat| stat.pzxid = zxid);
         }
     }
 
@@ -267,9 +261,7 @@ impl Tree {
         let acl = if acl.is_empty() { AclId::OPEN } else { self.acls.intern(acl) };
         let old = std::mem::replace(&mut self.pages.get_mut(id).acl, acl);
         self.acls.drop_node(old);
-        self.sub_digest(full, id);
-        self.pages.get_mut(id).stat.aversion = version;
-        self.add_digest(full, id);
+        self.change_stat(id, full, |stat| stat.aversion = version);
         let node = self.node(id);
         Ok(Outcome::Set(self.stat(node)))
     }
@@ -309,10 +301,6 @@ impl Tree {
         data: Option<&[u8]>,
         touch: impl FnOnce(&mut StatPersisted),
     ) {
-        self.sub_digest(full, id);
-        // The root has two names, and counts by the empty one only.
-        let counted = if id == NodeId::ROOT { "" } else { full };
-        let crc = if self.digest_enabled { digest::content_crc(counted, data) } else { 0 };
         let node = self.pages.get_mut(id);
         let before = node.data_len() as u64;
         match (&mut node.data, data) {
@@ -320,12 +308,15 @@ impl Tree {
             (Some(old), Some(new)) if old.len() == new.len() => old.copy_from_slice(new),
             (old, new) => *old = new.map(Into::into),
         }
-        node.content_crc = crc;
         touch(&mut node.stat);
+        if self.digest_enabled {
+            // The root has two names, and counts by the empty one only.
+            let new = digest::of(if id == NodeId::ROOT { "" } else { full }, data, &node.stat);
+            self.digest = digest::replace(self.digest, full, std::mem::replace(&mut node.digest, new), new);
+        }
         let after = node.data_len() as u64;
         self.data_size = self.data_size - before + after;
         self.quotas.grown(&self.pages, id, Held { nodes: 0, bytes: after as i64 - before as i64 });
-        self.add_digest(full, id);
     }
 
     fn change(&self, context: Context, kind: ChangeKind, full: &str, acl: AclId, parent: NodeId) -> Change {

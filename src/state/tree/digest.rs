@@ -19,6 +19,36 @@ pub fn content_crc(path: &str, data: Option<&[u8]>) -> u32 {
 
 /// The digest of a node.
 pub fn node_digest(content_crc: u32, stat: &StatPersisted) -> u64 {
+    let mut hasher = Hasher::new_with_initial(content_crc);
+    hasher.update(&encode(stat));
+    u64::from(hasher.finalize())
+}
+
+/// The digest of a node, as the tree stores it.
+pub(crate) fn of(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
+    let (stat, mut hasher) = (encode(stat), Hasher::new());
+    hasher.update(path.as_bytes());
+    hasher.update(data.unwrap_or_default());
+    hasher.update(&stat);
+    hasher.finalize()
+}
+
+/// The digest of a node after a change of its stat alone. A CRC is linear, so the path and the data are not needed: the digest
+/// changes by the CRC of the changed bits, computed without the initial and the final inversion.
+pub(crate) fn with_stat(digest: u32, before: &StatPersisted, after: &StatPersisted) -> u32 {
+    let mut changed = encode(before);
+    changed.iter_mut().zip(encode(after)).for_each(|(before, after)| *before ^= after);
+    let mut hasher = Hasher::new_with_initial(!0);
+    hasher.update(&changed);
+    digest ^ !hasher.finalize()
+}
+
+/// The digest of a tree after that of one node has changed. A node that does not exist has the digest 0.
+pub(crate) fn replace(sum: u64, path: &str, before: u32, after: u32) -> u64 {
+    if counts(path) { sum.wrapping_sub(before.into()).wrapping_add(after.into()) } else { sum }
+}
+
+fn encode(stat: &StatPersisted) -> [u8; 60] {
     let mut bytes = [0; 60];
     bytes[0..8].copy_from_slice(&stat.czxid.to_be_bytes());
     bytes[8..16].copy_from_slice(&stat.mzxid.to_be_bytes());
@@ -29,7 +59,25 @@ pub fn node_digest(content_crc: u32, stat: &StatPersisted) -> u64 {
     bytes[44..48].copy_from_slice(&stat.cversion.to_be_bytes());
     bytes[48..52].copy_from_slice(&stat.aversion.to_be_bytes());
     bytes[52..60].copy_from_slice(&stat.ephemeral_owner.to_be_bytes());
-    let mut hasher = Hasher::new_with_initial(content_crc);
-    hasher.update(&bytes);
-    u64::from(hasher.finalize())
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::jute::{Decode, Reader};
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
+    #[test]
+    fn a_change_of_the_stat_gives_the_digest_of_the_whole_node() {
+        let mut random = StdRng::seed_from_u64(1);
+        for length in 0..300 {
+            let data: Vec<u8> = (0..length).map(|_| random.random()).collect();
+            let mut stat = || StatPersisted::decode(&mut Reader::unlimited(&random.random::<[u8; 60]>())).unwrap();
+            let (before, after) = (stat(), stat());
+            let changed = with_stat(of("/a", Some(&data), &before), &before, &after);
+            assert_eq!(u64::from(changed), node_digest(content_crc("/a", Some(&data)), &after));
+        }
+    }
 }

@@ -396,13 +396,13 @@ impl Tree {
             parent: NodeId::NONE,
             slot: 0,
             acl,
-            content_crc: digest::content_crc("", data),
+            digest: if self.digest_enabled { digest::of("", data, &stat) } else { 0 },
         };
+        self.digest = digest::replace(self.digest, "", 0, node.digest);
         self.data_size += node.data_len() as u64;
         let id = self.pages.insert(node);
         assert_eq!(id, NodeId::ROOT, "the root is the first node");
         self.index.insert(self.index.hash(""), id);
-        self.add_digest("", id);
     }
 
     /// Adds a node that is not there yet. The list's count was already raised for it.
@@ -425,8 +425,9 @@ impl Tree {
             parent,
             slot,
             acl,
-            content_crc: if self.digest_enabled { digest::content_crc(path, data) } else { 0 },
+            digest: if self.digest_enabled { digest::of(path, data, &stat) } else { 0 },
         };
+        self.digest = digest::replace(self.digest, path, 0, node.digest);
         let held = quota::Held::by(&node);
         self.data_size += (path.len() + node.data_len()) as u64;
         let id = self.pages.insert(node);
@@ -434,7 +435,6 @@ impl Tree {
         self.pages.get_mut(parent).children.as_mut().expect("made above").ids.push(id);
         self.pages.count_descendant(parent, 1);
         self.index.insert(self.index.hash(path), id);
-        self.add_digest(path, id);
         match self.rules.owner(stat.ephemeral_owner) {
             Owner::Nobody => {}
             Owner::Container => drop(self.containers.insert(id)),
@@ -460,9 +460,9 @@ impl Tree {
     }
 
     fn remove_leaf(&mut self, id: NodeId, path: &str) {
-        self.sub_digest(path, id);
         self.index.remove(self.index.hash(path), id);
         let node = self.pages.get(id);
+        self.digest = digest::replace(self.digest, path, node.digest, 0);
         let (parent, slot, owner, acl) = (node.parent, node.slot, node.stat.ephemeral_owner, node.acl);
         self.data_size -= (path.len() + node.data_len()) as u64;
         self.quotas.removed(&self.pages, id);
@@ -496,23 +496,15 @@ impl Tree {
         self.pages.remove(id);
     }
 
-    fn add_digest(&mut self, path: &str, id: NodeId) {
-        if self.digest_enabled && digest::counts(path) {
-            let node = self.pages.get(id);
-            self.digest = self.digest.wrapping_add(digest::node_digest(node.content_crc, &node.stat));
+    /// Changes the stat of a node, and the digests with it.
+    fn change_stat(&mut self, id: NodeId, path: &str, change: impl FnOnce(&mut StatPersisted)) {
+        let node = self.pages.get_mut(id);
+        let (stat_before, digest_before) = (node.stat, node.digest);
+        change(&mut node.stat);
+        if self.digest_enabled {
+            node.digest = digest::with_stat(digest_before, &stat_before, &node.stat);
+            self.digest = digest::replace(self.digest, path, digest_before, node.digest);
         }
-    }
-
-    fn sub_digest(&mut self, path: &str, id: NodeId) {
-        if self.digest_enabled && digest::counts(path) {
-            let node = self.pages.get(id);
-            self.digest = self.digest.wrapping_sub(digest::node_digest(node.content_crc, &node.stat));
-        }
-    }
-
-    /// CRC of path and data of a node, from which prepare computes digests ahead of apply.
-    pub(crate) fn content_crc(&self, node: &Node) -> u32 {
-        node.content_crc
     }
 }
 

@@ -90,8 +90,8 @@ pub struct Node {
     /// Position in the parent's children.
     pub(super) slot: u32,
     pub(super) acl: AclId,
-    /// CRC-32 of path and data, from which the digest is finished with the 60 bytes of the stat.
-    pub(super) content_crc: u32,
+    /// CRC-32 of path, data and stat; 0 when digests are off.
+    pub(super) digest: u32,
 }
 
 /// What only a node with children has.
@@ -134,6 +134,11 @@ impl Node {
     /// The parent; not valid for the root.
     pub(crate) fn parent(&self) -> NodeId {
         self.parent
+    }
+
+    /// CRC-32 of path, data and stat; 0 when digests are off.
+    pub(crate) fn digest(&self) -> u32 {
+        self.digest
     }
 
     /// The interned access list.

@@ -136,11 +136,12 @@ impl Engine {
             parent_after.stat.cversion = parent_cversion;
             parent_after.stat.pzxid = at.zxid.0;
         }
+        let stat = new_stat(at, owner);
         let node = NodeView {
-            stat: new_stat(at, owner),
+            stat,
             children: 0,
             acl: AclOf::Pending(IndexedAcl::new(acl.as_slice().into())),
-            content_crc: self.content_crc(&full, create.data),
+            digest: self.node_digest(&full, create.data, &stat),
             data_len,
         };
         let txn =
@@ -148,7 +149,7 @@ impl Engine {
         let start = out.len();
         Txn::Create(txn).encode(create.op, out);
         self.within_record(at, out.len() - start)?;
-        self.put(at, parent_path, Some(&parent), Some(parent_after));
+        self.put_stat(at, parent_path, &parent, parent_after);
         self.put(at, &full, None, Some(node));
         Ok(())
     }

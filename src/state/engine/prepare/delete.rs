@@ -67,7 +67,7 @@ impl Engine {
             let mut after = parent.clone();
             after.children -= count;
             after.stat.pzxid = at.zxid.0;
-            self.put(at, parent_path, Some(&parent), Some(after));
+            self.put_stat(at, parent_path, &parent, after);
         }
     }
 }

@@ -298,19 +298,21 @@ impl Engine {
 
     /// Records a node's state after this transaction, and moves the digest along.
     fn put(&mut self, at: &Txnal<'_>, path: &str, before: Option<&NodeView>, after: Option<NodeView>) {
-        if self.rules.digest && digest::counts(path) {
-            if let Some(before) = before {
-                self.digest = self.digest.wrapping_sub(digest::node_digest(before.content_crc, &before.stat));
-            }
-            if let Some(after) = &after {
-                self.digest = self.digest.wrapping_add(digest::node_digest(after.content_crc, &after.stat));
-            }
-        }
+        let of = |node: Option<&NodeView>| node.map_or(0, |node| node.digest);
+        self.digest = digest::replace(self.digest, path, of(before), of(after.as_ref()));
         self.outstanding.put(at.zxid, path, after);
     }
 
-    fn content_crc(&self, path: &str, data: Option<&[u8]>) -> u32 {
-        if self.rules.digest { digest::content_crc(path, data) } else { 0 }
+    /// The same for a node whose data stays as it is. Sets the digest of `after`.
+    fn put_stat(&mut self, at: &Txnal<'_>, path: &str, before: &NodeView, mut after: NodeView) {
+        if self.rules.digest {
+            after.digest = digest::with_stat(before.digest, &before.stat, &after.stat);
+        }
+        self.put(at, path, Some(before), Some(after));
+    }
+
+    fn node_digest(&self, path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
+        if self.rules.digest { digest::of(path, data, stat) } else { 0 }
     }
 }
 

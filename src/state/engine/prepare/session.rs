@@ -32,9 +32,7 @@ impl Engine {
         let changing = self.outstanding.changing_ephemerals(session);
         let parents = self.outstanding.close(at.tree, at.zxid, session, |path, node| {
             list(path);
-            if self.rules.digest && digest::counts(path) {
-                self.digest = self.digest.wrapping_sub(digest::node_digest(at.tree.content_crc(node), &node.stat));
-            }
+            self.digest = digest::replace(self.digest, path, node.digest(), 0);
         });
         for (parent, count) in parents {
             self.put_fewer_children(at, &at.tree.path(parent), count);

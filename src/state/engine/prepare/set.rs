@@ -28,7 +28,7 @@ impl Engine {
         after.stat.version = version;
         after.stat.mzxid = at.zxid.0;
         after.stat.mtime = at.request.time_ms;
-        after.content_crc = self.content_crc(if full == "/" { "" } else { full }, request.data);
+        after.digest = self.node_digest(if full == "/" { "" } else { full }, request.data, &after.stat);
         after.data_len = data_len;
         self.put(at, full, Some(&node), Some(after));
         Txn::SetData { path: Some(full.into()), data: request.data, version }.encode(OpCode::SET_DATA, out);
@@ -53,7 +53,7 @@ impl Engine {
         let start = out.len();
         Txn::SetAcl { path: Some(full.into()), acl: Some(list), version }.encode(OpCode::SET_ACL, out);
         self.within_record(at, out.len() - start)?;
-        self.put(at, full, Some(&node), Some(after));
+        self.put_stat(at, full, &node, after);
         Ok(())
     }
 
