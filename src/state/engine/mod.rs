@@ -179,8 +179,9 @@ impl Engine {
 
     /// Adds what was counted since the start (`PrepRequestProcessor.addChangeRecord`, `ZooKeeperServer.processTxn`).
     pub fn count_into(&self, readings: &mut Readings) {
-        readings.add(metrics::OUTSTANDING_CHANGES_QUEUED, self.outstanding.queued as i64);
-        readings.add(metrics::OUTSTANDING_CHANGES_REMOVED, self.outstanding.removed as i64);
+        let (queued, removed) = self.outstanding.counts();
+        readings.add(metrics::OUTSTANDING_CHANGES_QUEUED, queued as i64);
+        readings.add(metrics::OUTSTANDING_CHANGES_REMOVED, removed as i64);
         for (namespace, times) in &self.over_quota {
             readings.add_for(metrics::QUOTA_EXCEEDED_ERROR_PER_NAMESPACE, namespace, *times);
         }
@@ -188,7 +189,7 @@ impl Engine {
 
     /// Forgets what was counted, but for the names (`srst`).
     pub fn reset_counts(&mut self) {
-        (self.outstanding.queued, self.outstanding.removed) = (0, 0);
+        self.outstanding.reset_counts();
         self.over_quota.values_mut().for_each(|times| *times = 0);
     }
 

@@ -63,9 +63,11 @@ pub(super) struct Outstanding {
     closing: HashSet<SessionId>,
     /// What a multi overwrote, to be put back when it fails.
     undo: Option<Vec<(Arc<str>, Option<Record>)>>,
+    /// The changes up to this transaction are applied, and wait for [`Outstanding::remove_applied`].
+    applied: Option<Zxid>,
     /// Changes put in and, once applied, taken out, since the start.
-    pub(super) queued: u64,
-    pub(super) removed: u64,
+    queued: u64,
+    removed: u64,
 }
 
 impl Outstanding {
@@ -89,7 +91,19 @@ impl Outstanding {
     }
 
     pub(super) fn changes(&self, path: &str) -> bool {
-        self.by_path.contains_key(path)
+        self.by_path.get(path).is_some_and(|record| Some(record.zxid) > self.applied)
+    }
+
+    /// How many changes were queued, and how many were applied.
+    pub(super) fn counts(&self) -> (u64, u64) {
+        let changes = self.in_order.partition_point(|change| Some(change.zxid) <= self.applied) as u64;
+        let closes = self.closes.iter().take_while(|close| Some(close.zxid) <= self.applied);
+        (self.queued, self.removed + changes + closes.map(|close| close.changes).sum::<u64>())
+    }
+
+    pub(super) fn reset_counts(&mut self) {
+        self.remove_applied();
+        (self.queued, self.removed) = (0, 0);
     }
 
     pub(super) fn put(&mut self, zxid: Zxid, path: &str, node: Option<NodeView>) {
@@ -137,6 +151,13 @@ impl Outstanding {
     }
 
     pub(super) fn applied(&mut self, zxid: Zxid) {
+        self.applied = self.applied.max(Some(zxid));
+    }
+
+    /// To be called before a request is prepared. Unlike the thread that applies, the one that prepares has the changes in its CPU
+    /// cache, and does not hold the tree's write lock.
+    pub(super) fn remove_applied(&mut self) {
+        let Some(zxid) = self.applied.take() else { return };
         while let Some(close) = self.closes.pop_front_if(|close| close.zxid <= zxid) {
             self.removed += close.changes;
             self.closing.remove(&close.session);

@@ -124,6 +124,7 @@ impl Txnal<'_> {
 impl Engine {
     /// Turns a request into a transaction and appends its record (header, body, digest) to `out`.
     pub fn prepare(&mut self, tree: &Tree, request: &Request<'_>, out: &mut Vec<u8>) -> Prepared {
+        self.outstanding.remove_applied();
         let at = Txnal { tree, request: *request, zxid: self.zxid.next(), verdicts: Verdicts::default() };
         let start = out.len();
         let header = |op: OpCode| TxnHeader {

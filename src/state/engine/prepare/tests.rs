@@ -151,7 +151,8 @@ fn the_nodes_of_a_closing_session_are_gone_for_the_requests_behind_it() {
     assert_eq!(errors, [(2, ErrorCode::NO_NODE)]);
     assert!(server.tree.get("/p").is_none());
     assert_eq!(server.tree.get("/q/a").unwrap().stat.ephemeral_owner, OTHER);
-    assert_eq!(server.engine.outstanding.queued, server.engine.outstanding.removed);
+    let (queued, removed) = server.engine.outstanding.counts();
+    assert_eq!(queued, removed);
 }
 
 #[test]
