@@ -1,6 +1,7 @@
 //! Start-up: opens the data directories, loads the tree, refuses data that has lost transactions, and tells the
 //! operator what it found. The recovery rules are in [`crate::store`]. Must not depend on the role of the server.
 
+use super::builder::build;
 use super::{Snapshot, Storage};
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
@@ -72,7 +73,8 @@ impl<D: Disk> Storage<D> {
     pub(super) fn load_files(&self) -> Result<Loaded, StoreError> {
         let mut replay = Replay::new(self.empty_tree());
         replay.changes_bytes_max = u32::try_from(self.config.watch_catch_up_max_bytes()).unwrap_or(0);
-        let recovered = store::recover(&self.disk, &self.dirs, &self.recover_options(), &mut replay)?;
+        let options = self.recover_options();
+        let recovered = build(&mut replay, |builder| store::recover(&self.disk, &self.dirs, &options, builder))?;
         report_recovery(&recovered);
         let is_partial = store::is_incomplete(&self.disk, &self.dirs)?;
         if is_partial {

@@ -1,9 +1,11 @@
 //! The file procedures of a server: start-up, TRUNC and SNAP sync, snapshots, DIFF from the log files, purging, epochs
 //! and the transaction log. They are generic over [`Disk`], so the simulator runs the same code as the server.
 //!
-//! This layer must not depend on `server`, `simulation` or `member`. It has no thread, lock, socket or clock of its
-//! own: the driver decides when a procedure runs. [`crate::store`] has the file formats and the single steps.
+//! This layer must not depend on `server`, `simulation` or `member`. It has no socket or clock of its own, and no
+//! thread that outlives a procedure: the driver decides when one runs. [`crate::store`] has the file formats and the
+//! single steps.
 
+mod builder;
 mod load;
 mod log;
 mod pace;

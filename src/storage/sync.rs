@@ -1,6 +1,7 @@
 //! The file side of synchronizing a learner: DIFF from the leader's log files, TRUNC and SNAP. Zab decides which one
 //! happens. Must not depend on a connection: bytes come from a reader, and packets go to a callback.
 
+use super::builder::build;
 use super::{Loaded, ReadTree, Snapshot, Storage};
 use crate::consensus::zab::{Packet, ServerId};
 use crate::mutant::{self, Mutant};
@@ -60,7 +61,7 @@ impl<D: Disk> Storage<D> {
         tracing::info!(%zxid, "SNAP sync: receiving a snapshot from the leader");
         drop(swap_tree(self.empty_tree()));
         let mut replay = Replay::new(self.empty_tree());
-        let unread = match store::read_stream(source, zxid, &mut replay) {
+        let unread = match build(&mut replay, |builder| store::read_stream(source, zxid, builder)) {
             Ok(unread) => unread,
             Err(why) => {
                 let kept = mutant::is(Mutant::PartialCopyKept).then_some(replay.tree);

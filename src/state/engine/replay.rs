@@ -8,6 +8,7 @@ use crate::state::tree::Tree;
 use crate::store::{NodeRefused, Restore, SnapshotNode};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
+use crate::wire::proto::records::StatPersisted;
 use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
 pub(crate) use divergence::Divergence;
 
@@ -60,6 +61,22 @@ impl Replay {
         self.divergence.since()
     }
 
+    /// As [`Restore::node`], without a copy of the data.
+    pub(crate) fn add_node(
+        &mut self,
+        path: &str,
+        data: Option<Box<[u8]>>,
+        acl_key: i64,
+        stat: StatPersisted,
+    ) -> Result<(), NodeRefused> {
+        self.divergence.node(path, &stat);
+        // The mzxid of the configuration is its version, not a transaction of this log.
+        if path != crate::wire::proto::path::CONFIG {
+            self.fuzzy_until = self.fuzzy_until.max(Zxid(stat.mzxid.max(stat.pzxid)));
+        }
+        self.tree.restore_owned(path, data, acl_key, stat).map_err(|error| NodeRefused(error.to_string()))
+    }
+
     fn compare(&mut self, zxid: Zxid, digest: u64) {
         self.compared = Some(zxid);
         if self.tree.digest() != digest {
@@ -86,14 +103,7 @@ impl Restore for Replay {
     }
 
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
-        self.divergence.node(node.path, &node.stat);
-        // The mzxid of the configuration is its version, not a transaction of this log.
-        if node.path != crate::wire::proto::path::CONFIG {
-            self.fuzzy_until = self.fuzzy_until.max(Zxid(node.stat.mzxid.max(node.stat.pzxid)));
-        }
-        self.tree
-            .restore_node(node.path, node.data, node.acl_key, node.stat)
-            .map_err(|error| NodeRefused(error.to_string()))
+        self.add_node(node.path, node.data.map(Into::into), node.acl_key, node.stat)
     }
 
     fn nodes_begin(&mut self) {

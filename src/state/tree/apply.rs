@@ -174,7 +174,7 @@ impl Tree {
             ephemeral_owner,
             ..StatPersisted::default()
         };
-        let id = self.insert(parent, full, name, txn.data, acl, stat);
+        let id = self.insert(parent, full, name, txn.data.map(Into::into), acl, stat);
         // What the reply shows is the node as created, before quotas write into it.
         let shown = self.stat(self.node(id));
         self.watch_quota_node(full, true);

@@ -99,7 +99,7 @@ impl Tree {
             _ => (AclId::OPEN, 0),
         };
         let stat = StatPersisted { aversion, ..StatPersisted::default() };
-        self.insert(parent, path, name, Some(data), acl, stat);
+        self.insert(parent, path, name, Some(data.into()), acl, stat);
     }
 
     /// Adds the nodes that every server has and a snapshot of an old release may lack.
@@ -411,22 +411,14 @@ impl Tree {
         parent: NodeId,
         path: &str,
         name: &str,
-        data: Option<&[u8]>,
+        data: Option<Box<[u8]>>,
         acl: AclId,
         stat: StatPersisted,
     ) -> NodeId {
         let siblings = &self.pages.get_mut(parent).children.get_or_insert_default().ids;
         let slot = u32::try_from(siblings.len()).expect("a node has fewer than 2^32 children");
-        let node = Node {
-            stat,
-            name: CompactString::new(name),
-            data: data.map(Into::into),
-            children: None,
-            parent,
-            slot,
-            acl,
-            digest: if self.digest_enabled { digest::of(path, data, &stat) } else { 0 },
-        };
+        let digest = if self.digest_enabled { digest::of(path, data.as_deref(), &stat) } else { 0 };
+        let node = Node { stat, name: CompactString::new(name), data, children: None, parent, slot, acl, digest };
         self.digest = digest::replace(self.digest, path, 0, node.digest);
         let held = quota::Held::by(&node);
         self.data_size += (path.len() + node.data_len()) as u64;

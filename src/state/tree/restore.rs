@@ -68,6 +68,17 @@ impl Tree {
         acl_key: i64,
         stat: StatPersisted,
     ) -> Result<(), RestoreError> {
+        self.restore_owned(full, data.map(Into::into), acl_key, stat)
+    }
+
+    /// The same, without a copy of the data.
+    pub(crate) fn restore_owned(
+        &mut self,
+        full: &str,
+        data: Option<Box<[u8]>>,
+        acl_key: i64,
+        stat: StatPersisted,
+    ) -> Result<(), RestoreError> {
         let acl = match acl_key {
             -1 => AclId::OPEN,
             key => self.restoring.keys.get(&key).copied().unwrap_or(AclId::UNRESOLVED),
@@ -79,7 +90,7 @@ impl Tree {
             self.without_nodes();
             self.restoring.has_root = true;
             self.acls.add_node(acl);
-            self.insert_root(stat, acl, data);
+            self.insert_root(stat, acl, data.as_deref());
             self.restoring.ancestors = vec![(0, NodeId::ROOT)];
             if self.restoring.is_bulk {
                 self.index.defer();
