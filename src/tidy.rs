@@ -40,7 +40,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     ("reactor", "mutant wire policy telemetry::audit telemetry::metrics telemetry::talkers state"),
     ("member", "mutant wire config policy store telemetry consensus state reactor"),
-    ("storage", "mutant wire config policy store telemetry consensus state reactor member"),
+    ("storage", "mutant wire config os::memory policy store telemetry consensus state reactor member"),
     ("server", "mutant wire config os policy store telemetry login consensus survey state reactor member storage"),
     ("simulation", "mutant wire config policy store telemetry consensus state reactor member storage"),
     ("commands::terminal", "wire::printable"),

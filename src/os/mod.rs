@@ -1,7 +1,8 @@
-//! Operating system services: clocks, signals and TLS.
+//! Operating system services: clocks, memory, signals and TLS.
 //!
 //! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 
 pub mod clock;
+pub mod memory;
 pub mod signals;
 pub mod tls;

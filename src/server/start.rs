@@ -29,7 +29,6 @@ use crate::wire::proto::path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Instant;
-use tikv_jemalloc_ctl::{Access, AsName};
 
 /// A server whose data is loaded. None of its threads runs yet, except perhaps one that writes a snapshot.
 pub(super) struct Loaded {
@@ -88,15 +87,6 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     Ok(Server { driver, address, log_thread, timer_thread, admin, metrics, lock, rescue })
 }
 
-/// Returns what this thread has freed to the kernel. The allocator would keep a discarded tree in this thread's arena
-/// while another thread receives the leader's, which doubles the peak.
-fn release_freed_memory() -> tikv_jemalloc_ctl::Result<()> {
-    let arena: u32 = "thread.arena\0".name().read()?;
-    let key = format!("arena.{arena}.dirty_decay_ms\0");
-    let usual_ms: isize = key.name().read()?;
-    [0, usual_ms].into_iter().try_for_each(|decay_ms| key.name().write(decay_ms))
-}
-
 /// What a start loads to authenticate and authorize clients.
 pub(super) struct Security {
     policy: Arc<Policy>,
@@ -128,8 +118,8 @@ pub(super) fn recover<D: Disk>(
     let storage = storage_of(config);
     let mut data = storage.load()?;
     if data.loss.is_some() {
-        // A failure only costs memory.
-        let _ = release_freed_memory();
+        // The tree was discarded, and other threads will receive the leader's.
+        crate::os::memory::release_freed();
     }
     let config_node = data.tree.get(path::CONFIG).and_then(|node| node.data());
     let config =

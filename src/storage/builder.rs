@@ -1,5 +1,5 @@
 //! Loads a large snapshot on two threads. The caller's reads, decompresses, verifies and decodes it; the other builds the tree.
-//! The nodes keep their order, so the result does not depend on timing. Must not depend on where the snapshot comes from.
+//! The nodes keep their order, so the tree does not depend on timing. Must not depend on where the snapshot comes from.
 
 use crate::state::engine::Replay;
 use crate::store::{NodeRefused, Restore, SnapshotNode};
@@ -40,7 +40,10 @@ struct Batch {
 impl Batch {
     fn add_to(self, replay: &Mutex<&mut Replay>) -> Result<(), NodeRefused> {
         let (Batch { paths, nodes }, mut replay) = (self, lock(replay));
-        nodes.into_iter().try_for_each(|node| replay.add_node(&paths[node.path], node.data, node.acl_key, node.stat))
+        nodes
+            .into_iter()
+            .try_for_each(|node| replay.add_node(&paths[node.path], node.data, node.acl_key, node.stat))
+            .map_err(|why| NodeRefused(format!("{why} (at an earlier offset)")))
     }
 }
 
@@ -71,6 +74,8 @@ impl<'scope> Builder<'scope, '_, '_> {
     }
 
     fn spawn(&self) -> Option<Worker<'scope>> {
+        // Other threads have allocated the tree that this one replaces. Keeping its memory would double the peak.
+        crate::os::memory::release_freed();
         let ((batches, received), replay) = (sync_channel::<Batch>(BATCHES_MAX), self.replay);
         let work = move || received.iter().try_for_each(|batch| batch.add_to(replay));
         let thread = thread::Builder::new().name("tree-builder".into()).spawn_scoped(self.scope, work).ok()?;
@@ -124,6 +129,7 @@ impl Restore for Builder<'_, '_, '_> {
     }
 
     fn snapshot_done(&mut self, zxid: Zxid, digest: Option<(Zxid, TxnDigest)>, last_zxid: Option<Zxid>) {
+        assert!(self.batch.nodes.is_empty() && self.worker.is_none(), "nodes_done was not called");
         lock(self.replay).snapshot_done(zxid, digest, last_zxid);
     }
 
@@ -177,7 +183,7 @@ mod tests {
             for (bad, why) in [("/no/parent", "appears before its parent"), ("/0", "appears twice")] {
                 let bytes = stream(NODES, |n| if n == position { bad.into() } else { format!("/{n}") });
                 let error = build(&mut empty(), |builder| read_stream(&bytes[..], Zxid(1), builder)).unwrap_err();
-                assert_eq!(error.why, format!("node {bad:?} {why}"));
+                assert!(error.why.starts_with(&format!("node {bad:?} {why}")), "{error}");
             }
         }
     }

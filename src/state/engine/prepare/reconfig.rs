@@ -82,6 +82,7 @@ impl Engine {
         after.stat.mzxid = at.zxid.0;
         after.stat.mtime = at.request.time_ms;
         after.data_len = text.len();
+        // This node is not part of the digest.
         self.put(at, path::CONFIG, Some(&node), Some(after));
         Txn::SetData { path: Some(path::CONFIG.into()), data: Some(text.as_bytes()), version: -1 }
             .encode(OpCode::RECONFIG, out);

@@ -1,0 +1,22 @@
+//! Control of the allocator. It has no effect in a program that embeds the server and uses another one.
+
+use std::sync::Mutex;
+use tikv_jemalloc_ctl::{Access, AsName, arenas};
+
+/// Returns freed memory to the kernel. Otherwise it stays for a while in the arena of the thread that allocated it, where a thread
+/// with another arena cannot use it.
+pub fn release_freed() {
+    // A second caller would read the temporary decay time, and make it permanent.
+    static PURGING: Mutex<()> = Mutex::new(());
+    let _alone = PURGING.lock();
+    for arena in 0..arenas::narenas::read().unwrap_or(0) {
+        // This fails for an arena that was never used.
+        let _ = purge(arena);
+    }
+}
+
+fn purge(arena: u32) -> tikv_jemalloc_ctl::Result<()> {
+    let key = format!("arena.{arena}.dirty_decay_ms\0");
+    let usual_ms: isize = key.name().read()?;
+    [0, usual_ms].into_iter().try_for_each(|decay_ms| key.name().write(decay_ms))
+}
