@@ -78,7 +78,9 @@ impl WatcherType {
 /// The hashes of the ancestors of a path and of the path itself, each with its length. Each hash continues from the one before,
 /// because the client decides how deep a path is. All reactors of a process compute the same hashes; clients cannot predict them.
 pub(super) fn prefixes(path: &str) -> impl Iterator<Item = (usize, u64)> {
-    let hasher = FoldHasher::with_seed(0, SharedSeed::global_random());
+    let mut hasher = FoldHasher::with_seed(0, SharedSeed::global_random());
+    // Makes the state random. While it is zero, the length of a path does not count, and leading zero bytes cancel the rest.
+    hasher.write(b"watched path");
     // The root keeps its slash; every other prefix ends in front of one.
     let slashes = path.bytes().enumerate().skip(2).filter(|(_, byte)| *byte == b'/').map(|(at, _)| at);
     let ends = (path.len() > 1 && path.starts_with('/')).then_some(1).into_iter().chain(slashes).chain([path.len()]);
@@ -496,6 +498,13 @@ mod tests {
         assert!(!watches.remove(1, "/a", WatcherType::Any));
         assert!(watches.is_empty());
         assert_eq!((watches.recursive_count, watches.subscribers, watches.bytes), (0, 0, 0));
+    }
+
+    /// `wchs` counts paths by their hashes, and a client may watch any text.
+    #[test]
+    fn invalid_paths_have_different_hashes() {
+        let paths = ["", "\0", "\0a", "\0b", ".", "..", "a", "aa", "/", "//"];
+        assert_eq!(std::collections::BTreeSet::from(paths.map(hash_of)).len(), paths.len());
     }
 
     /// What the Java server answers to `wchs` after the same steps.
