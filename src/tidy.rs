@@ -16,6 +16,7 @@ const RULES: &[(&str, &str)] = &[
     ("wire::proto", "wire::jute"),
     ("config", "wire"),
     ("os::clock", ""),
+    ("os::memory", ""),
     ("os::signals", ""),
     ("os::tls", "wire::printable config"),
     ("policy::auth", "wire"),
