@@ -5,6 +5,7 @@ use super::connection::{Connection, Frame, Tag};
 use super::run::Place;
 use super::stats::{Class, Outcome};
 use mio::{Events, Interest, Poll, Token};
+use rustix::event::{PollFd, PollFlags, Timespec};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -138,7 +139,7 @@ impl Engine {
         while !drive.over(&self.connections) {
             if lone {
                 drive.ready(0, &mut self.connections);
-            } else if let Err(error) = self.poll.poll(&mut events, Some(drive.patience(sweep_ns)))
+            } else if let Err(error) = self.wait(&mut events, drive.timeout(sweep_ns), plan.rate.is_some())
                 && error.kind() != io::ErrorKind::Interrupted
             {
                 drive.outcome.lose(format!("poll: {error}"));
@@ -160,6 +161,20 @@ impl Engine {
             self.close();
         }
         outcome
+    }
+
+    /// Waits for the sockets. mio rounds a timeout up to whole milliseconds, which would count as latency in an open loop.
+    /// An `exact` timeout costs one more system call.
+    fn wait(&mut self, events: &mut Events, timeout: Duration, exact: bool) -> io::Result<()> {
+        if !exact {
+            return self.poll.poll(events, Some(timeout));
+        }
+        events.clear();
+        let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
+        match rustix::event::poll(&mut [PollFd::new(self.poll.registry(), PollFlags::IN)], Some(&timeout))? {
+            0 => Ok(()),
+            _ => self.poll.poll(events, Some(Duration::ZERO)),
+        }
     }
 
     /// A lone request under way can be waited for in the read itself: a system call less, which shows in the latency
@@ -247,12 +262,18 @@ impl<'a, W: Workload> Drive<'a, W> {
         (done && self.under_way == 0) || connections.iter().all(|connection| !connection.alive)
     }
 
-    fn patience(&self, sweep_ns: u64) -> Duration {
-        if self.plan.rate.is_some() && self.may_issue() {
-            return Duration::from_millis(1);
-        }
+    /// When the next request of an open loop is due.
+    fn next_due_ns(&self) -> Option<u64> {
+        self.plan.rate.filter(|_| self.may_issue()).map(|rate| (self.issued as f64 * 1e9 / rate) as u64)
+    }
+
+    /// How long to wait for the sockets. An overdue request needs no timer: it waits for a reply to make room.
+    fn timeout(&self, sweep_ns: u64) -> Duration {
         let until = if self.now_ns < self.end_ns { sweep_ns.min(self.end_ns) } else { sweep_ns };
-        Duration::from_nanos(until.saturating_sub(self.now_ns)).max(Duration::from_millis(1))
+        match self.next_due_ns().filter(|due_ns| *due_ns > self.now_ns) {
+            Some(due_ns) => Duration::from_nanos(due_ns.min(until).saturating_sub(self.plan.now_ns())),
+            None => Duration::from_nanos(until.saturating_sub(self.now_ns)).max(Duration::from_millis(1)),
+        }
     }
 
     /// The poller says that a socket can be read or written.
@@ -349,13 +370,16 @@ impl<'a, W: Workload> Drive<'a, W> {
     /// With a rate: sends what is due by now, in turn over the sessions. A request that finds all sessions full waits,
     /// and its waiting counts as latency.
     fn pace(&mut self, connections: &mut [Connection]) {
-        let Some(rate) = self.plan.rate else { return };
-        let due = (self.now_ns as f64 * rate / 1e9) as u64;
+        if self.plan.rate.is_none() {
+            return;
+        }
         let mut full = 0;
-        while self.issued < due && full < connections.len() && self.may_issue() {
+        while let Some(due_ns) = self.next_due_ns()
+            && due_ns <= self.now_ns
+            && full < connections.len()
+        {
             self.turn = (self.turn + 1) % connections.len();
             let connection = &mut connections[self.turn];
-            let due_ns = (self.issued as f64 * 1e9 / rate) as u64;
             let room = connection.pending.len() < self.plan.depth;
             full = if room && self.issue(self.turn, connection, due_ns) { 0 } else { full + 1 };
         }

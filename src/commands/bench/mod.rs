@@ -139,6 +139,13 @@ mod tests {
     }
 
     #[test]
+    fn the_interval_between_requests_is_no_part_of_their_latency() {
+        let report = against_null(Workload::Get, "get --ops 1 --rate 0.01 --sessions 1");
+        assert_eq!((report.total.ops, report.more["requested_rate"].as_f64()), (1, Some(0.01)));
+        assert!(report.total.latency_us.max < 100e6, "{:?}", report.total);
+    }
+
+    #[test]
     fn a_server_that_is_not_there_is_an_error() {
         let gone = null::NullServer::start(None).unwrap().address;
         let args = args(&format!("get --server {gone}"));

@@ -369,7 +369,7 @@ pub fn reported(
         connection_error: outcome.lost_why.clone(),
         server_process: usage(&samples.server),
         generator: usage(&samples.own),
-        more: BTreeMap::new(),
+        more: BTreeMap::from_iter(args.rate.map(|rate| ("requested_rate".into(), rate.into()))),
     }
 }
 
