@@ -190,7 +190,7 @@ impl Config {
         self.more.notes.push(Note::new(loudness, key, line, text));
     }
 
-    /// Whether the operator has said this key.
+    /// Whether the operator has set this key to a valid value.
     pub fn is_said(&self, name: &str) -> bool {
         self.more.origins.contains_key(name)
     }
@@ -351,6 +351,9 @@ impl Config {
                     .and_then(|value| set(self, value))
                     .map_err(|why| ConfigError::key(key.name, why))?;
                 self.note(Loudness::Warn, key.name, line, format!("{why}; the default is used"));
+                // Some defaults apply only to a key that is not set, such as the growth of `snapCount`.
+                self.more.origins.remove(key.name);
+                return Ok(());
             }
             Err(why) if reading == Reading::Address => {
                 return Err(refusal(key, line, why).exit_with(exit_unresolved(text)));
