@@ -9,6 +9,7 @@ mod builder;
 mod load;
 mod log;
 mod pace;
+mod purge;
 mod repair;
 mod scrub;
 mod snapshot;
@@ -26,7 +27,7 @@ pub(crate) use sync::Receive;
 
 use crate::config::Config;
 use crate::state::tree::{OwnerRules, Tree};
-use crate::store::{self, Dirs, Disk, EpochFile, Epochs, Purged, RETAIN_MIN, StoreError};
+use crate::store::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
 use crate::wire::proto::Zxid;
 use std::path::Path;
 use std::sync::Arc;
@@ -84,31 +85,6 @@ impl<D: Disk> Storage<D> {
     /// Replaces an epoch file durably. After an error the member must stop.
     pub(crate) fn write_epoch(&self, which: EpochFile, epoch: i64) -> Result<(), StoreError> {
         store::write_epoch(&self.disk, &self.dirs, which, epoch)
-    }
-
-    /// Whether `autopurge.purgeInterval` enables purging.
-    pub(crate) fn purges(&self) -> bool {
-        self.config.autopurge_purge_interval_hours > 0
-    }
-
-    /// Removes old snapshots and logs if autopurge is on, and logs the result. Returns whether any file was removed.
-    pub(crate) fn purge(&self) -> bool {
-        if !self.purges() {
-            return false;
-        }
-        let retain = usize::try_from(self.config.autopurge_snap_retain_count).unwrap_or(RETAIN_MIN);
-        match store::purge(&self.disk, &self.dirs, retain) {
-            Ok(purged) => {
-                let (snapshots, logs) = (purged.snapshots.len(), purged.logs.len());
-                tracing::info!(snapshots, logs, "old snapshots and logs purged");
-                tracing::debug!(?purged, "purged files");
-                purged != Purged::default()
-            }
-            Err(error) => {
-                tracing::error!(%error, "autopurge failed");
-                false
-            }
-        }
     }
 
     /// Whether the next snapshot or the logs are about to fill a disk.

@@ -10,6 +10,10 @@ use std::time::{Duration, Instant};
 
 /// Time between two checks of the free space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A pause is this many times as long as the step before it, up to [`CHECK_INTERVAL`].
+const PAUSE_FACTOR: u32 = 20;
+/// After this long, a purge removes the remaining files at once.
+const PACING_MAX: Duration = Duration::from_secs(600);
 
 /// Starts the purge thread if autopurge is on.
 pub(in crate::server) fn start(
@@ -23,20 +27,36 @@ pub(in crate::server) fn start(
     }
     let interval = config.purge_interval();
     thread("purge".into(), move || {
+        let is_short = || budget.lacks_disk() || storage.is_space_short();
         loop {
-            // Not during a TRUNC or SNAP sync.
-            let lock = snapshotter.lock();
             let (purged_at, written) = (Instant::now(), snapshotter.written());
-            storage.purge();
-            drop(lock);
+            purge_paced(&snapshotter, || purged_at.elapsed() < interval.min(PACING_MAX) && !is_short());
             // Only a new snapshot makes more files obsolete.
-            let is_urgent = || snapshotter.written() > written && (budget.lacks_disk() || storage.is_space_short());
+            let is_urgent = || snapshotter.written() > written && is_short();
             while purged_at.elapsed() < interval && !is_urgent() {
                 std::thread::sleep(CHECK_INTERVAL);
             }
         }
     })
     .map(drop)
+}
+
+/// Purges with pauses while it `has_time`. An fsync of the log can wait for the removal of a file, for example with online
+/// discard, so removing many files in a row stalls all writes.
+fn purge_paced(snapshotter: &Snapshotter, has_time: impl Fn() -> bool) {
+    let (mut lock, mut step_began) = (None, Instant::now());
+    snapshotter.storage().purge_in_steps(|| {
+        drop(lock.take());
+        std::thread::sleep((step_began.elapsed() * PAUSE_FACTOR).min(CHECK_INTERVAL));
+        // Waiting for the lock would end the pauses of a running snapshot.
+        while snapshotter.is_busy() && has_time() {
+            std::thread::sleep(CHECK_INTERVAL / 10);
+        }
+        // No step runs during a TRUNC or SNAP sync.
+        lock = Some(snapshotter.lock());
+        step_began = Instant::now();
+        has_time()
+    });
 }
 
 /// Frees space by removing the files that a SNAP or TRUNC sync has superseded.
