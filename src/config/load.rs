@@ -61,6 +61,8 @@ pub struct More {
     pub system: BTreeMap<String, Secret>,
     /// Where the values that are not defaults come from, by the key's name.
     pub origins: BTreeMap<&'static str, Origin>,
+    /// The keys whose value was invalid, and that use their default instead.
+    pub invalid: Vec<&'static str>,
     /// Remarks for the log, in the order they came up.
     pub notes: Vec<Note>,
     /// The server was told nothing at its start, neither a file nor a port.
@@ -190,9 +192,14 @@ impl Config {
         self.more.notes.push(Note::new(loudness, key, line, text));
     }
 
-    /// Whether the operator has set this key to a valid value.
+    /// Whether the operator has said this key.
     pub fn is_said(&self, name: &str) -> bool {
         self.more.origins.contains_key(name)
+    }
+
+    /// Whether the key is set, and has not fallen back to its default.
+    pub(crate) fn has_valid_value(&self, name: &str) -> bool {
+        self.is_said(name) && !self.more.invalid.contains(&name)
     }
 
     fn take_system(&mut self, system: &SystemProperties) -> Result<(), ConfigError> {
@@ -343,6 +350,7 @@ impl Config {
             Reading::ChoiceOrEmpty(_) if text.is_empty() => key.default_value(),
             _ => reading.read(text),
         };
+        self.more.invalid.retain(|name| *name != key.name);
         match value.and_then(|value| set(self, value.clone()).map(|()| value)) {
             Ok(value) if text != key.default => self.keep_in_bounds(entry, value, line)?,
             Ok(_) => {}
@@ -351,9 +359,7 @@ impl Config {
                     .and_then(|value| set(self, value))
                     .map_err(|why| ConfigError::key(key.name, why))?;
                 self.note(Loudness::Warn, key.name, line, format!("{why}; the default is used"));
-                // Some defaults apply only to a key that is not set, such as the growth of `snapCount`.
-                self.more.origins.remove(key.name);
-                return Ok(());
+                self.more.invalid.push(key.name);
             }
             Err(why) if reading == Reading::Address => {
                 return Err(refusal(key, line, why).exit_with(exit_unresolved(text)));

@@ -134,6 +134,8 @@ fn a_number_that_the_original_does_not_insist_on_falls_back_aloud() {
         let same = config.effective().zip(plain.effective()).filter(|(said, unsaid)| said.text != unsaid.text);
         assert_eq!(same.map(|(said, _)| said.key.name).collect::<Vec<_>>(), ["dataDir", "dataLogDir"]);
     }
+    assert!(load("snapCount=abc").shown_properties().contains(&("zookeeper.snapCount".into(), "100000".into())));
+    assert!(with_system("snapCount=5", &[("zookeeper.snapCount", "abc")]).has_valid_value("snapCount"));
     // zoo.cfg is stronger even when it is wrong.
     let config = with_system("snapCount=abc", &[("zookeeper.snapCount", "5")]);
     assert_eq!(config.snap_count, 100_000);

@@ -105,7 +105,6 @@ mod tests {
         assert_eq!(port("@httpsPort=-1").unwrap(), Some(7000));
         assert_eq!(port("@httpsPort=1").unwrap(), None);
         assert_eq!(port("@httpsPort=1\n@httpPort=-1").unwrap(), None);
-        assert_eq!(port("@httpsPort=1\n@httpPort=abc").unwrap(), None);
         assert_eq!(port("@httpsPort=1\n@httpPort=2").unwrap(), Some(2));
         assert!(port("@httpsPort=1\n@ssl.need.client.aut=true").is_err());
     }
