@@ -61,8 +61,6 @@ pub struct More {
     pub system: BTreeMap<String, Secret>,
     /// Where the values that are not defaults come from, by the key's name.
     pub origins: BTreeMap<&'static str, Origin>,
-    /// The keys whose value was invalid, and that use their default instead.
-    pub invalid: Vec<&'static str>,
     /// Remarks for the log, in the order they came up.
     pub notes: Vec<Note>,
     /// The server was told nothing at its start, neither a file nor a port.
@@ -93,6 +91,9 @@ tickTime=2000
 autopurge.purgeInterval=1
 4lw.commands.whitelist=srvr,ruok,stat,mntr,conf,cons,dump,envi,isro,wchs,otop,wcnt
 ";
+
+/// The end of the warning about an invalid value that is replaced by the default.
+const DEFAULT_IS_USED: &str = "; the default is used";
 
 /// Where the exact `autopurge.purgeInterval` is kept if it has a unit. Its field holds whole hours.
 const PURGE_INTERVAL_MS: &str = "zookeeper.autopurge.purgeIntervalInMs";
@@ -197,9 +198,13 @@ impl Config {
         self.more.origins.contains_key(name)
     }
 
-    /// Whether the key is set, and has not fallen back to its default.
+    /// Whether the key is set, and has not fallen back to its default. The warning is the only record of that, because a
+    /// new field in [`More`] would break programs that construct it.
     pub(crate) fn has_valid_value(&self, name: &str) -> bool {
-        self.is_said(name) && !self.more.invalid.contains(&name)
+        let Some(origin) = self.more.origins.get(name) else { return false };
+        !self.more.notes.iter().any(|note| {
+            note.key.as_deref() == Some(name) && note.line == origin.line() && note.text.ends_with(DEFAULT_IS_USED)
+        })
     }
 
     fn take_system(&mut self, system: &SystemProperties) -> Result<(), ConfigError> {
@@ -350,7 +355,6 @@ impl Config {
             Reading::ChoiceOrEmpty(_) if text.is_empty() => key.default_value(),
             _ => reading.read(text),
         };
-        self.more.invalid.retain(|name| *name != key.name);
         match value.and_then(|value| set(self, value.clone()).map(|()| value)) {
             Ok(value) if text != key.default => self.keep_in_bounds(entry, value, line)?,
             Ok(_) => {}
@@ -358,8 +362,7 @@ impl Config {
                 key.default_value()
                     .and_then(|value| set(self, value))
                     .map_err(|why| ConfigError::key(key.name, why))?;
-                self.note(Loudness::Warn, key.name, line, format!("{why}; the default is used"));
-                self.more.invalid.push(key.name);
+                self.note(Loudness::Warn, key.name, line, format!("{why}{DEFAULT_IS_USED}"));
             }
             Err(why) if reading == Reading::Address => {
                 return Err(refusal(key, line, why).exit_with(exit_unresolved(text)));
