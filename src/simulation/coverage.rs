@@ -76,6 +76,8 @@ counters! {
     OrphanDeleted = "orphaned ephemeral node deleted",
     Stall = "timeouts suspended by a stall or pause",
     InlineWrite = "log written inline",
+    SyncDuringPurge = "purge step waited for a TRUNC or SNAP sync",
+    PowerCutInPurge = "power cut in a purge step",
     Shutdown = "graceful shutdown",
     ShutdownWithWrites = "graceful shutdown with writes in flight",
     Abort = "abort",

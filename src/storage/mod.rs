@@ -19,6 +19,8 @@ mod tests;
 
 pub(crate) use load::{LoadTimes, Loaded, Started};
 pub(crate) use log::{Group, LogEntry, TxnLog};
+#[cfg(any(test, feature = "simulation"))]
+pub(crate) use purge::PurgeJob;
 pub(crate) use scrub::{Damage, Findings};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use snapshot::SnapshotJob;
@@ -37,7 +39,7 @@ const FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// The data directories of one server. Cheap to clone; it holds no state beside the files.
 ///
-/// The driver runs at most one of these at a time: a snapshot, a purge, a truncation or a snapshot installation.
+/// The driver runs at most one of these at a time: a snapshot, a purge step, a truncation or a snapshot installation.
 #[derive(Clone)]
 pub(crate) struct Storage<D> {
     disk: D,

@@ -14,39 +14,46 @@ impl<D: Disk> Storage<D> {
 
     /// Removes old snapshots and logs if autopurge is on, and logs the result. Returns whether any file was removed.
     pub(crate) fn purge(&self) -> bool {
-        self.purge_in_steps(|| false)
+        let mut job = self.begin_purge();
+        if self.purges() {
+            job.step(false);
+        }
+        job.purged != Purged::default()
     }
 
-    /// Like [`Storage::purge`]. Calls `has_time` before each step. While it returns true, a step keeps one snapshot
-    /// fewer than the step before. Each step is a complete purge with a higher retain count, so a sync may run between two steps.
-    pub(crate) fn purge_in_steps(&self, mut has_time: impl FnMut() -> bool) -> bool {
-        if !self.purges() {
-            return false;
-        }
+    /// Touches no file. The caller checks that autopurge is on.
+    pub(crate) fn begin_purge(&self) -> PurgeJob<D> {
         let retain = usize::try_from(self.config.autopurge_snap_retain_count).unwrap_or(RETAIN_MIN);
-        let (mut purged, mut keep) = (Purged::default(), retain + STEPS_MAX);
-        while keep > retain {
-            keep = if has_time() {
-                let present = self.dirs.list_snapshots(&self.disk).map_or(0, |snapshots| snapshots.len());
-                keep.min(present).saturating_sub(1).max(retain)
-            } else {
-                retain
-            };
-            match store::purge(&self.disk, &self.dirs, keep) {
-                Ok(step) => {
-                    purged.snapshots.extend(step.snapshots);
-                    purged.logs.extend(step.logs);
-                }
-                Err(error) => {
-                    tracing::error!(%error, "autopurge failed");
-                    return purged != Purged::default();
-                }
-            }
+        PurgeJob { storage: self.clone(), retain, keep: retain + STEPS_MAX, purged: Purged::default() }
+    }
+}
+
+/// A purge in steps. Each step is a complete purge with its own retain count, so a sync may run between two steps.
+pub(crate) struct PurgeJob<D> {
+    storage: Storage<D>,
+    retain: usize,
+    /// The retain count of the last step.
+    keep: usize,
+    purged: Purged,
+}
+
+impl<D: Disk> PurgeJob<D> {
+    /// Keeps one snapshot fewer than the step before if it `has_time`, and otherwise removes all that is left to remove.
+    /// Returns whether another step is needed. The last step logs the result.
+    pub(crate) fn step(&mut self, has_time: bool) -> bool {
+        let Storage { disk, dirs, .. } = &self.storage;
+        let present = || dirs.list_snapshots(disk).map_or(0, |snapshots| snapshots.len());
+        self.keep = if has_time { self.keep.min(present()).saturating_sub(1).max(self.retain) } else { self.retain };
+        let step = store::purge(disk, dirs, self.keep).inspect_err(|error| tracing::error!(%error, "autopurge failed"));
+        let (Ok(step), purged) = (step, &mut self.purged) else { return false };
+        purged.snapshots.extend(step.snapshots);
+        purged.logs.extend(step.logs);
+        if self.keep == self.retain {
+            let (snapshots, logs) = (purged.snapshots.len(), purged.logs.len());
+            tracing::info!(snapshots, logs, "old snapshots and logs purged");
+            tracing::debug!(?purged, "purged files");
         }
-        let (snapshots, logs) = (purged.snapshots.len(), purged.logs.len());
-        tracing::info!(snapshots, logs, "old snapshots and logs purged");
-        tracing::debug!(?purged, "purged files");
-        purged != Purged::default()
+        self.keep > self.retain
     }
 }
 
@@ -74,13 +81,12 @@ mod tests {
             let log = dirs.list_logs(&RealDisk).unwrap().iter().map(|file| file.zxid.0).min();
             snapshot.zip(log).unwrap()
         };
-        let mut seen = Vec::new();
-        assert!(storage.purge_in_steps(|| {
+        let (mut job, mut seen) = (storage.begin_purge(), vec![oldest()]);
+        while job.step(seen.len() <= slow_steps) {
             seen.push(oldest());
-            seen.len() <= slow_steps
-        }));
+        }
         seen.push(oldest());
-        assert!(!storage.purge_in_steps(|| true), "nothing is left to remove");
+        assert!(!storage.purge(), "nothing is left to remove");
         seen
     }
 

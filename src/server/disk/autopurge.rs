@@ -44,19 +44,20 @@ pub(in crate::server) fn start(
 /// Purges with pauses while it `has_time`. An fsync of the log can wait for the removal of a file, for example with online
 /// discard, so removing many files in a row stalls all writes.
 fn purge_paced(snapshotter: &Snapshotter, has_time: impl Fn() -> bool) {
-    let (mut lock, mut step_began) = (None, Instant::now());
-    snapshotter.storage().purge_in_steps(|| {
-        drop(lock.take());
-        std::thread::sleep((step_began.elapsed() * PAUSE_FACTOR).min(CHECK_INTERVAL));
+    let mut job = snapshotter.storage().begin_purge();
+    loop {
         // Waiting for the lock would end the pauses of a running snapshot.
         while snapshotter.is_busy() && has_time() {
             std::thread::sleep(CHECK_INTERVAL / 10);
         }
         // No step runs during a TRUNC or SNAP sync.
-        lock = Some(snapshotter.lock());
-        step_began = Instant::now();
-        has_time()
-    });
+        let (lock, step_began) = (snapshotter.lock(), Instant::now());
+        if !job.step(has_time()) {
+            return;
+        }
+        drop(lock);
+        std::thread::sleep((step_began.elapsed() * PAUSE_FACTOR).min(CHECK_INTERVAL));
+    }
 }
 
 /// Frees space by removing the files that a SNAP or TRUNC sync has superseded.

@@ -87,6 +87,11 @@ impl DiskThreads {
     pub fn is_syncing(&self) -> bool {
         self.is_syncing
     }
+
+    /// Whether the server would hold its snapshot lock.
+    pub(super) fn is_locked(&self) -> bool {
+        self.snapshot.is_some() || self.is_syncing || self.restoring.is_some()
+    }
 }
 
 fn reloaded(loaded: Loaded, failure: Option<String>) -> Done {
@@ -157,7 +162,7 @@ impl World {
     }
 
     pub(super) fn start_snapshot(&mut self, p: &mut Process) {
-        if p.disk.snapshot.is_none() && !p.disk.is_syncing && p.disk.restoring.is_none() {
+        if !p.disk.is_locked() {
             p.disk.snapshot = Some(self.nodes[p.n].storage.begin_snapshot(false));
             self.later(p.n, 0, 10, Task::SnapshotStep);
         }
@@ -181,9 +186,7 @@ impl World {
             Ok(Some(snapshot)) => {
                 self.say(p.n, format_args!("has written snapshot {}", snapshot.zxid));
                 self.report.snapshots += 1;
-                if self.chance(0.3) {
-                    self.nodes[p.n].storage.purge();
-                }
+                self.maybe_start_purge(p);
             }
             Err(_) => {}
         }

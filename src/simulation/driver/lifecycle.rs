@@ -156,6 +156,7 @@ impl World {
                 .map(|id| ReactorThread::new(id, settings.clone(), &self.plan.linearizable))
                 .collect(),
             disk: DiskThreads::new(storage.open_log(self.plan.log, self.random.random(), started.unsaved)),
+            purge: None,
             outputs: Vec::new(),
             stall,
             timer: None,
@@ -178,6 +179,7 @@ impl World {
         if started.wants_snapshot {
             self.start_snapshot(&mut p);
         }
+        self.maybe_start_purge(&mut p);
         Ok(p)
     }
 

@@ -1,12 +1,13 @@
 //! Drives the core as the server does, with tasks in place of threads. It decides when something happens, never what:
 //! a decision here would be one that the simulator does not test.
 //!
-//! This file has the process, its timer and the outputs. `lifecycle` starts and ends a process, and `disk`, `peers` and
-//! `reactors` stand in for the server's threads of those names.
+//! This file has the process, its timer and the outputs. `lifecycle` starts and ends a process, and `disk`, `peers`,
+//! `purge` and `reactors` stand in for the server's threads of those names.
 
 mod disk;
 mod lifecycle;
 mod peers;
+mod purge;
 mod reactors;
 
 pub use lifecycle::{Death, Node};
@@ -23,6 +24,7 @@ use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::member::{Input, Job, Member, Mode, Output, Port, Stall, Status};
 use crate::state::tree::Tree;
+use crate::storage::PurgeJob;
 use crate::store::SimDisk;
 use crate::wire::proto::Zxid;
 use disk::{DiskThreads, Finished};
@@ -64,6 +66,7 @@ pub enum Task {
     RunJob(Box<Job>),
     JobDone(Finished),
     SnapshotStep,
+    PurgeStep,
     /// A SNAP sync that has made no progress since this time fails.
     SnapshotTimeout(i64),
     Restore(Vec<u8>),
@@ -87,6 +90,7 @@ pub struct Process {
     pub shared: Shared,
     reactors: Vec<ReactorThread>,
     pub disk: DiskThreads,
+    purge: Option<PurgeJob<SimDisk>>,
     outputs: Vec<Output>,
     stall: Stall,
     /// When the timer began to sleep and when it is to wake, on the process's clock.
@@ -216,6 +220,10 @@ impl World {
             Task::RunJob(job) => self.run_job(p, *job),
             Task::JobDone(finished) => self.finish_job(p, finished),
             Task::SnapshotStep => self.step_snapshot(p),
+            Task::PurgeStep => {
+                self.step_purge(p);
+                Ok(())
+            }
             Task::SnapshotTimeout(since) => self.time_out_snapshot(p, since),
             Task::Restore(backup) => self.restore(p, backup),
             Task::Report => {
