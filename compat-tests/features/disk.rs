@@ -145,6 +145,26 @@ fn durable_an_ensemble_survives_the_removal_of_all_its_data_directories() {
     members.iter().for_each(|member| assert_has(member, &acknowledged));
 }
 
+#[test]
+fn a_member_that_saves_its_state_still_distrusts_the_writes_of_a_standalone_server() {
+    let home = tempfile::tempdir().unwrap();
+    let data = home.path().join("data");
+    fs::create_dir_all(data.join("version-2")).unwrap();
+    for name in ["myid", "version-2/acceptedEpoch", "version-2/currentEpoch"] {
+        fs::write(data.join(name), "1").unwrap();
+    }
+    drop(with_a_node(home.path(), ""));
+    let line = |id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
+    let mut member = Server::start(home.path(), &[1, 2, 3].map(line).concat());
+    member.wait_for_log("not serving");
+    fs::rename(&data, home.path().join("gone")).unwrap();
+    member.wait_for_log(RESTARTED);
+    fs::write(home.path().join("log"), "").unwrap();
+    member.restart();
+    member.wait_for_log("not serving");
+    assert!(member.log().contains("standalone server"), "{}", member.log());
+}
+
 /// Starts a server whose `home/data` is a tmpfs of 12 MB, less than a start usually waits for.
 fn on_a_small_volume(home: &Path, more: &str) -> Option<Server> {
     let data = home.join("data").display().to_string();

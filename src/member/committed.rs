@@ -17,7 +17,7 @@ const SAVE_BURST: i64 = 10;
 /// What is known to be committed.
 #[derive(Default)]
 pub(super) struct Commitment {
-    known: Committed,
+    pub known: Committed,
     /// When the writes so far would end if each took [`SAVE_INTERVAL_MS`].
     busy_until_ms: i64,
     /// Since when every leader has lacked it.

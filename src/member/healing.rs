@@ -43,6 +43,8 @@ pub(super) struct Healing {
     state: MemberState,
     /// What the disk holds.
     saved: Option<MemberState>,
+    /// The current epoch that this process has last written, or 0.
+    synced_epoch: i64,
     /// The voters that cannot have acknowledged anything: those never seen, and those first seen without data since
     /// this member last began to serve.
     newcomers: BTreeSet<ServerId>,
@@ -81,6 +83,7 @@ impl Healing {
             distrust: loss.map(Distrust::Damaged).or(standalone.map(|after| Distrust::Standalone(Zxid(after)))),
             state,
             saved: markers.state.clone(),
+            synced_epoch: 0,
             newcomers,
             heard: BTreeSet::new(),
             supporters: BTreeMap::new(),
@@ -140,6 +143,18 @@ impl Member {
     /// Why self-healing keeps this member from serving.
     pub fn guard(&self) -> Option<&Guard> {
         self.quorum.as_ref()?.healing.guard.as_ref()
+    }
+
+    /// What must be written again if the files are lost. The epochs are lower bounds. `None` on a standalone server.
+    pub fn persistent_state(&self) -> Option<(Epochs, Markers)> {
+        let quorum = self.quorum.as_ref()?;
+        let healing = &quorum.healing;
+        let markers = Markers {
+            state: self.settings.self_healing.then(|| healing.state.clone()),
+            committed: quorum.commitment.known.clone(),
+            forces_election: healing.is_forced,
+        };
+        Some((Epochs { accepted: *healing.state.accepted.end(), current: healing.synced_epoch }, markers))
     }
 
     /// The last zxid and the epoch for this member's vote.
@@ -238,7 +253,10 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn write_epoch(&mut self, file: EpochFile, epoch: i64) {
         self.save_member_state((file == EpochFile::Accepted).then_some(epoch));
         self.emit(Output::Job(Job::WriteEpoch(file, epoch)));
-        self.healing().state.is_joining &= file == EpochFile::Accepted;
+        if file == EpochFile::Current {
+            let healing = self.healing();
+            (healing.synced_epoch, healing.state.is_joining) = (epoch, false);
+        }
         self.save_member_state(None);
     }
 

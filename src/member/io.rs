@@ -128,7 +128,8 @@ pub enum Output {
     Append { zxid: Zxid, record: Bytes, since_us: i64 },
     /// Runs a disk job; answered by [`Input::JobDone`].
     Job(Job),
-    /// Records what is committed, in order with the jobs. Nothing waits for it, and a later one may replace it.
+    /// Records what is committed, in order with the jobs that are not barriers. Only a shutdown waits for it, and a
+    /// later one may replace it.
     SaveCommitted(Committed),
     /// This reactor has deliveries.
     Wake(u16),

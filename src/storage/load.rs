@@ -45,8 +45,8 @@ pub(crate) struct Started {
 }
 
 impl<D: Disk> Storage<D> {
-    /// The first step of a start: creates missing directories, takes them with `lock`, and removes unfinished
-    /// snapshots. Directories that are refused stay unchanged.
+    /// The first step of a start: creates missing directories, takes them with `lock`, finishes an interrupted save
+    /// from memory, and removes unfinished snapshots. Directories that are refused stay unchanged.
     pub(crate) fn open<L>(&self, lock: impl Fn(&Dirs) -> Result<L, StoreError>) -> Result<L, StoreError> {
         let Storage { disk, dirs, config, .. } = self;
         if let Some(lost) = dirs.lost_logs(disk)? {
@@ -65,6 +65,7 @@ impl<D: Disk> Storage<D> {
         }
         dirs.open(disk, config.datadir_autocreate)?;
         let lock = lock(dirs)?;
+        self.resume_rescue()?;
         store::remove_unfinished(disk, dirs)?;
         Ok(lock)
     }

@@ -11,6 +11,7 @@ mod log;
 mod pace;
 mod purge;
 mod repair;
+mod rescue;
 mod scrub;
 mod snapshot;
 mod sync;
@@ -21,6 +22,7 @@ pub(crate) use load::{LoadTimes, Loaded, Started};
 pub(crate) use log::{Group, LogEntry, TxnLog};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use purge::PurgeJob;
+pub(crate) use rescue::RescueState;
 pub(crate) use scrub::{Damage, Findings};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use snapshot::SnapshotJob;

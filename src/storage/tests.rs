@@ -9,7 +9,7 @@ fn storage_of(config: &Config, dirs: &Dirs) -> Storage<RealDisk> {
 }
 
 /// A new member whose log has opened one session for each of `zxids`, and its tree.
-fn member(seed: u64, zxids: &[Zxid]) -> (Storage<SimDisk>, Tree) {
+pub(super) fn member(seed: u64, zxids: &[Zxid]) -> (Storage<SimDisk>, Tree) {
     let mut config = Config { data_dir: "/data".into(), data_log_dir: "/data".into(), ..Config::default() };
     config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
     let storage = Storage::new(SimDisk::new(seed), &config, || 0);

@@ -15,7 +15,8 @@ use crate::config::Config;
 use crate::os::clock::Clock;
 use crate::server::tree_lock::TreeLock;
 use crate::storage::{LogEntry, Storage};
-use crate::store::RealDisk;
+use crate::store::markers::Markers;
+use crate::store::{Epochs, RealDisk};
 use crate::wire::proto::Zxid;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
@@ -44,6 +45,8 @@ pub(super) trait Host: Send + Sync {
     fn is_synced(&self) -> bool;
     /// Whether the tree comes from a SNAP sync that is not complete.
     fn is_partial(&self) -> bool;
+    /// The epochs and markers that a member holds in memory.
+    fn persistent_state(&self) -> Option<(Epochs, Markers)>;
     /// Calls `visit` with the epoch in which this member serves, if it does. No epoch file is written meanwhile.
     fn with_serving_epoch(&self, visit: &mut dyn FnMut(i64));
     /// Accepts no more writes. The log thread ends after it has written what is queued.

@@ -8,9 +8,9 @@ use super::snapshots::Snapshotter;
 use crate::config::Config;
 use crate::consensus::membership::startup::STATE_FILES;
 use crate::server::{ServerError, locked, thread};
-use crate::storage::Snapshot;
-use crate::store::{self, Dirs, Disk, EpochFile, FolderLock, Loss, RealDisk, StoreError, folder_of};
-use std::path::{Path, PathBuf};
+use crate::storage::RescueState;
+use crate::store::{self, Dirs, EpochFile, Epochs, FolderLock, Loss, RealDisk, StoreError, folder_of};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -28,9 +28,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const ATTEMPTS_MAX: u64 = 3;
 /// One in this many failed attempts is logged.
 const ATTEMPTS_PER_MESSAGE: u64 = 30;
-/// The subdirectory in which the saved files are written before they get their names.
-const STAGING: &str = "rescue.tmp";
-/// In the order in which they are written: a start refuses a current epoch above the accepted one.
 const EPOCH_FILES: [EpochFile; 2] = [EpochFile::Accepted, EpochFile::Current];
 
 /// Watches the data files of one server.
@@ -188,19 +185,19 @@ impl Rescue {
         }
         // Another server may have started on the new directories.
         let _lock = FolderLock::take(dirs)?;
-        let staging = dirs.snapshots.join(STAGING);
-        let staged = self.stage(&Dirs { snapshots: staging.clone(), logs: staging.clone() });
-        let installed = staged.and_then(|snapshot| Ok((snapshot, install(&staging, dirs)?)));
-        // What stays behind is not read, and the next attempt removes it.
-        let _ = fs::remove_dir_all(&staging);
-        let (staged, displaced) = installed?;
-        let snapshot = dirs.snapshots.join(staged.file_name().unwrap_or_default());
+        let (storage, now_ms) = (self.snapshotter.storage(), jiff::Timestamp::now().as_millisecond());
+        let staged = storage.stage_rescue(self.host.tree(), &self.state(), now_ms);
+        // The disk may be full.
+        let (snapshot, journal) = staged.inspect_err(|_| drop(storage.discard_rescue()))?;
         let my_id_file = folder_of(&dirs.snapshots).join("myid");
         if let Some(id) = self.my_id.filter(|_| !my_id_file.exists()) {
             let written = store::replace_small(&RealDisk, &my_id_file, format!("{id}\n").as_bytes());
             written.map_err(StoreError::io(&my_id_file, "write the file"))?;
         }
         dirs.sync_parents();
+        let displaced = storage.install_rescue(&journal)?;
+        // An empty directory that stays does no harm.
+        let _ = fs::remove_dir(storage.rescue_staging());
         // A recursive removal may still be running.
         std::thread::sleep(CHECK_INTERVAL);
         fs::metadata(&snapshot).map_err(StoreError::io(&snapshot, "find the saved snapshot"))?;
@@ -212,63 +209,12 @@ impl Rescue {
         Ok(snapshot)
     }
 
-    /// Writes the snapshot, and a member's epochs, membership and markers.
-    fn stage(&self, staging: &Dirs) -> Result<PathBuf, StoreError> {
-        let _ = fs::remove_dir_all(&staging.snapshots);
-        staging.open(&RealDisk, true)?;
-        let is_partial = self.host.is_partial();
-        let storage = self.snapshotter.storage().in_dirs(staging.clone());
-        let Snapshot { zxid, path: snapshot, .. } = storage.write_snapshot(self.host.tree(), is_partial)?;
-        if is_partial {
-            store::begin_copy(&RealDisk, staging, zxid)?;
-        }
-        if self.my_id.is_some() {
-            let [accepted, current] = *locked(&self.epochs);
-            // An epoch may have begun since the files were last read.
-            let current = current.max(i64::from(zxid.epoch()));
-            for (which, epoch) in EPOCH_FILES.into_iter().zip([accepted.max(current), current]) {
-                store::write_epoch(&RealDisk, staging, which, epoch)?;
-            }
-        }
-        for (name, content) in STATE_FILES.iter().zip(locked(&self.membership).iter()) {
-            let (path, Some(content)) = (staging.snapshots.join(name), content) else { continue };
-            store::replace_small(&RealDisk, &path, content).map_err(StoreError::io(&path, "write the file"))?;
-        }
-        Ok(snapshot)
+    /// The core knows of epochs that have begun since the files were last read.
+    fn state(&self) -> RescueState {
+        let [accepted, current] = *locked(&self.epochs);
+        let member = self.host.persistent_state().map(|(known, markers)| {
+            (Epochs { accepted: known.accepted.max(accepted), current: known.current.max(current) }, markers)
+        });
+        RescueState { is_partial: self.host.is_partial(), member, membership: locked(&self.membership).clone() }
     }
-}
-
-/// Moves the staged files into the snapshot directory, and all other files into a subdirectory, where no server reads
-/// or purges them: they may have a gap, or belong to another history. Returns those subdirectories.
-fn install(staging: &Path, dirs: &Dirs) -> Result<Vec<PathBuf>, StoreError> {
-    let list = |dir: &Path| RealDisk.list(dir).map_err(StoreError::io(dir, "list the directory"));
-    let rename = |from: PathBuf, to: PathBuf| fs::rename(&from, to).map_err(StoreError::io(&from, "move the file"));
-    let subdirectory = format!("displaced-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ"));
-    let displace = |dir: &Path, name: &str| {
-        let aside = dir.join(&subdirectory);
-        fs::create_dir_all(&aside).map_err(StoreError::io(&aside, "create the directory"))?;
-        rename(dir.join(name), aside.join(name))
-    };
-    // The new files come first, so that a crash never leaves a directory that looks like a new server's.
-    let mut staged = list(staging)?;
-    staged.sort();
-    for name in &staged {
-        if dirs.snapshots.join(name).exists() {
-            displace(&dirs.snapshots, name)?;
-        }
-        rename(staging.join(name), dirs.snapshots.join(name))?;
-    }
-    let mut displaced = Vec::new();
-    for dir in [&dirs.snapshots, &dirs.logs] {
-        let sync = |dir: &Path| RealDisk.sync_dir(dir).map_err(StoreError::io(dir, "fsync the directory"));
-        sync(dir)?;
-        list(dir)?.iter().filter(|name| !staged.contains(name)).try_for_each(|name| displace(dir, name))?;
-        let aside = dir.join(&subdirectory);
-        if aside.is_dir() && !displaced.contains(&aside) {
-            sync(&aside)?;
-            displaced.push(aside);
-        }
-        sync(dir)?;
-    }
-    Ok(displaced)
 }

@@ -7,6 +7,8 @@ use crate::server::disk::{Host, LogWork};
 use crate::server::locked;
 use crate::server::tree_lock::TreeLock;
 use crate::storage::LogEntry;
+use crate::store::Epochs;
+use crate::store::markers::Markers;
 use crate::wire::proto::Zxid;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{MutexGuard, PoisonError};
@@ -69,6 +71,10 @@ impl Host for Driver {
 
     fn is_partial(&self) -> bool {
         self.member(Member::is_partial)
+    }
+
+    fn persistent_state(&self) -> Option<(Epochs, Markers)> {
+        self.member(Member::persistent_state)
     }
 
     fn with_serving_epoch(&self, visit: &mut dyn FnMut(i64)) {
