@@ -151,6 +151,7 @@ impl Server {
     }
 
     /// Takes no more writes, and returns when everything that was accepted is on disk and, within one tick, committed.
+    /// Another server may then start on the same directories.
     pub fn stop(self) -> Result<(), ServerError> {
         self.rescue.request_stop();
         self.wait()

@@ -67,6 +67,22 @@ fn a_stopped_leader_frees_its_ports_and_rejoins_by_snapshot() {
 }
 
 #[test]
+fn a_stopped_server_removes_no_more_files() {
+    let directory = tempfile::tempdir().unwrap();
+    start(directory.path(), "autopurge.purgeInterval=1s\ndiskBudgetInMb=1").stop().unwrap();
+    let file = |name: &str| directory.path().join("version-2").join(name);
+    for zxid in 1..=5 {
+        std::fs::copy(file("snapshot.0"), file(&format!("snapshot.{zxid}"))).unwrap();
+    }
+    for name in ["log.9", "superseded-log.9"] {
+        std::fs::write(file(name), vec![1; 2 << 20]).unwrap();
+    }
+    // Longer than the intervals of both threads.
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(["snapshot.0", "superseded-log.9"].map(|name| file(name).exists()), [true; 2]);
+}
+
+#[test]
 fn every_request_of_a_crowd_of_pipelining_connections_is_answered_in_order() {
     const REQUESTS: i32 = 200;
     let directory = tempfile::tempdir().unwrap();

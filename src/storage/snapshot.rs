@@ -115,18 +115,20 @@ impl<D: Disk> Storage<D> {
         }
     }
 
-    /// Writes a snapshot beside the clients' load, and calls `pause` for the pauses that [`Pace`] asks for.
+    /// Writes a snapshot beside the clients' load, and calls `pause` for the pauses that [`Pace`] asks for. Returns
+    /// `None` as soon as it `is_cancelled`.
     pub(crate) fn write_paced_snapshot(
         &self,
         tree: &impl ReadTree,
         mut pause: impl FnMut(Duration),
-    ) -> Result<Snapshot, StoreError> {
+        is_cancelled: impl Fn() -> bool,
+    ) -> Result<Option<Snapshot>, StoreError> {
         let (zxid, nodes) = tree.read(|tree| (tree.zxid(), tree.node_count() as u64));
         let mut pace = Pace::new(zxid, nodes, self.snap_count(), (self.now_us)());
         let mut job = self.begin_snapshot(false);
-        loop {
+        while !is_cancelled() {
             if let Some(snapshot) = job.step(tree, NODES_PER_STEP)? {
-                return Ok(snapshot);
+                return Ok(Some(snapshot));
             }
             let written = job.attempt.as_ref().map_or(0, |attempt| attempt.nodes);
             if let Some(length) = pace.pause(written, (self.now_us)(), || tree.read(Tree::zxid)) {
@@ -134,6 +136,7 @@ impl<D: Disk> Storage<D> {
                 pace.resume((self.now_us)());
             }
         }
+        Ok(None)
     }
 
     fn compression(&self) -> Compression {

@@ -27,9 +27,9 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
     if budget.is_limited() {
         let (budget, dirs) = (budget.clone(), dirs.clone());
         // The first measurement comes before the first client.
-        let vacant = move || driver.tree.read(Tree::free_bytes) as u64;
+        let vacant = |driver: &Driver| driver.tree.read(Tree::free_bytes) as u64;
         let has_files = config.disk_budget_mb > 0;
-        let mut latest = Latest::default().measure(&dirs, vacant(), has_files);
+        let mut latest = Latest::default().measure(&dirs, vacant(&driver), has_files);
         apply(&budget, &dirs, latest);
         for (key, limit, measured) in [
             ("memoryBudgetInMb", config.memory_budget_mb, latest.memory),
@@ -47,7 +47,10 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
         crate::server::thread("budgets".into(), move || {
             loop {
                 std::thread::sleep(INTERVAL);
-                latest = latest.measure(&dirs, vacant(), has_files);
+                latest = latest.measure(&dirs, vacant(&driver), has_files);
+                if driver.status().is_stopping {
+                    return;
+                }
                 apply(&budget, &dirs, latest);
             }
         })?;

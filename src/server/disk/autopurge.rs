@@ -28,12 +28,12 @@ pub(in crate::server) fn start(
     let interval = config.purge_interval();
     thread("purge".into(), move || {
         let is_short = || budget.lacks_disk() || storage.is_space_short();
-        loop {
+        while !snapshotter.is_closed() {
             let (purged_at, written) = (Instant::now(), snapshotter.written());
             purge_paced(&snapshotter, || purged_at.elapsed() < interval.min(PACING_MAX) && !is_short());
             // Only a new snapshot makes more files obsolete.
             let is_urgent = || snapshotter.written() > written && is_short();
-            while purged_at.elapsed() < interval && !is_urgent() {
+            while purged_at.elapsed() < interval && !is_urgent() && !snapshotter.is_closed() {
                 std::thread::sleep(CHECK_INTERVAL);
             }
         }
@@ -52,7 +52,7 @@ fn purge_paced(snapshotter: &Snapshotter, has_time: impl Fn() -> bool) {
         }
         // No step runs during a TRUNC or SNAP sync.
         let (lock, step_began) = (snapshotter.lock(), Instant::now());
-        if !job.step(has_time()) {
+        if snapshotter.is_closed() || !job.step(has_time()) {
             return;
         }
         drop(lock);

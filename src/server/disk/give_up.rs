@@ -51,7 +51,11 @@ pub fn wait_for_space(config: &Config) {
     let storage = super::storage(config, Clock::default());
     let dirs = storage.dirs();
     let Some(doing) = std::env::var_os(DISK_WAS_FULL) else {
-        if storage.purges() && storage.is_space_short() {
+        // The start reports directories that another server has taken.
+        if storage.purges()
+            && storage.is_space_short()
+            && let Ok(_lock) = FolderLock::take(dirs)
+        {
             storage.purge();
         }
         return;

@@ -21,6 +21,7 @@ pub struct Snapshotter {
     running: AtomicBool,
     /// Somebody waits for the snapshot lock, so a background snapshot does not pause.
     is_awaited: AtomicBool,
+    is_closed: AtomicBool,
     measures: Arc<Measures>,
     /// The files that a restart would read.
     pub(super) files: LiveFiles,
@@ -71,6 +72,7 @@ impl Snapshotter {
             storage,
             running: AtomicBool::new(false),
             is_awaited: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
             measures,
             written: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
@@ -100,6 +102,15 @@ impl Snapshotter {
     /// Whether the tree is a state worth saving.
     pub(in crate::server) fn has_whole_tree(&self) -> bool {
         !self.sync_interrupted.load(Ordering::Relaxed) && self.host.tree().read(Tree::zxid) >= Zxid::ZERO
+    }
+
+    /// Cancels the background snapshot and autopurge. Neither changes a file once the lock has been free.
+    pub(in crate::server) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
     }
 
     /// Whether the snapshot lock is taken.
@@ -189,13 +200,15 @@ impl Snapshotter {
         self.written.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn take_paced(&self) -> Result<Snapshot, StoreError> {
+    fn take_paced(&self) -> Result<(), StoreError> {
         let pause = |length| {
             if !self.is_awaited.load(Ordering::Relaxed) {
                 std::thread::sleep(length);
             }
         };
-        self.storage.write_paced_snapshot(self.host.tree(), pause).inspect(|snapshot| self.record(snapshot))
+        let snapshot = self.storage.write_paced_snapshot(self.host.tree(), pause, || self.is_closed())?;
+        snapshot.iter().for_each(|snapshot| self.record(snapshot));
+        Ok(())
     }
 
     /// Writes a snapshot on this thread; the caller holds the lock.

@@ -2,7 +2,7 @@
 
 use super::links::Network;
 use super::{Driver, State};
-use crate::member::Input;
+use crate::member::{Input, Member};
 use crate::server::disk::Host;
 use crate::server::disk::log_thread::Log;
 use crate::server::disk::measures::Measures;
@@ -19,7 +19,8 @@ use std::time::Duration;
 
 impl Driver {
     /// Opens a member's election port, and starts the job thread, the core and the timer. Returns the timer thread,
-    /// which ends when the server has stopped and all connections to peers are closed.
+    /// which ends when the server has stopped, all connections to peers are closed, and all work on the data files except
+    /// the log has ended.
     pub fn start(
         self: &Arc<Self>,
         log: Arc<Log>,
@@ -31,8 +32,8 @@ impl Driver {
         let me = config.more.my_id.filter(|_| config.is_quorum());
         let peers = me.map(|me| Peers::new(config, me, self.storage.packet_max(), self.clone())).transpose()?;
         self.log.get_or_init(|| log);
-        let (driver, (sender, jobs)) = (self.clone(), channel());
-        thread("jobs".into(), move || driver.run_jobs(jobs, &snapshotter))?;
+        let (driver, for_jobs, (sender, jobs)) = (self.clone(), snapshotter.clone(), channel());
+        let job_thread = thread("jobs".into(), move || driver.run_jobs(jobs, &for_jobs))?;
         // Votes wait for this lock, and so arrive after the start.
         let mut state = self.lock();
         state.jobs = Some(sender);
@@ -44,7 +45,19 @@ impl Driver {
         thread("timer".into(), move || {
             driver.run_timer(&measures);
             driver.disconnect();
+            driver.finish_disk_work(job_thread, &snapshotter);
         })
+    }
+
+    /// The next server on these directories may start in this process, whose threads then still exist.
+    fn finish_disk_work(&self, job_thread: JoinHandle<()>, snapshotter: &Snapshotter) {
+        snapshotter.close();
+        let Ok(()) = job_thread.join() else { std::process::abort() };
+        // A barrier runs on the thread whose step asked for it.
+        while self.member(Member::is_blocked) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        drop(snapshotter.lock());
     }
 
     fn tick_ms(&self) -> i64 {
