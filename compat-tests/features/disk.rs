@@ -153,7 +153,11 @@ fn a_member_that_saves_its_state_still_distrusts_the_writes_of_a_standalone_serv
     for name in ["myid", "version-2/acceptedEpoch", "version-2/currentEpoch"] {
         fs::write(data.join(name), "1").unwrap();
     }
-    drop(with_a_node(home.path(), ""));
+    let standalone = with_a_node(home.path(), "");
+    fs::remove_file(first_log(home.path())).unwrap();
+    standalone.wait_for_log(RESTARTED);
+    drop(standalone);
+    fs::write(home.path().join("log"), "").unwrap();
     let line = |id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
     let mut member = Server::start(home.path(), &[1, 2, 3].map(line).concat());
     member.wait_for_log("not serving");

@@ -22,7 +22,7 @@ pub(crate) use load::{LoadTimes, Loaded, Started};
 pub(crate) use log::{Group, LogEntry, TxnLog};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use purge::PurgeJob;
-pub(crate) use rescue::RescueState;
+pub(crate) use rescue::{Journal, RescueState};
 pub(crate) use scrub::{Damage, Findings};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use snapshot::SnapshotJob;

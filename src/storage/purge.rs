@@ -15,8 +15,7 @@ impl<D: Disk> Storage<D> {
     /// Removes old snapshots and logs if autopurge is on, and logs the result. Returns whether any file was removed.
     pub(crate) fn purge(&self) -> bool {
         let mut job = self.begin_purge();
-        // Until a start has finished the rescue, the newest snapshots may be another history's.
-        if self.purges() && !self.has_unfinished_rescue() {
+        if self.purges() {
             job.step(false);
         }
         job.purged != Purged::default()

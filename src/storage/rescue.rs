@@ -6,14 +6,12 @@
 
 use super::{ReadTree, Storage};
 use crate::consensus::membership::startup::STATE_FILES;
-use crate::store::markers::{self, Markers, MemberState};
+use crate::store::markers::{self, Markers, MemberState, RESCUE_JOURNAL, RESCUE_STAGING};
 use crate::store::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-const STAGING: &str = "rescue.tmp";
-const JOURNAL: &str = "journal.json";
 const JOURNAL_BYTES_MAX: usize = 64 << 20;
 
 /// What a server saves beside its tree.
@@ -21,7 +19,7 @@ const JOURNAL_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct RescueState {
     /// The tree comes from a SNAP sync that is not complete.
     pub(crate) is_partial: bool,
-    /// `None` on a standalone server.
+    /// `None` unless the directory is a member's.
     pub(crate) member: Option<(Epochs, Markers)>,
     /// The content of the membership's [`STATE_FILES`].
     pub(crate) membership: [Option<Vec<u8>>; STATE_FILES.len()],
@@ -38,11 +36,17 @@ pub(crate) struct Journal {
 
 impl<D: Disk> Storage<D> {
     pub(crate) fn rescue_staging(&self) -> PathBuf {
-        self.dirs.snapshots.join(STAGING)
+        self.dirs.snapshots.join(RESCUE_STAGING)
     }
 
-    pub(super) fn has_unfinished_rescue(&self) -> bool {
-        self.disk.is_file(&self.rescue_staging().join(JOURNAL))
+    /// Whether all staged files still exist, and no other program has added a file.
+    pub(crate) fn can_install_rescue(&self, Journal { staged, replaced, .. }: &Journal) -> bool {
+        let (Ok(present), Ok(waiting)) = (self.data_file_names(), self.names_in(&self.rescue_staging())) else {
+            return false;
+        };
+        waiting.contains(RESCUE_JOURNAL)
+            && present.is_subset(&(staged | replaced))
+            && staged.is_subset(&(&present | &waiting))
     }
 
     /// Writes the new files and their journal. Returns the path that the snapshot will have.
@@ -81,7 +85,7 @@ impl<D: Disk> Storage<D> {
             content.iter().try_for_each(|content| write(name, content))?;
         }
         let journal = Journal { time_ms, staged: self.names_in(&dir)?, replaced: self.data_file_names()? };
-        write(JOURNAL, &serde_json::to_vec(&journal).expect("a journal holds numbers and strings"))?;
+        write(RESCUE_JOURNAL, &serde_json::to_vec(&journal).expect("a journal holds numbers and strings"))?;
         Ok((self.dirs.snapshots.join(snapshot.path.file_name().unwrap_or_default()), journal))
     }
 
@@ -105,17 +109,14 @@ impl<D: Disk> Storage<D> {
     /// At a start: finishes an interrupted installation, unless another program has used the directories since.
     pub(super) fn resume_rescue(&self) -> Result<(), StoreError> {
         let staging = self.rescue_staging();
-        let path = staging.join(JOURNAL);
-        if !self.has_unfinished_rescue() {
+        let path = staging.join(RESCUE_JOURNAL);
+        if !self.disk.is_file(&path) {
             return Ok(());
         }
         let bytes = store::read_small(&self.disk, &path, JOURNAL_BYTES_MAX);
         let bytes = bytes.map_err(StoreError::io(&path, "read the file"))?;
-        let (present, waiting) = (self.data_file_names()?, self.names_in(&staging)?);
-        let is_current = |Journal { staged, replaced, .. }: &Journal| {
-            present.is_subset(&(staged | replaced)) && staged.is_subset(&(&present | &waiting))
-        };
-        let Some(journal) = serde_json::from_slice(&bytes).ok().filter(is_current) else {
+        let Some(journal) = serde_json::from_slice(&bytes).ok().filter(|journal| self.can_install_rescue(journal))
+        else {
             let why = "the server was interrupted while it saved its state from memory, and the files have changed since. \
                        Check them with `oxkeeper doctor`. To start with the files that are in place, move this directory away";
             return Err(StoreError::Folder { path: staging, why: why.into() });
@@ -129,7 +130,7 @@ impl<D: Disk> Storage<D> {
     pub(crate) fn discard_rescue(&self) -> Result<(), StoreError> {
         let staging = self.rescue_staging();
         let mut names = self.names_in(&staging)?;
-        for path in names.take(JOURNAL).into_iter().chain(names).map(|name| staging.join(name)) {
+        for path in names.take(RESCUE_JOURNAL).into_iter().chain(names).map(|name| staging.join(name)) {
             self.disk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
             self.sync_dir(&staging)?;
         }
@@ -236,7 +237,7 @@ mod tests {
     fn a_start_refuses_an_outdated_or_damaged_journal_and_moves_nothing() {
         let changes: [fn(&SimDisk, &Path); 3] = [
             |disk, staging| disk.install(&staging.with_file_name("log.300000001"), Vec::new()),
-            |disk, staging| disk.install(&staging.join(JOURNAL), b"{".into()),
+            |disk, staging| disk.install(&staging.join(RESCUE_JOURNAL), b"{".into()),
             |disk, staging| disk.remove(&staging.join("snapshot.100000001")).unwrap(),
         ];
         for change in changes {

@@ -23,6 +23,10 @@ pub const DATA_LOST: &str = "dataLost";
 pub const FORCE_ELECTION: &str = "forceElection";
 /// Exists while `oxkeeper recover` replaces files.
 pub const RECOVERY_JOURNAL: &str = "unfinished-recovery.json";
+/// The subdirectory in which a server saves its state from memory.
+pub const RESCUE_STAGING: &str = "rescue.tmp";
+/// Exists in [`RESCUE_STAGING`] while those files replace the data.
+pub const RESCUE_JOURNAL: &str = "journal.json";
 /// All marker files. None of them is true of other data.
 pub const MARKERS: [&str; 4] = [STATE, COMMITTED, DATA_LOST, FORCE_ELECTION];
 /// [`COMMITTED`] is rewritten in place, so it must fit into one sector.
@@ -203,6 +207,17 @@ pub fn end_data_loss(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
 /// The member has served, so the operator's override has done its work.
 pub fn end_forced_election(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
     remove_durably(disk, dirs, FORCE_ELECTION)
+}
+
+/// Fails while the directories may hold the files of two histories, which only a start can tell apart.
+pub fn refuse_unfinished_rescue(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
+    let path = dirs.snapshots.join(RESCUE_STAGING);
+    if !disk.is_file(&path.join(RESCUE_JOURNAL)) {
+        return Ok(());
+    }
+    let why = "the server has not finished saving its state from memory, and the newest data may be in this directory. \
+               Start the server once to finish the save";
+    Err(StoreError::Folder { path, why: why.into() })
 }
 
 fn remove_durably(disk: &impl Disk, dirs: &Dirs, name: &str) -> Result<(), StoreError> {

@@ -23,6 +23,7 @@ pub struct Purged {
 /// Keeps the `retain` newest snapshots that look whole, and every log that may hold a transaction after the oldest of
 /// them. Removes nothing when there is no such snapshot. What a leader's copy has replaced goes once so many snapshots are newer.
 pub fn purge<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<Purged, StoreError> {
+    super::markers::refuse_unfinished_rescue(disk, dirs)?;
     let mut purged = Purged::default();
     let mut kept = Vec::new();
     let snapshots = dirs.list_snapshots(disk)?;

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use super::output::Failure;
-use crate::store::{Dirs, FolderLock, folder_of, holder as processes};
+use crate::store::{Dirs, FolderLock, RealDisk, folder_of, holder as processes, markers};
 
 /// What shows that a folder is in use; `None` when nothing does.
 pub fn holder(dirs: &Dirs) -> Option<String> {
@@ -21,10 +21,10 @@ pub fn hold(dirs: &Dirs) -> Result<FolderLock, Failure> {
     Ok(FolderLock::take(dirs)?)
 }
 
-/// Fails when a server holds the folders.
+/// Fails when a server holds the directories, or was interrupted while it replaced their files.
 pub fn refuse_if_held(dirs: &Dirs) -> Result<(), Failure> {
     match holder(dirs) {
-        None => Ok(()),
+        None => Ok(markers::refuse_unfinished_rescue(&RealDisk, dirs)?),
         Some(sign) => Err(Failure::new(format!(
             "{}: a server holds this directory: {sign}. Stop it first; nothing was changed",
             dirs.snapshots.display()

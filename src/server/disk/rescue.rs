@@ -8,7 +8,8 @@ use super::snapshots::Snapshotter;
 use crate::config::Config;
 use crate::consensus::membership::startup::STATE_FILES;
 use crate::server::{ServerError, locked, thread};
-use crate::storage::RescueState;
+use crate::storage::{Journal, RescueState};
+use crate::store::markers::Markers;
 use crate::store::{self, Dirs, EpochFile, Epochs, FolderLock, Loss, RealDisk, StoreError, folder_of};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,6 +42,8 @@ pub(in crate::server) struct Rescue {
     epochs: Mutex<[i64; 2]>,
     /// The membership's [`STATE_FILES`] as last read.
     membership: Mutex<[Option<Vec<u8>>; STATE_FILES.len()]>,
+    /// The markers at the start. A standalone server on a member's directory has them too, and never changes them.
+    markers: Markers,
     stop_requested: AtomicBool,
 }
 
@@ -56,6 +59,7 @@ impl Rescue {
         snapshotter.files.expect_directories()?;
         snapshotter.expect_files()?;
         Ok(Arc::new(Rescue {
+            markers: snapshotter.storage().markers(),
             host,
             snapshotter,
             dirs,
@@ -106,7 +110,7 @@ impl Rescue {
     /// Checks the files, and remembers the epochs and the membership while the directory is still its own.
     fn check(&self) -> Option<Loss> {
         let read = |which| store::read_epoch(&RealDisk, &self.dirs, which).ok().flatten();
-        let found = self.my_id.map(|_| EPOCH_FILES.map(read));
+        let found = (self.my_id.is_some() || self.markers.state.is_some()).then(|| EPOCH_FILES.map(read));
         let membership = STATE_FILES.map(|name| fs::read(self.dirs.snapshots.join(name)).ok());
         let loss = self.snapshotter.files.check();
         let is_own = !matches!(loss, Some(Loss::Active(_)));
@@ -151,9 +155,9 @@ impl Rescue {
         if !self.snapshotter.has_whole_tree() {
             return Err("this member was not synchronized with a leader".into());
         }
-        let mut attempts = 0;
+        let (mut attempts, mut staged) = (0, None);
         loop {
-            let error = match self.save() {
+            let error = match self.save(&mut staged) {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(error) => error,
             };
@@ -173,8 +177,9 @@ impl Rescue {
         }
     }
 
-    /// Makes the state in memory the only content of the data directories. Returns the snapshot.
-    fn save(&self) -> Result<PathBuf, StoreError> {
+    /// Makes the state in memory the only content of the data directories. Returns the snapshot. What an earlier attempt
+    /// has `staged` is used again if possible: it may be the only durable copy.
+    fn save(&self, staged: &mut Option<(PathBuf, Journal)>) -> Result<PathBuf, StoreError> {
         let dirs = &self.dirs;
         let created: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| !dir.is_dir()).collect();
         dirs.open(&RealDisk, true)?;
@@ -186,33 +191,35 @@ impl Rescue {
         // Another server may have started on the new directories.
         let _lock = FolderLock::take(dirs)?;
         let (storage, now_ms) = (self.snapshotter.storage(), jiff::Timestamp::now().as_millisecond());
-        let staged = storage.stage_rescue(self.host.tree(), &self.state(), now_ms);
+        let usable = staged.take().filter(|(_, journal)| storage.can_install_rescue(journal));
+        let usable = usable.map_or_else(|| storage.stage_rescue(self.host.tree(), &self.state(), now_ms), Ok);
         // The disk may be full.
-        let (snapshot, journal) = staged.inspect_err(|_| drop(storage.discard_rescue()))?;
+        let (snapshot, journal) = &*staged.insert(usable.inspect_err(|_| drop(storage.discard_rescue()))?);
         let my_id_file = folder_of(&dirs.snapshots).join("myid");
         if let Some(id) = self.my_id.filter(|_| !my_id_file.exists()) {
             let written = store::replace_small(&RealDisk, &my_id_file, format!("{id}\n").as_bytes());
             written.map_err(StoreError::io(&my_id_file, "write the file"))?;
         }
         dirs.sync_parents();
-        let displaced = storage.install_rescue(&journal)?;
+        let displaced = storage.install_rescue(journal)?;
         // An empty directory that stays does no harm.
         let _ = fs::remove_dir(storage.rescue_staging());
         // A recursive removal may still be running.
         std::thread::sleep(CHECK_INTERVAL);
-        fs::metadata(&snapshot).map_err(StoreError::io(&snapshot, "find the saved snapshot"))?;
+        fs::metadata(snapshot).map_err(StoreError::io(snapshot, "find the saved snapshot"))?;
         tracing::warn!(
             snapshot = %snapshot.display(),
             ?displaced,
             "the state is saved; any other files of the data directories were moved to the displaced-* subdirectories"
         );
-        Ok(snapshot)
+        Ok(snapshot.clone())
     }
 
     /// The core knows of epochs that have begun since the files were last read.
     fn state(&self) -> RescueState {
         let [accepted, current] = *locked(&self.epochs);
-        let member = self.host.persistent_state().map(|(known, markers)| {
+        let inherited = || self.markers.state.is_some().then(|| (Epochs { accepted, current }, self.markers.clone()));
+        let member = self.host.persistent_state().or_else(inherited).map(|(known, markers)| {
             (Epochs { accepted: known.accepted.max(accepted), current: known.current.max(current) }, markers)
         });
         RescueState { is_partial: self.host.is_partial(), member, membership: locked(&self.membership).clone() }

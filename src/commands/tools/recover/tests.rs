@@ -109,6 +109,18 @@ fn assert_nothing_deleted(before: &[(PathBuf, Vec<u8>)], dir: &Path) {
 }
 
 #[test]
+fn tools_name_an_unfinished_save_from_memory_and_change_nothing() {
+    let made = Made::new(1).log(1, 1..=3, 0);
+    made.storage().stage_rescue(&made.tree, &Default::default(), 0).unwrap();
+    let (dir, before) = (made.name(), contents(made.dir.path()));
+    for words in [&["recover", "--yes", dir][..], &["purge", dir, "-n", "3"], &["doctor", dir]] {
+        let (_, printed, complaint) = text(words);
+        assert!((printed + &complaint).contains("rescue.tmp"), "{words:?}: {complaint}");
+    }
+    assert_eq!(contents(made.dir.path()), before);
+}
+
+#[test]
 fn the_newest_member_is_chosen_and_the_others_are_emptied() {
     // The highest zxid was never committed: a later leader did not have it.
     let uncommitted = Made::new(2).log(1, 1..=3, 0).log(2, 1..=1, 0);
