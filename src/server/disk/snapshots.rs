@@ -162,6 +162,10 @@ impl Snapshotter {
     pub(in crate::server) fn take_in_turn(&self) -> Result<Snapshot, StoreError> {
         let _ = rustix::process::nice(NICENESS);
         let _lock = self.lock();
+        if self.is_closed() {
+            let path = self.storage.dirs().snapshots.clone();
+            return Err(StoreError::Folder { path, why: "the server is shutting down".into() });
+        }
         self.take()
     }
 

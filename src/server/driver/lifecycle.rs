@@ -53,6 +53,8 @@ impl Driver {
     fn finish_disk_work(&self, job_thread: JoinHandle<()>, snapshotter: &Snapshotter) {
         snapshotter.close();
         let Ok(()) = job_thread.join() else { std::process::abort() };
+        // A restore that has no result by now has not happened.
+        self.lock().restore = None;
         // A barrier runs on the thread whose step asked for it.
         while self.member(Member::is_blocked) {
             std::thread::sleep(Duration::from_millis(1));
@@ -114,7 +116,7 @@ impl Driver {
     }
 
     pub(super) fn set_stopped(&self, state: &mut State) {
-        (state.is_stopped, state.jobs, state.restore, state.log.flushed) = (true, None, None, None);
+        (state.is_stopped, state.jobs, state.log.flushed) = (true, None, None);
         [&self.log_work, &self.deadline_moved, &self.stepped].iter().for_each(|condvar| condvar.notify_all());
     }
 
