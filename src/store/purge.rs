@@ -33,10 +33,10 @@ pub fn purge<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<Purged, St
         }
     }
     let (Some(newest), Some(oldest)) = (kept.first().copied(), kept.last().copied()) else { return Ok(purged) };
-    for snapshot in snapshots.into_iter().filter(|snapshot| snapshot.zxid < oldest) {
-        remove(disk, &dirs.snapshots.join(&snapshot.name))?;
-        purged.snapshots.push(snapshot.name);
-    }
+    purged.snapshots.extend(snapshots.into_iter().filter(|old| old.zxid < oldest).map(|old| old.name));
+    // Oldest first. The snapshot of a Java server's SNAP sync is the only sign that the logs before it end in a gap, and
+    // a DIFF sync trusts the logs from the oldest snapshot on (`Dirs::copies_known_from`).
+    purged.snapshots.iter().rev().try_for_each(|name| remove(disk, &dirs.snapshots.join(name)))?;
     // One that is being written is newer than any that is finished.
     for unfinished in dirs.list_unfinished_snapshots(disk)?.into_iter().filter(|file| file.zxid < newest) {
         remove(disk, &dirs.snapshots.join(&unfinished.name))?;

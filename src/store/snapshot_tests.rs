@@ -251,6 +251,22 @@ fn purge_keeps_what_recovery_needs() {
 }
 
 #[test]
+fn d7_an_interrupted_purge_leaves_no_gap_between_snapshots() {
+    for seed in 0..32 {
+        let disk = SimDisk::new(seed);
+        dirs().open(&disk, true).unwrap();
+        for zxid in 1..=6 {
+            write(&disk, zxid, Compression::None, &sample(2), BOTH).unwrap();
+        }
+        disk.burn_fuse(seed % 4);
+        let _ = purge(&disk, &dirs(), 3);
+        disk.power_cut();
+        let left = Vec::from_iter(dirs().list_snapshots(&disk).unwrap().iter().map(|snapshot| snapshot.zxid.0));
+        assert!([6, 5, 4, 3, 2, 1].starts_with(&left), "seed {seed}: {left:?}");
+    }
+}
+
+#[test]
 fn no_snapshot_means_new_only_where_that_is_allowed() {
     for (autocreate, marker, fresh, zxid) in [
         (true, false, Fresh::Initialize, 0),
