@@ -274,6 +274,8 @@ impl World {
         for lost in 0..3 {
             let mut replay = Replay::new(empty_tree());
             let found = match store::recover(&disk, dirs, &RecoverOptions::default(), &mut replay) {
+                // A start refuses such a tree too.
+                Ok(_) if node.files.is_damaged && replay.diverged_at().is_some() => break,
                 Ok(found) => found.last_zxid,
                 Err(error) if node.files.is_damaged && error.is_damage() => break,
                 Err(error) if lost == 0 => return Err(format!("D8: would not start: {error}")),

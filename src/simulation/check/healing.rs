@@ -179,7 +179,9 @@ impl World {
 
     /// A corrupted tree agrees with the digests of its own member, so only a learner that has seen a mismatch can know.
     pub fn check_snapshot_source(&mut self, n: usize, end: &SnapshotEnd) {
-        if end.is_diverged && self.nodes[n].files.is_lost {
+        let files = &self.nodes[n].files;
+        let has_seen_mismatch = files.is_lost && !files.is_damaged && !files.has_standalone_writes;
+        if end.is_diverged && has_seen_mismatch {
             self.fail(n, "H4: replaces its data with that of a leader that differs from the majority");
         } else if end.is_diverged {
             self.end_run(n, Situation::DivergenceCopied);
