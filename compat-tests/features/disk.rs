@@ -161,8 +161,10 @@ fn a_member_that_saves_its_state_still_distrusts_the_writes_of_a_standalone_serv
     let line = |id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
     let mut member = Server::start(home.path(), &[1, 2, 3].map(line).concat());
     member.wait_for_log("not serving");
-    fs::rename(&data, home.path().join("gone")).unwrap();
+    fs::write(data.join("myid"), "2").unwrap();
+    fs::rename(data.join("version-2"), home.path().join("gone")).unwrap();
     member.wait_for_log(RESTARTED);
+    assert_eq!(fs::read_to_string(data.join("myid")).unwrap(), "1\n", "it keeps its own id");
     fs::write(home.path().join("log"), "").unwrap();
     member.restart();
     member.wait_for_log("not serving");

@@ -17,6 +17,8 @@ const JOURNAL_BYTES_MAX: usize = 64 << 20;
 /// What a server saves beside its tree.
 #[derive(Default)]
 pub(crate) struct RescueState {
+    /// Set if the file `myid` is missing or wrong.
+    pub(crate) my_id: Option<i64>,
     /// The tree comes from a SNAP sync that is not complete.
     pub(crate) is_partial: bool,
     /// `None` unless the directory is a member's.
@@ -84,6 +86,12 @@ impl<D: Disk> Storage<D> {
         for (name, content) in STATE_FILES.iter().zip(&state.membership) {
             content.iter().try_for_each(|content| write(name, content))?;
         }
+        // Not staged: a member needs it to reach the point at which it reads the journal.
+        if let Some(id) = state.my_id {
+            let path = store::folder_of(&self.dirs.snapshots).join("myid");
+            let written = store::replace_small(disk, &path, format!("{id}\n").as_bytes());
+            written.map_err(StoreError::io(&path, "write the file"))?;
+        }
         let journal = Journal { time_ms, staged: self.names_in(&dir)?, replaced: self.data_file_names()? };
         write(RESCUE_JOURNAL, &serde_json::to_vec(&journal).expect("a journal holds numbers and strings"))?;
         Ok((self.dirs.snapshots.join(snapshot.path.file_name().unwrap_or_default()), journal))
@@ -117,8 +125,10 @@ impl<D: Disk> Storage<D> {
         let bytes = bytes.map_err(StoreError::io(&path, "read the file"))?;
         let Some(journal) = serde_json::from_slice(&bytes).ok().filter(|journal| self.can_install_rescue(journal))
         else {
-            let why = "the server was interrupted while it saved its state from memory, and the files have changed since. \
-                       Check them with `oxkeeper doctor`. To start with the files that are in place, move this directory away";
+            let why = "the server was interrupted while it saved its state from memory, and files have been changed or \
+                       damaged since. A snapshot in this directory may be the only copy of the newest data: move this directory \
+                       away, keep it, and follow \"Data files were removed under a running server\" in docs/troubleshooting.md \
+                       before you start the server";
             return Err(StoreError::Folder { path: staging, why: why.into() });
         };
         let displaced = self.install_rescue(&journal)?;
@@ -191,7 +201,8 @@ mod tests {
             committed: Committed { zxid: OWN.0, ..Committed::default() },
             forces_election: true,
         };
-        let state = RescueState { member: Some((Epochs { accepted: 4, current: 3 }, markers)), ..Default::default() };
+        let epochs = Epochs { accepted: 4, current: 3 };
+        let state = RescueState { my_id: Some(7), member: Some((epochs, markers)), ..Default::default() };
         Ok(storage.stage_rescue(&member(0, &[OWN]).1, &state, 0)?.1)
     }
 
@@ -222,6 +233,7 @@ mod tests {
                 let found = (last, epochs.accepted, epochs.current, standalone_after, committed.zxid, forces_election);
                 if staged.is_ok() || last == OWN {
                     assert_eq!(found, (OWN, 4, 3, Some(1), OWN.0, true), "seed {seed}, call {calls}");
+                    assert_eq!(disk.content(Path::new("/data/myid")).unwrap(), b"7\n");
                     assert!(disk.is_file(&dirs.logs.join("displaced-19700101T000000.000Z/log.200000001")));
                 } else {
                     assert_eq!(found, (FOREIGN, 9, 2, None, 0, false), "seed {seed}, call {calls}");

@@ -5,7 +5,7 @@
 
 use super::Host;
 use super::snapshots::Snapshotter;
-use crate::config::Config;
+use crate::config::{self, Config};
 use crate::consensus::membership::startup::STATE_FILES;
 use crate::server::{ServerError, locked, thread};
 use crate::storage::{Journal, RescueState};
@@ -195,11 +195,6 @@ impl Rescue {
         let usable = usable.map_or_else(|| storage.stage_rescue(self.host.tree(), &self.state(), now_ms), Ok);
         // The disk may be full.
         let (snapshot, journal) = &*staged.insert(usable.inspect_err(|_| drop(storage.discard_rescue()))?);
-        let my_id_file = folder_of(&dirs.snapshots).join("myid");
-        if let Some(id) = self.my_id.filter(|_| !my_id_file.exists()) {
-            let written = store::replace_small(&RealDisk, &my_id_file, format!("{id}\n").as_bytes());
-            written.map_err(StoreError::io(&my_id_file, "write the file"))?;
-        }
         dirs.sync_parents();
         let displaced = storage.install_rescue(journal)?;
         // An empty directory that stays does no harm.
@@ -222,6 +217,10 @@ impl Rescue {
         let member = self.host.persistent_state().or_else(inherited).map(|(known, markers)| {
             (Epochs { accepted: known.accepted.max(accepted), current: known.current.max(current) }, markers)
         });
-        RescueState { is_partial: self.host.is_partial(), member, membership: locked(&self.membership).clone() }
+        // The directory may have been replaced by another member's.
+        let text = config::text::read(&folder_of(&self.dirs.snapshots).join("myid")).unwrap_or_default();
+        let found = text.split_whitespace().next().and_then(|id| id.parse().ok());
+        let my_id = self.my_id.filter(|_| found != self.my_id);
+        RescueState { my_id, is_partial: self.host.is_partial(), member, membership: locked(&self.membership).clone() }
     }
 }

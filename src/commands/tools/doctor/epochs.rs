@@ -38,9 +38,6 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         }
     }
     check_markers(dirs, last, report);
-    if let Err(error) = markers::refuse_unfinished_rescue(&RealDisk, dirs) {
-        report.findings.push(Finding::new(Level::Warning, error.to_string()));
-    }
     if is_interrupted(dirs) {
         let finding =
             Finding::new(Level::Warning, "`oxkeeper recover` was interrupted while it changed these files".to_owned());

@@ -80,6 +80,8 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
 /// Everything that can be said of the folders.
 pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
     let mut report = Report::new(dirs, live::holder(dirs));
+    // The files that are in place say nothing about what a start would load.
+    crate::store::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
     report.findings.extend(names(dirs)?);
     if !dirs.snapshots.is_dir() && !dirs.logs.is_dir() {
         report.findings.push(empty(dirs));
