@@ -484,7 +484,7 @@ fn next_file(zoo_cfg: &Path) -> Result<Option<Ensemble>, ConfigError> {
 }
 
 /// The first line of the file myid, if there is one.
-fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
+pub(crate) fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
     let path = data_dir.join("myid");
     if !path.is_file() {
         return Ok(None);

@@ -218,8 +218,7 @@ impl Rescue {
             (Epochs { accepted: known.accepted.max(accepted), current: known.current.max(current) }, markers)
         });
         // The directory may have been replaced by another member's.
-        let text = config::text::read(&folder_of(&self.dirs.snapshots).join("myid")).unwrap_or_default();
-        let found = text.split_whitespace().next().and_then(|id| id.parse().ok());
+        let found = config::read_my_id(&folder_of(&self.dirs.snapshots)).ok().flatten();
         let my_id = self.my_id.filter(|_| found != self.my_id);
         RescueState { my_id, is_partial: self.host.is_partial(), member, membership: locked(&self.membership).clone() }
     }
