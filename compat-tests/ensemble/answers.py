@@ -84,7 +84,9 @@ def told(kind, reads_alone):
 
     def everything(role, id):
         for name in WORDS:
-            answers[role, name] = lines(word(ensemble.client(id), name))
+            # Java's dump misses a session that is touched meanwhile, and each of the three learners touches a new session once.
+            repeats = 4 if (kind, name) == ("java", "dump") else 1
+            answers[role, name] = lines("\n".join(word(ensemble.client(id), name) for _ in range(repeats)))
         for name in COMMANDS:
             answers[role, f"/{name}"] = ask(admin[id], name)
 
