@@ -305,6 +305,24 @@ def grow_by_restarts(kinds: Kinds) -> str:
         return f"{len(ensemble.acknowledged)} writes on all five"
 
 
+def earlier_list_in_newleader(kinds: Kinds) -> str:
+    """Member 3 leads with a longer server list. Its quorum needs both others, so their NEWLEADER carries the earlier list."""
+    with members(kinds) as ensemble:
+        four = {id: ensemble.config(id).read_text() for id in (1, 2, 3)}
+        for id, config in four.items():
+            ensemble.config(id).write_text(re.sub(r"(?m)^server\.4=.*\n", "", config))
+        assert ensemble.start_led_by_3() == 3, ensemble.modes()
+        ensemble.write(3, "three")
+        ensemble.stop(1, 2, 3)
+        for id, config in four.items():
+            ensemble.config(id).write_text(config)
+        ensemble.start(3, 2, 1)
+        assert ensemble.leader() == 3, ensemble.modes()
+        ensemble.write(1, "four")
+        ensemble.check()
+        return "both follow"
+
+
 def lost_quorum(kinds: Kinds, extra: Sequence[str] = ()) -> str:
     """One member is damaged, one lags and the third is gone. `recover` finds the newest data, and two members serve."""
     with serving(kinds, *extra) as ensemble:
@@ -400,6 +418,7 @@ scenario.SCENARIOS = [
     ("ox-standalone-run", standalone_run, OX3),
     ("java-leads-standalone-run", standalone_run, JAVA_LEADS),
     ("ox-grows-by-restarts", grow_by_restarts, dict.fromkeys(range(1, 6), "ox")),
+    ("java-ignores-earlier-list", earlier_list_in_newleader, {1: "java", 2: "java", 3: "ox", 4: "ox"}),
     ("ox-lost-quorum", lost_quorum, OX3),
     ("ox-lost-quorum-no-autocreate", partial(lost_quorum, extra=["db.autocreate=false"]), OX3),
     ("ox-emptied-start-first", emptied_members_start_first, OX3),

@@ -12,7 +12,7 @@ use crate::config::Ensemble;
 use crate::consensus::membership::startup::is_from_reconfig;
 use crate::consensus::membership::{Membership, parse};
 use crate::consensus::quorum::{Notification, PeerState};
-use crate::consensus::zab::{Learner, Safeguards, ServerId, Shortfall, Voters};
+use crate::consensus::zab::{Learner, Packet, Safeguards, ServerId, Shortfall, Voters};
 use crate::mutant::{self, Mutant};
 use crate::store::markers::{Markers, MemberState};
 use crate::store::{EpochFile, Epochs};
@@ -54,7 +54,7 @@ pub(super) struct Healing {
     supporters: BTreeMap<ServerId, i64>,
     /// The operator has declared this member's data the start of the ensemble.
     is_forced: bool,
-    /// The server list of the leader with which this member synchronizes, unless a reconfig made it.
+    /// The server list of the leader with which this member synchronizes.
     leaders_list: Option<Ensemble>,
     guard: Option<Guard>,
     /// When the guard was last logged.
@@ -129,9 +129,9 @@ impl Healing {
         })
     }
 
-    fn add_list(&mut self, list: Option<Ensemble>) {
-        self.leaders_list = list.filter(|list| !is_from_reconfig(list));
-        let Some(list) = &self.leaders_list else { return };
+    /// Remembers a server list, unless a reconfig made it.
+    fn add_list(&mut self, list: Option<&Ensemble>) {
+        let Some(list) = list.filter(|list| !is_from_reconfig(list)) else { return };
         let is_same = |text: &String| parse(text.as_bytes()).is_ok_and(|other| Voters::of(&other) == Voters::of(list));
         if !self.state.server_lists.iter().any(is_same) {
             self.state.server_lists.push(list.to_string());
@@ -180,7 +180,8 @@ impl Member {
         }
         let lists = healing.state.server_lists.iter().filter_map(|text| parse(text.as_bytes()).ok());
         let needs_earlier = !is_from_reconfig(active) && !mutant::is(Mutant::EarlierVotersIgnored);
-        let earlier = lists.map(|list| Voters::of(&list)).filter(|list| needs_earlier && *list != Voters::of(active));
+        let lists = lists.map(|list| (Voters::of(&list), list.to_string()));
+        let earlier = lists.filter(|(voters, _)| needs_earlier && *voters != Voters::of(active));
         let counts_all = healing.is_forced || mutant::is(Mutant::EmptyVoterCounts);
         let newcomers = match healing.distrust {
             // Votes from before its restart may have elected it. It leads only if no voter has data of the ensemble.
@@ -332,10 +333,19 @@ impl<S: SharedTree> Step<'_, S> {
         distrust.take_if(|distrust| matches!(distrust, Distrust::Diverged { epoch, .. } if *epoch != offered));
     }
 
+    /// Takes over the earlier server lists of a leader that does not serve yet. They are saved before the current epoch.
+    pub(super) fn inherit_server_lists(&mut self, new_leader: &Packet) {
+        for text in new_leader.earlier_lists() {
+            self.healing().add_list(parse(text.as_bytes()).ok().as_ref());
+        }
+    }
+
     /// NEWLEADER has told the leader's server list. Until that leader serves, the earlier lists count too.
     pub(super) fn server_list_seen(&mut self, text: &[u8]) {
         if self.member.status.epoch_start == Zxid::ZERO && self.member.role.learning().is_some() {
-            self.healing().add_list(parse(text).ok());
+            let list = parse(text).ok();
+            self.healing().add_list(list.as_ref());
+            self.healing().leaders_list = list;
             self.save_member_state(None);
         }
     }
@@ -348,7 +358,7 @@ impl<S: SharedTree> Step<'_, S> {
         let healing = &mut quorum.healing;
         let list = if leads { Some(quorum.membership.active().clone()) } else { healing.leaders_list.take() };
         healing.state.server_lists.clear();
-        healing.add_list(list);
+        healing.add_list(list.as_ref());
         (healing.state.had_data, healing.state.standalone_after) = (false, None);
         healing.newcomers = BTreeSet::from_iter(healing.state.never_seen.iter().copied());
         (healing.distrust, healing.guard, healing.is_forced) = (None, None, false);

@@ -296,3 +296,33 @@ fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
         assert_eq!(world.member.quorum().election.vote().leader, expected);
     }
 }
+
+/// Otherwise it could lead the new voters while the earlier ones have a leader of their own.
+#[test]
+fn a_new_voter_inherits_the_earlier_server_list_until_its_leader_serves() {
+    let voters = [1, 2, 3, 4, 5];
+    let mut setup = with_data().with(|setup| setup.servers = Some(servers(&voters, &[], 0)));
+    setup.markers.state.as_mut().unwrap().server_lists = vec![servers(&[1, 2, 3], &[], 0)];
+    let mut leader = setup.lead();
+    connect_learner(&mut leader, 2, 1, z(5));
+    connect_learner(&mut leader, 3, 1, z(5));
+    leader.peer_sends(2, kind::ACKEPOCH, z(5), &1i32.to_bytes());
+    leader.advance(0);
+    let new_leader = leader.peer_reads(2, kind::NEWLEADER).expect("no NEWLEADER");
+
+    for (has_served, accepted) in [(false, 2), (true, 3)] {
+        let mut world = Setup::ensemble(&voters, &[]).start();
+        offer_epoch(&mut world, 2);
+        world.leader_sends(kind::SNAP, z(5), &[]);
+        world.finish_job(Done::Received(tree_at(z(5))));
+        world.finish_job(Done::Installed);
+        world.input(Input::Packets { link: world.leader_link(), packets: vec![new_leader.clone()] });
+        if has_served {
+            world.leader_sends(kind::UPTODATE, Zxid(-1), &[]);
+        }
+        world.peer_closes(world.leader_link());
+        world.elect(1);
+        (4..=5).for_each(|link| connect_learner(&mut world, link, 2, z(5)));
+        assert_eq!(world.epochs.accepted, accepted);
+    }
+}

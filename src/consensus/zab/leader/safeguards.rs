@@ -1,14 +1,18 @@
 //! What a new leader requires beyond Zab's quorums, because voters may have lost their data or have another server list.
 
 use super::{Leader, Phase};
-use crate::consensus::zab::{ServerId, Voters};
+use crate::consensus::zab::{Packet, ServerId, Voters};
+use crate::wire::proto::acl::Id;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// NEWLEADER carries each earlier server list as an id of this scheme in its `authinfo`, which Apache ZooKeeper ignores.
+const EARLIER_LIST: &str = "earlierServerList";
 
 /// The default is none, as in Apache ZooKeeper.
 #[derive(Debug, Default)]
 pub(crate) struct Safeguards {
-    /// The voters of earlier server lists. A quorum of each must take part in the new epoch, which ends the old one.
-    pub earlier: Vec<Voters>,
+    /// The voters and the text of earlier server lists. A quorum of each must take part in the new epoch, which ends the old one.
+    pub earlier: Vec<(Voters, String)>,
     /// If set, a voter without data counts only if it is one of these, or if all voters are present.
     pub newcomers: Option<BTreeSet<ServerId>>,
 }
@@ -22,7 +26,21 @@ pub(crate) enum Shortfall {
     Earlier(Vec<ServerId>),
 }
 
+impl Packet {
+    /// The earlier server lists in a NEWLEADER packet.
+    pub(crate) fn earlier_lists(&self) -> impl Iterator<Item = &str> {
+        self.ids.iter().flatten().filter(|id| id.scheme == EARLIER_LIST).map(|id| id.id.as_str())
+    }
+}
+
 impl Leader {
+    /// The `authinfo` of NEWLEADER. A learner that enters this epoch can win the next election. If this leader has not served
+    /// by then, that learner needs the same quorums, and a new member cannot know them.
+    pub(super) fn lists_to_inherit(&self) -> Option<Vec<Id>> {
+        let ids = Vec::from_iter(self.safeguards.earlier.iter().map(|(_, text)| Id::new(EARLIER_LIST, text)));
+        (self.phase != Phase::Broadcast && !ids.is_empty()).then_some(ids)
+    }
+
     /// Whether this member, which is among those `present`, counts towards a quorum.
     pub(super) fn counts(&self, id: ServerId, present: &BTreeMap<ServerId, bool>) -> bool {
         let Some(newcomers) = &self.safeguards.newcomers else { return true };
@@ -31,7 +49,7 @@ impl Leader {
     }
 
     pub(super) fn earlier_voters_agree(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
-        self.safeguards.earlier.iter().all(|voters| voters.is_quorum(&agrees))
+        self.safeguards.earlier.iter().all(|(voters, _)| voters.is_quorum(&agrees))
     }
 
     /// Whether a safeguard is in use.
@@ -51,9 +69,10 @@ impl Leader {
             return None;
         }
         let empty = Vec::from_iter(present.keys().copied().filter(|id| !self.counts(*id, present)));
-        let earlier = self.safeguards.earlier.iter().find(|voters| !voters.is_quorum(|id| present.contains_key(&id)));
+        let earlier =
+            self.safeguards.earlier.iter().find(|(voters, _)| !voters.is_quorum(|id| present.contains_key(&id)));
         match earlier {
-            Some(voters) => Some(Shortfall::Earlier(voters.ids().collect())),
+            Some((voters, _)) => Some(Shortfall::Earlier(voters.ids().collect())),
             None => (!empty.is_empty()).then_some(Shortfall::Empty(empty)),
         }
     }
