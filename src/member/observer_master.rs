@@ -29,9 +29,12 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// A client of an observer resumes its session.
     pub(super) fn relay_revalidation(&mut self, link: LinkId, data: Bytes) {
-        let session = Reader::unlimited(&data).long().expect("Zab rejects a short REVALIDATE of an observer");
+        let mut reader = Reader::unlimited(&data);
+        let (Ok(session), Ok(timeout_ms)) = (reader.long(), reader.int()) else {
+            unreachable!("Zab rejects a short REVALIDATE of an observer")
+        };
         self.member.engine.sessions.set_owner(session, link);
-        self.ask_leader(session, data, Revalidator::Observer(link));
+        self.ask_leader(session, data, Revalidator::Observer(link, timeout_ms));
     }
 
     pub(super) fn relay_answer(&mut self, link: LinkId, session: SessionId, is_valid: bool) {

@@ -28,7 +28,8 @@ const SESSIONS_PER_PING: usize = 10_000;
 pub(super) enum Revalidator {
     /// A client of this server, with the timeout that it negotiated.
     Client(ConnectionKey, i32),
-    Observer(LinkId),
+    /// An observer, with the timeout that its client negotiated.
+    Observer(LinkId, i32),
     /// A client that was disconnected meanwhile.
     Disconnected,
 }
@@ -221,17 +222,20 @@ impl<S: SharedTree> Step<'_, S> {
         if waiting.is_empty() {
             revalidations.remove(&session);
         }
+        // The session's creation may not be applied here yet, and its owner must be recorded now.
+        if let Some(Revalidator::Client(_, timeout_ms) | Revalidator::Observer(_, timeout_ms)) = revalidator
+            && is_valid
+            && self.member.engine.sessions.standing(session) == Standing::Unknown
+        {
+            self.member.engine.sessions.track(session, timeout_ms, self.now.ms());
+        }
         match revalidator {
             Some(Revalidator::Client(connection, timeout_ms)) => {
-                // The session's creation may not be applied here yet.
-                if is_valid && self.member.engine.sessions.standing(session) == Standing::Unknown {
-                    self.member.engine.sessions.track(session, timeout_ms, self.now.ms());
-                }
                 if !(is_valid && self.attach(connection, session, timeout_ms)) {
                     self.refuse_session((connection.reactor, connection.number), true);
                 }
             }
-            Some(Revalidator::Observer(link)) => self.relay_answer(link, session, is_valid),
+            Some(Revalidator::Observer(link, _)) => self.relay_answer(link, session, is_valid),
             Some(Revalidator::Disconnected) | None => {}
         }
     }

@@ -119,6 +119,17 @@ fn many_sessions_are_reported_in_several_packets() {
     assert_eq!(seen.len(), 25_000);
 }
 
+#[test]
+fn order_2_a_session_may_move_between_observers_before_its_creation_is_applied() {
+    let (mut follower, other) = (observer_master(), OBSERVER + 1);
+    follower.join(other, kind::OBSERVERINFO);
+    follower.peer_sends(other, kind::REVALIDATE, Zxid(-1), &touch(SESSION));
+    propose_session(&mut follower);
+    follower.leader_revalidates(1);
+    follower.leader_commits(1);
+    assert!(!relay(&mut follower, 1).0, "a request of the abandoned connection is relayed");
+}
+
 /// The leader sees both as requests of the follower, so it cannot tell that the session has moved.
 #[test]
 fn order_2_a_follower_refuses_requests_of_a_session_that_moves_between_it_and_its_observer() {
