@@ -148,7 +148,6 @@ impl Reactor {
     pub fn receive(&mut self, tree: &Tree, number: Number, bytes: &[u8], load: usize, now_ms: i64, turn: &mut Turn) {
         self.stats.bytes_received += bytes.len() as u64;
         (self.work, self.work_max) = (SOCKET_WORK + bytes.len().min(TURN_WORK / 2), TURN_WORK);
-        let is_paused = self.is_paused();
         if let Some(connection) = self.connections.get_mut(&number) {
             connection.heavy_until_ms.take_if(|until_ms| now_ms >= *until_ms);
             if self.is_scheduled && connection.heavy_until_ms.is_none() {
@@ -156,13 +155,6 @@ impl Reactor {
             }
             connection.heard_ms = now_ms;
             connection.moved = connection.moved.saturating_add(bytes.len());
-            // None of it is processed for now, including its pings.
-            if let State::Open { touch, .. } = &connection.state
-                && (self.limits.is_backed_up(connection) || connection.held_back && !is_paused)
-                && !bytes.is_empty()
-            {
-                touch.touch(now_ms);
-            }
         }
         self.read_on(tree, number, bytes, load, now_ms, turn);
         self.charge(number, 0, now_ms, turn);
@@ -196,10 +188,18 @@ impl Reactor {
             let used = self.frames(tree, number, input.waiting(), load, now_ms, turn);
             input.took(used);
         }
+        let is_paused = self.is_paused();
         // An idle connection owns no buffer.
         if let Some(connection) = self.connections.get_mut(&number).filter(|_| !input.is_empty()) {
             self.limits.input += input.len();
             connection.input = input;
+            // What has just arrived is not processed for now, and may be a ping.
+            if let State::Open { touch, .. } = &connection.state
+                && (self.limits.is_backed_up(connection) || connection.held_back && !is_paused)
+                && !bytes.is_empty()
+            {
+                touch.touch(now_ms);
+            }
         }
     }
 

@@ -57,6 +57,17 @@ fn a_session_whose_requests_wait_for_the_server_does_not_expire() {
 }
 
 #[test]
+fn the_first_request_that_must_wait_touches_its_session() {
+    let mut world = World::new();
+    let a = world.connect(0);
+    world.create(a, 1, "/a", 0);
+    (1..LANE_MAX as i32).for_each(|n| world.get(a, 10 + n, "/a", false));
+    world.now_ms += i64::from(TIMEOUT_MS) - 1;
+    world.get(a, 2, "/a", false);
+    assert!(world.member.engine.sessions.expire(world.now_ms + i64::from(TIMEOUT_MS) - 1).is_empty());
+}
+
+#[test]
 fn bounded_a_client_that_does_not_read_gets_no_more_replies() {
     let mut world = World::new();
     let a = world.connect(0);
