@@ -4,7 +4,7 @@
 use super::{LoadTimes, Loaded, Storage};
 use crate::consensus::membership::startup::{RESET_FILE, damaged_membership};
 use crate::store::markers::{self, Committed, Markers, MemberState};
-use crate::store::{self, Disk, EpochFile, Fresh, Recovered, StoreError};
+use crate::store::{self, Disk, EpochFile, Epochs, Fresh, Recovered, StoreError};
 use crate::wire::proto::Zxid;
 
 impl<D: Disk> Storage<D> {
@@ -42,8 +42,8 @@ impl<D: Disk> Storage<D> {
                 loaded => return loaded,
             },
         };
-        // The member must be able to read its epochs. Other files stay as they are.
-        if store::examine_epochs(disk, dirs, Zxid(-1)).is_err() {
+        // The member must be able to read its epochs, and new epoch files would hide the loss. Other files stay as they are.
+        if self.check_epochs(Zxid(-1)).is_err() {
             markers::mark_data_lost(disk, dirs, &loss)?;
         }
         if disk.is_file(&dirs.snapshots.join(markers::RECOVERY_JOURNAL)) {
@@ -61,13 +61,7 @@ impl<D: Disk> Storage<D> {
         if !self.heals() {
             return Ok(loaded);
         }
-        let (epochs, Markers { state, committed, .. }) = (store::examine_epochs(disk, dirs, last)?, self.markers());
-        let is_missing = |file: &EpochFile| matches!(store::read_epoch(disk, dirs, *file), Ok(None));
-        if state.is_some_and(|state| *state.accepted.end() > 0)
-            && let Some(file) = [EpochFile::Accepted, EpochFile::Current].into_iter().find(is_missing)
-        {
-            return Err(StoreError::Epoch { path: file.path(dirs), why: "this epoch file is missing".into() });
-        }
+        let (epochs, committed) = (self.check_epochs(last)?, self.markers().committed);
         let what = if loaded.recovered.fresh != Fresh::No && epochs.current > 0 {
             format!("there is no snapshot, although this member took part in epoch {}", epochs.current)
         } else if last.0.max(0) < committed.zxid && self.config.force_sync {
@@ -77,6 +71,19 @@ impl<D: Disk> Storage<D> {
             return markers::end_data_loss(disk, dirs).map(|()| loaded);
         };
         Err(StoreError::Damaged { path: dirs.logs.clone(), offset: 0, what, remedy: String::new() })
+    }
+
+    /// Fails if an epoch file is invalid, has been lost, or contradicts data that ends at `last`.
+    fn check_epochs(&self, last: Zxid) -> Result<Epochs, StoreError> {
+        let Storage { disk, dirs, .. } = self;
+        let epochs = store::examine_epochs(disk, dirs, last)?;
+        let is_missing = |file: &EpochFile| matches!(store::read_epoch(disk, dirs, *file), Ok(None));
+        if self.markers().state.is_some_and(|state| *state.accepted.end() > 0)
+            && let Some(file) = [EpochFile::Accepted, EpochFile::Current].into_iter().find(is_missing)
+        {
+            return Err(StoreError::Epoch { path: file.path(dirs), why: "this epoch file is missing".into() });
+        }
+        Ok(epochs)
     }
 
     /// What the member has recorded.

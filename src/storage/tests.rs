@@ -68,6 +68,30 @@ fn a_member_in_its_first_epoch_notices_a_missing_epoch_file() {
     assert!(storage.load().unwrap().loss.is_some());
 }
 
+#[test]
+fn a_damaged_member_that_loses_its_epoch_file_does_not_pass_for_a_new_one() {
+    let (storage, _) = member(0, &[]);
+    let Storage { disk, dirs, .. } = &storage;
+    storage.save_member_state(&store::markers::MemberState::new(9)).unwrap();
+    let path = dirs.snapshots.join("snapshot.0");
+    let mut bytes = disk.content(&path).unwrap();
+    bytes[115] ^= 1;
+    disk.install(&path, bytes);
+    assert!(storage.load().unwrap().loss.is_some());
+    storage.epochs(Zxid(-1)).unwrap();
+    disk.remove(&path).unwrap();
+    assert!(storage.load().unwrap().loss.is_some());
+}
+
+#[test]
+fn an_interrupted_snap_sync_does_not_hide_a_lost_log() {
+    let (storage, _) = member(0, &[Zxid::new(1, 1)]);
+    let Storage { disk, dirs, .. } = &storage;
+    disk.remove(&dirs.log_path(Zxid::new(1, 1))).unwrap();
+    store::begin_copy(disk, dirs, Zxid::new(2, 1)).unwrap();
+    assert!(storage.load().unwrap().loss.is_some());
+}
+
 fn stream_of(tree: &Tree) -> Vec<u8> {
     let (mut stream, mut bytes) = (SnapshotStream::default(), Vec::new());
     while stream.step(tree, 1, &mut bytes) {}

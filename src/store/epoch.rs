@@ -79,6 +79,7 @@ pub fn settle_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result<
 /// further than that: by its old epoch it would win elections against members that have more. The snapshot is incomplete like a copy.
 pub fn forget_logs<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
     let Some(newest) = dirs.list_snapshots(disk)?.into_iter().next() else { return Ok(()) };
+    watermark::forget(disk, dirs)?;
     begin_copy(disk, dirs, newest.zxid)?;
     write_epoch(disk, dirs, EpochFile::Current, i64::from(newest.zxid.epoch()))
 }

@@ -203,9 +203,9 @@ pub(crate) const INCOMPLETE: &str = "incomplete-copy";
 /// Says of which snapshot: it is a copy that is being written, and once it is there, files of two histories stand side by side.
 const BEGUN: &str = "begun-copy";
 
-/// To be called before a copy of everything is written under this zxid.
+/// To be called before a leader's snapshot is written under this zxid. `durableZxid` stays until [`supersede`] removes the
+/// logs: after a crash, a start reads them, and must still notice what they have lost.
 pub fn begin_copy<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
-    watermark::forget(disk, dirs)?;
     // Should the power go, the copy before may be what a start finds.
     let before = incomplete(disk, dirs)?.filter(|before| *before != zxid && !mutant::is(Mutant::CopyBeforeForgotten));
     name_in(disk, dirs, INCOMPLETE, before.into_iter().chain([zxid]))?;
