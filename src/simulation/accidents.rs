@@ -14,7 +14,7 @@ use crate::member::{Input, Member, Output, Recovered, Stall};
 use crate::reactor::{Submission, Wanted};
 use crate::state::engine::{ConnectionKey, Rules};
 use crate::storage::{LogEntry, Storage};
-use crate::store::markers::STATE;
+use crate::store::markers::{DATA_LOST, STATE};
 use crate::store::{self, Disk, EpochFile, INCOMPLETE, SUPERSEDED, SimDisk, WATERMARK};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::path::CONFIG;
@@ -221,11 +221,14 @@ impl World {
         let Some(bytes) = damaged else {
             // It alone tells of a standalone run, of an earlier server list, and that there were epoch files.
             let state = node.storage.markers().state;
-            let is_needed = self.plan.grows || state.as_ref().is_some_and(|it| it.standalone_after.is_some());
+            let records_standalone = state.as_ref().is_some_and(|it| it.standalone_after.is_some());
+            let is_needed = self.plan.grows || records_standalone;
             let lacks = |file| matches!(store::read_epoch(&node.disk, node.storage.dirs(), file), Ok(None));
             return match name_of(path) {
                 INCOMPLETE => true,
                 STATE => is_needed || lacks(EpochFile::Accepted) || lacks(EpochFile::Current),
+                // It stands in for a damaged `memberState`.
+                DATA_LOST => node.files.has_standalone_writes && !records_standalone,
                 name if name.ends_with("Epoch") => state.is_none(),
                 // After a Java server's SNAP sync, it alone shows that the older logs do not lead up to the newer ones.
                 name => name.starts_with("snapshot.") && node.files.has_leftovers,

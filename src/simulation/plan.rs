@@ -120,6 +120,16 @@ fn one_of<T: Copy, const N: usize>(random: &mut StdRng, choices: [T; N]) -> T {
 
 impl Plan {
     pub fn draw(seed: u64, random: &mut StdRng) -> Self {
+        let plan = Plan::draw_mixed(seed, random);
+        if seed % 64 != 32 {
+            return plan;
+        }
+        // A deposed leader can answer a sync only if it has no outstanding proposal, which is rare among other faults.
+        let (kinds, accidents) = (vec![Kind::SilentIsolation, Kind::ClientsMove], Vec::new());
+        Plan { kinds, accidents, fault_pause_ms: 1_200, clients: 2, movers: 0, has_reader: true, ..plan }
+    }
+
+    fn draw_mixed(seed: u64, random: &mut StdRng) -> Self {
         let mut kinds: Vec<Kind> = Kind::ALL.iter().copied().filter(|_| random.random_bool(0.6)).collect();
         if kinds.is_empty() {
             kinds = Kind::ALL.to_vec();

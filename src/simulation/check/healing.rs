@@ -103,7 +103,7 @@ impl World {
     /// The voters with trusted data are no quorum, and one that may have the newest data cannot lead: it is damaged, or has
     /// weight 0. The ensemble must then wait (H5).
     pub fn has_lost_quorum(&self) -> bool {
-        let is_trusted = |files: &Files| files.has_served && !files.has_standalone_writes;
+        let is_trusted = |files: &Files| files.has_served && !files.has_standalone_writes && !files.is_diverged;
         let mut sets = self.voter_sets(self.nodes.iter().filter_map(|node| node.process.as_deref()));
         let states = self.nodes.iter().filter(|_| self.plan.grows).filter_map(|node| node.storage.markers().state);
         sets.extend(
@@ -178,10 +178,9 @@ impl World {
     }
 
     /// A corrupted tree agrees with the digests of its own member, so only a learner that has seen a mismatch can know.
-    pub fn check_snapshot_source(&mut self, n: usize, end: &SnapshotEnd) {
-        let files = &self.nodes[n].files;
-        let has_seen_mismatch = files.is_lost && !files.is_damaged && !files.has_standalone_writes;
-        if end.is_diverged && has_seen_mismatch {
+    pub fn check_snapshot_source(&mut self, p: &Process, end: &SnapshotEnd) {
+        let n = p.n;
+        if end.is_diverged && self.nodes[n].files.is_lost && p.role.has_reported_mismatch {
             self.fail(n, "H4: replaces its data with that of a leader that differs from the majority");
         } else if end.is_diverged {
             self.end_run(n, Situation::DivergenceCopied);

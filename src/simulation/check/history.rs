@@ -84,6 +84,8 @@ pub struct History {
     pub acknowledged: Zxid,
     pub reached: Vec<Situation>,
     pub violation: Option<String>,
+    /// The newest epoch of a leader that is a quorum alone. It commits its log before it has written that epoch.
+    pub sole_epoch: i64,
     /// A leader's tree has diverged, and its proposals have the digests of that tree.
     pub has_wrong_digests: bool,
     /// Servers follow another history, through no fault of theirs. Nothing can be compared any more.
@@ -129,6 +131,7 @@ impl History {
             acknowledged: Zxid::ZERO,
             reached: Vec::new(),
             violation: None,
+            sole_epoch: 0,
             has_wrong_digests: false,
             is_forked: false,
         };

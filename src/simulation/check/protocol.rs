@@ -7,7 +7,7 @@ use super::sessions::Heard;
 use crate::config::Ensemble;
 use crate::consensus::quorum::{Notification, PeerState};
 use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, Voters, kind};
-use crate::member::{Fatal, Job, MembershipChange, Mode, Port, Status};
+use crate::member::{Fatal, Guard, Job, MembershipChange, Mode, Port, Status};
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Process};
 use crate::simulation::network::LEARNER;
@@ -42,6 +42,8 @@ pub struct RoleView {
     /// Those of them that had been wiped.
     pub(super) wiped: Servers,
     pub(super) has_seen_mismatch: bool,
+    /// The member has reported in this role that its digest differs from a leader's.
+    pub(super) has_reported_mismatch: bool,
     /// The end of the log when it began to serve. After a SNAP sync, digests are compared only from there on.
     pub(super) synced: Zxid,
 }
@@ -92,6 +94,7 @@ impl World {
             Some((link, Rejection::Other(_))) if p.links.get(&link).is_none_or(|link| link.side != LEARNER) => {}
             Some((_, rejection)) => self.fail(p.n, format_args!("C2 to C5: rejects a packet: {rejection}")),
         }
+        p.role.has_reported_mismatch |= matches!(p.member.guard(), Some(Guard::Diverged(..)));
         if p.is_in_epoch() && !p.role.is_aborted() {
             self.check_applied(p);
             if p.commits() && !p.member.is_blocked() && !p.status.is_stopping {
@@ -190,10 +193,12 @@ impl World {
         if status.serving_since_ms == p.status.serving_since_ms || status.mode == Mode::ReadOnly || p.is_in_epoch() {
             return;
         }
-        match status.mode == Mode::Leading && p.role.epoch.is_none() {
-            // The oracle lets it lead alone, so its own log is committed, although its epoch is not written yet.
-            true => self.commit_log(p.n),
-            false => self.check_begins_to_serve(p),
+        if status.mode == Mode::Leading && p.role.epoch.is_none() {
+            // The oracle or its weight lets it lead alone.
+            self.history.sole_epoch = status.epoch_start.epoch().into();
+            self.commit_log(p.n);
+        } else {
+            self.check_begins_to_serve(p);
         }
     }
 
@@ -397,7 +402,7 @@ impl World {
             kind::PROPOSAL if p.role.epoch == Some(epoch) => {
                 self.check_proposal(p, zxid, packet.data.as_ref().expect("a proposal has a record"));
             }
-            kind::TRUNC if p.role.epoch == Some(self.history.newest_epoch()) => {
+            kind::TRUNC if p.role.epoch == Some(self.history.newest_epoch().max(self.history.sole_epoch)) => {
                 // Accepted links have the numbers of their wires.
                 let end = &self.wires[&id].ends[LEARNER];
                 let learner = &self.nodes[end.node].files;

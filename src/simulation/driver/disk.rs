@@ -361,7 +361,7 @@ impl World {
         let end = p.disk.received.take().expect("the snapshot was received whole");
         self.note(p.n, "installs snapshot", zxid.0, end.fuzzy_until.0);
         self.report.copies += 1;
-        self.check_snapshot_source(p.n, &end);
+        self.check_snapshot_source(p, &end);
         // A Java server that had this member's place leaves the old files. If they go beyond the snapshot, its own next
         // start is wrong (ZOOKEEPER-4837), so that case is left out. It also leaves no marker of an incomplete sync,
         // without which read-only mode cannot know that the snapshot is fuzzy.

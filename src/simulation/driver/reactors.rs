@@ -3,7 +3,7 @@
 
 use super::{Death, Process, Task};
 use crate::member::{Input, LockTimes, Mode, SharedTree};
-use crate::reactor::{self, Delivery, Item, Linearizable, Number, Reactor, Turn};
+use crate::reactor::{self, Delivery, Item, Linearizable, Number, Reactor, Turn, Wanted};
 use crate::simulation::clients::{ToClient, ToServer, address};
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::world::World;
@@ -92,6 +92,8 @@ pub struct ReactorThread {
     turn: Turn,
     /// The keys of its connections in `World::connections`.
     connections: BTreeMap<Number, u64>,
+    /// The connections that sent a handshake in a batch from before all clients were disconnected.
+    stale_handshakes: Vec<Number>,
     is_woken: bool,
     will_submit: bool,
     pub paused_until: i64,
@@ -105,6 +107,7 @@ impl ReactorThread {
             reactor,
             turn: Turn::default(),
             connections: BTreeMap::new(),
+            stale_handshakes: Vec::new(),
             is_woken: false,
             will_submit: false,
             paused_until: 0,
@@ -190,7 +193,11 @@ impl World {
             self.check_tree_is_whole(p);
         }
         let (now_ms, mailbox, mut sent) = (self.clock(p.n), p.shared.mailbox(id), Vec::new());
-        let ReactorThread { reactor, turn, connections, is_woken, .. } = &mut p.reactors[usize::from(id)];
+        let ReactorThread { reactor, turn, connections, stale_handshakes, is_woken, .. } =
+            &mut p.reactors[usize::from(id)];
+        if mailbox.has(|item| matches!(item, Item::SessionOpened { number, .. } if stale_handshakes.contains(number))) {
+            self.fail(p.n, "ORDER-2: a handshake survives its server's change of role");
+        }
         if mailbox.has(|item| matches!(item, Item::SessionOpened { behind: true, .. })) {
             self.reach(Situation::ResumedBehindWrites);
         }
@@ -250,6 +257,9 @@ impl World {
             for submission in &submissions {
                 let connection = thread.connections.get(&submission.connection.number);
                 self.history.void(connection.copied(), &submission.what);
+                if matches!(submission.what, Wanted::NewSession { .. } | Wanted::Resume { .. }) {
+                    thread.stale_handshakes.push(submission.connection.number);
+                }
             }
             if p.commits() {
                 self.reach(Situation::StaleBatch);
