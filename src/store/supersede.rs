@@ -347,15 +347,15 @@ mod tests {
     #[test]
     fn after_a_copy_that_was_cut_off_every_snapshot_leads_to_the_same_transaction() {
         let (mut cut_off, mut whole) = (0, 0);
-        for seed in 0..4 * 30 * 12 {
+        for seed in 0..4 * 32 * 12 {
             let (disk, dirs) = with_history(seed);
             let copied = [Zxid::new(4, 1), Zxid::new(4, 3), Zxid::new(4, 9), Zxid::new(5, 0)][seed as usize % 4];
-            disk.burn_fuse(seed / 4 % 30);
+            disk.burn_fuse(seed / 4 % 32);
             *(if install(&disk, &dirs, copied).is_ok() { &mut whole } else { &mut cut_off }) += 1;
             disk.power_cut();
             let before = examine(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default());
             // So is the next start.
-            disk.burn_fuse(seed / 120);
+            disk.burn_fuse(seed / 128);
             let _ = start(&disk, &dirs);
             disk.power_cut();
             let last = start(&disk, &dirs).expect("one of both").last_zxid;
