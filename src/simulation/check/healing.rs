@@ -4,6 +4,7 @@
 use super::files::Files;
 use crate::consensus::membership::parse;
 use crate::consensus::zab::{ServerId, Voters};
+use crate::member::Guard;
 use crate::simulation::coverage::{SITUATIONS, Situation};
 use crate::simulation::driver::Process;
 use crate::simulation::network::SnapshotEnd;
@@ -103,7 +104,10 @@ impl World {
     /// The voters with trusted data are no quorum, and one that may have the newest data cannot lead: it is damaged, or has
     /// weight 0. The ensemble must then wait (H5).
     pub fn has_lost_quorum(&self) -> bool {
-        let is_trusted = |files: &Files| files.has_served && !files.has_standalone_writes && !files.is_diverged;
+        let mut guards = self.nodes.iter().filter_map(|node| node.process.as_ref()?.member.guard());
+        let is_noticed = guards.any(|guard| matches!(guard, Guard::Diverged(..)));
+        let is_trusted =
+            |files: &Files| files.has_served && !files.has_standalone_writes && !(files.is_diverged && is_noticed);
         let mut sets = self.voter_sets(self.nodes.iter().filter_map(|node| node.process.as_deref()));
         let states = self.nodes.iter().filter(|_| self.plan.grows).filter_map(|node| node.storage.markers().state);
         sets.extend(
