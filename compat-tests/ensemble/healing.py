@@ -305,8 +305,8 @@ def grow_by_restarts(kinds: Kinds) -> str:
         return f"{len(ensemble.acknowledged)} writes on all five"
 
 
-def earlier_list_in_newleader(kinds: Kinds) -> str:
-    """Member 3 leads with a longer server list. Its quorum needs both others, so their NEWLEADER carries the earlier list."""
+def lists_in_leaderinfo(kinds: Kinds) -> str:
+    """Member 3 leads with a longer server list. Its quorum needs both others, so their LEADERINFO carries both lists."""
     with members(kinds) as ensemble:
         four = {id: ensemble.config(id).read_text() for id in (1, 2, 3)}
         for id, config in four.items():
@@ -418,7 +418,7 @@ scenario.SCENARIOS = [
     ("ox-standalone-run", standalone_run, OX3),
     ("java-leads-standalone-run", standalone_run, JAVA_LEADS),
     ("ox-grows-by-restarts", grow_by_restarts, dict.fromkeys(range(1, 6), "ox")),
-    ("java-ignores-earlier-list", earlier_list_in_newleader, {1: "java", 2: "java", 3: "ox", 4: "ox"}),
+    ("java-ignores-server-lists", lists_in_leaderinfo, {1: "java", 2: "java", 3: "ox", 4: "ox"}),
     ("ox-lost-quorum", lost_quorum, OX3),
     ("ox-lost-quorum-no-autocreate", partial(lost_quorum, extra=["db.autocreate=false"]), OX3),
     ("ox-emptied-start-first", emptied_members_start_first, OX3),

@@ -122,9 +122,7 @@ impl<S: SharedTree> Step<'_, S> {
             if self.member.ending.is_some() || what == kind::LEADERINFO && !self.accepts_epoch(packet.zxid.0 >> 32) {
                 break;
             }
-            if what == kind::NEWLEADER {
-                self.inherit_server_lists(&packet);
-            }
+            self.inherit_server_lists(&packet);
             self.member.count_commit(what);
             let learning = self.member.role.as_learner();
             if learning.stage == Stage::Greeting {

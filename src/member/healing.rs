@@ -12,7 +12,7 @@ use crate::config::Ensemble;
 use crate::consensus::membership::startup::is_from_reconfig;
 use crate::consensus::membership::{Membership, parse};
 use crate::consensus::quorum::{Notification, PeerState};
-use crate::consensus::zab::{Learner, Packet, Safeguards, ServerId, Shortfall, Voters};
+use crate::consensus::zab::{Learner, Packet, Safeguards, ServerId, Shortfall, Voters, kind};
 use crate::mutant::{self, Mutant};
 use crate::store::markers::{Markers, MemberState};
 use crate::store::{EpochFile, Epochs};
@@ -56,6 +56,8 @@ pub(super) struct Healing {
     is_forced: bool,
     /// The server list of the leader with which this member synchronizes.
     leaders_list: Option<Ensemble>,
+    /// The server lists in the last LEADERINFO, until the sync begins.
+    offered_lists: Vec<Ensemble>,
     guard: Option<Guard>,
     /// When the guard was last logged.
     reported_ms: Option<i64>,
@@ -89,6 +91,7 @@ impl Healing {
             supporters: BTreeMap::new(),
             is_forced: markers.forces_election,
             leaders_list: None,
+            offered_lists: Vec::new(),
             guard: None,
             reported_ms: None,
             repairs: 0,
@@ -192,7 +195,7 @@ impl Member {
             _ if counts_all => Some(quorum.election.membership().voters()),
             _ => (epochs.current > 0 || healing.state.had_data).then(|| healing.newcomers.clone()),
         };
-        Safeguards { earlier: earlier.collect(), newcomers }
+        Safeguards { earlier: earlier.collect(), newcomers, shares_lists: needs_earlier }
     }
 }
 
@@ -333,10 +336,20 @@ impl<S: SharedTree> Step<'_, S> {
         distrust.take_if(|distrust| matches!(distrust, Distrust::Diverged { epoch, .. } if *epoch != offered));
     }
 
-    /// Takes over the earlier server lists of a leader that does not serve yet. They are saved before the current epoch.
-    pub(super) fn inherit_server_lists(&mut self, new_leader: &Packet) {
-        for text in new_leader.earlier_lists() {
-            self.healing().add_list(parse(text.as_bytes()).ok().as_ref());
+    /// Saves a leader's server lists before any of its data. At LEADERINFO, its epoch may still fail to get a quorum.
+    pub(super) fn inherit_server_lists(&mut self, packet: &Packet) {
+        match packet.kind {
+            kind::LEADERINFO => {
+                let lists = packet.server_lists().filter_map(|text| parse(text.as_bytes()).ok());
+                self.healing().offered_lists = lists.collect();
+            }
+            kind::DIFF | kind::TRUNC | kind::SNAP => {
+                for list in std::mem::take(&mut self.healing().offered_lists) {
+                    self.healing().add_list(Some(&list));
+                }
+                self.save_member_state(None);
+            }
+            _ => {}
         }
     }
 

@@ -490,7 +490,6 @@ impl Leader {
     /// head of the plan goes out before the packets of this step. When only a copy helps, nothing has happened. `None` when the link
     /// is gone, or has no business here.
     pub fn join(&mut self, id: LinkId, peer: Zxid, out: &mut Vec<Output>) -> Option<Plan> {
-        let ids = self.lists_to_inherit();
         let link = self.links.get_mut(&id).filter(|link| link.step == Step::Joining)?;
         let plan = self.history.plan(peer);
         let (Plan::Diff { from: mut upto, .. } | Plan::Trunc(mut upto)) = plan else { return Some(plan) };
@@ -502,7 +501,7 @@ impl Leader {
         // and later what is in force; a reconfiguration that is only proposed comes behind it, as a proposal.
         let broadcast = self.phase == Phase::Broadcast && !mutant::is(Mutant::ProposedInForce);
         let known = self.next.as_ref().filter(|_| !broadcast).map_or(&self.active, |(_, next)| next);
-        let new_leader = Packet { ids, ..Packet::with(kind::NEWLEADER, Zxid(self.epoch << 32), known.text.clone()) };
+        let new_leader = Packet::with(kind::NEWLEADER, Zxid(self.epoch << 32), known.text.clone());
         // In front of NEWLEADER, as the original's leader has them, proposals are forgotten by followers of 3.8 and before 3.9.3, which
         // leave when the commit comes (ZOOKEEPER-4394).
         let pending = self.history.undecided().filter(|_| !link.observer);

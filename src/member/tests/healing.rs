@@ -3,6 +3,7 @@
 use super::connecting::tree_at;
 use super::*;
 use crate::consensus::quorum::{Notification, PeerState, Vote};
+use crate::consensus::zab::ServerId;
 use crate::store::markers::{Committed, MemberState};
 use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
 
@@ -297,26 +298,30 @@ fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
     }
 }
 
+/// The member installs the snapshot of a leader of five voters that has last served with the `earlier` ones.
+fn install_from_five_voters(setup: Setup, earlier: &[ServerId], zxid: Zxid) -> World {
+    let mut leader = with_data().with(|setup| setup.servers = Some(servers(&[1, 2, 3, 4, 5], &[], 0)));
+    leader.markers.state.as_mut().unwrap().server_lists = vec![servers(earlier, &[], 0)];
+    let mut leader = leader.lead();
+    (2..=3).for_each(|link| connect_learner(&mut leader, link, 1, z(5)));
+    let info = leader.peer_reads(2, kind::LEADERINFO).expect("no LEADERINFO");
+
+    let mut world = setup.start();
+    world.connect_to_leader();
+    world.input(Input::Packets { link: world.leader_link(), packets: vec![info] });
+    world.leader_sends(kind::SNAP, zxid, &[]);
+    world.finish_job(Done::Received(tree_at(zxid)));
+    world.finish_job(Done::Installed);
+    world
+}
+
 /// Otherwise it could lead the new voters while the earlier ones have a leader of their own.
 #[test]
 fn a_new_voter_inherits_the_earlier_server_list_until_its_leader_serves() {
     let voters = [1, 2, 3, 4, 5];
-    let mut setup = with_data().with(|setup| setup.servers = Some(servers(&voters, &[], 0)));
-    setup.markers.state.as_mut().unwrap().server_lists = vec![servers(&[1, 2, 3], &[], 0)];
-    let mut leader = setup.lead();
-    connect_learner(&mut leader, 2, 1, z(5));
-    connect_learner(&mut leader, 3, 1, z(5));
-    leader.peer_sends(2, kind::ACKEPOCH, z(5), &1i32.to_bytes());
-    leader.advance(0);
-    let new_leader = leader.peer_reads(2, kind::NEWLEADER).expect("no NEWLEADER");
-
     for (has_served, accepted) in [(false, 2), (true, 3)] {
-        let mut world = Setup::ensemble(&voters, &[]).start();
-        offer_epoch(&mut world, 2);
-        world.leader_sends(kind::SNAP, z(5), &[]);
-        world.finish_job(Done::Received(tree_at(z(5))));
-        world.finish_job(Done::Installed);
-        world.input(Input::Packets { link: world.leader_link(), packets: vec![new_leader.clone()] });
+        let mut world = install_from_five_voters(Setup::ensemble(&voters, &[]), &[1, 2, 3], z(5));
+        world.leader_sends(kind::NEWLEADER, Zxid::new(2, 0), servers(&voters, &[], 0).as_bytes());
         if has_served {
             world.leader_sends(kind::UPTODATE, Zxid(-1), &[]);
         }
@@ -325,4 +330,15 @@ fn a_new_voter_inherits_the_earlier_server_list_until_its_leader_serves() {
         (4..=5).for_each(|link| connect_learner(&mut world, link, 2, z(5)));
         assert_eq!(world.epochs.accepted, accepted);
     }
+}
+
+#[test]
+fn an_earlier_voter_inherits_the_new_server_list_even_if_its_sync_is_interrupted() {
+    let mut world = install_from_five_voters(with_data(), &[1, 2, 3, 4, 5], Zxid::new(2, 9));
+    world.epochs.current = 2;
+    world.peer_closes(world.leader_link());
+    world.elect(1);
+    connect_learner(&mut world, 2, 2, Zxid::new(2, 8));
+    world.advance(2 * TIMES.tick_ms);
+    assert_eq!((world.epochs.accepted, guard(&world)), (2, Some("earlier_voters")));
 }

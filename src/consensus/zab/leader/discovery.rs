@@ -160,7 +160,7 @@ impl Leader {
         link.step = Step::Accepting;
         link.deadline_ms = now_ms + self.times.init_ms;
         let info = Packet::with(kind::LEADERINFO, Zxid(self.epoch << 32), PROTOCOL.to_bytes());
-        out.push(Output::Send { link: id, packet: info.encode() });
+        out.push(Output::Send { link: id, packet: Packet { ids: self.server_lists(), ..info }.encode() });
     }
 
     pub(super) fn epoch_accepted(

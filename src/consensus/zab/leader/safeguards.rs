@@ -5,8 +5,8 @@ use crate::consensus::zab::{Packet, ServerId, Voters};
 use crate::wire::proto::acl::Id;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// NEWLEADER carries each earlier server list as an id of this scheme in its `authinfo`, which Apache ZooKeeper ignores.
-const EARLIER_LIST: &str = "earlierServerList";
+/// LEADERINFO carries each server list as an id of this scheme in its `authinfo`, which Apache ZooKeeper ignores.
+const SERVER_LIST: &str = "serverList";
 
 /// The default is none, as in Apache ZooKeeper.
 #[derive(Debug, Default)]
@@ -15,6 +15,8 @@ pub(crate) struct Safeguards {
     pub earlier: Vec<(Voters, String)>,
     /// If set, a voter without data counts only if it is one of these, or if all voters are present.
     pub newcomers: Option<BTreeSet<ServerId>>,
+    /// Whether learners are told the server lists.
+    pub shares_lists: bool,
 }
 
 /// The safeguard that keeps a leader from serving.
@@ -27,18 +29,20 @@ pub(crate) enum Shortfall {
 }
 
 impl Packet {
-    /// The earlier server lists in a NEWLEADER packet.
-    pub(crate) fn earlier_lists(&self) -> impl Iterator<Item = &str> {
-        self.ids.iter().flatten().filter(|id| id.scheme == EARLIER_LIST).map(|id| id.id.as_str())
+    /// The server lists in a LEADERINFO packet.
+    pub(crate) fn server_lists(&self) -> impl Iterator<Item = &str> {
+        self.ids.iter().flatten().filter(|id| id.scheme == SERVER_LIST).map(|id| id.id.as_str())
     }
 }
 
 impl Leader {
-    /// The `authinfo` of NEWLEADER. A learner that enters this epoch can win the next election. If this leader has not served
-    /// by then, that learner needs the same quorums, and a new member cannot know them.
-    pub(super) fn lists_to_inherit(&self) -> Option<Vec<Id>> {
-        let ids = Vec::from_iter(self.safeguards.earlier.iter().map(|(_, text)| Id::new(EARLIER_LIST, text)));
-        (self.phase != Phase::Broadcast && !ids.is_empty()).then_some(ids)
+    /// The `authinfo` of LEADERINFO: the server lists of which this leader needs a quorum. A learner that has any of its data
+    /// can win the next election, and then needs the same quorums, whatever its own configuration says.
+    pub(super) fn server_lists(&self) -> Option<Vec<Id>> {
+        let active = String::from_utf8_lossy(&self.active.text);
+        let earlier = self.safeguards.earlier.iter().filter(|_| self.phase != Phase::Broadcast);
+        let lists = earlier.map(|(_, text)| text.as_str()).chain([&*active]);
+        self.safeguards.shares_lists.then(|| lists.map(|text| Id::new(SERVER_LIST, text)).collect())
     }
 
     /// Whether this member, which is among those `present`, counts towards a quorum.
