@@ -226,9 +226,9 @@ impl World {
             let lacks = |file| matches!(store::read_epoch(&node.disk, node.storage.dirs(), file), Ok(None));
             return match name_of(path) {
                 INCOMPLETE => true,
+                // Once `memberState` is damaged, only the evidence of that damage keeps standalone writes out.
+                STATE | DATA_LOST if node.files.has_standalone_writes && !records_standalone => true,
                 STATE => is_needed || lacks(EpochFile::Accepted) || lacks(EpochFile::Current),
-                // It stands in for a damaged `memberState`.
-                DATA_LOST => node.files.has_standalone_writes && !records_standalone,
                 name if name.ends_with("Epoch") => state.is_none(),
                 // After a Java server's SNAP sync, it alone shows that the older logs do not lead up to the newer ones.
                 name => name.starts_with("snapshot.") && node.files.has_leftovers,
