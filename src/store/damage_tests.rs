@@ -7,6 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::log_tests::{Collect, record};
+use super::sim_disk::Faults;
 use super::*;
 use crate::wire::proto::Zxid;
 
@@ -267,6 +268,31 @@ fn the_last_log_of_an_epoch_is_missed() {
         let error = start(&disk).unwrap_err().to_string();
         assert!(error.contains("missing") && error.contains(ACCEPT_DAMAGE), "{error}");
         assert!(matches!(start_accepting(&disk).ends[..], [LogEnd { unsynced: false, .. }]));
+    }
+}
+
+#[test]
+fn a_start_that_cannot_write_the_watermark_keeps_it_unless_it_is_ahead_of_the_log() {
+    let start_with_write_errors = |disk: &SimDisk, last: Zxid| {
+        disk.set_faults(Faults { sync_error: 1.0, ..Faults::default() });
+        Watermark::read(disk, &dirs()).store_recovered(disk, &dirs(), last, 0, true).unwrap();
+        assert!(disk.counts().sync_errors > 0);
+        disk.set_faults(Faults::default());
+    };
+    for recorded in [Zxid::new(2, 1), Zxid::new(1, 6)] {
+        let disk = member(true);
+        lower_watermark(&disk, &dirs(), recorded).unwrap();
+        start_with_write_errors(&disk, Zxid::new(2, 1));
+        assert_eq!(start(&disk).unwrap(), Zxid::new(2, 1).0);
+        disk.remove(&dirs().log_path(Zxid::new(1, 4))).unwrap();
+        assert!(start(&disk).unwrap_err().to_string().contains("missing"), "{recorded}");
+    }
+    for seed in 0..8 {
+        let disk = new_disk(seed);
+        commit(&mut writer(&disk, true), 1..=3, b"x");
+        start_with_write_errors(&disk, Zxid(2));
+        disk.power_cut();
+        assert_eq!(Watermark::read(&disk, &dirs()).missing_after(Zxid(2), i64::MIN), None, "{seed}");
     }
 }
 

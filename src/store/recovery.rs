@@ -17,7 +17,7 @@ use super::log_reader::{LogEnd, LogReader, ReadOptions, remedy_for_loss};
 use super::restore::Restore;
 use super::snapshot::{BadSnapshot, END, SnapshotSummary, read_snapshot};
 use super::supersede;
-use super::watermark::Watermark;
+use super::watermark::{self, Watermark};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 
@@ -126,12 +126,12 @@ pub fn recover<D: Disk>(
         save_tail(disk, path, *end)?;
     }
     tidy(disk, &tail.cuts, tail.empty)?;
-    let watermark = if recovered.snapshot.is_some() || recovered.replayed > 0 {
-        Watermark::read(disk, dirs).recovered(recovered.last_zxid, tail.time_ms, recovered.replayed > 0)
+    let has_replayed = recovered.replayed > 0;
+    if recovered.snapshot.is_some() || has_replayed {
+        Watermark::read(disk, dirs).store_recovered(disk, dirs, recovered.last_zxid, tail.time_ms, has_replayed)?;
     } else {
-        Watermark::default()
-    };
-    watermark.store(disk, dirs)?;
+        watermark::forget(disk, dirs)?;
+    }
     if let Some((base, _)) = &recovered.snapshot {
         recovered.superseded = [stranded, supersede::complete(disk, dirs, base, recovered.first_zxid)?].concat();
     }

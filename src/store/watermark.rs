@@ -145,31 +145,32 @@ impl Watermark {
     }
 
     /// Whether this snapshot is known to have been written completely.
-    pub(super) fn completed(&self, snapshot: Zxid) -> bool {
+    pub(crate) fn completed(&self, snapshot: Zxid) -> bool {
         self.snapshot == Some(snapshot)
     }
 
-    /// After recovery, which has made the logs durable up to `last` and has read timestamps up to `time_ms`. `replayed` is false if
-    /// `last` is the zxid of a snapshot, which may be in no log.
-    pub(super) fn recovered(mut self, last: Zxid, time_ms: i64, replayed: bool) -> Self {
+    /// Replaces the file durably after recovery, which has made the logs durable up to `last` and has read timestamps up to
+    /// `time_ms`. `replayed` is false if `last` is the zxid of a snapshot, which may be in no log.
+    ///
+    /// If the write fails, the old file stays: it may lag, but nothing else records the epoch changes. One that could not be
+    /// read is removed, because it may be ahead of the log.
+    pub(super) fn store_recovered<D: Disk>(
+        mut self,
+        disk: &D,
+        dirs: &Dirs,
+        last: Zxid,
+        time_ms: i64,
+        replayed: bool,
+    ) -> Result<(), StoreError> {
+        lower_watermark(disk, dirs, last)?;
+        let was_read = self != Watermark::default();
         let kept = self.last.filter(|durable| durable.zxid <= last);
         let time_ms = kept.map_or(time_ms, |durable| durable.time_ms.max(time_ms));
         self.last = if replayed { Some(Durable { zxid: last, time_ms }) } else { kept };
         self.links.retain(|(first, _)| *first <= last);
         self.log = None;
-        self
-    }
-
-    /// Replaces the file durably. If it cannot be written, as on a full disk, it is removed: it must not stay ahead of the log.
-    pub(super) fn store<D: Disk>(&self, disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
-        if *self != Watermark::default() && self.write(disk, dirs).inspect_err(|error| warn(dirs, error)).is_ok() {
-            return Ok(());
-        }
-        if !disk.is_file(&path_in(dirs)) {
-            return Ok(());
-        }
-        remove(disk, &path_in(dirs))?;
-        disk.sync_dir(&dirs.logs).map_err(StoreError::io(&dirs.logs, "sync the directory"))
+        let write = || self.write(disk, dirs).inspect_err(|error| warn(dirs, error));
+        if self != Watermark::default() && (write().is_ok() || was_read) { Ok(()) } else { forget(disk, dirs) }
     }
 
     fn write<D: Disk>(&self, disk: &D, dirs: &Dirs) -> io::Result<D::File> {
@@ -247,9 +248,13 @@ pub(crate) fn lower_watermark<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Res
     Ok(true)
 }
 
-/// To be called before the logs are replaced by another history.
+/// Removes the file durably. To be called before the logs are replaced by another history.
 pub(super) fn forget<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
-    Watermark::default().store(disk, dirs)
+    if !disk.is_file(&path_in(dirs)) {
+        return Ok(());
+    }
+    remove(disk, &path_in(dirs))?;
+    disk.sync_dir(&dirs.logs).map_err(StoreError::io(&dirs.logs, "sync the directory"))
 }
 
 /// To be called after an epoch file has been written.
