@@ -69,7 +69,10 @@ fn main() {
         tracing_subscriber::fmt().without_time().with_target(false).with_writer(std::io::stderr).init();
         match run(seed, options) {
             Ok(report) => println!("seed {seed} holds: {report:?}"),
-            Err(failure) => tell(&failure, mutant, 0),
+            Err(failure) => {
+                tell(&failure, mutant, 0);
+                std::process::exit(1);
+            }
         }
         return;
     }
