@@ -99,4 +99,5 @@ counters! {
     DivergenceCopied = "undetectable: a SNAP sync copies a corrupted tree before a digest shows it",
     DivergenceUnseen = "undetectable: no transaction with a digest follows the corruption of a tree",
     TakenForNew = "undetectable: a leader that never met a wiped member takes it for new",
+    TakenForUnfinished = "undetectable: the snapshot of a Java server's SNAP sync has lost its end",
 }

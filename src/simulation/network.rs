@@ -1,7 +1,7 @@
 //! The network between servers: quorum connections, which keep their order and break as a whole, and election
 //! notifications, of which the newest counts. It knows nothing of the protocol.
 
-use super::check::Transactions;
+use super::check::{Harm, Transactions};
 use super::coverage::Fault;
 use super::driver::Task;
 use super::world::{Event, World};
@@ -57,6 +57,8 @@ pub struct End {
 pub struct Wire {
     pub ends: [End; 2],
     is_broken: bool,
+    /// For the checkers: what the learner had lost when it sent ACKEPOCH.
+    pub harm: Option<Harm>,
 }
 
 impl World {
@@ -64,7 +66,7 @@ impl World {
     pub fn connect_wire(&mut self, from: usize, link: LinkId, to: usize, port: Port) -> u64 {
         let wire = self.next_number();
         let ends = [End { node: from, link: Some(link), ..End::default() }, End { node: to, ..End::default() }];
-        self.wires.insert(wire, Wire { ends, is_broken: false });
+        self.wires.insert(wire, Wire { ends, is_broken: false, harm: None });
         self.transmit(wire, LEARNER, Message::Syn(port));
         wire
     }

@@ -12,7 +12,7 @@ use crate::state::engine::Replay;
 use crate::state::tree::Tree;
 use crate::storage::Loaded;
 use crate::store::{
-    self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError,
+    self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError, Watermark,
 };
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
@@ -177,8 +177,16 @@ impl World {
             files.installing = None;
         }
         let expected = files.count_until(last) - files.count_until(base);
-        if files.has_lost_watermark && files.installing.is_none() && replayed.0.len() < expected {
-            return self.end_run(n, Situation::UnnoticedGap);
+        if files.installing.is_none() && replayed.0.len() < expected {
+            let is_after_java_sync = files.has_leftovers && files.is_damaged && !self.plan.is_standalone;
+            if files.has_lost_watermark {
+                return self.end_run(n, Situation::UnnoticedGap);
+            } else if is_after_java_sync && looks_unfinished(&disk.fork(), storage.dirs(), base, &replayed) {
+                return self.end_run(n, Situation::TakenForUnfinished);
+            }
+        }
+        if snapshot.is_none() {
+            files.fuzzy_until = Zxid::ZERO;
         }
         files.adopt_snapshot(base);
         files.transactions.append(&mut replayed.0);
@@ -309,6 +317,14 @@ impl World {
             self.history.violation = Some(format!("server {}: H3: has discarded committed transactions: {odd}", n + 1));
         }
     }
+}
+
+/// Whether there are snapshots after `base` that the replay has not reached, and nothing shows that one was ever complete.
+fn looks_unfinished(disk: &SimDisk, dirs: &Dirs, base: Zxid, replayed: &Replayed) -> bool {
+    let (mut snapshots, watermark) = (dirs.list_snapshots(disk).unwrap_or_default(), Watermark::read(disk, dirs));
+    snapshots.retain(|name| name.zxid > base && replayed.0.iter().all(|(zxid, _)| *zxid != name.zxid));
+    let lacks_end = |name| matches!(store::looks_whole(disk, dirs, name), Ok(false));
+    !snapshots.is_empty() && snapshots.iter().all(|name| lacks_end(name) && !watermark.completed(name.zxid))
 }
 
 /// Whichever log a DIFF sync would begin in, it is refused or it is this server's history without a gap (D7).

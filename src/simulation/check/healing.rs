@@ -67,10 +67,6 @@ impl Files {
         !self.is_lost && !self.has_standalone_writes
     }
 
-    pub(super) fn is_wiped(&self) -> bool {
-        self.harm.is_some_and(|harm| harm.loss == Loss::Wipe)
-    }
-
     pub(super) fn has_lost_tail(&self) -> bool {
         self.harm.is_some_and(|harm| harm.loss == Loss::Tail)
     }
@@ -156,7 +152,9 @@ impl World {
     /// A member serves, and is not waiting for its disk.
     pub(super) fn check_healed(&mut self, p: &Process) {
         let files = &mut self.nodes[p.n].files;
-        files.contacts.0 |= p.heard_from.0;
+        // A member keeps no record of a server that is not in its list yet.
+        let listed = p.active().filter(|_| self.plan.grows).map_or(u8::MAX, |all| (1 << all.members.len()) - 1);
+        files.contacts.0 |= p.heard_from.0 & listed;
         files.has_served = true;
         if files.harm.take().is_some() {
             self.reach(Situation::Healed);
@@ -223,7 +221,10 @@ impl World {
                     || harm.accepted_epoch >= epoch
                     || harm.history > (leader.current_epoch, leader.durable)
             };
-            self.files(id).harm.filter(|harm| present.has(id) && refuses(harm))
+            let harm = if id == p.id() { leader.harm } else { p.role.harms.get(&id).copied() };
+            // A member that was rolled back after its ACKEPOCH may have returned to an earlier leader.
+            let later = self.files(id).harm.filter(|harm| harm.loss == Loss::Rollback && present.has(id));
+            later.or(harm).filter(refuses)
         };
         // Its epoch makes its log look newer than those that have what it has lost.
         if leader.has_lost_tail() && objection(p.id()).is_some() {

@@ -18,7 +18,7 @@ mod report;
 mod sessions;
 
 pub use files::{Files, Transactions, snapshot_of};
-pub use healing::{Loss, Servers};
+pub use healing::{Harm, Loss, Servers};
 pub use history::{Found, History, Seen, first_tree, read_backup};
 pub use judge::Issued;
 pub use model::{Step, Summary, evaluate};

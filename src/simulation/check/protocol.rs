@@ -2,12 +2,12 @@
 //! each other as Zab says. The driver calls these functions as things happen.
 
 use super::Step;
-use super::healing::Servers;
+use super::healing::{Harm, Loss, Servers};
 use super::sessions::Heard;
 use crate::config::Ensemble;
 use crate::consensus::quorum::{Notification, PeerState};
 use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, Voters, kind};
-use crate::member::{Fatal, Guard, Job, MembershipChange, Mode, Port, Status};
+use crate::member::{Fatal, Guard, Job, MembershipChange, Mode, Output, Port, Status};
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Process};
 use crate::simulation::network::LEARNER;
@@ -17,6 +17,7 @@ use crate::store::{EpochFile, Epochs, StoreError};
 use crate::wire::jute::Reader;
 use crate::wire::proto::{JUTE_MAX_BUFFER, OpCode, Zxid};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 /// What is known about a server from the end of one role to the end of the next.
 #[derive(Debug, Default)]
@@ -39,6 +40,8 @@ pub struct RoleView {
     pub(super) heard: Heard,
     /// The learners whose ACKEPOCH may count.
     pub(super) accepted_by: Servers,
+    /// What they had lost when they sent it. A stalled leader may count it after their next repair or accident.
+    pub(super) harms: BTreeMap<ServerId, Harm>,
     /// Those of them that had been wiped.
     pub(super) wiped: Servers,
     pub(super) has_seen_mismatch: bool,
@@ -187,10 +190,13 @@ impl World {
     }
 
     /// The core has resumed the reactors. Held clients get their replies before a barrier lets the new status out.
-    pub fn check_resumed(&mut self, p: &mut Process) {
+    pub fn check_resumed(&mut self, p: &mut Process, outputs: &[Output]) {
         p.leader_heard_ms = self.clock(p.n);
         let status = p.member.status();
-        if status.serving_since_ms == p.status.serving_since_ms || status.mode == Mode::ReadOnly || p.is_in_epoch() {
+        // Read-only mode disconnects the held clients, and an election may end it in the same step.
+        let is_read_only = status.mode == Mode::ReadOnly
+            || outputs.iter().any(|output| matches!(output, Output::Status(Status { mode: Mode::ReadOnly, .. })));
+        if status.serving_since_ms == p.status.serving_since_ms || is_read_only || p.is_in_epoch() {
             return;
         }
         if status.mode == Mode::Leading && p.role.epoch.is_none() {
@@ -349,9 +355,10 @@ impl World {
                 // A leader rejects a learner that is ahead of it.
                 if current != -1 && (current, packet.zxid) <= (self.nodes[p.n].files.current_epoch, p.role.last) {
                     // Accepted links have the numbers of their wires.
-                    let learner = self.wires[&id].ends[LEARNER].node;
+                    let (learner, harm) = (self.wires[&id].ends[LEARNER].node, self.wires[&id].harm);
                     p.role.accepted_by.insert(learner);
-                    if self.nodes[learner].files.is_wiped() && current == 0 {
+                    p.role.harms.extend(harm.map(|harm| (learner as ServerId + 1, harm)));
+                    if harm.is_some_and(|harm| harm.loss == Loss::Wipe) && current == 0 {
                         p.role.wiped.insert(learner);
                     }
                 }
@@ -391,6 +398,7 @@ impl World {
             }
             kind::ACK => self.check_rule(n, zxid <= durable, format_args!("D2: ACK of {zxid}, on disk is {durable}")),
             kind::ACKEPOCH => {
+                self.wires.entry(p.links[&id].wire).and_modify(|wire| wire.harm = files.harm);
                 self.check_rule(n, accepted == view.epoch, format_args!("D4: ACKEPOCH with epoch {accepted} on disk"));
             }
             kind::LEADERINFO if p.role.is_leader => {

@@ -19,7 +19,9 @@ pub type Heard = HashMap<SessionId, (i64, i64)>;
 impl World {
     /// A reactor is about to read a request.
     pub fn check_client_input(&mut self, p: &mut Process, session: Option<SessionId>) {
-        if let Some(session) = session.filter(|_| p.commits() && !p.status.mode.forwards()) {
+        // The proposal to close a session may wait behind a barrier. The expiry is judged by what was read before it.
+        let is_open = |session: &SessionId| p.member.engine().sessions.standing(*session) != Standing::Closing;
+        if let Some(session) = session.filter(|_| p.commits() && !p.status.mode.forwards()).filter(is_open) {
             p.role.heard.insert(session, (self.clock(p.n), self.now));
         }
     }

@@ -253,7 +253,7 @@ impl World {
         }
         p.member.handle(p.stall.now(self.clock(n) * 1_000, self.wall_clock(n)), input, &p.shared, &mut outputs);
         if was_paused && p.shared.pause_changes.get() != pause_changes {
-            self.check_resumed(p);
+            self.check_resumed(p, &outputs);
         }
         self.check_step(p);
         for output in outputs.drain(..) {

@@ -27,7 +27,7 @@ pub struct Dial {
 
 /// A quorum connection, as its process sees it.
 pub struct Link {
-    wire: u64,
+    pub wire: u64,
     pub side: usize,
     pub port: Port,
     transfer: Option<Sending>,
