@@ -312,11 +312,8 @@ impl<D: Disk> Current<D> {
 
     /// To be called when everything written has been synced.
     fn raise_watermark(&mut self, dirs: &Dirs) {
-        if let (Some(watermark), Some(last)) = (&mut self.watermark, self.last)
-            && let Err(error) = watermark.raise(last)
-        {
-            watermark::warn(dirs, &error);
-            self.watermark = None;
+        if let (Some(watermark), Some(last)) = (&mut self.watermark, self.last) {
+            watermark.raise(dirs, last);
         }
     }
 

@@ -194,11 +194,12 @@ impl Watermark {
     }
 }
 
-/// The file, held open by the log writer for the lifetime of one log. Errors are logged and otherwise ignored: a watermark
-/// that lags is still true.
+/// The file, held open by the log writer for the lifetime of one log. The first error is logged, and the updates go on:
+/// a watermark that lags is still true, but the next epoch would be linked to an earlier transaction than its predecessor.
 pub(super) struct OpenWatermark<F> {
     file: F,
     time_ms: i64,
+    has_warned: bool,
 }
 
 impl<F: DiskFile> OpenWatermark<F> {
@@ -216,14 +217,20 @@ impl<F: DiskFile> OpenWatermark<F> {
             file.write_all_at(&watermark.encode_links(), Line::Link.offset())?;
             file.sync_data().map(|()| file)
         };
-        let file = begin().inspect_err(|error| warn(dirs, error)).ok()?;
-        Some(OpenWatermark { file, time_ms: watermark.last.map_or(i64::MIN, |last| last.time_ms) })
+        let begun = begin().inspect_err(|error| warn(dirs, error));
+        let has_warned = begun.is_err();
+        let file = begun.or_else(|_| disk.open_write(&path_in(dirs))).ok()?;
+        Some(OpenWatermark { file, time_ms: watermark.last.map_or(i64::MIN, |last| last.time_ms), has_warned })
     }
 
     /// Records that the log has been synced up to a transaction. Does not sync.
-    pub fn raise(&mut self, last: Durable) -> io::Result<()> {
+    pub fn raise(&mut self, dirs: &Dirs, last: Durable) {
         self.time_ms = self.time_ms.max(last.time_ms);
-        Line::Last.write(&self.file, Some((last.zxid.0, self.time_ms)))
+        if let Err(error) = Line::Last.write(&self.file, Some((last.zxid.0, self.time_ms)))
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
+            warn(dirs, &error);
+        }
     }
 
     /// Makes the last [`OpenWatermark::raise`] durable.
