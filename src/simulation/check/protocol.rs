@@ -40,9 +40,9 @@ pub struct RoleView {
     pub(super) heard: Heard,
     /// The learners whose ACKEPOCH may count.
     pub(super) accepted_by: Servers,
-    /// What they had lost when they sent it. A stalled leader may count it after their next repair or accident.
+    /// What each had lost when it sent ACKEPOCH. It may be repaired or damaged before a stalled leader counts it.
     pub(super) harms: BTreeMap<ServerId, Harm>,
-    /// Those of them that had been wiped.
+    /// The learners in `accepted_by` that had been wiped.
     pub(super) wiped: Servers,
     pub(super) has_seen_mismatch: bool,
     /// The member has reported in this role that its digest differs from a leader's.
