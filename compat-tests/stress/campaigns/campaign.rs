@@ -30,6 +30,8 @@ pub struct Campaign {
     pub last_zxid: i64,
     round: u64,
     pub sessions_closed: u64,
+    /// How many digest mismatches a server may report after loading the files. See [`Campaign::tree_of_java_files`].
+    tolerated_mismatches: u64,
 }
 
 impl Campaign {
@@ -47,6 +49,7 @@ impl Campaign {
             last_zxid: 0,
             round: 0,
             sessions_closed: 0,
+            tolerated_mismatches: 0,
         }
     }
 
@@ -136,9 +139,7 @@ impl Campaign {
                 Ok(_) => return Err(format!("the session of {path} was closed, and is there again")),
             }
         }
-        if let Some(count) = process.reading("zk_digest_mismatches_count").filter(|count| count != "0") {
-            return Err(format!("{count} digests of the log differ from those of the tree"));
-        }
+        self.check_mismatches(process.digest_mismatches()?)?;
         self.last_zxid = self.last_zxid.max(dump.last_zxid());
         wire.close().map_err(|error| error.to_string())?;
         Ok(dump)
@@ -169,19 +170,47 @@ impl Campaign {
         Ok(())
     }
 
-    /// Starts a server on a copy of the files, reads its tree, and ends it.
+    fn check_mismatches(&self, count: u64) -> Result<(), String> {
+        if count > self.tolerated_mismatches {
+            return Err(format!("{count} digest mismatches, expected at most {}", self.tolerated_mismatches));
+        }
+        Ok(())
+    }
+
+    /// The tree that a server loads from a copy of the files.
     pub fn tree_of_copy(&self, command: &str) -> Result<Dump, String> {
+        let (dump, mismatches) = self.load_copy(command)?;
+        self.check_mismatches(mismatches).map_err(|why| format!("{command}: {why}"))?;
+        Ok(dump)
+    }
+
+    /// The tree that Java loads from a copy of the files that it has just written.
+    ///
+    /// Java's snapshot can contain part of the transaction after its digest's zxid. Every server then reports a mismatch at that
+    /// zxid, as long as it loads this snapshot. Until the next call, servers may therefore report as many as Java does here.
+    pub fn tree_of_java_files(&mut self, java: &str) -> Result<Dump, String> {
+        let (dump, mismatches) = self.load_copy(java)?;
+        if mismatches > 0 {
+            eprintln!("Java reports {mismatches} digest mismatches in its own files");
+        }
+        self.tolerated_mismatches = mismatches;
+        Ok(dump)
+    }
+
+    /// Starts a server on a copy of the files, reads its tree and its count of digest mismatches, and kills it.
+    fn load_copy(&self, command: &str) -> Result<(Dump, u64), String> {
         let place = self.place.copy("copy")?;
         let mut process = place.start(command)?;
         process.await_serving()?;
         let mut wire = Wire::open_soon(process.address, None, 0, || process.alive())?;
         let dump = Dump::read(&mut wire)?;
-        if let Some(count) = process.reading("zk_digest_mismatches_count").filter(|count| count != "0") {
-            return Err(format!("{command}: {count} digests of the log differ from those of the tree"));
-        }
+        let mismatches = process.digest_mismatches()?;
         process.kill();
-        let _ = std::fs::remove_dir_all(&place.home);
-        Ok(dump)
+        // After a mismatch, keep the copy and its server's log for diagnosis.
+        if mismatches == 0 {
+            let _ = std::fs::remove_dir_all(&place.home);
+        }
+        Ok((dump, mismatches))
     }
 
     /// What a campaign tells in the end.

@@ -158,7 +158,8 @@ fn handover(args: &Args, seed: u64) -> Result<String, String> {
         let millis = campaign.rng.random_range(200..2500);
         campaign.load(process, Duration::from_millis(millis), server::Process::kill).map_err(tell)?;
         campaign.vary(false);
-        let other = campaign.tree_of_copy(from).map_err(tell)?;
+        let other = if from == java { campaign.tree_of_java_files(java) } else { campaign.tree_of_copy(from) };
+        let other = other.map_err(tell)?;
         process = campaign.place.start(to)?;
         process.await_serving().map_err(tell)?;
         let dump = campaign.verify(&mut process).map_err(tell)?;

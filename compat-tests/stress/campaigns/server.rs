@@ -165,6 +165,12 @@ impl Process {
         }
     }
 
+    /// The digest mismatches that the server has counted since it started.
+    pub fn digest_mismatches(&self) -> Result<u64, String> {
+        let key = "zk_digest_mismatches_count";
+        self.reading(key).and_then(|count| count.parse().ok()).ok_or_else(|| format!("mntr does not report {key}"))
+    }
+
     /// A line of `mntr`.
     pub fn reading(&self, key: &str) -> Option<String> {
         let answer = word(self.address, "mntr", PATIENCE).ok()?;
