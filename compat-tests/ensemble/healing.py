@@ -205,6 +205,22 @@ damaged_and_lagging = partial(
 )
 
 
+def create_standalone_database(ensemble: Members) -> None:
+    """Member 1 runs standalone before and after it loses its data, and no client writes to it."""
+    config = ensemble.config(1).read_text()
+    ensemble.config(1).write_text(re.sub(r"(?m)^server\..*\n", "", config))
+    for lost in ([], ["snapshot.*", "log.*", "committedZxid"], []):
+        for pattern in lost:
+            remove(ensemble.files(1), pattern)
+        ensemble.start(1)
+        wait_for(lambda: mode(ensemble.client(1)) == "standalone")
+        ensemble.stop(1)
+    ensemble.config(1).write_text(config)
+
+
+recreated_and_lagging = partial(loses_data_beside_a_lagging_member, lose=create_standalone_database, guard=(1, "standalone"))
+
+
 def found_another_ensemble(ensemble: Members, writes: int) -> list[str]:
     """Stops member 1 in epoch 1. The others lose their data and take new writes. Returns the writes of member 1."""
     ensemble.stop(1, 2, 3)
@@ -408,6 +424,7 @@ scenario.SCENARIOS = [
     ("ox-memory-of-a-repair", memory_of_a_repair, OX3),
     ("ox-wiped-and-lagging", wiped_and_lagging, OX3),
     ("ox-damaged-and-lagging", damaged_and_lagging, OX3),
+    ("ox-recreated-and-lagging", recreated_and_lagging, OX3),
     ("java-lags-beside-damaged", damaged_and_lagging, {1: "ox", 2: "java", 3: "ox"}),
     ("ox-two-empty-members", partial(two_empty_members, keeps_survivor=True), OX3),
     ("ox-survivor-rejoins", partial(two_empty_members, keeps_survivor=False), OX3),

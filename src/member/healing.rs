@@ -82,7 +82,7 @@ impl Healing {
         state.never_seen = Vec::from_iter(newcomers.iter().copied());
         let standalone = state.standalone_after.filter(|_| !mutant::is(Mutant::StandaloneRunIgnored));
         Healing {
-            distrust: loss.map(Distrust::Damaged).or(standalone.map(|after| Distrust::Standalone(Zxid(after)))),
+            distrust: loss.map(Distrust::Damaged).or(standalone.map(|after| Distrust::Standalone(Zxid(after.max(0))))),
             state,
             saved: markers.state.clone(),
             synced_epoch: 0,

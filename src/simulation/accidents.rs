@@ -266,7 +266,15 @@ impl World {
         let storage = Storage::new(disk.clone(), &config, || 0);
         storage.open(|_| Ok(()))?;
         self.check_watermark(n);
+        let dirs = storage.dirs();
+        let has_no_data = dirs.list_snapshots(&disk)?.is_empty() && dirs.list_logs(&disk)?.is_empty();
         let mut loaded = storage.load()?;
+        let files = &mut self.nodes[n].files;
+        if has_no_data && files.is_damaged {
+            // A standalone server then creates a new database. The member must still distrust that one.
+            files.suffer(Loss::Damage);
+            files.durable = Zxid::ZERO;
+        }
         self.check_loaded(n, &loaded);
         self.nodes[n].files.suffer(Loss::StandaloneRun);
         effective_config(&disk, &config, storage.dirs(), loaded.tree.get(CONFIG).and_then(|node| node.data()))?;

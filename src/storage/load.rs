@@ -99,7 +99,7 @@ impl<D: Disk> Storage<D> {
             replay: (recovered.snapshot.is_some() || replayed > 0).then_some((replay_ms, replayed as i64)),
             digest_mismatches: replay.digest_mismatches as i64,
         };
-        self.note_start(tree.zxid())?;
+        self.note_start((recovered.fresh == Fresh::No).then(|| tree.zxid()))?;
         Ok(Loaded { tree, is_partial, loss: None, recovered, times })
     }
 

@@ -92,8 +92,8 @@ impl<D: Disk> Storage<D> {
     }
 
     /// At a start: makes the member forget earlier server lists if the operator resets the membership, and records the
-    /// start of a standalone server on a member's data, which ends at `last`.
-    pub(super) fn note_start(&self, last: Zxid) -> Result<(), StoreError> {
+    /// start of a standalone server on a member's data, which ends at `last` unless all of it is lost.
+    pub(super) fn note_start(&self, last: Option<Zxid>) -> Result<(), StoreError> {
         let Storage { disk, dirs, config, .. } = self;
         let epoch = |file| store::read_epoch(disk, dirs, file).ok().flatten().unwrap_or(0);
         let before = self.markers().state.unwrap_or_else(|| MemberState::new(epoch(EpochFile::Accepted)));
@@ -102,7 +102,8 @@ impl<D: Disk> Storage<D> {
             state.server_lists.clear();
         }
         if !config.is_quorum() && config.self_healing_enabled() && epoch(EpochFile::Current) > 0 {
-            state.standalone_after.get_or_insert(last.0);
+            // A new database counts as a write. Its snapshot hides the loss, and the epoch would win elections for it.
+            state.standalone_after = Some(last.map_or(-1, |last| state.standalone_after.unwrap_or(last.0)));
         }
         if let Some(path) = markers::damaged_committed(disk, dirs) {
             tracing::warn!(

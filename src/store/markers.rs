@@ -10,6 +10,7 @@ use super::epoch::{EpochFile, read_epoch, write_epoch};
 use super::error::StoreError;
 use super::supersede::{SUPERSEDED, remove, set_aside};
 use super::watermark;
+use crate::wire::proto::Zxid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
@@ -46,7 +47,7 @@ pub struct MemberState {
     pub never_seen: Vec<i64>,
     /// The member has no data, but its configuration, another voter or the operator has shown that the ensemble had some.
     pub had_data: bool,
-    /// The last transaction before a standalone server was started on the directory.
+    /// The last transaction before a standalone server was started on the directory; -1 if it found no database.
     pub standalone_after: Option<i64>,
     /// The member had no data, and has not finished its first sync. What its files hold may be less than it once acknowledged.
     pub is_joining: bool,
@@ -63,6 +64,11 @@ impl MemberState {
             standalone_after: None,
             is_joining: false,
         }
+    }
+
+    /// Where the ensemble's part of data that ends at `last` ends, if a standalone server wrote the rest.
+    pub(crate) fn standalone_writes_after(&self, last: Zxid) -> Option<Zxid> {
+        self.standalone_after.filter(|after| *after < last.0).map(|after| Zxid(after.max(0)))
     }
 }
 

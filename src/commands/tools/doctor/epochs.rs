@@ -77,7 +77,7 @@ fn check_markers(dirs: &Dirs, last: Zxid, report: &mut Report) {
         let remedy = "Until the member serves, it cannot refuse a leader that lacks committed writes: start it last";
         report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
     }
-    if let Some(after) = state.and_then(|state| state.standalone_after).map(Zxid).filter(|after| *after < last) {
+    if let Some(after) = state.and_then(|state| state.standalone_writes_after(last)) {
         let text = format!("a standalone server wrote to this member's data after {after}");
         let remedy = "If it starts as a member again, it sets those writes aside and takes a snapshot from the leader";
         report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));

@@ -172,12 +172,11 @@ fn examine(name: &Path, dirs: Dirs) -> Result<Member, Failure> {
         history.problems.push(format!("{} is missing: check that its disk is mounted", dirs.logs.display()));
     }
     let Markers { state, committed, .. } = Markers::read(&RealDisk, &dirs);
-    let has_more = |after: &Zxid| current.as_ref().is_ok_and(|history| *after < history.last);
     Ok(Member {
         name: name.to_owned(),
         heals: config.as_ref().is_none_or(Config::self_healing_enabled),
         loss: markers::data_loss(&RealDisk, &dirs),
-        standalone_after: state.and_then(|state| state.standalone_after).map(Zxid).filter(has_more),
+        standalone_after: state.and_then(|state| state.standalone_writes_after(current.as_ref().ok()?.last)),
         committed,
         set_aside: data_set_aside(&dirs),
         id: config.as_ref().and_then(|config| config.more.my_id),
