@@ -296,7 +296,8 @@ impl Election {
         let search = self.search.as_ref()?;
         let ballot = |id| search.ballots.of(id).filter(|_| connected(id));
         let cause = if search.initial.zxid == Zxid(-1) {
-            "this server has no database and cannot vote (its data is unusable, or db.autocreate=false without an initialize file)"
+            "this server does not vote: it has no database (unusable data, or db.autocreate=false without an initialize file), \
+             or it protects committed transactions that the leader lacks"
         } else if self.membership.is_quorum(|id| id == self.me || ballot(id).is_some()) {
             "the voters have not agreed on a leader"
         } else if self.membership.is_quorum_by_now(|id| id == self.me || ballot(id).is_some()) {
