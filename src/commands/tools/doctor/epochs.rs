@@ -78,9 +78,14 @@ fn check_markers(dirs: &Dirs, last: Zxid, report: &mut Report) {
         report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
     }
     if let Some(after) = state.and_then(|state| state.standalone_writes_after(last)) {
-        let text = format!("a standalone server wrote to this member's data after {after}");
+        let (level, text) = match after {
+            Zxid::ZERO => {
+                (Level::Warning, "a standalone server created this database: it has none of the ensemble's data".into())
+            }
+            _ => (Level::Fine, format!("a standalone server wrote to this member's data after {after}")),
+        };
         let remedy = "If it starts as a member again, it sets those writes aside and takes a snapshot from the leader";
-        report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
+        report.findings.push(Finding::new(level, text).remedy(remedy));
     }
 }
 

@@ -97,7 +97,8 @@ impl<'a> Plan<'a> {
         let rank = |(member, history): &&(&Member, &History)| {
             let after = standalone_after(member);
             let is_whole = (after.is_none(), history.partial_up_to.is_none(), history.problems.is_empty());
-            (current_epoch(member, history, is_superseded), after.unwrap_or(history.last), is_whole)
+            let epoch = if after == Some(Zxid::ZERO) { 0 } else { current_epoch(member, history, is_superseded) };
+            (epoch, after.unwrap_or(history.last), is_whole)
         };
         let Some(&(member, history)) = candidates.iter().rev().max_by_key(rank) else {
             return Err(Failure::new(match (is_superseded, superseded.is_empty()) {

@@ -8,6 +8,7 @@ use super::history::History;
 use super::plan::{Plan, Start, Work};
 use super::{Member, Recover, UNDO};
 use crate::commands::tools::output::{Failure, Output, rfc3339};
+use crate::wire::proto::Zxid;
 
 /// The steps of the plan, in words.
 fn steps(plan: &Plan<'_>) -> Vec<String> {
@@ -59,7 +60,12 @@ pub fn text(members: &[Member], plan: Option<&Plan<'_>>, out: &mut Output) -> Re
                 problems.iter().try_for_each(|problem| writeln!(out, "    {problem}"))?;
             }
         }
-        if let Some(after) = member.standalone_after {
+        if member.standalone_after == Some(Zxid::ZERO) {
+            writeln!(
+                out,
+                "    a standalone server created this database: it has none of the ensemble's data, whatever its epochs"
+            )?;
+        } else if let Some(after) = member.standalone_after {
             writeln!(out, "    a standalone server wrote its transactions after {after}; the ensemble never had them")?;
         }
         member.superseded.iter().try_for_each(|history| describe("superseded data", history, out))?;

@@ -191,6 +191,16 @@ fn standalone_writes_do_not_make_a_member_the_newest() {
 }
 
 #[test]
+fn a_database_that_a_standalone_server_created_has_no_claim_to_the_members_epoch() {
+    let (stray, right) = (Made::new(2).log(0, 1..=2, 1), Made::new(1).log(1, 1..=4, 0));
+    stray.storage().save_member_state(&MemberState { standalone_after: Some(-1), ..MemberState::new(2) }).unwrap();
+    assert_eq!(recover(&[stray.name(), right.name()])["chosen"], right.name());
+    for tool in ["doctor", "recover"] {
+        assert!(text(&[tool, stray.name()]).1.contains("none of the ensemble's data"), "{tool}");
+    }
+}
+
+#[test]
 fn the_chosen_member_still_knows_what_is_committed() {
     let (made, committed) = (Made::new(1).log(1, 1..=3, 0), Committed { zxid: 0x1_0000_0003, ..Committed::default() });
     made.storage().save_member_state(&MemberState::new(1)).unwrap();
