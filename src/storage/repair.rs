@@ -92,7 +92,7 @@ impl<D: Disk> Storage<D> {
     }
 
     /// At a start: makes the member forget earlier server lists if the operator resets the membership, and records the
-    /// start of a standalone server on a member's data, which ends at `last` unless all of it is lost.
+    /// start of a standalone server on a member's data. `last` is its last zxid, or `None` if there is no database.
     pub(super) fn note_start(&self, last: Option<Zxid>) -> Result<(), StoreError> {
         let Storage { disk, dirs, config, .. } = self;
         let epoch = |file| store::read_epoch(disk, dirs, file).ok().flatten().unwrap_or(0);
@@ -102,7 +102,7 @@ impl<D: Disk> Storage<D> {
             state.server_lists.clear();
         }
         if !config.is_quorum() && config.self_healing_enabled() && epoch(EpochFile::Current) > 0 {
-            // A new database counts as a write. Its snapshot hides the loss, and the epoch would win elections for it.
+            // A new database counts as a write. Otherwise the member would vote with its old epoch and an empty tree.
             state.standalone_after = Some(last.map_or(-1, |last| state.standalone_after.unwrap_or(last.0)));
         }
         if let Some(path) = markers::damaged_committed(disk, dirs) {

@@ -66,7 +66,7 @@ impl MemberState {
         }
     }
 
-    /// Where the ensemble's part of data that ends at `last` ends, if a standalone server wrote the rest.
+    /// The last zxid from the ensemble, if a standalone server has written since. `last` is the last zxid on disk.
     pub(crate) fn standalone_writes_after(&self, last: Zxid) -> Option<Zxid> {
         self.standalone_after.filter(|after| *after < last.0).map(|after| Zxid(after.max(0)))
     }
