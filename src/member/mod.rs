@@ -21,6 +21,7 @@ mod forward;
 mod guard;
 mod handover;
 mod healing;
+mod health;
 mod hold;
 mod install;
 mod io;
@@ -42,6 +43,7 @@ mod sync;
 mod tests;
 
 pub use guard::Guard;
+pub use health::{Cause, Health, Sickness};
 pub use io::*;
 pub use metrics::{ms, record_age};
 pub use settings::Settings;
