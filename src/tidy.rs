@@ -32,6 +32,7 @@ const RULES: &[(&str, &str)] = &[
     ("login", "config policy::auth telemetry::admin"),
     ("consensus::zab", "mutant wire config store"),
     ("consensus::quorum", "mutant wire config consensus::zab"),
+    ("consensus::extension", "wire consensus::zab consensus::quorum"),
     ("consensus::membership", "mutant wire config store consensus::zab"),
     ("survey", "config os::tls store wire"),
     ("state::tree", "wire policy::auth"),
@@ -76,7 +77,7 @@ const RULES: &[(&str, &str)] = &[
 
 /// The modules and layers that run unchanged in the simulator.
 const PURE: &str = "wire policy telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::quorum \
-                    state reactor member";
+                    consensus::extension state reactor member";
 
 /// The parts of `std` that a pure module must not use. Atomic counters are allowed.
 const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";

@@ -1,0 +1,275 @@
+//! Oxkeeper's extension of the election and quorum protocols: a version and tagged fields.
+//!
+//! A member announces it where Apache ZooKeeper does not look: after the configuration in a notification, and in the
+//! `authinfo` of FOLLOWERINFO, OBSERVERINFO and LEADERINFO. Packets of the type [`PACKET`] travel only on a link whose
+//! ends have both announced it.
+//!
+//! ```text
+//! extension = "OXK" version:u8 field*
+//! field     = tag:i32 length:i32 byte*      the fields of version 1 are lists of i64
+//! ```
+//!
+//! A later version may add tags, and numbers at the end of a field that has no list. Readers skip both.
+
+use crate::consensus::quorum::Notification;
+use crate::consensus::zab::{LinkId, Packet, ServerId, kind};
+use crate::wire::jute::{DecodeError, Encode, Reader};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Id;
+use crate::wire::proto::session::SessionId;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::{Bytes, BytesMut};
+
+/// The type of a quorum packet whose data is an extension.
+pub const PACKET: i32 = 0x4f58;
+/// The sessions in one packet, which must fit in `jute.maxbuffer`.
+pub const SESSIONS_MAX: usize = 4_000;
+const MAGIC: &[u8] = b"OXK";
+const VERSION: u8 = 1;
+/// The scheme of the `authinfo` entry. Its id is the extension in Base64.
+const SCHEME: &str = "oxkeeper";
+const FIELDS_MAX: usize = 64;
+/// The bytes of a notification before its configuration.
+const NOTIFICATION_HEAD: usize = 44;
+
+/// Without fields, it only announces that its sender has the extension.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Extension(pub Vec<Field>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Field {
+    /// First in a packet that an observer master relays: its link to the observer.
+    Via(LinkId),
+    /// That observer has disconnected.
+    Departed,
+    /// The learner's heartbeats keep these sessions alive from now on.
+    Claims(Vec<SessionId>),
+    /// They no longer do.
+    Releases(Vec<SessionId>),
+    /// The leader cannot keep these claimed sessions alive: they have ended.
+    Refusals(Vec<SessionId>),
+    Heartbeat(Heartbeat),
+    /// Answers a heartbeat. A quorum followed this leader `quorum_age_ms` before the heartbeat arrived.
+    Confirmation {
+        sent_ms: i64,
+        quorum_age_ms: i64,
+    },
+    Leader(LeaderReport),
+    /// The notification that carries it is no vote.
+    Voter(VoterReport),
+}
+
+/// From a learner that serves, to the leader.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Heartbeat {
+    /// On the learner's monotonic clock. The leader only repeats it.
+    pub sent_ms: i64,
+    /// One bit for each cause for which the learner finds itself sick.
+    pub causes: i64,
+    /// An observer without the extension learns from it.
+    pub has_stock_observers: bool,
+}
+
+/// From the leader to a learner.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LeaderReport {
+    /// It has received nothing from a quorum for the leader timeout.
+    pub lacks_quorum: bool,
+    /// All its learners use leases, so replacing it early gives no lock a second owner.
+    pub is_replaceable: bool,
+    /// How long proposals have recently waited for their commits.
+    pub commit_wait_ms: i64,
+    /// The leader, and the learners whose heartbeats arrive.
+    pub live: Vec<ServerId>,
+}
+
+/// From a voter to every other member, on the election port.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct VoterReport {
+    /// It has no leader, or its leader is silent (Raft's pre-vote).
+    pub wants_election: bool,
+    /// The epoch in which it serves fresh data, or 0.
+    pub serving_epoch: i64,
+    /// The voters whose reports reach it.
+    pub receives: Vec<ServerId>,
+}
+
+impl Field {
+    fn to_numbers(&self) -> (i32, Vec<i64>) {
+        match self {
+            Field::Via(link) => (1, vec![link.cast_signed()]),
+            Field::Departed => (2, Vec::new()),
+            Field::Claims(sessions) => (3, sessions.clone()),
+            Field::Releases(sessions) => (4, sessions.clone()),
+            Field::Refusals(sessions) => (5, sessions.clone()),
+            Field::Heartbeat(it) => (6, vec![it.sent_ms, it.causes, it.has_stock_observers.into()]),
+            Field::Confirmation { sent_ms, quorum_age_ms } => (7, vec![*sent_ms, *quorum_age_ms]),
+            Field::Leader(it) => {
+                (8, [&[it.lacks_quorum.into(), it.is_replaceable.into(), it.commit_wait_ms], &it.live[..]].concat())
+            }
+            Field::Voter(it) => (9, [&[it.wants_election.into(), it.serving_epoch], &it.receives[..]].concat()),
+        }
+    }
+
+    /// `None` for an unknown tag.
+    fn from_numbers(tag: i32, numbers: &[i64]) -> Result<Option<Field>, DecodeError> {
+        /// No sum of such times overflows.
+        const MS_MAX: i64 = 1 << 48;
+        Ok(Some(match (tag, numbers) {
+            (1, &[link, ..]) => Field::Via(link.cast_unsigned()),
+            (2, _) => Field::Departed,
+            (3, sessions) => Field::Claims(sessions.into()),
+            (4, sessions) => Field::Releases(sessions.into()),
+            (5, sessions) => Field::Refusals(sessions.into()),
+            (6, &[sent_ms @ 0..MS_MAX, causes, stock, ..]) => {
+                Field::Heartbeat(Heartbeat { sent_ms, causes, has_stock_observers: stock != 0 })
+            }
+            (7, &[sent_ms @ 0..MS_MAX, quorum_age_ms @ 0..MS_MAX, ..]) => {
+                Field::Confirmation { sent_ms, quorum_age_ms }
+            }
+            (8, &[lacks, replaceable, commit_wait_ms @ 0..MS_MAX, ref live @ ..]) => Field::Leader(LeaderReport {
+                lacks_quorum: lacks != 0,
+                is_replaceable: replaceable != 0,
+                commit_wait_ms,
+                live: live.into(),
+            }),
+            (9, &[wants, serving_epoch, ref receives @ ..]) => {
+                Field::Voter(VoterReport { wants_election: wants != 0, serving_epoch, receives: receives.into() })
+            }
+            (1..=9, _) => return Err(DecodeError::Value(tag.into())),
+            _ => return Ok(None),
+        }))
+    }
+}
+
+impl Extension {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = [MAGIC, &[VERSION]].concat();
+        for (tag, numbers) in self.0.iter().map(Field::to_numbers) {
+            tag.encode(&mut out);
+            (size_of_val(&numbers[..]) as i32).encode(&mut out);
+            numbers.iter().for_each(|number| number.encode(&mut out));
+        }
+        out
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Extension, DecodeError> {
+        let Some([VERSION..=u8::MAX, fields @ ..]) = bytes.strip_prefix(MAGIC) else { return Err(DecodeError::Value(0)) };
+        let (mut reader, mut fields) = (Reader::unlimited(fields), Vec::new());
+        while !reader.is_empty() {
+            let (tag, body) = (reader.int()?, reader.buffer()?.unwrap_or_default());
+            let numbers = Vec::from_iter(body.as_chunks().0.iter().map(|number| i64::from_be_bytes(*number)));
+            fields.extend(Field::from_numbers(tag, &numbers)?);
+            if fields.len() > FIELDS_MAX {
+                return Err(DecodeError::Length(fields.len() as i32));
+            }
+        }
+        Ok(Extension(fields))
+    }
+
+    /// The encoded quorum packet that carries it.
+    pub fn packet(&self) -> Bytes {
+        Packet::with(PACKET, Zxid(-1), self.encode()).encode()
+    }
+
+    /// Removes a leading [`Field::Via`].
+    pub fn take_via(&mut self) -> Option<LinkId> {
+        let &Field::Via(link) = self.0.first()? else { return None };
+        self.0.remove(0);
+        Some(link)
+    }
+
+    /// What follows the `notification` that was decoded from `frame`.
+    pub fn after(notification: &Notification, frame: &[u8]) -> Option<Extension> {
+        Extension::decode(frame.get(NOTIFICATION_HEAD + notification.config.len()..)?).ok()
+    }
+
+    pub fn voter_report(&self) -> Option<&VoterReport> {
+        self.0.iter().find_map(|field| if let Field::Voter(report) = field { Some(report) } else { None })
+    }
+}
+
+fn is_greeting(packet_kind: i32) -> bool {
+    matches!(packet_kind, kind::FOLLOWERINFO | kind::OBSERVERINFO | kind::LEADERINFO)
+}
+
+/// Adds the announcement to an encoded packet, if that is a greeting and the announcement `is_wanted`.
+pub fn announce(encoded: Bytes, is_wanted: impl FnOnce() -> bool) -> Bytes {
+    if !Reader::unlimited(&encoded).int().is_ok_and(is_greeting) || !is_wanted() {
+        return encoded;
+    }
+    let packet = Packet::decode(&mut BytesMut::from(encoded), usize::MAX);
+    let mut packet = packet.ok().flatten().expect("this server has encoded it");
+    packet.ids.get_or_insert_default().push(Id::new(SCHEME, BASE64_STANDARD.encode(Extension::default().encode())));
+    packet.encode()
+}
+
+/// Whether this is a greeting with the announcement.
+pub fn is_announced(packet: &Packet) -> bool {
+    let decodes = |id: &Id| BASE64_STANDARD.decode(id.id.as_bytes()).is_ok_and(|it| Extension::decode(&it).is_ok());
+    is_greeting(packet.kind) && packet.ids.iter().flatten().any(|id| id.scheme == SCHEME && decodes(id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consensus::quorum::{PeerState, Vote};
+    use rand::rngs::SmallRng;
+    use rand::{RngExt, SeedableRng};
+
+    fn every_field() -> Extension {
+        Extension(vec![
+            Field::Via(7),
+            Field::Departed,
+            Field::Claims(vec![1, -2]),
+            Field::Releases(vec![]),
+            Field::Refusals(vec![3]),
+            Field::Heartbeat(Heartbeat { sent_ms: 4, causes: 5, has_stock_observers: true }),
+            Field::Confirmation { sent_ms: 4, quorum_age_ms: 6 },
+            Field::Leader(LeaderReport { lacks_quorum: false, is_replaceable: true, commit_wait_ms: 8, live: vec![1] }),
+            Field::Voter(VoterReport { wants_election: true, serving_epoch: 9, receives: vec![2, 3] }),
+        ])
+    }
+
+    #[test]
+    fn a_notification_reads_the_same_with_an_extension_behind_it() {
+        let vote = Vote { leader: 1, zxid: Zxid(2), round: 3, epoch: 4 };
+        let notification = Notification::new(PeerState::Looking, vote, "version=0");
+        let frame = [notification.encode(), every_field().encode()].concat();
+        assert_eq!(Notification::decode(&frame).as_ref(), Ok(&notification));
+        assert_eq!(Extension::after(&notification, &frame), Some(every_field()));
+        assert_eq!(Extension::after(&notification, &notification.encode()), None);
+    }
+
+    #[test]
+    fn a_later_version_may_add_tags_and_numbers() {
+        let bytes = b"OXK\x02\0\0\0\x63\0\0\0\x03abc\0\0\0\x01\0\0\0\x10\0\0\0\0\0\0\0\x07whatever";
+        assert_eq!(Extension::decode(bytes), Ok(Extension(vec![Field::Via(7)])));
+    }
+
+    #[test]
+    fn only_greetings_carry_the_announcement() {
+        for (packet_kind, expected) in [(kind::FOLLOWERINFO, true), (kind::LEADERINFO, true), (kind::REQUEST, false)] {
+            let packet = Packet::bare(packet_kind, Zxid(1));
+            let sent = Packet::decode(&mut announce(packet.encode(), || true).into(), 100).unwrap().unwrap();
+            assert_eq!((is_announced(&packet), is_announced(&sent)), (false, expected));
+        }
+    }
+
+    #[test]
+    fn bounded_damaged_bytes_are_refused_or_decode_to_no_more_than_their_size() {
+        assert!(Extension::decode(&Extension(vec![Field::Departed; FIELDS_MAX + 1]).encode()).is_err());
+        let (mut random, whole) = (SmallRng::seed_from_u64(1), every_field().encode());
+        for _ in 0..20_000 {
+            let mut bytes = whole[..random.random_range(1..whole.len() * 2).min(whole.len())].to_vec();
+            for _ in 0..random.random_range(0..4) {
+                let at = random.random_range(0..bytes.len());
+                bytes[at] = random.random::<u8>() >> random.random_range(0..8);
+            }
+            if let Ok(decoded) = Extension::decode(&bytes) {
+                assert!(decoded.encode().len() <= bytes.len());
+                assert_eq!(Extension::decode(&decoded.encode()), Ok(decoded));
+            }
+        }
+    }
+}
