@@ -77,6 +77,14 @@ mutants! {
     HeldWriteRepeated = "a held write is submitted again although the new history has it",
     HeldPastExpiry = "a connection is held beyond the time at which its session may expire",
     UncommittedResultsDelivered = "held clients get replies and watch events before they are known to be committed",
+    AnswersUntilClose = "a member answers until it closes a connection, so a pause leaves the client connected",
+    ClaimsIgnored = "a leader expires a session while a learner's lease for it runs",
+    LeaseWithoutQuorum = "a leader renews leases without asking a quorum whether it still leads",
+    SilentLeaderStays = "followers wait for syncLimit although a quorum finds the leader silent",
+    LeavesWithoutPreVote = "a follower leaves a silent leader without asking the other voters",
+    ClientsWaitForSlowDisk = "a member with a slow disk applies nothing ahead of its log",
+    DiskJudgedAlone = "a disk counts as sick although those of a quorum are as slow",
+    SnapshotAheadOfLog = "a snapshot is completed before the log has all transactions that it shows",
 }
 
 #[cfg(any(test, feature = "simulation"))]

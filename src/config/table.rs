@@ -508,6 +508,10 @@ methods {
     hold_clients_enabled: bool = Key::prop("holdClients.enabled", Truth, "true", Now),
         "Keep clients connected while a new leader is elected, for up to a third of their session timeout. With false, \
          every election disconnects them, as in Apache ZooKeeper.";
+    failover_leader_timeout_ms: i32 = Key::prop("failover.leaderTimeoutMs", IntOrDefault, "0", Now).unit(Milliseconds)
+        .bound(AtLeast(0)).otherwise("0: a tenth of syncLimit, at least 1000"),
+        "How long the leader may be silent before a quorum of Oxkeeper followers replaces it. Values below 100 count as \
+         100. With syncLimit × tickTime or more, the followers wait as long as in Apache ZooKeeper.";
     linearizable_reads_prefixes: Vec<String> = Key::prop("linearizableReads.prefixes", List, "", Now).otherwise("none"),
         "Subtrees whose reads always see the latest write, such as /locks. Each such read waits for a sync.";
 }

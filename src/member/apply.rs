@@ -58,6 +58,10 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn apply(&mut self, committed: Zxid) {
         let (shared, reactors, mode) = (self.shared, self.member.settings.reactors, self.member.mode());
         let round = self.member.role.leading().map_or(0, |leading| leading.leader.confirmed_round());
+        if !self.member.is_tree_ahead && self.member.role.history().logged_if_behind().is_some() {
+            self.member.is_tree_ahead = true;
+            self.publish_log_position();
+        }
         while self.member.hold.is_some()
             && let Some(pending) = self.member.pending.pop(committed, round)
         {
@@ -174,7 +178,9 @@ impl<S: SharedTree> Step<'_, S> {
         match &mut record.txn {
             Txn::CreateSession { timeout_ms } => {
                 // It may have become local again, if it moved before its upgrade was committed.
-                self.member.engine.upgrade(session);
+                if self.member.engine.upgrade(session).is_some() {
+                    self.member.leases.upgrade(session);
+                }
                 self.member.engine.sessions.track(session, *timeout_ms, self.now.ms());
             }
             Txn::CloseSession { paths } if mutant::is(Mutant::EphemeralsSurvive) && forwards => {

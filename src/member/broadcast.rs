@@ -6,6 +6,7 @@ use super::moves::moved_session;
 use super::pending::Pending;
 use super::role::{Leading, Phase, Role, Stage};
 use super::{Disconnect, Fatal, Member, Output, Process, SharedTree, Step};
+use crate::consensus::extension::{self, Field};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, ServerId, kind};
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
@@ -50,16 +51,29 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     fn forget_learner(&mut self, link: LinkId) {
+        let has_extension = self.member.role.learners().is_some_and(|learners| learners.has_extension(link));
         if !self.remove_learner_link(link) {
             return;
         }
         match &mut self.member.role {
-            Role::Leading(leading) => leading.leader.closed(link),
-            role => role.as_learner().learner.observer_closed(link),
+            Role::Leading(leading) => {
+                leading.leader.closed(link);
+                leading.claims.remove(|(of, _)| of == link, &self.member.engine.sessions);
+            }
+            role => {
+                role.as_learner().learner.observer_closed(link);
+                if has_extension {
+                    self.relay_extension(link, vec![Field::Departed]);
+                }
+            }
         }
     }
 
     pub(super) fn send(&mut self, link: LinkId, packet: Bytes) {
+        let packet = extension::announce(packet, || match link {
+            LEADER => self.member.settings.has_extension,
+            _ => self.member.role.learners().is_some_and(|learners| learners.has_extension(link)),
+        });
         let link = if link == LEADER { self.member.role.as_learner().link } else { link };
         self.emit(Output::Send { link, packet });
     }
@@ -75,6 +89,11 @@ impl<S: SharedTree> Step<'_, S> {
     fn packets_from_learner(&mut self, link: LinkId, packets: Vec<Packet>) {
         let (mut packets, arrival_ms) = (packets.into_iter().peekable(), self.arrival_ms());
         while let Some(packet) = packets.next() {
+            if packet.kind == extension::PACKET {
+                self.extension_from_learner(link, &packet);
+                continue;
+            }
+            self.note_announcement(link, &packet);
             self.member.count_ack(link, &packet, self.now);
             // A server that stops or hands over takes no writes. A sync that was answered after a dropped write would seem to
             // confirm it.
@@ -104,14 +123,29 @@ impl<S: SharedTree> Step<'_, S> {
             leading
                 .heard
                 .extend(leading.leader.member(link).filter(|_| leading.leader.votes(link)).map(|id| (id, arrival_ms)));
-            // A reply to a ping may have confirmed a sync.
+            // A reply to a ping may have confirmed a sync, or the leases.
             self.apply_due();
+            self.confirm_rounds();
+        }
+    }
+
+    /// An observer master only relays the extension, so it offers none that its own leader lacks.
+    fn note_announcement(&mut self, link: LinkId, packet: &Packet) {
+        if !extension::is_announced(packet) || !self.member.settings.has_extension {
+            return;
+        }
+        match &mut self.member.role {
+            Role::Learning(learning) if link == LEADER => learning.has_extension = true,
+            Role::Learning(learning) if !learning.has_extension => {}
+            role => role.learners().into_iter().for_each(|learners| learners.set_extension(link)),
         }
     }
 
     fn packets_from_leader(&mut self, packets: Vec<Packet>) {
         let mut out = Vec::new();
         self.member.role.as_learner().heard_ms = self.arrival_ms();
+        let silence_ms = self.member.silence_ms(self.now.ms());
+        self.member.role.as_learner().silence.ended(silence_ms, self.now.ms(), self.member.settings.health);
         for packet in packets {
             if let Some(session) = moved_session(&packet) {
                 self.move_announced(session);
@@ -122,6 +156,13 @@ impl<S: SharedTree> Step<'_, S> {
             if self.member.ending.is_some() || what == kind::LEADERINFO && !self.accepts_epoch(packet.zxid.0 >> 32) {
                 break;
             }
+            if what == extension::PACKET {
+                // An observer gets its answer behind the commits too.
+                self.perform(std::mem::take(&mut out));
+                self.extension_from_leader(&packet);
+                continue;
+            }
+            self.note_announcement(LEADER, &packet);
             self.inherit_server_lists(&packet);
             self.member.count_commit(what);
             let learning = self.member.role.as_learner();
@@ -190,7 +231,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.ending.is_none()
     }
 
-    /// The log is durable up to `zxid`. No write is answered before this (DURABLE).
+    /// The log is durable up to `zxid`. No write is answered before the logs of a quorum are (DURABLE).
     pub(super) fn logged(&mut self, zxid: Zxid) {
         let mut out = Vec::new();
         match &mut self.member.role {
@@ -207,6 +248,7 @@ impl<S: SharedTree> Step<'_, S> {
             Role::Looking(..) | Role::Connecting(..) | Role::Restoring(..) => {}
         }
         self.perform(out);
+        self.publish_log_position();
     }
 
     /// Performs Zab's outputs in order, except that transactions are applied together after the sends and appends

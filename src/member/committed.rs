@@ -90,6 +90,10 @@ impl<S: SharedTree> Step<'_, S> {
         if is_busy && !is_last || member.status.epoch_start == Zxid::ZERO || !member.digests.agree() {
             return;
         }
+        // A start would take a log that ends before the marker for damaged.
+        if member.is_tree_ahead {
+            return;
+        }
         // The start of an epoch is no transaction, and a TRUNC may go back behind it.
         let is_news = |tree: &Tree| tree.zxid().0 > commitment.known.zxid && tree.zxid().counter() > 0;
         if let Some(known) = self.shared.read(|tree| is_news(tree).then(|| describe(tree))) {

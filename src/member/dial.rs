@@ -58,6 +58,10 @@ impl Dial {
         if let Attempt::DueAt(at_ms) = self.attempt { Some(at_ms) } else { None }
     }
 
+    pub fn elapsed_ms(&self, now_ms: i64) -> i64 {
+        now_ms - self.began_ms
+    }
+
     pub fn is_waiting_for(&self, link: LinkId) -> bool {
         matches!(self.attempt, Attempt::Outstanding(dialled, _) if dialled == link)
     }
@@ -166,6 +170,7 @@ impl<S: SharedTree> Step<'_, S> {
                 } else {
                     let leader = dial.leader;
                     let why = format!("cannot connect to the leader's quorum port {}: {error}", self.ports_of(leader));
+                    self.avoid_failed_leader(!was_open);
                     self.end_role_and_pause(why, if elapsed_ms >= connect_ms / 2 { UNREACHABLE_PAUSE_MS } else { 0 });
                 }
             }
@@ -223,6 +228,10 @@ impl<S: SharedTree> Step<'_, S> {
             stage: Stage::Greeting,
             forwarding: Default::default(),
             heard_ms: self.now.ms(),
+            connected_ms: self.now.ms(),
+            has_extension: false,
+            report: Default::default(),
+            silence: Default::default(),
             drain_until_ms: 0,
             learners: Default::default(),
             unlogged: VecDeque::new(),

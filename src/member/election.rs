@@ -4,6 +4,7 @@ use super::lifecycle::REPORT_INTERVAL_MS;
 use super::role::{Leaderless, Looking, ReadOnly, Role};
 use super::{Job, Output, SharedTree, Step};
 use crate::config::Ensemble;
+use crate::consensus::extension::Extension;
 use crate::consensus::quorum::{self, Election, Notification, PeerState};
 use crate::consensus::zab::ServerId;
 use crate::telemetry::metrics;
@@ -77,13 +78,23 @@ impl<S: SharedTree> Step<'_, S> {
         assert!(leaderless.history.logged() >= last, "D9: the vote names {last}, which is not on disk");
         let (last, epoch) = self.member.own_vote(last, epoch);
         self.step_election(|election, out| election.look(last, epoch, now_ms, out));
+        let quorum = self.member.quorum();
+        if let Some(failed) = quorum.failover.avoided_leader() {
+            quorum.election.voter_unreachable(failed, now_ms);
+        }
         self.read_oracle();
     }
 
-    pub(super) fn vote_received(&mut self, from: ServerId, notification: &Notification) {
+    pub(super) fn vote_received(&mut self, from: ServerId, notification: &Notification, extension: Option<&Extension>) {
+        if self.extension_from_voter(from, extension) {
+            return;
+        }
         let now_ms = self.now.ms();
         self.voter_heard(from, notification);
         let quorum = self.member.quorum();
+        if quorum.failover.ignores(notification) {
+            return;
+        }
         if quorum.healing.shuns(from, notification, now_ms) {
             // Only a new round withdraws a vote.
             let candidate = quorum.election.vote().leader;
@@ -120,7 +131,10 @@ impl<S: SharedTree> Step<'_, S> {
         }
         for output in out {
             match output {
-                quorum::Output::Send(to, notification) => self.emit(Output::SendVote { to, notification }),
+                quorum::Output::Send(to, notification) => {
+                    let extension = self.member.settings.has_extension.then(Extension::default);
+                    self.emit(Output::SendVote { to, notification, extension });
+                }
                 quorum::Output::Decided(_, vote) => self.elected(vote.leader),
                 quorum::Output::Newer(peer, ensemble) => self.newer_configuration(peer, *ensemble),
                 quorum::Output::Differs(peer, why) => tracing::warn!(

@@ -169,7 +169,10 @@ impl<S: SharedTree> Step<'_, S> {
         let times = shared.read_timed(|tree| {
             while !is_full(&batch) {
                 let orphan = self.member.role.cleanup().and_then(|cleanup| cleanup.orphans.pop());
-                let expire = || self.member.engine.sessions.expire_next(cutoff_ms).inspect(|id| expired.push(*id));
+                let (sessions, claims) = (&mut self.member.engine.sessions, &self.member.role.as_leader().claims);
+                let expire = || {
+                    sessions.expire_next_unless(cutoff_ms, |id| claims.renewed_ms(id)).inspect(|id| expired.push(*id))
+                };
                 let Some(session) = orphan.or_else(expire) else { break };
                 self.prepare_own(tree, &mut batch, session, OpCode::CLOSE_SESSION, &[]);
             }

@@ -172,6 +172,7 @@ impl<S: SharedTree> Step<'_, S> {
                     let body = &timeout_ms.to_bytes();
                     let upgrade = ForwardedRequest { session, xid: 0, op: OpCode::CREATE_SESSION, body };
                     self.send(LEADER, upgrade.packet(&[]).encode());
+                    self.member.leases.upgrade(session);
                 }
             }
         }

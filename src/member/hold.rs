@@ -99,7 +99,7 @@ fn deadline_ms(heard_ms: i64, session: &Connected) -> i64 {
 
 impl Member {
     /// When this member last heard from its leader, or as a leader from a quorum.
-    fn last_contact_ms(&self, now_ms: i64) -> Option<i64> {
+    pub(super) fn last_contact_ms(&self, now_ms: i64) -> Option<i64> {
         let (leading, quorum) = match &self.role {
             Role::Leading(leading) => (leading, self.quorum.as_ref()?),
             role => return role.learning().map(|learning| learning.heard_ms),
@@ -124,8 +124,9 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         let (member, now_ms) = (&mut *self.member, self.now.ms());
-        let has_served = member.settings.holds_clients && member.status.epoch_start != Zxid::ZERO;
-        let Some(heard_ms) = member.last_contact_ms(self.now.read_until_ms).filter(|_| has_served) else {
+        // The next role begins with several fsyncs, so clients reach another member sooner than a sick disk does that.
+        let may_hold = member.settings.holds_clients && member.is_in_epoch() && !member.quorum().disk.is_sick();
+        let Some(heard_ms) = member.last_contact_ms(self.now.read_until_ms).filter(|_| may_hold) else {
             return self.disconnect_all_clients();
         };
         let (mut requests, mut unfinished) = member.pending.take_requests();
@@ -167,7 +168,7 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// Closes a connection, and refuses whatever it has still submitted.
-    fn drop_client(&mut self, session: SessionId, connection: ConnectionKey) {
+    pub(super) fn drop_client(&mut self, session: SessionId, connection: ConnectionKey) {
         self.member.engine.table_of(session).disown(session, connection);
         self.disconnect(connection);
     }

@@ -10,6 +10,7 @@
 //!    and watch events while it holds the write lock, so they become visible with the change that caused them.
 
 use crate::config::Ensemble;
+use crate::consensus::extension::Extension;
 use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::reactor::{Delivery, Submission};
@@ -58,7 +59,7 @@ pub enum Input {
     /// A client connection ended. Its session lives on.
     ClientClosed { session: SessionId, connection: ConnectionKey },
     /// An election notification.
-    Vote { from: ServerId, notification: Notification },
+    Vote { from: ServerId, notification: Notification, extension: Option<Extension> },
     /// A voter's election port cannot be reached, or has closed its connection.
     VoterUnreachable(ServerId),
     /// A leader hands over to this server, or to any. See [`super::Member::successor`].
@@ -106,7 +107,8 @@ pub enum Disconnect {
 #[derive(Debug)]
 pub enum Output {
     /// Sends an election notification, dialling if necessary. It replaces one that is still queued for that server.
-    SendVote { to: ServerId, notification: Notification },
+    /// One that carries a voter's report replaces only an earlier report.
+    SendVote { to: ServerId, notification: Notification, extension: Option<Extension> },
     /// Dials the election ports of the servers that have had no connection for this long.
     RedialVoters { after_ms: i64 },
     /// The election has lasted this long: log [`super::Member::explain_election`].

@@ -22,6 +22,7 @@ impl<S: SharedTree> Step<'_, S> {
         if self.member.quorum.is_some() {
             self.member.metrics.unavailable(self.now);
             self.member.next_check_ms = Some(self.now.ms());
+            self.member.next_heartbeat_ms = Some(self.now.ms());
             self.emit(Output::Job(Job::FlushLog { last: self.member.role.history().last() }));
         }
     }
@@ -93,7 +94,7 @@ impl<S: SharedTree> Step<'_, S> {
         let term = quorum.membership.term();
         let leader = Leader::with_safeguards(quorum.me, term, (history, epochs), safeguards, times, now_ms, &mut out);
         let (phase, warn_ms) = (Phase::Establishing, now_ms + times.sync_ms);
-        self.member.role = Role::Leading(Leading::new(leader, phase, warn_ms));
+        self.member.role = Role::Leading(Leading::new(leader, phase, warn_ms, self.now));
         self.emit(Output::Listen(Some(Port::Quorum)));
         self.publish_status();
         self.schedule_check();
@@ -124,6 +125,9 @@ impl<S: SharedTree> Step<'_, S> {
         let mode = self.member.mode();
         self.member.metrics.available(mode, self.now);
         self.member.quorum().election.set_epoch(epoch);
+        self.member.quorum().failover.begin_role();
+        self.member.quorum().disk.discard_samples();
+        self.begin_leases();
         self.emit(Output::Job(Job::CompleteSync));
         if mode == Mode::Following && self.member.settings.observer_masters {
             self.emit(Output::Listen(Some(Port::ObserverMaster)));
@@ -179,6 +183,7 @@ impl<S: SharedTree> Step<'_, S> {
         if observes {
             pause_ms += self.member.observer_delay_ms(self.member.settings.observer_election_delay_ms);
         }
+        self.avoid_failed_leader(false);
         self.hold_clients();
         self.close_links();
         self.flush(Next::Election { not_before_ms: self.now.ms() + pause_ms });
@@ -210,7 +215,9 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.pending.take_requests();
         self.member.metrics.unavailable(self.now);
         self.member.status.epoch_start = Zxid::ZERO;
-        self.member.role.take().into_history()
+        let mut history = self.member.role.take().into_history();
+        history.set_applies_ahead(false);
+        history
     }
 
     /// The log is written out. All of it is applied, as a restart would do.
@@ -222,6 +229,7 @@ impl<S: SharedTree> Step<'_, S> {
         flushing.history.synced(flushing.history.last());
         flushing.history.fast_forward();
         self.apply(Zxid(i64::MAX));
+        self.publish_log_position();
         self.reset_sessions();
         let Role::Flushing(Flushing { mut history, next, .. }) = self.member.role.take() else { unreachable!() };
         match next {

@@ -8,23 +8,28 @@
 //! learner, then [`broadcast`], and ends in [`apply`]. A change of role passes through [`lifecycle`], [`election`] and
 //! [`dial`], and then [`sync`] on the leader and [`install`] on the learner. [`healing`] and [`committed`] protect the
 //! ensemble from members that have lost data. [`hold`] keeps clients connected between two roles, and [`handover`] is a
-//! planned change of the leader.
+//! planned change of the leader. [`heartbeat`] drives the handling of partial failures: [`lease`] and [`claims`],
+//! [`failover`], [`slow_disk`] and [`health`].
 
 mod apply;
 mod broadcast;
+mod claims;
 mod committed;
 mod dial;
 mod digests;
 mod election;
 mod expiry;
+mod failover;
 mod forward;
 mod guard;
 mod handover;
 mod healing;
 mod health;
+mod heartbeat;
 mod hold;
 mod install;
 mod io;
+mod lease;
 mod lifecycle;
 mod metrics;
 mod moves;
@@ -37,10 +42,12 @@ mod requests;
 mod role;
 mod sessions;
 mod settings;
+mod slow_disk;
 mod stall;
 mod sync;
 #[cfg(test)]
 mod tests;
+mod voter_reports;
 
 pub use guard::Guard;
 pub use health::{Cause, Health, Sickness};
@@ -88,11 +95,14 @@ pub struct Member {
     pending: pending::PendingQueue,
     /// The clients that wait for the next leader.
     hold: Option<hold::Hold>,
+    leases: lease::Leases,
     /// The number of requests so far.
     admitted: u64,
     throttle: ConnectionThrottle,
     /// The tree is a leader's fuzzy snapshot without the transactions that complete it. No client may read it.
     is_partial: bool,
+    /// The tree holds committed transactions that the log lacks.
+    is_tree_ahead: bool,
     /// How often all clients have been disconnected.
     generation: u64,
     status: Status,
@@ -100,6 +110,7 @@ pub struct Member {
     /// When sessions are next examined, and when Zab's timeouts are. `None` until the start.
     next_tick_ms: Option<i64>,
     next_check_ms: Option<i64>,
+    next_heartbeat_ms: Option<i64>,
     /// While a barrier job is outstanding: the outputs that wait for it.
     held: Option<Vec<Output>>,
     /// The inputs that arrived meanwhile.
@@ -127,6 +138,10 @@ struct Quorum {
     membership: Membership<()>,
     healing: healing::Healing,
     commitment: committed::Commitment,
+    failover: failover::Failover,
+    reports: voter_reports::VoterReports,
+    disk: slow_disk::DiskLag,
+    vitals: health::Vitals,
     /// The leader of the next role, if it is known without an election.
     successor: Option<ServerId>,
     /// The last TRUNC was impossible, so the leader is asked for a snapshot.
@@ -155,6 +170,10 @@ impl Quorum {
             election,
             healing: healing::Healing::new(&markers, loss, tree.zxid(), &membership),
             commitment: committed::Commitment::new(markers, tree),
+            failover: Default::default(),
+            reports: voter_reports::VoterReports::new(settings.health),
+            disk: Default::default(),
+            vitals: Default::default(),
             membership,
             successor: None,
             wants_snapshot: false,
@@ -193,13 +212,16 @@ impl Member {
             quorum,
             pending: Default::default(),
             hold: None,
+            leases: Default::default(),
             admitted: 0,
             is_partial,
+            is_tree_ahead: false,
             generation: 0,
             status: Status::INITIAL,
             local_sweep: None,
             next_tick_ms: None,
             next_check_ms: None,
+            next_heartbeat_ms: None,
             held: None,
             deferred: VecDeque::new(),
             digests: Default::default(),
@@ -220,10 +242,12 @@ impl Member {
                 held.into_iter().for_each(|output| step.emit(output));
                 step.dispatch(input);
             }
-            // Held clients do not wait for the disk. The other deadlines are reported again after the barrier.
+            // Clients and heartbeats do not wait for the disk. The other deadlines are reported again after the barrier.
             Input::Timeout if step.member.is_blocked() => {
                 let held = step.member.held.take();
                 step.close_overdue_clients();
+                step.close_overdue_leases();
+                step.heartbeat_if_due(true);
                 step.member.held = held;
             }
             _ if step.member.is_blocked() => step.member.deferred.push_back(input),
@@ -239,12 +263,16 @@ impl Member {
     /// When [`Input::Timeout`] is next due, in milliseconds of the monotonic clock.
     pub fn next_deadline(&self) -> Option<i64> {
         let hold = self.hold.as_ref().and_then(hold::Hold::deadline);
-        if self.is_blocked() || self.process == Process::Stopped {
-            return hold;
+        if self.process == Process::Stopped {
+            return None;
+        }
+        let urgent = earliest([hold, self.leases.deadline(), self.next_heartbeat_ms]);
+        if self.is_blocked() {
+            return urgent;
         }
         let election = self.quorum.as_ref().and_then(|quorum| quorum.election.deadline_ms());
         let sweep = self.local_sweep.as_ref().map(|sweep| sweep.resume_ms);
-        earliest([self.next_tick_ms, self.next_check_ms, election, sweep, hold, self.role.deadline()])
+        earliest([self.next_tick_ms, self.next_check_ms, election, sweep, urgent, self.role.deadline()])
     }
 
     /// Whether a barrier job is outstanding. Inputs are queued meanwhile, so a driver should stop reading from peers.
@@ -307,7 +335,9 @@ impl<S: SharedTree> Step<'_, S> {
             Input::ClientClosed { session, connection } => {
                 self.member.engine.table_of(session).unbind(session, connection);
             }
-            Input::Vote { from, notification } => self.vote_received(from, &notification),
+            Input::Vote { from, notification, extension } => {
+                self.vote_received(from, &notification, extension.as_ref())
+            }
             Input::VoterUnreachable(voter) => self.member.quorum().election.voter_unreachable(voter, self.now.ms()),
             Input::MoveLeader(successor) => self.move_leader(successor),
             Input::PeerOpened(link) => self.peer_opened(link),
@@ -320,11 +350,14 @@ impl<S: SharedTree> Step<'_, S> {
             Input::FalseElection(leader) => self.false_election(leader),
         }
         self.end_role_if_due();
+        self.measure_disk();
+        self.renew_leases();
     }
 
     fn job_done(&mut self, done: Done) {
         match done {
-            Done::Saved => {}
+            // The barrier may have displaced the heartbeat for which new clients wait.
+            Done::Saved => self.member.next_heartbeat_ms = Some(self.now.ms() + 1),
             Done::Oracle(grants) => self.oracle_read(grants),
             Done::Flushed(epochs) => self.flushed(epochs),
             Done::Reloaded { tree, is_partial, loss, failure } => self.reloaded(*tree, is_partial, loss, failure),
@@ -337,6 +370,8 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn timeout(&mut self) {
         let now_ms = self.now.ms();
+        self.close_overdue_leases();
+        self.heartbeat_if_due(false);
         if self.member.next_tick_ms.is_some_and(|at_ms| now_ms >= at_ms) {
             self.session_tick();
         }

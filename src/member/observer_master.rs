@@ -2,6 +2,7 @@
 //! so the follower must check whether a session has moved between its observers and itself (ORDER-2).
 
 use super::forward::ForwardedRequest;
+use super::heartbeat::PROBE_SESSION;
 use super::sessions::{Revalidator, revalidation_answer};
 use super::{SharedTree, Step};
 use crate::consensus::zab::{LEADER, LinkId, Packet, kind};
@@ -33,6 +34,10 @@ impl<S: SharedTree> Step<'_, S> {
         let (Ok(session), Ok(timeout_ms)) = (reader.long(), reader.int()) else {
             unreachable!("Zab rejects a short REVALIDATE of an observer")
         };
+        if session == PROBE_SESSION {
+            // The answer must prove that the leader has the observer's touches.
+            self.report_sessions(self.member.role.history().last());
+        }
         self.member.engine.sessions.set_owner(session, link);
         self.ask_leader(session, data, Revalidator::Observer(link, timeout_ms));
     }

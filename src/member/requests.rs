@@ -32,6 +32,7 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         match self.member.mode() {
+            _ if self.member.is_withdrawn() => self.refuse_clients(submissions),
             Mode::Leading if !self.member.settings.leader_serves => self.refuse_clients(submissions),
             Mode::Looking | Mode::Syncing => {
                 let refused = self.hold_requests(submissions, since_us);
@@ -131,8 +132,10 @@ impl<S: SharedTree> Step<'_, S> {
     fn create_session(&mut self, connection: ConnectionKey, timeout_ms: i32, since_us: i64) -> Write {
         let sessions = &mut self.member.engine.sessions;
         let session = sessions.next_id();
-        let opens = Some((timeout_ms, sessions.track(session, timeout_ms, self.now.ms())));
+        let touch = sessions.track(session, timeout_ms, self.now.ms());
         sessions.bind(session, connection);
+        self.open_lease(session, connection, &touch, timeout_ms);
+        let opens = Some((timeout_ms, touch));
         let request = (0, OpCode::CREATE_SESSION, timeout_ms.to_bytes().into());
         Write {
             session,

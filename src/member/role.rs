@@ -5,11 +5,14 @@
 //!                    \-> Connecting -> Learning -/
 //! ```
 
+use super::claims::{Claims, Rounds};
 use super::dial::Dial;
 use super::expiry::Cleanup;
+use super::failover::Silence;
 use super::forward::Forwarding;
 use super::sync::LearnerLinks;
 use super::{Mode, Now, Settings, earliest};
+use crate::consensus::extension::LeaderReport;
 use crate::consensus::zab::{History, Leader, Learner, LinkId, ServerId};
 use crate::state::tree::Tree;
 use crate::store::Epochs;
@@ -83,17 +86,19 @@ pub(super) struct Leading {
     pub heard: BTreeMap<ServerId, i64>,
     /// The last zxid of each voter that is kept out for another history. This leader's own zxids may reach it later.
     pub foreign: BTreeMap<ServerId, Zxid>,
+    pub claims: Claims,
+    pub rounds: Rounds,
 }
 
 impl Leading {
-    pub fn new(leader: Leader, phase: Phase, warn_ms: i64) -> Box<Leading> {
-        let (learners, heard, foreign) = Default::default();
-        Box::new(Leading { leader, phase, learners, warn_ms, heard, foreign })
+    pub fn new(leader: Leader, phase: Phase, warn_ms: i64, now: Now) -> Box<Leading> {
+        let (learners, heard, foreign, claims) = Default::default();
+        Box::new(Leading { leader, phase, learners, warn_ms, heard, foreign, claims, rounds: Rounds::new(now.ms()) })
     }
 
     pub fn standalone(tree: &Tree, settings: &Settings, now: Now) -> Box<Leading> {
         let phase = Phase::Serving(Cleanup::new(tree, settings, now));
-        Leading::new(Leader::alone(0, tree.zxid()), phase, 0)
+        Leading::new(Leader::alone(0, tree.zxid()), phase, 0, now)
     }
 }
 
@@ -126,6 +131,11 @@ pub(super) struct Learning {
     pub forwarding: Forwarding,
     /// When the leader was last heard.
     pub heard_ms: i64,
+    pub connected_ms: i64,
+    /// Both ends of the link have announced the extension.
+    pub has_extension: bool,
+    pub report: LeaderReport,
+    pub silence: Silence,
     /// Until when a shutdown waits for the forwarded requests.
     pub drain_until_ms: i64,
     /// The observers of a follower.

@@ -32,6 +32,8 @@ pub(super) enum Revalidator {
     Observer(LinkId, i32),
     /// A client that was disconnected meanwhile.
     Disconnected,
+    /// The round trip for the leases that began at this time.
+    Probe(i64),
 }
 
 impl Revalidator {
@@ -78,6 +80,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn open_local_session(&mut self, connection: ConnectionKey, timeout_ms: i32) {
         let (session, touch) = self.member.engine.open_locally(connection, timeout_ms, self.now.ms());
+        self.open_lease(session, connection, &touch, timeout_ms);
         let number = connection.number;
         self.notify(connection.reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
     }
@@ -142,6 +145,7 @@ impl<S: SharedTree> Step<'_, S> {
         sessions.set_owner(session, THIS_SERVER);
         let behind = !mutant::is(Mutant::ResumeReadsAhead) && self.add_barrier(session, connection);
         let (number, touch) = (connection.number, attached.touch);
+        self.open_lease(session, connection, &touch, timeout_ms);
         self.notify(connection.reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind });
         if !self.member.engine.is_local(session) {
             self.announce_move(session, None);
@@ -236,6 +240,7 @@ impl<S: SharedTree> Step<'_, S> {
                 }
             }
             Some(Revalidator::Observer(link, _)) => self.relay_answer(link, session, is_valid),
+            Some(Revalidator::Probe(sent_ms)) => self.round_trip_completed(sent_ms, 0),
             Some(Revalidator::Disconnected) | None => {}
         }
     }

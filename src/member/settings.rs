@@ -13,6 +13,36 @@ const READ_ONLY_AFTER_MS: i64 = 2_000;
 /// nodes does not free them.
 const HISTORY_BUDGET_DIVISOR: usize = 8;
 
+/// The times of heartbeats and of failure detection.
+#[derive(Debug, Clone, Copy)]
+pub struct HealthTimes {
+    pub heartbeat_ms: i64,
+    /// `failover.leaderTimeoutMs`.
+    pub leader_timeout_ms: i64,
+    /// The default of that timeout. The other limits are multiples of it.
+    pub unit_ms: i64,
+}
+
+impl HealthTimes {
+    /// However short the ticks are, a pause of a few hundred milliseconds is no failure.
+    const UNIT_MIN_MS: i64 = 1_000;
+
+    fn new(config: &Config, times: Times) -> Self {
+        let positive = |ms: i32| Some(i64::from(ms)).filter(|ms| *ms > 0);
+        let unit_ms = (times.sync_ms / 10).max(Self::UNIT_MIN_MS);
+        let leader_timeout_ms = positive(config.failover_leader_timeout_ms()).map_or(unit_ms, |ms| ms.max(100));
+        let session_min_ms = positive(config.min_session_timeout_ms).unwrap_or(2 * times.tick_ms);
+        // A proof is up to two heartbeats old, and the shortest lease must outlast that well.
+        let heartbeat_ms = (leader_timeout_ms.min(unit_ms) / 5).min(session_min_ms / 20).max(10);
+        HealthTimes { heartbeat_ms, leader_timeout_ms, unit_ms }
+    }
+
+    /// How long a fault lasts before its member counts as sick.
+    pub fn sick_after_ms(self) -> i64 {
+        3 * self.unit_ms
+    }
+}
+
 /// Everything that the core reads from the configuration. The simulator shrinks the limits, so that small runs reach them.
 #[derive(Debug, Clone)]
 pub struct Settings {
@@ -21,6 +51,9 @@ pub struct Settings {
     /// The longest string or buffer in a request.
     pub field_max: usize,
     pub times: Times,
+    pub health: HealthTimes,
+    /// Whether the peer extension is announced. Only simulated members lack it, as stand-ins for Apache ZooKeeper.
+    pub has_extension: bool,
     /// The time between two checks of Zab's timeouts.
     pub check_interval_ms: i64,
     /// How long a learner tries to connect (`connectToLearnerMasterLimit`).
@@ -88,11 +121,14 @@ impl Settings {
         let tick_ms = i64::from(config.tick_time_ms);
         let ticks = |count: i32| tick_ms * i64::from(count.max(1));
         let init_ms = ticks(config.init_limit_ticks);
+        let times = Times { tick_ms, init_ms, sync_ms: ticks(config.sync_limit_ticks) };
         let budget_bytes = usize::try_from(config.memory_budget_mb).unwrap_or(0).saturating_mul(1 << 20);
         Settings {
             reactors,
             field_max: size(config.jute_max_buffer).saturating_add(size(config.jute_extra_size)),
-            times: Times { tick_ms, init_ms, sync_ms: ticks(config.sync_limit_ticks) },
+            times,
+            health: HealthTimes::new(config, times),
+            has_extension: true,
             check_interval_ms: (tick_ms / 4).clamp(5, 500),
             // An unreachable leader waits for `initLimit` too. Learners that gave up at the same moment would elect it again.
             connect_timeout_ms: Some(config.connect_to_learner_master_limit_ticks)

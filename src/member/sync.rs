@@ -8,7 +8,7 @@ use crate::consensus::zab::{self, LinkId, Plan, ServerId, Violation};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The pause before a sync that must wait is tried again.
 const RETRY_MS: i64 = 20;
@@ -16,7 +16,8 @@ const RETRY_MS: i64 = 20;
 /// The connections of the servers that learn from this one.
 #[derive(Default)]
 pub(super) struct LearnerLinks {
-    open: BTreeSet<LinkId>,
+    /// With whether the extension is in use.
+    open: BTreeMap<LinkId, bool>,
     syncs: BTreeMap<LinkId, Sync>,
 }
 
@@ -45,11 +46,19 @@ enum Kind {
 
 impl LearnerLinks {
     pub fn insert(&mut self, link: LinkId) {
-        assert!(self.open.insert(link), "link {link} was opened twice");
+        assert!(self.open.insert(link, false).is_none(), "link {link} was opened twice");
     }
 
     pub fn links(&self) -> impl Iterator<Item = LinkId> {
-        self.open.iter().copied()
+        self.open.keys().copied()
+    }
+
+    pub fn set_extension(&mut self, link: LinkId) {
+        self.open.entry(link).and_modify(|has_extension| *has_extension = true);
+    }
+
+    pub fn has_extension(&self, link: LinkId) -> bool {
+        self.open.get(&link) == Some(&true)
     }
 
     pub fn deadline(&self) -> Option<i64> {
@@ -72,7 +81,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Returns whether the link was open.
     pub(super) fn remove_learner_link(&mut self, link: LinkId) -> bool {
-        let was_open = self.member.role.learners().is_some_and(|learners| learners.open.remove(&link));
+        let was_open = self.member.role.learners().is_some_and(|learners| learners.open.remove(&link).is_some());
         if was_open {
             self.end_sync(link);
         }

@@ -67,7 +67,10 @@ impl Reactor {
         match input {
             Some((number, bytes)) => self.receive(tree, number, bytes, load, now_ms, turn),
             // Only here: the steps of many ready connections would each wait for a batch.
-            None => self.watches.remove_closed(TURN_WORK),
+            None => {
+                self.watches.remove_closed(TURN_WORK);
+                self.flush_withheld(turn);
+            }
         }
         if is_late {
             self.deliver(tree, deliveries, load, now_ms, turn);

@@ -17,6 +17,7 @@ mod guarding;
 mod handshake;
 mod identities;
 mod input;
+mod lease;
 mod limits;
 mod linearizable;
 mod listing;
@@ -212,6 +213,8 @@ pub struct Reactor {
     generation: u64,
     /// How often the reactors were paused or resumed.
     pause_changes: u64,
+    /// The connections whose output waits for a lease.
+    withheld: std::collections::BTreeSet<Number>,
     pub(crate) linearizable: Linearizable,
     /// Whether `stmk` is enabled. Otherwise it is refused without waiting for its argument.
     pub(crate) reads_trace_mask: bool,
@@ -259,6 +262,7 @@ impl Reactor {
             work_done: 0,
             generation: 0,
             pause_changes: 0,
+            withheld: Default::default(),
             reads_trace_mask: true,
             linearizable: Linearizable::default(),
             watches_grew: false,
@@ -436,6 +440,7 @@ impl Reactor {
                         self.slow.waited(&self.settings, connection, op, xid, path.as_deref(), latency, now_ms);
                     }
                     if close {
+                        self.withheld.remove(&number);
                         connection.state = State::Closing;
                         turn.close.push(number);
                     } else {

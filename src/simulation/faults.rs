@@ -20,6 +20,11 @@ pub enum Kind {
     SilentIsolation,
     OneWayPartition,
     Split,
+    /// One direction carries fewer messages than are sent.
+    NarrowLink,
+    /// A member freezes while it still serves without a leader, so it cannot close its connections.
+    CutThenPause,
+    HungDisk,
     FailingSync,
     FullDisk,
     SlowDisk,
@@ -49,6 +54,9 @@ impl Kind {
         Kind::SilentIsolation,
         Kind::OneWayPartition,
         Kind::Split,
+        Kind::NarrowLink,
+        Kind::CutThenPause,
+        Kind::HungDisk,
         Kind::FailingSync,
         Kind::FullDisk,
         Kind::SlowDisk,
@@ -103,6 +111,9 @@ impl World {
                 (0..self.nodes.len()).for_each(|from| self.partition(from, n, until));
                 self.wires_of(n).into_iter().for_each(|(wire, side)| self.reset_wire(wire, 1 - side));
             }
+            Kind::NarrowLink => self.narrow_links(n, until + 1_500),
+            Kind::CutThenPause => self.cut_then_pause(n),
+            Kind::HungDisk => self.nodes[n].hangs_until = until,
             Kind::FailingSync => self.damage_disk(n, DiskFaults { sync_error: 0.05, ..DiskFaults::default() }, until),
             Kind::FullDisk => {
                 let capacity = self.nodes[n].disk.used() + self.index(6_000) as u64;
@@ -115,7 +126,8 @@ impl World {
             }
             Kind::Pause => self.pause(n, until),
             Kind::ReactorPause => self.pause_reactor(n, until - self.now),
-            Kind::Clock if self.chance(0.5) => {
+            Kind::Clock if self.plan.has_clock_jumps => {
+                self.nodes[n].process.iter_mut().for_each(|p| p.disk.has_been_slow = true);
                 self.nodes[n].clock_offset_ms += self.range(50, 3_000);
                 self.count(Fault::ClockJump);
             }
@@ -183,10 +195,27 @@ impl World {
         }
     }
 
+    fn narrow_links(&mut self, n: usize, until: i64) {
+        self.count(Fault::NarrowLink);
+        let (gap_ms, is_inbound) = (self.range(5, 120), self.chance(0.6));
+        for other in 0..self.nodes.len() {
+            self.narrow.insert(if is_inbound { (other, n) } else { (n, other) }, (gap_ms, until));
+        }
+    }
+
+    fn cut_then_pause(&mut self, n: usize) {
+        self.count(Fault::CutThenPause);
+        let timeout_ms = i64::from(self.plan.session_timeout_ms).min(2_000);
+        let until = self.now + timeout_ms * 3 / 2;
+        self.cut_network(Kind::Isolation, n, until);
+        self.within(0, timeout_ms * 2 / 3, Event::Pause { node: n, until });
+    }
+
     /// No thread of the process runs.
-    fn pause(&mut self, n: usize, until: i64) {
+    pub fn pause(&mut self, n: usize, until: i64) {
         if let Some(p) = &mut self.nodes[n].process {
             p.paused_until = p.paused_until.max(until);
+            p.disk.has_been_slow = true;
             self.count(Fault::Pause);
         }
     }
@@ -218,6 +247,7 @@ impl World {
     /// Ends all faults.
     pub fn calm_down(&mut self) {
         self.is_calm = true;
+        self.narrow.clear();
         self.cut.clone().into_iter().for_each(|(from, to)| self.heal(from, to));
         for node in &mut self.nodes {
             let counts = node.disk.counts();
@@ -226,7 +256,7 @@ impl World {
             self.report.faults[Fault::DiskFull as usize] += counts.disk_full;
             node.disk.set_faults(DiskFaults::default());
             node.disk.burn_fuse(u64::MAX);
-            (node.dies_after, node.slow_until) = (None, 0);
+            (node.dies_after, node.slow_until, node.hangs_until) = (None, 0, 0);
             node.process.iter_mut().for_each(|p| p.next_reactor_pause_ms = None);
         }
     }

@@ -18,6 +18,7 @@ mod phases;
 mod plan;
 #[cfg(test)]
 mod regressions;
+mod single_faults;
 #[cfg(test)]
 mod tests;
 mod world;

@@ -5,6 +5,7 @@ use super::check::{Harm, Transactions};
 use super::coverage::Fault;
 use super::driver::Task;
 use super::world::{Event, World};
+use crate::consensus::extension::Extension;
 use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::Port;
@@ -15,6 +16,9 @@ use std::collections::VecDeque;
 pub const LEARNER: usize = 0;
 /// The side that has accepted.
 pub const MASTER: usize = 1;
+
+/// What travels on an election connection.
+pub type Ballot = (Notification, Option<Extension>);
 
 /// What travels on a quorum connection.
 #[derive(Debug)]
@@ -85,9 +89,12 @@ impl World {
     }
 
     fn enqueue(&mut self, wire: u64, side: usize, latency: i64, message: Message) {
-        let Some(end) = self.wires.get_mut(&wire).map(|wire| &mut wire.ends[side]) else { return };
+        let Some(Wire { ends, .. }) = self.wires.get_mut(&wire) else { return };
+        let narrow = self.narrow.get(&(ends[1 - side].node, ends[side].node));
+        let end = &mut ends[side];
         let before = end.incoming.back().map_or(0, |(at, _)| *at);
         let at = before.max(self.now + latency);
+        let at = narrow.map_or(at, |(gap_ms, until)| (at + gap_ms).min(*until).max(at));
         end.incoming.push_back((at, message));
         if at > before {
             self.at(at, Event::Wire { wire, side });
@@ -187,7 +194,7 @@ impl World {
         }
     }
 
-    pub fn send_vote(&mut self, from: usize, to: usize, notification: Notification) {
+    pub fn send_vote(&mut self, from: usize, to: usize, notification: Ballot) {
         if !self.is_calm && self.chance(self.plan.delay) {
             return self.count(Fault::VoteLost);
         }
@@ -198,7 +205,7 @@ impl World {
         self.at(self.now + 2, Event::Vote { from, to, notification: Box::new(notification) });
     }
 
-    pub fn vote_arrives(&mut self, from: usize, to: usize, notification: Notification) {
+    pub fn vote_arrives(&mut self, from: usize, to: usize, notification: Ballot) {
         if self.cut.contains(&(from, to)) {
             return self.count(Fault::VoteLost);
         }

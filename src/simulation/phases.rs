@@ -55,6 +55,7 @@ impl World {
                 return Err("nothing has shown the divergence");
             }
         }
+        self.try_single_fault();
         self.clients.iter_mut().for_each(|client| client.is_stopped = true);
         let is_answered = |world: &World| world.clients.iter().all(|client| !client.waits());
         phase(self, PHASE_MS, is_answered, "a client's request is neither answered nor dropped with its connection")?;
@@ -75,7 +76,7 @@ impl World {
     }
 
     /// All servers serve in the newest epoch.
-    fn serves(&self) -> bool {
+    pub(super) fn serves(&self) -> bool {
         let epoch = self.history.newest_epoch();
         let has_grown =
             |p: &Process| !self.plan.grows || p.active().is_some_and(|all| all.members.len() == self.nodes.len());

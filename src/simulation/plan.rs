@@ -80,6 +80,12 @@ pub struct Plan {
     pub has_proxy: bool,
     /// `linearizableReads.prefixes`.
     pub linearizable: Vec<String>,
+    /// One bit for each server that does not announce the peer extension.
+    pub stock_servers: u32,
+    /// How much faster than real time each server's monotonic clock runs.
+    pub drift_per_mille: [i64; 8],
+    /// Monotonic clocks jump forward, which no lease survives. All other guarantees must hold.
+    pub has_clock_jumps: bool,
     pub settings: Settings,
     pub log: LogOptions,
     config: Config,
@@ -90,6 +96,8 @@ pub struct Plan {
     pub movers: usize,
     /// The last client never writes, so a leader that cannot commit does not hold it up.
     pub has_reader: bool,
+    /// The last client takes a lock and then only pings, as rarely as clients may.
+    pub has_holder: bool,
     pub client_pause_ms: i64,
     pub session_timeout_ms: i32,
     /// Clients never give up on a request, so one that is not answered shows at the end.
@@ -121,12 +129,33 @@ fn one_of<T: Copy, const N: usize>(random: &mut StdRng, choices: [T; N]) -> T {
 impl Plan {
     pub fn draw(seed: u64, random: &mut StdRng) -> Self {
         let plan = Plan::draw_mixed(seed, random);
+        if seed % 16 == 8 {
+            // Without the extension, a member must be running to close its connections in time.
+            let freezes = |kind: &Kind| matches!(kind, Kind::Pause | Kind::CutThenPause | Kind::ReactorPause);
+            let kinds = plan.kinds.iter().copied().filter(|kind| !freezes(kind)).chain([Kind::NarrowLink]).collect();
+            return Plan { kinds, stock_servers: 1 << random.random_range(0..3), ..plan };
+        }
+        if seed % 16 == 4 {
+            // Sessions expire only while an ensemble has a leader for long.
+            let kinds = vec![Kind::CutThenPause, Kind::NarrowLink, Kind::OneWayPartition, Kind::Isolation];
+            let (accidents, session_timeout_ms) = (Vec::new(), one_of(random, [600, 1_000, 2_000]));
+            return Plan { kinds, accidents, fault_pause_ms: 1_200, has_holder: true, session_timeout_ms, ..plan };
+        }
         if seed % 64 != 32 {
             return plan;
         }
         // A deposed leader can answer a sync only if it has no outstanding proposal, which is rare among other faults.
         let (kinds, accidents) = (vec![Kind::SilentIsolation, Kind::ClientsMove], Vec::new());
-        Plan { kinds, accidents, fault_pause_ms: 1_200, clients: 2, movers: 0, has_reader: true, ..plan }
+        Plan {
+            kinds,
+            accidents,
+            fault_pause_ms: 1_200,
+            clients: 2,
+            movers: 0,
+            has_reader: true,
+            has_holder: false,
+            ..plan
+        }
     }
 
     fn draw_mixed(seed: u64, random: &mut StdRng) -> Self {
@@ -176,9 +205,12 @@ impl Plan {
             has_orphan,
             grows,
             finale,
-            writes_inline: random.random_bool(0.4),
+            writes_inline: is_standalone && random.random_bool(0.6),
             has_proxy: random.random_bool(0.15),
             linearizable: Vec::from_iter((0..linearizable).map(|node| format!("/n{node}"))),
+            stock_servers: 0,
+            drift_per_mille: std::array::from_fn(|_| one_of(random, [-10, 0, 3, 10])),
+            has_clock_jumps: random.random_bool(0.15),
             settings,
             log: LogOptions {
                 preallocate: one_of(random, [0, 4096]),
@@ -191,6 +223,7 @@ impl Plan {
             clients: random.random_range(2..=4),
             movers: one_of(random, [0, 0, 0, 1, 2]),
             has_reader: random.random_bool(0.3),
+            has_holder: random.random_bool(0.2),
             client_pause_ms: random.random_range(20..100),
             session_timeout_ms: one_of(random, [1_000, 3_000, 3_000, 6_000]),
             clients_wait: random.random_bool(0.3),
@@ -207,6 +240,10 @@ impl Plan {
             snapshot_pause_ms: one_of(random, [40, 40, 40, 800]),
             java_syncs: one_of(random, [0.0, 0.1, 0.1, 0.6]),
         }
+    }
+
+    pub fn member_settings(&self, n: usize) -> Settings {
+        Settings { has_extension: self.stock_servers >> n & 1 == 0, ..self.settings.clone() }
     }
 
     pub fn servers(&self) -> usize {
@@ -289,6 +326,8 @@ fn draw_config(random: &mut StdRng, reconfigures: bool, sessions: Sessions) -> C
 
 fn draw_settings(random: &mut StdRng, config: &Config) -> Settings {
     let mut settings = Settings::new(config, one_of(random, [1, 2, 3]), Provider::default());
+    (settings.health.heartbeat_ms, settings.health.unit_ms) = (50, 300);
+    settings.health.leader_timeout_ms = one_of(random, [300, 300, 300, 5_000]);
     settings.read_only_after_ms = settings.read_only_after_ms.map(|_| one_of(random, [100, 400]));
     settings.observer_reconnect_delay_ms = one_of(random, [0, 100]);
     settings.observer_election_delay_ms = one_of(random, [0, 200]);

@@ -7,9 +7,8 @@ use super::clients::{Client, Connection};
 use super::coverage::{FAULTS, Fault, SITUATIONS, Situation};
 use super::driver::{Node, Task};
 use super::ensemble::{Part, first, members};
-use super::network::Wire;
+use super::network::{Ballot, Wire};
 use super::plan::{GROWN_VOTERS, Plan};
-use crate::consensus::quorum::Notification;
 use crate::store::sim_disk::Faults as DiskFaults;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -33,7 +32,7 @@ pub enum Event {
     Vote {
         from: usize,
         to: usize,
-        notification: Box<Notification>,
+        notification: Box<Ballot>,
     },
     /// Messages arrive at this side of a quorum connection.
     Wire {
@@ -54,6 +53,10 @@ pub enum Event {
         to: usize,
     },
     RepairDisk(usize),
+    Pause {
+        node: usize,
+        until: i64,
+    },
     /// A quorum connection of this server breaks.
     BreakOneOf(usize),
 }
@@ -95,6 +98,8 @@ pub struct World {
     pub wires: BTreeMap<u64, Wire>,
     /// The directions that a partition has cut: from, to.
     pub cut: BTreeSet<(usize, usize)>,
+    /// The narrow directions: the time that each message takes, and until when.
+    pub narrow: BTreeMap<(usize, usize), (i64, i64)>,
     pub clients: Vec<Client>,
     pub connections: BTreeMap<u64, Connection>,
     pub history: History,
@@ -141,6 +146,7 @@ impl World {
             nodes,
             wires: BTreeMap::new(),
             cut: BTreeSet::new(),
+            narrow: BTreeMap::new(),
             clients: (0..plan.clients).map(|c| Client::new(&plan, c)).collect(),
             connections: BTreeMap::new(),
             history: History::new(&plan, first(&members(&parts, plan.grouped))),
@@ -270,6 +276,7 @@ impl World {
             self.report.events += 1;
             self.fingerprint(at as u64 ^ number << 20);
             self.dispatch(event);
+            self.check_locks();
         }
         false
     }
@@ -286,7 +293,8 @@ impl World {
             Event::Wire { wire, side } => self.messages_arrive(wire, side),
             Event::Client(c) => self.client_acts(c),
             Event::ToClient(connection) => self.client_receives(connection),
-            Event::Fault | Event::Accident if self.is_calm => {}
+            Event::Fault | Event::Accident | Event::Pause { .. } if self.is_calm => {}
+            Event::Pause { node, until } => self.pause(node, until),
             Event::Accident => self.cause_accident(),
             Event::Grow => self.grow(),
             Event::Fault => {

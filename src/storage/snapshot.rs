@@ -15,6 +15,9 @@ use std::time::Duration;
 /// Nodes that the server encodes in one step. A transaction waits that long to be applied.
 pub(crate) const NODES_PER_STEP: usize = 32;
 
+/// The pause of a snapshot that waits for the log.
+const LOG_WAIT: Duration = Duration::from_millis(5);
+
 /// Lends the tree for a short read: the server's lock, or the tree itself.
 pub(crate) trait ReadTree {
     fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R;
@@ -85,6 +88,7 @@ pub(crate) struct SnapshotJob<D: Disk> {
     storage: Storage<D>,
     is_partial: bool,
     has_purged: bool,
+    waits_for_log: bool,
     attempt: Option<Attempt<D>>,
 }
 
@@ -94,6 +98,8 @@ struct Attempt<D: Disk> {
     zxid: Zxid,
     nodes: u64,
     started_us: i64,
+    /// The last transaction and the digest when the walk ended.
+    end: Option<(Zxid, i64)>,
 }
 
 impl<D: Disk> Storage<D> {
@@ -102,12 +108,12 @@ impl<D: Disk> Storage<D> {
     /// `is_partial` says that the tree came from a SNAP sync and holds parts of transactions that have not arrived yet.
     /// Such a snapshot has no digest, which would not match when those transactions are replayed.
     pub(crate) fn begin_snapshot(&self, is_partial: bool) -> SnapshotJob<D> {
-        SnapshotJob { storage: self.clone(), is_partial, has_purged: false, attempt: None }
+        SnapshotJob { storage: self.clone(), is_partial, has_purged: false, waits_for_log: true, attempt: None }
     }
 
-    /// Runs all steps of a snapshot.
+    /// Runs all steps of a snapshot of a tree that does not change meanwhile.
     pub(crate) fn write_snapshot(&self, tree: &impl ReadTree, is_partial: bool) -> Result<Snapshot, StoreError> {
-        let mut job = self.begin_snapshot(is_partial);
+        let mut job = SnapshotJob { waits_for_log: false, ..self.begin_snapshot(is_partial) };
         loop {
             if let Some(snapshot) = job.step(tree, NODES_PER_STEP)? {
                 return Ok(snapshot);
@@ -131,7 +137,9 @@ impl<D: Disk> Storage<D> {
                 return Ok(Some(snapshot));
             }
             let written = job.attempt.as_ref().map_or(0, |attempt| attempt.nodes);
-            if let Some(length) = pace.pause(written, (self.now_us)(), || tree.read(Tree::zxid)) {
+            if job.attempt.as_ref().is_some_and(|attempt| attempt.end.is_some()) {
+                std::thread::sleep(LOG_WAIT);
+            } else if let Some(length) = pace.pause(written, (self.now_us)(), || tree.read(Tree::zxid)) {
                 pause(length);
                 pace.resume((self.now_us)());
             }
@@ -163,13 +171,18 @@ impl<D: Disk> SnapshotJob<D> {
 
     fn advance(&mut self, tree: &impl ReadTree, count: usize) -> Result<Option<Snapshot>, StoreError> {
         let mut attempt = self.attempt.take().map_or_else(|| self.begin(tree), Ok)?;
-        let (nodes, more) = attempt.writer.nodes(|out| encode_nodes(&mut attempt.walk, tree, count, out))?;
-        attempt.nodes += nodes;
-        if more {
+        if attempt.end.is_none() {
+            let (nodes, more) = attempt.writer.nodes(|out| encode_nodes(&mut attempt.walk, tree, count, out))?;
+            attempt.nodes += nodes;
+            attempt.end = (!more).then(|| tree.read(|tree| (tree.last_transaction(), tree.digest() as i64)));
+        }
+        // A start completes a fuzzy snapshot from the log, so the log must have every transaction of which it shows a part.
+        let waits = self.waits_for_log && !mutant::is(Mutant::SnapshotAheadOfLog);
+        let Some(end) = attempt.end.filter(|(last, _)| !waits || tree.read(|tree| tree.is_logged(*last))) else {
             self.attempt = Some(attempt);
             return Ok(None);
-        }
-        let snapshot = self.finish(attempt, tree)?;
+        };
+        let snapshot = self.finish(attempt, end)?;
         if !self.is_partial {
             match store::forget_outdated(&self.storage.disk, &self.storage.dirs) {
                 Ok(files) if files.is_empty() => {}
@@ -188,13 +201,12 @@ impl<D: Disk> SnapshotJob<D> {
         let (walk, sessions, zxid) = begin_walk(tree);
         let acls = walk.acls().iter().map(|(key, list)| (*key, &**list));
         let writer = SnapshotWriter::begin(disk, dirs, zxid, self.storage.compression(), &sessions, acls)?;
-        Ok(Attempt { writer, walk, zxid, nodes: 0, started_us })
+        Ok(Attempt { writer, walk, zxid, nodes: 0, started_us, end: None })
     }
 
-    fn finish(&self, attempt: Attempt<D>, tree: &impl ReadTree) -> Result<Snapshot, StoreError> {
+    fn finish(&self, attempt: Attempt<D>, (last, digest): (Zxid, i64)) -> Result<Snapshot, StoreError> {
         let Storage { disk, dirs, config, now_us } = &self.storage;
         let Attempt { writer, zxid, nodes, started_us, .. } = attempt;
-        let (last, digest) = tree.read(|tree| (tree.last_transaction(), tree.digest() as i64));
         let digest = TxnDigest { version: DIGEST_VERSION, tree_digest: if last == Zxid::ZERO { 0 } else { digest } };
         // Without a digest section, a reader would take the last zxid for one, so a partial snapshot has neither.
         let written = writer.finish(

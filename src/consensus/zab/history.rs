@@ -1,6 +1,6 @@
 //! What a server has logged, applied, and still remembers (`ZKDatabase.committedLog` and the proposals behind it), across
-//! roles. Stricter than the original: nothing is applied before it is on this server's own disk, on a leader too, so
-//! memory never runs ahead of the log. What a quorum has is history all the same, while the own disk is slow.
+//! roles. A committed transaction is applied once it is in this server's own log, or earlier if the caller allows that
+//! because the disk is slow.
 
 use super::Violation;
 use crate::mutant::{self, Mutant};
@@ -74,6 +74,7 @@ pub struct History {
     newest: Zxid,
     /// What the log has had to write since then.
     due: Option<(Zxid, i64)>,
+    applies_ahead: bool,
 }
 
 impl History {
@@ -95,6 +96,7 @@ impl History {
             applied: last,
             newest: last,
             due: None,
+            applies_ahead: false,
         }
     }
 
@@ -108,6 +110,33 @@ impl History {
     pub(crate) fn limit_bytes(&mut self, bytes: usize) {
         self.recent_bytes_max = self.recent_bytes_max.min(bytes);
         self.awaited_max = self.awaited_max.min(bytes);
+    }
+
+    /// Lets committed transactions be applied before they are in this server's log, within [`LAG_MAX`].
+    pub(crate) fn set_applies_ahead(&mut self, is_allowed: bool) {
+        self.applies_ahead = is_allowed;
+    }
+
+    /// The end of the log, if transactions after it are applied.
+    pub(crate) fn logged_if_behind(&self) -> Option<Zxid> {
+        (self.logged < self.applied).then_some(self.logged)
+    }
+
+    /// The number of retained transactions up to this one.
+    fn retained_until(&self, last: Zxid) -> usize {
+        self.recent.partition_point(|(zxid, _)| *zxid <= last)
+    }
+
+    fn may_apply_ahead(&self) -> bool {
+        let unlogged = || self.recent.len() - self.retained_until(self.logged);
+        self.applies_ahead && self.recent_bytes + unlogged() * OVERHEAD <= self.recent_bytes_max + LAG_MAX
+    }
+
+    /// The transactions in memory after `behind` and up to `upto`. Unlogged ones are always in memory.
+    pub(super) fn zxids_in(&self, behind: Zxid, upto: Zxid) -> impl Iterator<Item = Zxid> {
+        let from = if behind < self.applied { self.retained_until(behind) } else { self.recent.len() };
+        let both = self.recent.range(from..).chain(self.pending_in(behind, upto));
+        both.map(|(zxid, _)| *zxid).take_while(move |zxid| *zxid <= upto)
     }
 
     fn retains_too_much(&self) -> bool {
@@ -158,8 +187,8 @@ impl History {
         self.due = match self.due {
             Some((due, since)) if self.logged < due => Some((due, since)),
             _ => {
-                let next = self.pending_in(self.logged, Zxid(i64::MAX)).next();
-                next.map(|(next, _)| (self.decided.max(*next), now_ms))
+                let next = self.zxids_in(self.logged, Zxid(i64::MAX)).next();
+                next.map(|next| (self.decided.max(next), now_ms))
             }
         };
         self.due.filter(|(_, since)| now_ms - since > patience_ms).map(|_| self.logged)
@@ -196,7 +225,11 @@ impl History {
 
     /// Applies what is committed and on disk; `each` sees every transaction once. Returns how far, if that is news.
     pub fn advance(&mut self, committed: Zxid, mut each: impl FnMut(Zxid, &Bytes)) -> Option<Zxid> {
-        let logged = if mutant::is(Mutant::AppliedBeforeLogged) { Zxid(i64::MAX) } else { self.logged };
+        let logged = if self.may_apply_ahead() || mutant::is(Mutant::AppliedBeforeLogged) {
+            Zxid(i64::MAX)
+        } else {
+            self.logged
+        };
         let limit = committed.min(logged);
         let mut news = None;
         while let Some((zxid, record)) = self.pending.pop_front_if(|(zxid, _)| *zxid <= limit) {
@@ -208,7 +241,7 @@ impl History {
             self.recent.push_back((zxid, record));
         }
         while self.retains_too_much() {
-            let Some((zxid, record)) = self.recent.pop_front() else { break };
+            let Some((zxid, record)) = self.recent.pop_front_if(|(zxid, _)| *zxid <= self.logged) else { break };
             (self.before_recent, self.recent_bytes) = (zxid, self.recent_bytes - record.len());
         }
         self.decided = self.decided.max(self.applied);
@@ -256,10 +289,13 @@ impl History {
         self.recent.front().map_or(peer == self.newest, |(first, _)| leads(*first))
     }
 
-    /// The newest transaction in memory, when a learner at `peer` may lack some that only the log files hold. Once it has that one,
+    /// The newest logged transaction in memory, if a learner at `peer` may lack some that only the log files hold. Once it has that one,
     /// as many may follow as memory holds before it lacks anything again.
     pub fn missing_from_memory(&self, peer: Zxid) -> Option<Zxid> {
-        let (min, max) = self.bounds();
+        let (min, mut max) = self.bounds();
+        if max > self.logged {
+            max = self.retained_until(self.logged).checked_sub(1).map_or(self.before_recent, |at| self.recent[at].0);
+        }
         (peer != self.applied && peer < min && !self.leads_up_to_memory(peer)).then_some(max)
     }
 

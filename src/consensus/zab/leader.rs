@@ -692,7 +692,7 @@ impl Leader {
             self.ping(now_ms, Link::gets_proposals, out);
             self.ask_again(now_ms, out);
         }
-        // Clients of this server wait for its disk; the others can do without both.
+        // The unlogged transactions stay in memory, and the others can do without this server.
         if let Some(logged) = self.history.stuck(now_ms, self.times.sync_ms).filter(|_| !self.links.is_empty()) {
             self.end(format!("the transaction log is stalled: nothing after {logged} was fsynced within syncLimit; check the disk, or whether this process was paused"), out);
             return;

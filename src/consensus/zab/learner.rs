@@ -422,13 +422,19 @@ impl Learner {
         self.history.synced(zxid.min(self.history.last()));
         if self.phase == Phase::Broadcast && !self.observer {
             let logged = self.history.logged();
-            for (zxid, _) in self.history.pending().iter().filter(|(zxid, _)| *zxid > self.acked && *zxid <= logged) {
-                out.push(Output::Send { link: LEADER, packet: Packet::bare(kind::ACK, *zxid).encode() });
+            for zxid in self.history.zxids_in(self.acked, logged) {
+                out.push(Output::Send { link: LEADER, packet: Packet::bare(kind::ACK, zxid).encode() });
             }
             self.acked = self.acked.max(logged);
         }
         self.advance(out);
         self.persisted(now_ms, out);
+    }
+
+    /// See `History::set_applies_ahead`.
+    pub(crate) fn apply_ahead(&mut self, is_allowed: bool, out: &mut Vec<Output>) {
+        self.history.set_applies_ahead(is_allowed);
+        self.advance(out);
     }
 
     /// The leader's history is on disk: then the epoch, then the answer.
@@ -541,7 +547,9 @@ impl Learner {
         let mut activated = Vec::new();
         let activations = &mut self.activations;
         self.history.await_learner(self.observers.as_ref().is_some_and(Observers::awaits));
-        let news = self.history.advance(self.committed, |zxid, record| {
+        // Applying a reconfiguration saves it, and no file may be ahead of the log.
+        let limit = if activations.is_empty() { self.committed } else { self.committed.min(self.history.logged()) };
+        let news = self.history.advance(limit, |zxid, record| {
             if let Some((_, leader)) = activations.pop_front_if(|(at, _)| *at <= zxid) {
                 let text = TxnRecord::decode(record).ok().and_then(|record| configuration_of(&record));
                 activated.push(Output::Activate { text, leader: Some(leader) });
@@ -565,7 +573,7 @@ impl Learner {
         }
     }
 
-    /// Ends the term if this server's disk hangs: clients wait for it, and the leader does not wait for an observer.
+    /// Ends the role if this server's disk hangs. The leader would not notice that of an observer.
     pub fn watch_disk(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         let stuck = self.history.stuck(now_ms, self.times.sync_ms);
         if let Some(logged) = stuck.filter(|_| self.phase == Phase::Broadcast) {

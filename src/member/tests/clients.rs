@@ -116,6 +116,9 @@ impl World {
 
     /// Takes the bytes that wait for a client.
     pub fn raw(&mut self, client: Client) -> Vec<u8> {
+        if !self.reactors[client.reactor].may_send(client.number, || self.now_ms) {
+            return Vec::new();
+        }
         let output = self.reactors[client.reactor].output(client.number);
         output.map(std::mem::take).unwrap_or_default().waiting().to_vec()
     }

@@ -51,7 +51,11 @@ pub struct Setup {
 
 impl Setup {
     pub fn standalone() -> Setup {
-        let defaults = Settings::new(&Config::default(), REACTORS as u16, Provider::default());
+        let defaults = Settings::new(
+            &Config { tick_time_ms: 2_000, min_session_timeout_ms: 4_000, ..Config::default() },
+            REACTORS as u16,
+            Provider::default(),
+        );
         let member = Settings { times: TIMES, check_interval_ms: 250, connect_timeout_ms: 5_000, ..defaults };
         let reactor = crate::reactor::Settings {
             policy: Arc::new(Policy::default()),
@@ -140,6 +144,7 @@ impl Setup {
             stall: Stall::default(),
             outputs: Vec::new(),
             sent: BTreeMap::new(),
+            probes: 0,
             unlogged: Vec::new(),
             holds_jobs: false,
             epochs: self.epochs,
@@ -215,6 +220,8 @@ pub struct World {
     pub outputs: Vec<Output>,
     /// The packets that each peer has not read yet.
     pub sent: BTreeMap<LinkId, VecDeque<Packet>>,
+    /// The lease probes that a stock leader has not answered. They are not in `sent`.
+    pub probes: usize,
     /// The records that wait for [`World::fsync`].
     pub unlogged: Vec<(Zxid, Bytes)>,
     /// Barrier jobs and flushes are answered at once, unless this is set. The test answers all other jobs.
@@ -277,6 +284,10 @@ impl World {
                 }
                 Output::Send { link, packet } => {
                     let packet = Packet::decode(&mut BytesMut::from(&packet[..]), usize::MAX).unwrap().unwrap();
+                    if packet.kind == kind::REVALIDATE && packet.data.as_deref() == Some(&[0; 12]) {
+                        self.probes += 1;
+                        continue;
+                    }
                     self.sent.entry(*link).or_default().push_back(packet);
                 }
                 Output::Status(status) => self.set_status(*status),

@@ -293,7 +293,7 @@ fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
         world.advance(pause_ms);
         let vote = Vote { leader, zxid: z(9), ..world.member.quorum().election.vote() };
         let notification = Notification::new(PeerState::Looking, vote, &servers(&voters, &[], 0));
-        world.input(Input::Vote { from: 3, notification });
+        world.input(Input::Vote { from: 3, notification, extension: None });
         assert_eq!(world.member.quorum().election.vote().leader, expected);
     }
 }

@@ -77,7 +77,7 @@ fn a_learner_gets_a_snapshot_if_the_log_files_cannot_serve_its_diff() {
 
 fn last_vote(world: &World) -> Notification {
     let vote = |output: &Output| match output {
-        Output::SendVote { to: 2, notification } => Some(notification.clone()),
+        Output::SendVote { to: 2, notification, .. } => Some(notification.clone()),
         _ => None,
     };
     world.outputs.iter().rev().find_map(vote).unwrap()
@@ -90,11 +90,11 @@ fn a_new_leader_steps_down_when_its_elector_is_looking_again() {
         let setup = Setup::ensemble(&[1, 2, 3], &[]);
         let mut world = setup.with(|setup| setup.member.epoch_timeout_ms = epoch_timeout_ms).start();
         let mut notification = last_vote(&world);
-        world.input(Input::Vote { from: 2, notification: notification.clone() });
+        world.input(Input::Vote { from: 2, notification: notification.clone(), extension: None });
         world.advance(300);
         assert_eq!(world.member.elected(), Some(1));
         notification.vote = Vote { leader: 2, round: notification.vote.round + 1, ..notification.vote };
-        world.input(Input::Vote { from: 2, notification });
+        world.input(Input::Vote { from: 2, notification, extension: None });
         assert_eq!(world.member.elected().is_some(), waits_ms > 0);
         world.advance(waits_ms);
         assert_eq!((world.member.elected(), world.counter(metrics::QUIT_LEADING_DUE_TO_DISLOYAL_VOTER)), (None, 1));
@@ -107,7 +107,7 @@ fn a_newer_configuration_in_a_vote_restarts_the_election() {
     let mut world = Setup { reconfig: true, ..Setup::ensemble(&[1, 2, 3], &[]) }.start();
     let vote = Vote { leader: 2, ..last_vote(&world).vote };
     let notification = Notification::new(PeerState::Looking, vote, &servers(&[1, 2, 4], &[], 7));
-    world.input(Input::Vote { from: 2, notification });
+    world.input(Input::Vote { from: 2, notification, extension: None });
     let last = last_vote(&world);
     assert!(last.config.ends_with(b"version=7") && last.vote.round == vote.round + 1, "{last:?}");
 }
@@ -116,7 +116,7 @@ fn a_newer_configuration_in_a_vote_restarts_the_election() {
 fn voter_with_a_later_epoch(world: &mut World, link: LinkId, last: Zxid) {
     let vote = Vote { leader: 3, zxid: last, round: 1, epoch: last.0 >> 32 };
     let notification = Notification::new(PeerState::Looking, vote, &servers(&[1, 2, 3], &[], 0));
-    world.input(Input::Vote { from: 3, notification });
+    world.input(Input::Vote { from: 3, notification, extension: None });
     world.input(Input::PeerOpened(link));
     let info = [3i64.to_bytes(), zab::PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
     world.peer_sends(link, kind::FOLLOWERINFO, Zxid::new(2, 0), &info);

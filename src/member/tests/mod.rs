@@ -14,12 +14,14 @@ mod healing;
 mod heavy;
 mod holding;
 mod leader;
+mod leases;
 mod lifecycle;
 mod limits;
 mod local_sessions;
 mod ordering;
 mod oversize;
 mod sessions;
+mod sickness;
 mod statistics;
 mod watches;
 

@@ -1,6 +1,7 @@
 //! Scripted peers: a leader, followers and observers whose packets come from the test.
 
 use super::*;
+use crate::consensus::extension::{self, Extension, Field, LeaderReport};
 use crate::consensus::zab::PROTOCOL;
 use crate::wire::proto::acl::Acl;
 
@@ -61,6 +62,55 @@ impl World {
 
     pub fn follower() -> World {
         Setup::ensemble(&[1, 2, 3], &[]).follow()
+    }
+
+    /// A follower of a leader with the extension, after its first round trip.
+    pub fn extended_follower() -> World {
+        let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+        world.connect_to_leader();
+        let info = extension::announce(Packet::bare(kind::LEADERINFO, z(0)).encode(), || true);
+        let packets = Vec::from_iter(Packet::decode(&mut info.into(), 0).unwrap());
+        world.input(Input::Packets { link: world.leader_link(), packets });
+        world.leader_sends(kind::DIFF, Zxid::ZERO, &[]);
+        world.finish_sync();
+        world.advance(1);
+        world.confirm_heartbeats(0);
+        world
+    }
+
+    pub fn peer_extends(&mut self, link: LinkId, fields: Vec<Field>) {
+        self.peer_sends(link, extension::PACKET, Zxid(-1), &Extension(fields).encode());
+    }
+
+    pub fn peer_reads_fields(&mut self, link: LinkId) -> Vec<Field> {
+        let packets = std::iter::from_fn(|| self.peer_reads(link, extension::PACKET));
+        packets.flat_map(|packet| Extension::decode(&packet.data.unwrap()).unwrap().0).collect()
+    }
+
+    /// For this long, a healthy leader answers every heartbeat. Returns the fields that it has read.
+    pub fn confirm_heartbeats(&mut self, ms: i64) -> Vec<Field> {
+        let (link, until_ms, mut read) = (self.leader_link(), self.now_ms + ms, Vec::new());
+        loop {
+            for field in self.peer_reads_fields(link) {
+                if let Field::Heartbeat(heartbeat) = field {
+                    let report = LeaderReport { is_replaceable: true, live: vec![1, 2, 3], ..LeaderReport::default() };
+                    let confirmation = Field::Confirmation { sent_ms: heartbeat.sent_ms, quorum_age_ms: 0 };
+                    self.peer_extends(link, vec![confirmation, Field::Leader(report)]);
+                }
+                read.push(field);
+            }
+            if self.now_ms >= until_ms {
+                return read;
+            }
+            self.advance(100);
+        }
+    }
+
+    /// A follower answers the pings that it has not read yet.
+    pub fn answer_pings(&mut self, link: LinkId) {
+        while let Some(ping) = self.peer_reads(link, kind::PING) {
+            self.peer_sends(link, kind::PING, ping.zxid, &[]);
+        }
     }
 
     pub fn observer() -> World {

@@ -163,10 +163,13 @@ impl Snapshotter {
         let _ = rustix::process::nice(NICENESS);
         let _lock = self.lock();
         if self.is_closed() {
-            let path = self.storage.dirs().snapshots.clone();
-            return Err(StoreError::Folder { path, why: "the server is shutting down".into() });
+            return Err(self.shutting_down());
         }
         self.take()
+    }
+
+    fn shutting_down(&self) -> StoreError {
+        StoreError::Folder { path: self.storage.dirs().snapshots.clone(), why: "the server is shutting down".into() }
     }
 
     /// Writes the tree that a restore has put in place; the caller holds the lock. After an error the files are unchanged.
@@ -217,6 +220,10 @@ impl Snapshotter {
 
     /// Writes a snapshot on this thread; the caller holds the lock.
     pub(super) fn take(&self) -> Result<Snapshot, StoreError> {
-        self.storage.write_snapshot(self.host.tree(), false).inspect(|snapshot| self.record(snapshot))
+        // The log of a server that stops may never catch up with the tree.
+        let is_cancelled =
+            || self.is_closed() && self.host.tree().read(|tree| !tree.is_logged(tree.last_transaction()));
+        let snapshot = self.storage.write_paced_snapshot(self.host.tree(), |_| {}, is_cancelled)?;
+        snapshot.ok_or_else(|| self.shutting_down()).inspect(|snapshot| self.record(snapshot))
     }
 }

@@ -31,7 +31,10 @@ impl Driver {
         let config = self.storage.config();
         let me = config.more.my_id.filter(|_| config.is_quorum());
         let peers = me.map(|me| Peers::new(config, me, self.storage.packet_max(), self.clone())).transpose()?;
-        self.log.get_or_init(|| log);
+        // A member of an ensemble goes on reading while its disk writes, because a quorum may commit without it.
+        if peers.is_none() {
+            self.log.get_or_init(|| log);
+        }
         let (driver, for_jobs, (sender, jobs)) = (self.clone(), snapshotter.clone(), channel());
         let job_thread = thread("jobs".into(), move || driver.run_jobs(jobs, &for_jobs))?;
         // Votes wait for this lock, and so arrive after the start.

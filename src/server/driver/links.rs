@@ -2,9 +2,10 @@
 
 use super::step::Effects;
 use super::{Driver, State};
+use crate::consensus::extension::Extension;
 use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
-use crate::member::{Disconnect, Input, Member, Mode, Output, Transfer};
+use crate::member::{Disconnect, Input, Member, Output, Transfer};
 use crate::server::disk::give_up::give_up;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
@@ -51,7 +52,7 @@ impl State {
                 *listener = None;
                 *listener = port.map(|port| Listener::open(peers, port));
             }
-            Output::SendVote { to, notification } => election.send(to, &notification),
+            Output::SendVote { to, notification, extension } => election.send(to, &notification, extension.as_ref()),
             Output::RedialVoters { after_ms } => election.redial(after_ms),
             Output::NoQuorum { seconds } => {
                 if let Some(why) = self.member.explain_election(|peer| election.is_connected(peer)) {
@@ -68,8 +69,9 @@ impl State {
 }
 
 impl Host for Driver {
-    fn voted(&self, from: ServerId, notification: Notification) {
-        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::Vote { from, notification }, 0);
+    fn voted(&self, from: ServerId, notification: Notification, extension: Option<Extension>) {
+        let vote = Input::Vote { from, notification, extension };
+        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), vote, 0);
     }
 
     fn unreachable(&self, peer: ServerId) {
@@ -90,11 +92,7 @@ impl Host for Driver {
     }
 
     fn received(&self, link: LinkId, packets: Vec<Packet>, is_stall: bool) {
-        let state = self.lock();
-        let mode = state.member.status().mode;
-        // A leader goes on reading while its disk writes, because a quorum may commit without it.
-        let inline_max = if mode == Mode::Leading { 0 } else { usize::MAX };
-        if !self.step_locked(state, Input::Packets { link, packets }, inline_max) {
+        if !self.step_locked(self.lock(), Input::Packets { link, packets }, 0) {
             let wait = || drop(self.wait_until(State::wants_packets));
             if is_stall { self.stalled(wait) } else { wait() }
         }

@@ -66,7 +66,7 @@ pub(super) struct Driver {
     membership: Mutex<Option<Membership<RealDisk>>>,
     /// Held during a barrier job, and while the scrubber reads or repairs the epoch files. Taken before the core's lock.
     epoch_files: Mutex<()>,
-    /// For inline writes.
+    /// For the inline writes of a standalone server.
     log: OnceLock<Arc<Log>>,
     state: Mutex<State>,
     /// Wakes the log thread.

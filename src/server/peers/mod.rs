@@ -22,6 +22,7 @@ use super::ServerError;
 use super::net::log_limit::LogLimit;
 use super::security::credentials::Credentials;
 use crate::config::Config;
+use crate::consensus::extension::Extension;
 use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::{Disconnect, Transfer};
@@ -36,7 +37,7 @@ use std::time::Duration;
 /// The member whose connections these are. A call may block while the member takes no input.
 pub(super) trait Host: Send + Sync {
     /// An election notification has arrived.
-    fn voted(&self, from: ServerId, notification: Notification);
+    fn voted(&self, from: ServerId, notification: Notification, extension: Option<Extension>);
     /// A member's election port cannot be reached, or has closed its connection.
     fn unreachable(&self, peer: ServerId);
     /// Whether the member has no leader.

@@ -72,6 +72,8 @@ pub struct History {
     proposals: HashMap<Zxid, (Bytes, u64)>,
     /// The sessions whose close was proposed.
     pub closing: HashSet<SessionId>,
+    /// The sessions whose expiry is committed, so that a rival can see their ephemeral nodes gone.
+    pub expired: HashSet<SessionId>,
     /// Who has entered each epoch as its leader, and who has established it.
     leaders: BTreeMap<i64, Leader>,
     established: BTreeMap<i64, Leader>,
@@ -122,6 +124,7 @@ impl History {
             seen: Vec::new(),
             proposals: HashMap::new(),
             closing: HashSet::new(),
+            expired: HashSet::new(),
             leaders: BTreeMap::new(),
             established: BTreeMap::new(),
             requests: Requests::default(),
@@ -256,6 +259,11 @@ impl History {
     fn apply(&mut self, zxid: Zxid, record: Bytes) {
         let decoded = TxnRecord::decode(&record).expect("a leader has encoded it");
         self.judge(&decoded);
+        match decoded.txn {
+            Txn::CloseSession { .. } if decoded.header.cxid == 0 => _ = self.expired.insert(decoded.header.client_id),
+            Txn::CreateSession { .. } => _ = self.expired.remove(&decoded.header.client_id),
+            _ => {}
+        }
         if let (OpCode::RECONFIG, Txn::SetData { data, .. }) = (OpCode(decoded.header.op), &decoded.txn) {
             let next = parse(data.unwrap_or_default()).expect("a leader has validated it");
             if next.version != zxid.0 {

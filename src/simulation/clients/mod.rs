@@ -2,8 +2,9 @@
 //! reconnects to any server. They speak the wire protocol.
 //!
 //! This file has their connections and sessions. `workload` and `mover` choose the requests, `requests` encodes them,
-//! and `replies` and `watches` check what comes back.
+//! and `replies`, `watches` and `locks` check what comes back.
 
+mod locks;
 mod mover;
 mod replies;
 mod requests;
@@ -92,6 +93,8 @@ pub struct Client {
     /// The server of its last connection.
     server: usize,
     pub away_until: i64,
+    /// The longest time that it has waited for a reply.
+    pub longest_wait_ms: i64,
     /// It sends nothing more but pings.
     pub is_stopped: bool,
     /// Makes its data unique.
@@ -99,6 +102,7 @@ pub struct Client {
 
     connection: Option<u64>,
     connected_at: i64,
+    liveness: locks::Liveness,
     /// The connection has a session.
     is_ready: bool,
     is_read_only: bool,
@@ -139,6 +143,10 @@ impl World {
         let client = &self.clients[c];
         let (is_mover, since) = (client.mover.is_some(), client.pending.front().map(|pending| pending.sent_at));
         let waited_ms = self.now - if client.is_ready { since.unwrap_or(self.now) } else { client.connected_at };
+        if client.is_ready {
+            self.clients[c].longest_wait_ms = client.longest_wait_ms.max(waited_ms);
+        }
+        let client = &self.clients[c];
         if client.connection.is_none() && client.is_stopped {
             return;
         } else if client.connection.is_none() {
@@ -147,6 +155,8 @@ impl World {
             }
         } else if waited_ms > REPLY_TIMEOUT_MS && !self.plan.clients_wait && !client.is_stopped {
             self.leave(c);
+        } else if client.is_ready && self.plan.has_holder && c == self.clients.len() - 1 && !is_mover {
+            self.holder_acts(c);
         } else if client.is_ready && (client.is_stopped || waited_ms > 100) {
             self.ping(c);
         } else if client.is_ready && is_mover {
@@ -171,6 +181,7 @@ impl World {
         self.connections.insert(id, Connection { client: c, node, reactor, ..Connection::default() });
         let client = &mut self.clients[c];
         (client.connection, client.connected_at, client.server) = (Some(id), self.now, node);
+        client.liveness = locks::Liveness::new(self.now);
         let password = password(client.session);
         let request = ConnectRequest {
             protocol_version: 0,
@@ -256,6 +267,7 @@ impl World {
             };
             let mut reader = Reader::unlimited(&bytes);
             while !reader.is_empty() && is_current(self) {
+                self.note_received(c);
                 let frame = reader.buffer().expect("whole frames").expect("a length");
                 let mode = served_in.expect("set before the first reply");
                 match self.clients[c].is_ready {

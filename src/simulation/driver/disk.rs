@@ -51,6 +51,8 @@ pub struct DiskThreads {
     pub inline_until: Option<i64>,
     /// The last write was slow. The log measures that with a real clock, which does not run here.
     was_slow: bool,
+    /// Some write of this process was slow, or seemed so because of a pause or a jump of the clock.
+    pub has_been_slow: bool,
     snapshot: Option<SnapshotJob<SimDisk>>,
     /// A TRUNC or SNAP sync is changing the files, so no snapshot may begin.
     is_syncing: bool,
@@ -72,6 +74,7 @@ impl DiskThreads {
             logged: Zxid::ZERO,
             inline_until: None,
             was_slow: false,
+            has_been_slow: false,
             snapshot: None,
             is_syncing: false,
             incoming: None,
@@ -101,6 +104,10 @@ fn reloaded(loaded: Loaded, failure: Option<String>) -> Done {
 impl World {
     /// How long a disk operation of server `n` takes.
     fn disk_delay(&mut self, n: usize) -> i64 {
+        if self.nodes[n].hangs_until > self.now {
+            self.count(Fault::HungDisk);
+            return self.nodes[n].hangs_until - self.now + self.range(0, 3);
+        }
         if self.nodes[n].slow_until <= self.now {
             return self.range(0, 3);
         }
@@ -121,6 +128,9 @@ impl World {
         }
         (disk.is_writing, disk.taken) = (true, disk.queued.len());
         let delay = self.disk_delay(p.n);
+        if delay >= SLOW_MS {
+            disk.has_been_slow = true;
+        }
         let is_quick = !std::mem::replace(&mut disk.was_slow, delay >= SLOW_MS) && disk.log.is_quick(Duration::MAX);
         if self.plan.writes_inline && disk.taken == 1 && !p.has_backpressure && is_quick {
             self.reach(Situation::InlineWrite);
@@ -143,6 +153,7 @@ impl World {
             self.start_snapshot(p);
         }
         let delay = self.disk_delay(p.n) / 2;
+        p.disk.has_been_slow |= delay >= SLOW_MS;
         self.later(p.n, delay, 0, Task::Logged(last));
         Ok(())
     }
@@ -186,6 +197,9 @@ impl World {
             Ok(Some(snapshot)) => {
                 self.say(p.n, format_args!("has written snapshot {}", snapshot.zxid));
                 self.report.snapshots += 1;
+                if snapshot.zxid > self.nodes[p.n].files.durable {
+                    self.fail(p.n, format_args!("D1: completes snapshot {} ahead of its log", snapshot.zxid));
+                }
                 self.maybe_start_purge(p);
             }
             Err(_) => {}

@@ -54,6 +54,8 @@ pub struct Node {
     pub dies_after: Option<(usize, Death)>,
     /// Its disk is slow until then.
     pub slow_until: i64,
+    /// No disk operation ends before then.
+    pub hangs_until: i64,
 }
 
 impl Node {
@@ -78,6 +80,7 @@ impl Node {
             wall_offset_ms: 0,
             dies_after: None,
             slow_until: 0,
+            hangs_until: 0,
         }
     }
 }
@@ -89,7 +92,7 @@ impl World {
         }
         self.nodes[n].incarnation += 1;
         // The monotonic clock begins with the process.
-        self.nodes[n].clock_offset_ms = 1 - self.now;
+        self.nodes[n].clock_offset_ms += 1 - self.clock(n);
         match self.start_process(n) {
             Ok(process) => {
                 self.nodes[n].process = Some(process);
@@ -144,7 +147,7 @@ impl World {
         };
         let stall = Stall::default();
         let now = stall.now(self.clock(n) * 1_000, self.wall_clock(n));
-        let member = Member::new(self.plan.settings.clone(), recovered, self.random.random(), now);
+        let member = Member::new(self.plan.member_settings(n), recovered, self.random.random(), now);
         let (reactors, settings) = (self.plan.settings.reactors, self.plan.reactor_settings());
         let mut p = Box::new(Process {
             n,

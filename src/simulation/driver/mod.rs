@@ -16,11 +16,11 @@ pub use reactors::Shared;
 
 use super::check::{RoleView, Servers};
 use super::coverage::{Fault, Situation};
-use super::network::LEARNER;
+use super::network::{Ballot, LEARNER};
 use super::world::{Event, World};
 use crate::config::Ensemble;
+use crate::consensus::extension::Extension;
 use crate::consensus::membership::Membership;
-use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::member::{Input, Job, Member, Mode, Output, Port, Stall, Status};
 use crate::state::tree::Tree;
@@ -105,8 +105,8 @@ pub struct Process {
     /// They wait for the log.
     has_backpressure: bool,
     /// The newest notification for each server.
-    pub sent_votes: BTreeMap<usize, Notification>,
-    pub received_votes: VecDeque<(usize, Notification)>,
+    pub sent_votes: BTreeMap<usize, Ballot>,
+    pub received_votes: VecDeque<(usize, Ballot)>,
     /// The servers whose notifications it has read.
     pub heard_from: Servers,
     /// While it served: when it last read from its leader, or last was the leader.
@@ -164,7 +164,7 @@ impl Process {
 impl World {
     /// The monotonic clock of server `n`.
     pub fn clock(&self, n: usize) -> i64 {
-        self.now + self.nodes[n].clock_offset_ms
+        self.now + self.now * self.plan.drift_per_mille[n] / 1_000 + self.nodes[n].clock_offset_ms
     }
 
     pub fn wall_clock(&self, n: usize) -> i64 {
@@ -280,10 +280,12 @@ impl World {
             self.say(p.n, format_args!("outputs {output:x?}"));
         }
         match output {
-            Output::SendVote { to, notification } => {
-                self.check_vote(p, to, &notification);
-                p.sent_votes.insert(to as usize - 1, notification.clone());
-                self.send_vote(p.n, to as usize - 1, notification);
+            Output::SendVote { to, notification, extension } => {
+                if extension.as_ref().and_then(Extension::voter_report).is_none() {
+                    self.check_vote(p, to, &notification);
+                    p.sent_votes.insert(to as usize - 1, (notification.clone(), extension.clone()));
+                }
+                self.send_vote(p.n, to as usize - 1, (notification, extension));
             }
             Output::Configuration(configuration) => {
                 self.check_configuration(p.n, &configuration.active);
@@ -326,7 +328,12 @@ impl World {
         let Some(deadline) = p.member.next_deadline().map(|deadline| deadline.max(now_ms + 1)) else { return };
         if p.timer.is_none_or(|(_, planned_ms)| deadline < planned_ms) {
             p.timer = Some((now_ms, deadline));
-            self.later(p.n, deadline - now_ms, 0, Task::Timer(deadline));
+            self.later(
+                p.n,
+                (deadline - now_ms) * 1_000 / (1_000 + self.plan.drift_per_mille[p.n].min(0)),
+                0,
+                Task::Timer(deadline),
+            );
         }
     }
 

@@ -59,9 +59,11 @@ fn decode(bytes: &[u8]) -> impl Iterator<Item = Packet> + use<> {
 
 impl World {
     pub(super) fn read_votes(&mut self, p: &mut Process) -> Result<(), Death> {
-        while let Some((from, notification)) = p.received_votes.pop_front() {
-            p.heard_from.insert(from);
-            self.step(p, Input::Vote { from: from as ServerId + 1, notification })?;
+        while let Some((from, (notification, extension))) = p.received_votes.pop_front() {
+            if extension.as_ref().is_none_or(|extension| extension.voter_report().is_none()) {
+                p.heard_from.insert(from);
+            }
+            self.step(p, Input::Vote { from: from as ServerId + 1, notification, extension })?;
         }
         Ok(())
     }

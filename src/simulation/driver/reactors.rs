@@ -210,6 +210,10 @@ impl World {
         mailbox.is_watching.set(!reactor.watches().is_empty());
         turn.flush.sort_unstable();
         for number in turn.flush.drain(..) {
+            if !reactor.may_send(number, || now_ms) {
+                self.reach(Situation::OutputWithheld);
+                continue;
+            }
             let bytes = reactor.output(number).map(|output| output.waiting().to_vec()).unwrap_or_default();
             if !bytes.is_empty() {
                 reactor.sent(number, bytes.len(), || now_ms);

@@ -24,12 +24,26 @@ pub struct Touch {
     /// When the client was last heard, ms of the monotonic clock. Ordered with nothing: a late value only expires later.
     last_ms: AtomicI64,
     closing: AtomicBool,
+    /// Until when the client may be answered. Ordered with nothing: the reactor is woken after a renewal.
+    leased_until_ms: AtomicI64,
 }
 
 impl Touch {
     /// The client was heard.
     pub fn touch(&self, now_ms: i64) {
         self.last_ms.store(now_ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn last_ms(&self) -> i64 {
+        self.last_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn lease_until(&self, until_ms: i64) {
+        self.leased_until_ms.store(until_ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_leased(&self, now_ms: i64) -> bool {
+        now_ms < self.leased_until_ms.load(Ordering::Relaxed)
     }
 
     /// Nothing this session asks for is answered any more.
@@ -133,7 +147,7 @@ impl SessionTable {
             session.touch.touch(now_ms);
             return session.touch.clone();
         }
-        let touch = Arc::new(Touch { last_ms: AtomicI64::new(now_ms), closing: AtomicBool::new(false) });
+        let touch = Arc::new(Touch { last_ms: now_ms.into(), closing: false.into(), leased_until_ms: i64::MAX.into() });
         let due_ms = self.due_after(now_ms, timeout_ms);
         let session = Session {
             timeout_ms,
@@ -153,6 +167,13 @@ impl SessionTable {
     /// Gives all sessions their full timeouts again.
     pub fn touch_all(&self, now_ms: i64) {
         self.sessions.values().for_each(|session| session.touch.touch(now_ms));
+    }
+
+    /// Lets the timeout of a session count from this time, unless it was touched later.
+    pub(crate) fn touch_no_earlier(&self, id: SessionId, at_ms: i64) {
+        if let Some(session) = self.sessions.get(&id) {
+            session.touch.last_ms.fetch_max(at_ms, Ordering::Relaxed);
+        }
     }
 
     /// Binds a session to its connection.
@@ -355,9 +376,24 @@ impl SessionTable {
 
     /// The first of them. The others live on until they are asked for: their clients may come back.
     pub fn expire_next(&mut self, now_ms: i64) -> Option<SessionId> {
+        self.expire_next_unless(now_ms, |_| None)
+    }
+
+    /// The same, but the timeout of a session that would expire counts from `renewed_ms`, if that is later.
+    pub(crate) fn expire_next_unless(
+        &mut self,
+        now_ms: i64,
+        renewed_ms: impl Fn(SessionId) -> Option<i64>,
+    ) -> Option<SessionId> {
         while let Some((_, bucket)) = self.due.first_key_value().filter(|(due_ms, _)| **due_ms <= now_ms) {
             let id = *bucket.first().expect("a bucket goes with the last session in it");
             self.renew(id);
+            if self.sessions[&id].due_ms <= now_ms
+                && let Some(at_ms) = renewed_ms(id)
+            {
+                self.touch_no_earlier(id, at_ms);
+                self.renew(id);
+            }
             if self.sessions[&id].due_ms <= now_ms {
                 self.set_closing(id);
                 return Some(id);

@@ -51,6 +51,8 @@ pub struct Tree {
     /// `zxid`, except after [`Tree::set_zxid`].
     transaction: Zxid,
     replaced: Zxid,
+    /// The end of the log, while later transactions are applied.
+    logged: Option<Zxid>,
     digest: u64,
     data_size: u64,
     restoring: restore::Restoring,
@@ -83,6 +85,7 @@ impl Tree {
             zxid: Zxid::ZERO,
             transaction: Zxid::ZERO,
             replaced: Zxid::ZERO,
+            logged: None,
             digest: 0,
             data_size: 0,
             restoring: restore::Restoring::default(),
@@ -128,6 +131,15 @@ impl Tree {
         let flipped = Vec::from_iter(self.node(id).data().unwrap_or_default().iter().map(|byte| byte ^ 0x40));
         self.store_data(id, path, Some(&flipped), |_| {});
         true
+    }
+
+    pub(crate) fn set_logged(&mut self, logged: Option<Zxid>) {
+        self.logged = logged;
+    }
+
+    /// Whether an applied transaction is in this server's log.
+    pub(crate) fn is_logged(&self, zxid: Zxid) -> bool {
+        self.logged.is_none_or(|logged| zxid <= logged)
     }
 
     /// The last transaction applied.

@@ -87,6 +87,12 @@ impl Leader {
         }
     }
 
+    /// See `History::set_applies_ahead`.
+    pub(crate) fn apply_ahead(&mut self, is_allowed: bool, out: &mut Vec<Output>) {
+        self.history.set_applies_ahead(is_allowed);
+        self.commit(None, out);
+    }
+
     /// Commits what a quorum has, or this server `alone`, when the oracle has just said that it may: its older word may be taken back.
     pub(super) fn commit(&mut self, alone: Option<ServerId>, out: &mut Vec<Output>) {
         if self.phase != Phase::Broadcast || self.ended || self.retired.is_some() {

@@ -145,15 +145,17 @@ impl Leader {
         }
     }
 
-    fn send_round(&mut self, out: &mut Vec<Output>) {
+    /// Pings all followers, and returns the number of the round.
+    pub(crate) fn send_round(&mut self, out: &mut Vec<Output>) -> i64 {
         self.doubts.sent += 1;
         let ping = Packet::bare(kind::PING, Zxid(ROUNDS.start + self.doubts.sent)).encode();
         let asked = self.links.iter().filter(|(_, link)| !link.observer && link.step == Step::Serving);
         out.extend(asked.map(|(id, _)| Output::Send { link: *id, packet: ping.clone() }));
+        self.doubts.sent
     }
 
     /// Whether a quorum has answered this round or a later one, and this server has not named another to lead on.
-    fn has_led_in(&self, round: i64) -> bool {
+    pub(crate) fn has_led_in(&self, round: i64) -> bool {
         let answered = |link: &Link| !link.observer && link.round >= round;
         let has = |id| id == self.me || self.links.values().any(|link| link.member == id && answered(link));
         self.retired.is_none() && self.active.voters.decide(self.granted_alone(), has)

@@ -189,7 +189,12 @@ impl Sockets {
 
     /// Writes as much output as the socket accepts.
     pub fn flush(&mut self, number: Number) {
-        let (Some(slot), Some(output)) = (self.slots.get_mut(&number), self.reactor.output(number)) else { return };
+        let Some(slot) = self.slots.get_mut(&number) else { return };
+        if !self.reactor.may_send(number, || self.driver.clock.now_ms()) {
+            slot.blocked = false;
+            return;
+        }
+        let Some(output) = self.reactor.output(number) else { return };
         let sent = match &mut slot.secured {
             Some(secured) => secured.send(&slot.stream, output.waiting()),
             None => send(&slot.stream, output.waiting()),

@@ -10,6 +10,7 @@ mod tests;
 use super::directory::HostPort;
 use super::handshakes::Handshakes;
 use super::{Peers, millis};
+use crate::consensus::extension::Extension;
 use crate::consensus::quorum::{NOTIFICATION_MAX, Notification};
 use crate::consensus::zab::ServerId;
 use crate::member::Configuration;
@@ -73,10 +74,15 @@ impl Election {
     }
 
     /// Queues a notification in place of an unsent one, and dials if there is no connection.
-    pub fn send(&self, peer: ServerId, notification: &Notification) {
-        let (shared, body) = (&self.shared, notification.encode());
+    pub fn send(&self, peer: ServerId, notification: &Notification, extension: Option<&Extension>) {
+        let (shared, body) =
+            (&self.shared, [notification.encode(), extension.map(Extension::encode).unwrap_or_default()].concat());
         let frame = [&(body.len() as i32).to_be_bytes()[..], &body].concat();
-        if shared.table.offer(peer, frame, shared.lists(peer)) {
+        let dials = match extension.and_then(Extension::voter_report) {
+            Some(_) => shared.table.offer_report(peer, frame),
+            None => shared.table.offer(peer, frame, shared.lists(peer)),
+        };
+        if dials {
             shared.dial(peer, None);
         }
     }
@@ -143,10 +149,12 @@ impl Shared {
         let mut was_silent = true;
         let error = loop {
             match read_notification(socket) {
-                Ok(notification) => {
+                Ok((notification, extension)) => {
                     was_silent = false;
-                    tracing::debug!(peer, state = ?notification.state, vote = ?notification.vote, "received a notification");
-                    self.peers.host.voted(peer, notification);
+                    if extension.as_ref().and_then(Extension::voter_report).is_none() {
+                        tracing::debug!(peer, state = ?notification.state, vote = ?notification.vote, "received a notification");
+                    }
+                    self.peers.host.voted(peer, notification, extension);
                 }
                 Err(error) => break error,
             }
@@ -164,7 +172,7 @@ impl Shared {
     }
 }
 
-fn read_notification(mut socket: &TcpStream) -> io::Result<Notification> {
+fn read_notification(mut socket: &TcpStream) -> io::Result<(Notification, Option<Extension>)> {
     let mut length = [0; 4];
     socket.read_exact(&mut length)?;
     let length = usize::try_from(i32::from_be_bytes(length)).unwrap_or(0);
@@ -175,5 +183,8 @@ fn read_notification(mut socket: &TcpStream) -> io::Result<Notification> {
     if socket.take(length as u64).read_to_end(&mut frame)? < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Notification::decode(&frame).map_err(|error| invalid(format!("cannot decode its notification: {error}")))
+    let notification =
+        Notification::decode(&frame).map_err(|error| invalid(format!("cannot decode its notification: {error}")))?;
+    let extension = Extension::after(&notification, &frame);
+    Ok((notification, extension))
 }

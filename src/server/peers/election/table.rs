@@ -26,6 +26,8 @@ struct Peer {
     since: Option<Instant>,
     slot: Option<Vec<u8>>,
     last: Option<Vec<u8>>,
+    /// Sent after `slot`, and not repeated on a new connection.
+    report: Option<Vec<u8>>,
     socket: Option<Arc<TcpStream>>,
     dialing: bool,
     /// It asked to be dialled while it was being dialled already, and said where it is.
@@ -65,10 +67,18 @@ impl Table {
 
     /// Leaves a message for a peer. Returns whether it has to be dialled.
     pub fn offer(&self, id: ServerId, message: Vec<u8>, listed: bool) -> bool {
+        self.fill(id, listed, |peer| (peer.last, peer.slot) = (Some(message.clone()), Some(message)))
+    }
+
+    /// The same for a message that is sent regularly, and must not displace a vote.
+    pub fn offer_report(&self, id: ServerId, message: Vec<u8>) -> bool {
+        self.fill(id, true, |peer| peer.report = Some(message))
+    }
+
+    fn fill(&self, id: ServerId, listed: bool, put: impl FnOnce(&mut Peer)) -> bool {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
-        peer.last = Some(message.clone());
-        peer.slot = Some(message);
+        put(peer);
         let dial = peer.socket.is_none() && peer.greeted.is_none_or(|at| at.elapsed() >= DIAL_BACK);
         drop(peers);
         self.filled.notify_all();
@@ -187,7 +197,7 @@ impl Table {
             if !peer.socket.as_ref().is_some_and(|current| Arc::ptr_eq(current, socket)) {
                 return;
             }
-            match peer.slot.take() {
+            match peer.slot.take().or_else(|| peer.report.take()) {
                 Some(message) => {
                     drop(peers);
                     if (&**socket).write_all(&message).is_err() {

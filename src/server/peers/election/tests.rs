@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 struct Votes(Sender<(ServerId, i64)>);
 
 impl Host for Votes {
-    fn voted(&self, from: ServerId, notification: Notification) {
+    fn voted(&self, from: ServerId, notification: Notification, _: Option<Extension>) {
         let _ = self.0.send((from, notification.vote.round));
     }
 
@@ -107,7 +107,7 @@ fn looking(round: i64) -> Notification {
 #[test]
 fn a_larger_id_is_greeted_dials_back_and_exchanges_votes() {
     let Pair { election, votes, port, peer, _folder } = pair();
-    election.send(2, &looking(7));
+    election.send(2, &looking(7), None);
     assert_eq!(greeting_on(&peer).1.server, 1);
     let mut socket = greet(port, 2);
     socket.write_all(&framed(&looking(1))).unwrap();
@@ -118,7 +118,7 @@ fn a_larger_id_is_greeted_dials_back_and_exchanges_votes() {
 #[test]
 fn a_member_that_was_lost_is_dialled_again_and_gets_the_last_vote() {
     let Pair { election, peer, _folder, .. } = pair_of(2);
-    election.send(1, &looking(7));
+    election.send(1, &looking(7), None);
     for _ in 0..3 {
         assert_eq!(vote_on(&mut greeting_on(&peer).0).vote.round, 7);
         while election.is_connected(1) {
@@ -183,13 +183,13 @@ fn greeting_on(listener: &TcpListener) -> (TcpStream, Greeting) {
 }
 
 fn vote_on(socket: &mut TcpStream) -> Notification {
-    read_notification(socket).unwrap()
+    read_notification(socket).unwrap().0
 }
 
 #[test]
 fn a_smaller_id_that_dials_is_dialled_back_and_hears_the_last_vote_again() {
     let Pair { election, port, peer, _folder, .. } = pair_of(2);
-    election.send(1, &looking(7));
+    election.send(1, &looking(7), None);
     // The larger id dials, and keeps what it dialled.
     let (mut first, greeting) = greeting_on(&peer);
     assert_eq!(greeting.server, 2);
@@ -210,7 +210,7 @@ fn a_server_that_is_not_in_the_configuration_is_dialled_where_it_says_and_answer
     let (mut joining, _) = greeting_on(&joiner);
     joining.write_all(&framed(&looking(1))).unwrap();
     assert_eq!(votes.recv_timeout(TIMEOUT), Ok((0, 1)));
-    election.send(0, &looking(7));
+    election.send(0, &looking(7), None);
     assert_eq!(vote_on(&mut joining).vote.round, 7);
 }
 
@@ -234,7 +234,7 @@ fn all_addresses_are_told_and_dialled_if_members_may_have_several() {
     drop((dead, one, two));
     let config = Config::parse(text.as_bytes(), &folder.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
     let (election, _votes) = start(&config, 2).unwrap();
-    election.send(1, &looking(7));
+    election.send(1, &looking(7), None);
     let (mut first, greeting) = greeting_on(&peer);
     // Until then it is still being dialled, and who asks for that has it.
     vote_on(&mut first);
@@ -307,7 +307,7 @@ fn a_later_configuration_brings_its_members_and_moves_the_listener() {
     );
     let active = Ensemble::parse_text(&text, true, false).unwrap();
     election.configure(&Configuration { active, proposed: None });
-    election.send(3, &looking(7));
+    election.send(3, &looking(7), None);
     let mut third_greeted = accepted(&third);
     let mut greeting = Vec::new();
     third_greeted.read_to_end(&mut greeting).unwrap();

@@ -1,0 +1,103 @@
+//! The leader's side of the leases: which learner has claimed which sessions, and when a quorum last followed.
+//!
+//! A claimed session lives for a whole timeout after its learner's last heartbeat. A later leader begins after the last
+//! confirmed round of pings, and gives every session a whole timeout too.
+
+use crate::consensus::extension::Heartbeat;
+use crate::consensus::zab::{Leader, LinkId};
+use crate::mutant::{self, Mutant};
+use crate::state::engine::{SessionTable, Standing};
+use crate::wire::proto::session::SessionId;
+use hashbrown::HashSet;
+use std::collections::{BTreeMap, VecDeque};
+
+/// Rounds of pings whose times are kept while no quorum answers.
+const ROUNDS_MAX: usize = 256;
+
+/// A learner's link. An observer that learns from a follower also has its link on that follower.
+pub(super) type ClaimantId = (LinkId, Option<LinkId>);
+
+#[derive(Default)]
+struct Claimant {
+    sessions: HashSet<SessionId>,
+    heartbeat: Heartbeat,
+    received_ms: i64,
+}
+
+#[derive(Default)]
+pub(super) struct Claims(BTreeMap<ClaimantId, Claimant>);
+
+impl Claims {
+    /// Returns the sessions that have ended.
+    pub fn claim(&mut self, by: ClaimantId, mut sessions: Vec<SessionId>, table: &SessionTable) -> Vec<SessionId> {
+        let alive = sessions.extract_if(.., |session| table.standing(*session) == Standing::Alive);
+        self.0.entry(by).or_default().sessions.extend(alive);
+        sessions
+    }
+
+    pub fn release(&mut self, by: ClaimantId, sessions: &[SessionId]) {
+        let claimed = &mut self.0.entry(by).or_default().sessions;
+        sessions.iter().for_each(|session| _ = claimed.remove(session));
+    }
+
+    /// Something has arrived from this claimant.
+    pub fn received(&mut self, by: ClaimantId, now_ms: i64) {
+        self.0.entry(by).or_default().received_ms = now_ms;
+    }
+
+    pub fn note_heartbeat(&mut self, by: ClaimantId, heartbeat: Heartbeat) {
+        self.0.entry(by).or_default().heartbeat = heartbeat;
+    }
+
+    /// Forgets claimants that have disconnected. Their leases may still run, so their sessions are touched.
+    pub fn remove(&mut self, has_left: impl Fn(ClaimantId) -> bool, table: &SessionTable) {
+        for (_, claimant) in self.0.extract_if(.., |id, _| has_left(*id)) {
+            let sessions = claimant.sessions.iter().filter(|_| !mutant::is(Mutant::ClaimsIgnored));
+            sessions.for_each(|session| table.touch_no_earlier(*session, claimant.received_ms));
+        }
+    }
+
+    /// The time from which the timeout of a claimed session counts.
+    pub fn renewed_ms(&self, session: SessionId) -> Option<i64> {
+        let claimants = self.0.values().filter(|claimant| claimant.sessions.contains(&session));
+        claimants.map(|claimant| claimant.received_ms).max().filter(|_| !mutant::is(Mutant::ClaimsIgnored))
+    }
+
+    /// The last heartbeat of each learner that is connected directly, and when it arrived.
+    pub fn heartbeats(&self) -> impl Iterator<Item = (LinkId, Heartbeat, i64)> {
+        let direct = self.0.iter().filter(|((_, via), _)| via.is_none());
+        direct.map(|((link, _), claimant)| (*link, claimant.heartbeat, claimant.received_ms))
+    }
+}
+
+/// The rounds of pings that a leader sends with its heartbeats. Followers without the extension answer them too.
+pub(super) struct Rounds {
+    unconfirmed: VecDeque<(i64, i64)>,
+    confirmed_ms: i64,
+}
+
+impl Rounds {
+    /// A leader serves only after a quorum has acknowledged NEWLEADER, which was sent after its election.
+    pub fn new(elected_ms: i64) -> Rounds {
+        Rounds { unconfirmed: VecDeque::new(), confirmed_ms: elected_ms }
+    }
+
+    pub fn sent(&mut self, round: i64, now_ms: i64) {
+        if self.unconfirmed.len() < ROUNDS_MAX {
+            self.unconfirmed.push_back((round, now_ms));
+        }
+    }
+
+    /// When the newest round was sent that a quorum has answered since the last call.
+    pub fn take_confirmed(&mut self, leader: &Leader) -> Option<i64> {
+        let is_answered = |round| leader.has_led_in(round) || mutant::is(Mutant::LeaseWithoutQuorum);
+        (_, self.confirmed_ms) =
+            std::iter::from_fn(|| self.unconfirmed.pop_front_if(|(round, _)| is_answered(*round))).last()?;
+        Some(self.confirmed_ms)
+    }
+
+    /// No other leader has served before this time.
+    pub fn confirmed_ms(&self) -> i64 {
+        self.confirmed_ms
+    }
+}

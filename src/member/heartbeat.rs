@@ -1,0 +1,251 @@
+//! The round trips that renew leases, and the other packets of the extension on quorum links.
+//!
+//! A learner sends its claims and a heartbeat. The leader answers at once, behind its commits, and says when a quorum last
+//! followed it. An observer master relays both directions. No step waits for a disk.
+
+use super::claims::ClaimantId;
+use super::lease::{Proof, Terms};
+use super::role::Role;
+use super::sessions::Revalidator;
+use super::{Member, Mode, Output, SharedTree, Step};
+use crate::consensus::extension::{Extension, Field, Heartbeat, LeaderReport, SESSIONS_MAX};
+use crate::consensus::zab::{LEADER, LinkId, Packet};
+use crate::state::engine::{ConnectionKey, Touch};
+use crate::wire::jute::Encode;
+use crate::wire::proto::Zxid;
+use crate::wire::proto::session::SessionId;
+use std::sync::Arc;
+
+/// Under a stock leader, the round trip is a REVALIDATE of this session, which no client has. Unlike a `sync`, it is
+/// answered while the disks stall.
+pub(super) const PROBE_SESSION: SessionId = 0;
+
+impl Member {
+    /// Whether this member has begun to serve in its current role. A leader may be handing over by now.
+    pub(super) fn is_in_epoch(&self) -> bool {
+        self.status.epoch_start != Zxid::ZERO
+    }
+
+    pub(super) fn leader_report(&self, now_ms: i64) -> Option<LeaderReport> {
+        let (leading, quorum) = (self.role.leading()?, self.quorum.as_ref()?);
+        let live = leading.claims.heartbeats().filter(|(.., at_ms)| now_ms - at_ms < self.settings.health.unit_ms);
+        let is_stock = |link| leading.leader.member(link).is_some() && !leading.learners.has_extension(link);
+        Some(LeaderReport {
+            lacks_quorum: self.silence_ms(now_ms) >= self.settings.health.leader_timeout_ms,
+            is_replaceable: !leading.learners.links().any(is_stock)
+                && !leading.claims.heartbeats().any(|(_, heartbeat, _)| heartbeat.has_stock_observers),
+            commit_wait_ms: quorum.disk.commit_wait_ms(),
+            live: live.filter_map(|(link, ..)| leading.leader.member(link)).chain([quorum.me]).collect(),
+        })
+    }
+}
+
+impl<S: SharedTree> Step<'_, S> {
+    /// This member begins to serve.
+    pub(super) fn begin_leases(&mut self) {
+        let (terms, at_ms) = match &self.member.role {
+            Role::Leading(leading) => (Terms::Claimed, Some(leading.rounds.confirmed_ms())),
+            Role::Learning(learning) if !learning.has_extension => (Terms::Reported, Some(learning.connected_ms)),
+            _ => (Terms::Claimed, None),
+        };
+        self.member.leases.begin_role(terms, at_ms.map(|at_ms| Proof { sent_ms: at_ms, at_ms }));
+        self.member.next_heartbeat_ms = Some(self.now.ms());
+    }
+
+    pub(super) fn open_lease(
+        &mut self,
+        session: SessionId,
+        connection: ConnectionKey,
+        touch: &Arc<Touch>,
+        timeout_ms: i32,
+    ) {
+        if !matches!(self.member.mode(), Mode::Standalone | Mode::ReadOnly) {
+            self.member.leases.open(session, connection, touch.clone(), timeout_ms.into(), self.now.ms());
+        }
+    }
+
+    /// Runs after every input.
+    pub(super) fn renew_leases(&mut self) {
+        let applied = self.member.role.history().applied();
+        if !self.member.leases.can_renew(applied) || !self.member.mode().serves() {
+            return;
+        }
+        // The leader may have expired these sessions before it gave the proof.
+        self.close_overdue_leases();
+        if self.member.leases.renew(applied) {
+            (0..self.member.settings.reactors).for_each(|reactor| self.emit(Output::Wake(reactor)));
+        }
+    }
+
+    pub(super) fn close_overdue_leases(&mut self) {
+        let mut overdue = self.member.leases.take_overdue(self.now.ms());
+        overdue.retain(|(id, connection)| self.member.engine.table_of(*id).connection(*id) == Some(*connection));
+        if let Some((first, _)) = overdue.first() {
+            tracing::warn!(
+                connections = overdue.len(),
+                first = format_args!("0x{first:x}"),
+                "closing client connections: no leader has confirmed their sessions in time"
+            );
+        }
+        overdue.into_iter().for_each(|(session, connection)| self.drop_client(session, connection));
+    }
+
+    /// Runs the periodic work of an ensemble's member that does not wait for a barrier.
+    pub(super) fn heartbeat_if_due(&mut self, is_blocked: bool) {
+        let now_ms = self.now.ms();
+        let Some(due_ms) = self.member.next_heartbeat_ms.filter(|due_ms| now_ms >= *due_ms) else { return };
+        self.member.next_heartbeat_ms = Some(now_ms + self.member.settings.health.heartbeat_ms);
+        self.note_own_delays(now_ms - due_ms, is_blocked);
+        if is_blocked {
+            // A leader that saves a configuration on a slow disk is not silent.
+            self.report_to_learners();
+        } else {
+            self.send_heartbeat();
+            self.watch_disk();
+            self.watch_leader();
+            self.withdraw_if_behind();
+        }
+        self.log_health();
+    }
+
+    fn send_heartbeat(&mut self) {
+        if !self.member.is_in_epoch() {
+            return;
+        }
+        let Member { leases, engine, settings, .. } = &mut *self.member;
+        let tables = [&engine.sessions, &engine.local_sessions];
+        let is_connected = |id, connection| tables.iter().any(|table| table.connection(id) == Some(connection));
+        let has_swept = leases.sweep(self.now, settings.health.unit_ms.min(settings.times.tick_ms / 2), is_connected);
+        let (releases, mut claims) = leases.take_changes(self.now);
+        claims.retain(|session| !engine.is_local(*session));
+        match self.member.role.learning().map(|learning| learning.has_extension) {
+            None => self.ping_quorum(),
+            Some(true) => self.send_claims(&releases, &claims),
+            Some(false) if has_swept || !claims.is_empty() => {
+                self.report_sessions(self.member.role.history().last());
+                let data = [PROBE_SESSION.to_bytes(), 0i32.to_bytes()].concat();
+                self.ask_leader(PROBE_SESSION, data.into(), Revalidator::Probe(self.now.ms()));
+            }
+            Some(false) => {}
+        }
+    }
+
+    fn send_claims(&mut self, releases: &[SessionId], claims: &[SessionId]) {
+        if !releases.is_empty() {
+            // The timeout of a released session counts from its last touch.
+            self.report_sessions(self.member.role.history().last());
+        }
+        let learners = &self.member.role.as_learner().learners;
+        let has_stock_observers = learners.links().any(|link| !learners.has_extension(link));
+        let heartbeat = Heartbeat { sent_ms: self.now.ms(), causes: self.member.own_causes(), has_stock_observers };
+        let releases = releases.chunks(SESSIONS_MAX).map(|chunk| Field::Releases(chunk.into()));
+        let claims = claims.chunks(SESSIONS_MAX).map(|chunk| Field::Claims(chunk.into()));
+        for field in releases.chain(claims).chain([Field::Heartbeat(heartbeat)]) {
+            self.send(LEADER, Extension(vec![field]).packet());
+        }
+    }
+
+    fn ping_quorum(&mut self) {
+        let (leading, mut out) = (self.member.role.as_leader(), Vec::new());
+        leading.rounds.sent(leading.leader.send_round(&mut out), self.now.ms());
+        self.perform(out);
+        self.confirm_rounds();
+        // Learners cannot tell by themselves that nothing reaches their leader.
+        if self.member.silence_ms(self.now.ms()) >= self.member.settings.health.leader_timeout_ms {
+            self.report_to_learners();
+        }
+    }
+
+    /// On a leader: a round that a quorum has answered is the proof for its own clients.
+    pub(super) fn confirm_rounds(&mut self) {
+        let leading = self.member.role.as_leader();
+        if let Some(at_ms) = leading.rounds.take_confirmed(&leading.leader) {
+            self.member.leases.prove(leading.leader.history().decided(), Proof { sent_ms: at_ms, at_ms });
+        }
+    }
+
+    fn report_to_learners(&mut self) {
+        let Some(report) = self.member.leader_report(self.now.ms()) else { return };
+        let packet = Extension(vec![Field::Leader(report)]).packet();
+        for link in Vec::from_iter(self.member.role.as_leader().claims.heartbeats().map(|(link, ..)| link)) {
+            self.send(link, packet.clone());
+        }
+    }
+
+    /// On a learner: the leader has answered the heartbeat or the probe that was sent at `sent_ms`.
+    pub(super) fn round_trip_completed(&mut self, sent_ms: i64, quorum_age_ms: i64) {
+        let (learning, sent_ms) = (self.member.role.as_learner(), sent_ms.min(self.now.ms()));
+        learning.silence.confirmed(self.now.ms(), quorum_age_ms);
+        self.member.leases.prove(learning.learner.committed(), Proof { sent_ms, at_ms: sent_ms - quorum_age_ms });
+    }
+
+    pub(super) fn extension_from_leader(&mut self, packet: &Packet) {
+        let mut extension = match Extension::decode(packet.data.as_deref().unwrap_or_default()) {
+            Ok(extension) => extension,
+            Err(error) => return self.end_role(format!("cannot decode its extension packet: {error}")),
+        };
+        if let Some(observer) = extension.take_via() {
+            if self.member.role.as_learner().learners.has_extension(observer) {
+                self.send(observer, extension.packet());
+            }
+            return;
+        }
+        for field in extension.0 {
+            match field {
+                Field::Refusals(sessions) => sessions.into_iter().for_each(|id| self.member.leases.refuse(id)),
+                Field::Confirmation { sent_ms, quorum_age_ms } => self.round_trip_completed(sent_ms, quorum_age_ms),
+                Field::Leader(report) => self.member.role.as_learner().report = report,
+                _ => {}
+            }
+        }
+    }
+
+    /// Only a learner that has been synchronized is answered: nothing may be sent on a link during a transfer.
+    pub(super) fn extension_from_learner(&mut self, link: LinkId, packet: &Packet) {
+        let is_synchronized = match &self.member.role {
+            Role::Leading(leading) => leading.leader.serving_links().any(|serving| serving == link),
+            _ => self.member.observers().iter().any(|(observer, _)| *observer == link),
+        };
+        match Extension::decode(packet.data.as_deref().unwrap_or_default()) {
+            _ if !is_synchronized => {}
+            Err(error) => self.close_link(link, Some(format!("cannot decode its extension packet: {error}"))),
+            Ok(extension) if self.member.role.learning().is_some() => self.relay_extension(link, extension.0),
+            Ok(mut extension) => self.answer_claimant((link, extension.take_via()), extension),
+        }
+    }
+
+    pub(super) fn relay_extension(&mut self, observer: LinkId, fields: Vec<Field>) {
+        if fields.iter().any(|field| matches!(field, Field::Releases(_))) {
+            self.report_sessions(self.member.role.history().last());
+        }
+        for field in fields {
+            self.send(LEADER, Extension(vec![Field::Via(observer), field]).packet());
+        }
+    }
+
+    fn answer_claimant(&mut self, by: ClaimantId, extension: Extension) {
+        let (now_ms, (link, via), mut answer) = (self.now.ms(), by, Vec::new());
+        for field in extension.0 {
+            let (leading, sessions) = (self.member.role.as_leader(), &self.member.engine.sessions);
+            match field {
+                Field::Departed => return leading.claims.remove(|other| other == by, sessions),
+                Field::Releases(released) => leading.claims.release(by, &released),
+                Field::Claims(claimed) => {
+                    let ended = leading.claims.claim(by, claimed, sessions);
+                    answer.extend((!ended.is_empty()).then_some(Field::Refusals(ended)));
+                }
+                Field::Heartbeat(heartbeat) => {
+                    leading.claims.note_heartbeat(by, heartbeat);
+                    let quorum_age_ms = now_ms - leading.rounds.confirmed_ms();
+                    answer.push(Field::Confirmation { sent_ms: heartbeat.sent_ms, quorum_age_ms });
+                }
+                _ => {}
+            }
+        }
+        self.member.role.as_leader().claims.received(by, now_ms);
+        if !answer.is_empty() {
+            let report = self.member.leader_report(now_ms).map(Field::Leader);
+            self.send(link, Extension(via.map(Field::Via).into_iter().chain(answer).chain(report).collect()).packet());
+        }
+    }
+}

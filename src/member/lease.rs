@@ -1,0 +1,257 @@
+//! How long this member may answer each of its clients (LEASE-1).
+//!
+//! A client believes that it holds its locks until its connection closes, or until it has received nothing for two thirds
+//! of its session timeout. A [`Proof`] shows that no leader can expire the session before a whole timeout has passed. The
+//! member answers only for less than the first third of that time, so the client gives up first even if the member freezes
+//! and cannot close the connection. [`super::claims`] has the leader's side, and [`super::heartbeat`] the messages.
+
+use crate::mutant::{self, Mutant};
+use crate::state::engine::{ConnectionKey, Touch};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::session::SessionId;
+use hashbrown::HashMap;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// Output is withheld once the proof is older than this share of the session timeout. The rest of the third is the margin
+/// for clock drift and for the client's link.
+const ANSWER_PERCENT: i64 = 30;
+/// The connection is closed then, so that the client can still take its session to another member.
+const CLOSE_PERCENT: i64 = 60;
+/// All leases are renewed when the proof has advanced by this share of the shortest session timeout.
+const RENEWAL_PERCENT: i64 = 4;
+/// Proofs that may wait for transactions to be applied. Further ones are dropped.
+const WAITING_MAX: usize = 64;
+
+/// A completed round trip. Both times are on this member's monotonic clock.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Proof {
+    /// When the heartbeat was sent. The leader has seen the claims up to then.
+    pub sent_ms: i64,
+    /// The leader still led at this time or later.
+    pub at_ms: i64,
+}
+
+/// What a proof says about a session.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Terms {
+    /// The leader has the extension, and keeps a claimed session for a whole timeout.
+    #[default]
+    Claimed,
+    /// A stock leader has only the session's last ping, which may be a third of the timeout older than the proof. No time
+    /// is left for the client's own timeout, so only the close protects its locks.
+    Reported,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Unclaimed,
+    /// Claimed with the heartbeat of this time.
+    Claimed(i64),
+    /// Its client has been silent for two thirds of the timeout. The claim is released, so that the session can expire.
+    Silent,
+    /// The session has ended on the leader.
+    Refused,
+}
+
+struct Lease {
+    connection: ConnectionKey,
+    touch: Arc<Touch>,
+    timeout_ms: i64,
+    state: State,
+    close_ms: i64,
+}
+
+impl Lease {
+    fn after(&self, from_ms: i64, percent: i64) -> i64 {
+        from_ms + self.timeout_ms * percent / 100
+    }
+
+    fn extend(&mut self, proof: Proof, terms: Terms) {
+        let withholds = terms == Terms::Claimed && !mutant::is(Mutant::AnswersUntilClose);
+        self.touch.lease_until(self.after(proof.at_ms, if withholds { ANSWER_PERCENT } else { CLOSE_PERCENT }));
+        self.close_ms = self.close_ms.max(self.after(proof.at_ms, CLOSE_PERCENT));
+    }
+
+    /// Returns whether the proof covers this session.
+    fn renew(&mut self, proof: Proof, terms: Terms) -> bool {
+        let is_covered = matches!(self.state, State::Claimed(claimed_ms) if claimed_ms <= proof.sent_ms);
+        if is_covered {
+            self.extend(proof, terms);
+        } else if self.state == State::Silent {
+            // As in Apache ZooKeeper, the connection of a silent client ends with its session.
+            self.close_ms = self.close_ms.max(self.after(proof.at_ms, CLOSE_PERCENT));
+        }
+        is_covered
+    }
+
+    fn is_silent(&self, read_until_ms: i64) -> bool {
+        read_until_ms - self.touch.last_ms() >= self.timeout_ms * 2 / 3
+    }
+}
+
+/// The leases of this member's connections. They outlast a role, because connections are held through elections.
+#[derive(Default)]
+pub(super) struct Leases {
+    leases: HashMap<SessionId, Lease>,
+    /// The sessions that no proof of this role covers. Every heartbeat examines these, and only few examine all.
+    uncovered: BTreeSet<SessionId>,
+    releases: Vec<SessionId>,
+    terms: Terms,
+    /// The newest proof of this role.
+    proof: Option<Proof>,
+    /// A proof also bounds the age of reads, so it waits until the commits that arrived before it are applied.
+    waiting: VecDeque<(Zxid, Proof)>,
+    /// Lower bounds over all leases.
+    shortest_timeout_ms: Option<i64>,
+    first_close_ms: Option<i64>,
+    renewed_ms: i64,
+    swept_ms: i64,
+}
+
+impl Leases {
+    /// The member begins to serve. The new leader knows no claim.
+    pub fn begin_role(&mut self, terms: Terms, proof: Option<Proof>) {
+        (self.terms, self.proof) = (terms, proof);
+        self.waiting.clear();
+        self.releases.clear();
+        self.leases.values_mut().for_each(|lease| lease.state = State::Unclaimed);
+        self.uncovered = self.leases.keys().copied().collect();
+    }
+
+    /// A connection creates or has resumed a session. The leader touches the session after it gave the newest proof, so
+    /// that proof covers it without a claim.
+    pub fn open(
+        &mut self,
+        session: SessionId,
+        connection: ConnectionKey,
+        touch: Arc<Touch>,
+        timeout_ms: i64,
+        now_ms: i64,
+    ) {
+        let mut lease = Lease { connection, touch, timeout_ms, state: State::Unclaimed, close_ms: i64::MIN };
+        match self.proof.filter(|proof| now_ms < lease.after(proof.at_ms, ANSWER_PERCENT)) {
+            Some(proof) => lease.extend(proof, self.terms),
+            None => {
+                lease.touch.lease_until(i64::MIN);
+                lease.close_ms = lease.after(now_ms, CLOSE_PERCENT);
+            }
+        }
+        self.shortest_timeout_ms = super::earliest([self.shortest_timeout_ms, Some(timeout_ms)]);
+        self.first_close_ms = super::earliest([self.first_close_ms, Some(lease.close_ms)]);
+        self.leases.insert(session, lease);
+        self.uncovered.insert(session);
+    }
+
+    /// A local session has become global, and so needs a claim.
+    pub fn upgrade(&mut self, session: SessionId) {
+        if let Some(lease) = self.leases.get_mut(&session) {
+            lease.state = State::Unclaimed;
+            self.uncovered.insert(session);
+        }
+    }
+
+    pub fn refuse(&mut self, session: SessionId) {
+        self.leases.entry(session).and_modify(|lease| lease.state = State::Refused);
+    }
+
+    /// Releases the sessions whose clients have left or are silent, often enough that none expires late. Returns whether
+    /// that was due.
+    pub fn sweep(
+        &mut self,
+        now: super::Now,
+        interval_max_ms: i64,
+        is_connected: impl Fn(SessionId, ConnectionKey) -> bool,
+    ) -> bool {
+        let interval_ms = self.shortest_timeout_ms.map_or(interval_max_ms, |ms| interval_max_ms.min(ms / 12));
+        if now.ms() - self.swept_ms < interval_ms {
+            return false;
+        }
+        self.swept_ms = now.ms();
+        self.leases.retain(|session, lease| {
+            let stays = is_connected(*session, lease.connection);
+            let is_claimed = self.terms == Terms::Claimed && matches!(lease.state, State::Claimed(_));
+            let falls_silent = stays && is_claimed && lease.is_silent(now.read_until_ms);
+            if falls_silent {
+                lease.state = State::Silent;
+                lease.touch.lease_until(i64::MIN);
+                self.uncovered.insert(*session);
+            }
+            self.releases.extend((falls_silent || !stays).then_some(*session));
+            stays
+        });
+        true
+    }
+
+    /// The releases and then the claims that precede the heartbeat of this time.
+    pub fn take_changes(&mut self, now: super::Now) -> (Vec<SessionId>, Vec<SessionId>) {
+        let mut claims = Vec::new();
+        self.uncovered.retain(|session| {
+            let Some(lease) = self.leases.get_mut(session) else { return false };
+            if lease.state == State::Unclaimed || lease.state == State::Silent && !lease.is_silent(now.ms()) {
+                lease.state = State::Claimed(now.ms());
+                claims.push(*session);
+            }
+            true
+        });
+        // The order of a hash table must not reach the outputs.
+        self.releases.sort_unstable();
+        (std::mem::take(&mut self.releases), claims)
+    }
+
+    /// A proof has arrived behind the commit of this transaction.
+    pub fn prove(&mut self, committed: Zxid, proof: Proof) {
+        if self.waiting.len() < WAITING_MAX {
+            self.waiting.push_back((committed, proof));
+        }
+    }
+
+    pub fn can_renew(&self, applied: Zxid) -> bool {
+        self.waiting.front().is_some_and(|(committed, _)| *committed <= applied)
+    }
+
+    /// Uses the proofs that waited for `applied`. Returns whether a lease was renewed.
+    pub fn renew(&mut self, applied: Zxid) -> bool {
+        let due = std::iter::from_fn(|| self.waiting.pop_front_if(|(committed, _)| *committed <= applied));
+        let Some((_, mut proof)) = due.last() else { return false };
+        proof.at_ms = self.proof.map_or(proof.at_ms, |before| before.at_ms.max(proof.at_ms));
+        self.proof = Some(proof);
+        let (terms, uncovered) = (self.terms, self.uncovered.len());
+        self.uncovered.retain(|session| self.leases.get_mut(session).is_some_and(|lease| !lease.renew(proof, terms)));
+        let is_due = |timeout_ms: i64| proof.at_ms - self.renewed_ms >= timeout_ms * RENEWAL_PERCENT / 100;
+        if !self.shortest_timeout_ms.is_some_and(is_due) {
+            return self.uncovered.len() < uncovered;
+        }
+        self.renewed_ms = proof.at_ms;
+        self.leases.values_mut().for_each(|lease| _ = lease.renew(proof, terms));
+        self.update_bounds();
+        true
+    }
+
+    /// Ends the leases that have run out, and returns their connections.
+    pub fn take_overdue(&mut self, now_ms: i64) -> Vec<(SessionId, ConnectionKey)> {
+        if self.first_close_ms.is_none_or(|close_ms| now_ms < close_ms) {
+            return Vec::new();
+        }
+        let overdue = self.leases.extract_if(|_, lease| now_ms >= lease.close_ms);
+        let mut overdue = Vec::from_iter(overdue.map(|(session, lease)| (session, lease.connection)));
+        overdue.sort_unstable();
+        self.releases.extend(overdue.iter().map(|(session, _)| *session));
+        self.update_bounds();
+        overdue
+    }
+
+    fn update_bounds(&mut self) {
+        self.shortest_timeout_ms = self.leases.values().map(|lease| lease.timeout_ms).min();
+        self.first_close_ms = self.leases.values().map(|lease| lease.close_ms).min();
+    }
+
+    pub fn deadline(&self) -> Option<i64> {
+        self.first_close_ms
+    }
+
+    /// The tree has every write that was acknowledged before this time.
+    pub fn proven_ms(&self) -> Option<i64> {
+        self.proof.map(|proof| proof.at_ms)
+    }
+}

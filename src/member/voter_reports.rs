@@ -1,0 +1,82 @@
+//! What the other voters report on the election port. The reports are the pre-vote against a silent leader, show a
+//! member that the ensemble goes on without it, and test the election links before an election needs them.
+
+use super::settings::HealthTimes;
+use crate::consensus::extension::{Extension, VoterReport};
+use crate::consensus::zab::ServerId;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) struct VoterReports {
+    times: HealthTimes,
+    /// The members that have the extension. No other gets a report.
+    recipients: BTreeSet<ServerId>,
+    /// The last report of each voter, and when it arrived.
+    received: BTreeMap<ServerId, (VoterReport, i64)>,
+    /// For each voter that is known to run: since when its election link has not been seen to work both ways.
+    unproven_since_ms: BTreeMap<ServerId, i64>,
+    sent: (VoterReport, i64),
+}
+
+impl VoterReports {
+    pub fn new(times: HealthTimes) -> Self {
+        let (recipients, received, unproven_since_ms, sent) = Default::default();
+        VoterReports { times, recipients, received, unproven_since_ms, sent }
+    }
+
+    /// A notification of a listed member has arrived. Without the extension, another program has taken its place.
+    pub fn note(&mut self, me: ServerId, from: ServerId, extension: Option<&Extension>, now_ms: i64) {
+        let Some(extension) = extension else {
+            self.recipients.remove(&from);
+            self.received.remove(&from);
+            return;
+        };
+        self.recipients.insert(from);
+        let Some(report) = extension.voter_report() else { return };
+        if report.receives.contains(&me) {
+            self.unproven_since_ms.entry(from).and_modify(|since_ms| *since_ms = now_ms);
+        }
+        self.received.insert(from, (report.clone(), now_ms));
+    }
+
+    /// The leader receives heartbeats from these other voters, so their reports should arrive too.
+    pub fn expect(&mut self, running: &[ServerId], now_ms: i64) {
+        self.unproven_since_ms.retain(|id, _| running.contains(id));
+        for id in running {
+            self.unproven_since_ms.entry(*id).or_insert(now_ms);
+            self.recipients.insert(*id);
+        }
+    }
+
+    /// The voters whose last reports are recent.
+    pub fn recent(&self, now_ms: i64) -> impl Iterator<Item = (ServerId, &VoterReport)> {
+        let recent = self.received.iter().filter(move |(_, (_, at_ms))| now_ms - at_ms < self.times.unit_ms * 3 / 2);
+        recent.map(|(id, (report, _))| (*id, report))
+    }
+
+    /// The latest epoch in which another voter serves fresh data, or 0.
+    pub fn serving_epoch(&self, now_ms: i64) -> i64 {
+        self.recent(now_ms).map(|(_, report)| report.serving_epoch).max().unwrap_or(0)
+    }
+
+    /// Whether this member or another one receives the reports of a voter.
+    pub fn is_running(&self, voter: ServerId, now_ms: i64) -> bool {
+        self.recent(now_ms).any(|(id, report)| id == voter || report.receives.contains(&voter))
+    }
+
+    /// The running voters to which the election link is broken, and whether these are all of them.
+    pub fn broken_links(&self, now_ms: i64) -> (Vec<ServerId>, bool) {
+        let older = |ms| self.unproven_since_ms.iter().filter(move |(_, since_ms)| now_ms - **since_ms >= ms);
+        // Links that break together reach the limit a moment apart.
+        let are_all = older(2 * self.times.unit_ms).count() == self.unproven_since_ms.len().max(2);
+        (older(self.times.sick_after_ms()).map(|(id, _)| *id).collect(), are_all)
+    }
+
+    /// The members to which this report is due: it is sent when it changes, and regularly.
+    pub fn take_due(&mut self, report: &VoterReport, now_ms: i64) -> Vec<ServerId> {
+        if *report == self.sent.0 && now_ms - self.sent.1 < self.times.unit_ms / 2 {
+            return Vec::new();
+        }
+        self.sent = (report.clone(), now_ms);
+        self.recipients.iter().copied().collect()
+    }
+}

@@ -1,0 +1,35 @@
+//! Withholds a connection's output while its session has no lease (LEASE-1). Any byte restarts a client's read timeout,
+//! and so prolongs the time in which it believes that it holds its locks. The member core renews the leases.
+
+use super::connection::State;
+use super::{Number, Reactor, Turn};
+
+impl Reactor {
+    /// The driver asks this before it writes to a connection's socket. After a refusal, the connection is flushed again
+    /// whenever the reactor is woken.
+    #[inline]
+    pub(crate) fn may_send(&mut self, number: Number, now_ms: impl FnOnce() -> i64) -> bool {
+        if !self.settings.ensemble {
+            return true;
+        }
+        let Some(connection) = self.connections.get_mut(&number) else { return true };
+        let State::Open { touch, .. } = &connection.state else {
+            if self.withheld.remove(&number) {
+                connection.output.clear();
+            }
+            return true;
+        };
+        let may_send = touch.is_leased(now_ms());
+        if may_send {
+            self.withheld.remove(&number);
+        } else {
+            self.withheld.insert(number);
+        }
+        may_send
+    }
+
+    pub(super) fn flush_withheld(&mut self, turn: &mut Turn) {
+        self.withheld.retain(|number| self.connections.contains_key(number));
+        turn.flush.extend(&self.withheld);
+    }
+}
