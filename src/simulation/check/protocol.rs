@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    /// What a serving member has applied is committed, and on its own disk and those of a quorum (D1, D11).
+    /// What a serving member has applied is committed, on the disks of a quorum, and on its own unless that is slow (D1, D11).
     fn check_applied(&mut self, p: &mut Process) {
         let (n, count) = (p.n, self.nodes[p.n].files.count_until(p.tree().zxid()));
         let Some(before) = p.role.applied.replace(count).filter(|before| *before < count) else { return };
@@ -116,7 +116,11 @@ impl World {
             self.model(|_| Step::Deliver { node: n, zxid });
             self.history.commit(at, zxid, &record, n, Some(p.epoch()));
             let durable = self.nodes[n].files.durable;
-            self.check_rule(n, zxid <= durable, format_args!("D1: applies {zxid}, and its disk ends at {durable}"));
+            if zxid > durable {
+                self.reach(Situation::AppliedAhead);
+            }
+            let holds = zxid <= durable || p.disk.has_been_slow && !self.plan.is_standalone;
+            self.check_rule(n, holds, format_args!("D1: applies {zxid}, and its disk ends at {durable}"));
             let has = |id: ServerId| self.nodes[id as usize - 1].files.has_had(zxid);
             if !self.history.has_quorum(zxid, has) {
                 let by_oracle = self.plan.oracle.is_some_and(|granted| has(granted as ServerId + 1));
