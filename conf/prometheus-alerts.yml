@@ -131,6 +131,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found a damaged or missing data file"
           description: "The server replaces the file from memory. Its log names the file. Check the disk, and whether another program changes the data directories."
+      - alert: OxkeeperDropsLogLines
+        expr: increase(oxkeeper_log_lines_dropped_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} drops log lines"
+          description: "Standard output is blocked or failing. Check the log driver, the journal, or the disk of the log file."
+      - alert: OxkeeperDropsAuditEvents
+        expr: increase(oxkeeper_audit_events_dropped_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} drops audit events"
+          description: "The audit log is blocked or not writable. Check the disk of audit.file, or the reader of standard output."
       - alert: ZooKeeperDigestMismatch
         expr: digest_mismatches_count > 0
         labels: { severity: critical }

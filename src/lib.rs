@@ -70,6 +70,8 @@ pub use login::fuzz_logins;
 pub use os::{clock, signals, tls};
 pub use policy::{auth, guard, throttle};
 pub use state::{engine, tree};
+#[doc(hidden)]
+pub use telemetry::log_output;
 pub use telemetry::logging::log_to_stdout;
 pub use telemetry::{admin, audit, metrics, talkers};
 pub use wire::{jute, proto};

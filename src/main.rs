@@ -1,10 +1,10 @@
 //! The `oxkeeper` program: arguments, logging, signals, exit codes.
 
 use oxkeeper::config::{Config, SystemProperties};
+use oxkeeper::log_output;
 use oxkeeper::server::{Server, ServerError};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::ffi::OsString;
-use std::io::Write;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -15,7 +15,7 @@ fn main() -> ExitCode {
     match texts(std::env::args_os()) {
         Ok(arguments) => oxkeeper::run_command_line(&arguments, serve),
         Err(why) => {
-            complain(&why);
+            log_output::print_error(&why);
             ExitCode::from(2)
         }
     }
@@ -27,14 +27,16 @@ fn texts(words: impl Iterator<Item = OsString>) -> Result<Vec<String>, String> {
     words.map(text).collect()
 }
 
-/// A failed write to the terminal is no reason to stop a server: `eprintln!` would panic.
-fn complain(text: &str) {
-    let _ = writeln!(std::io::stderr(), "{text}");
-}
-
 fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
     oxkeeper::dev::end_with_parent();
     oxkeeper::log_to_stdout();
+    log_output::start();
+    let code = start_and_run(words, system);
+    log_output::flush();
+    code
+}
+
+fn start_and_run(words: &[String], system: &SystemProperties) -> ExitCode {
     take_descriptors();
     oxkeeper::signals::answer_quit();
     let ending = Ending::watch();
@@ -42,7 +44,7 @@ fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
     let config = match config {
         Ok(config) => config,
         Err(error) => {
-            complain(&format!("{error}\nInvalid config, exiting abnormally"));
+            log_output::print_error(&format!("{error}\nInvalid config, exiting abnormally"));
             return ExitCode::from(error.exit_code());
         }
     };
@@ -57,7 +59,7 @@ fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
                 oxkeeper::server::start_over(&error);
             }
             tracing::error!(%error, "fatal error, exiting");
-            complain(&error.to_string());
+            log_output::print_error(&error.to_string());
             ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1))
         }
     }
@@ -123,13 +125,13 @@ impl Ending {
                 state.code = code;
                 state.close.take()
             };
-            let Some(close) = close else { std::process::exit(code.into()) };
+            let Some(close) = close else { log_output::exit(code.into()) };
             tracing::info!(code, "shutting down: rejecting new requests and flushing the transaction log");
             notify_systemd("STOPPING=1\nSTATUS=Flushing the transaction log");
             close();
             let end = move |why| {
                 tracing::warn!("{why}: exiting now; unacknowledged writes may be missing after a restart");
-                std::process::exit(code.into())
+                log_output::exit(code.into())
             };
             std::thread::spawn(move || {
                 std::thread::sleep(PATIENCE);

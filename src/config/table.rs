@@ -333,6 +333,8 @@ methods {
          Without a plaintext clientPort, the tree is shown only if this key is set explicitly.";
 }
 methods {
+    audit_block_when_full: bool = Key::prop("audit.blockWhenFull", Truth, "false", Now),
+        "Make the server wait for a blocked audit log, as Apache ZooKeeper does, instead of dropping events.";
     admin_move_leader_enabled: bool = Key::prop("admin.moveLeader.enabled", Truth, "true", Now),
         "Enable the admin command move_leader.";
     admin_log_level_enabled: bool = Key::prop("admin.logLevel.enabled", Truth, "true", Now),

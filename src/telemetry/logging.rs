@@ -1,9 +1,9 @@
 //! The filter and the format of the server's log. Escaping happens here, once, so that no log statement can pass a
 //! client's control characters to the operator's terminal or let a client forge a line.
 //!
-//! Must not depend on any module but `printable` and `log_filter`.
+//! Must not depend on any module but `printable`, `log_filter` and `log_output`.
 
-use super::log_filter;
+use super::{log_filter, log_output};
 use crate::wire::printable;
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -82,7 +82,8 @@ fn strict_filter(setting: &str) -> Result<EnvFilter, String> {
 pub fn log_to_stdout() {
     let setting = std::env::var("OXKEEPER_LOG").unwrap_or_else(|_| "info".into());
     let json = std::env::var("OXKEEPER_LOG_FORMAT").is_ok_and(|format| format == "json");
-    let (subscriber, reload) = subscriber(filter(Some(&setting)), json, io::stdout().is_terminal(), io::stdout);
+    let (subscriber, reload) =
+        subscriber(filter(Some(&setting)), json, io::stdout().is_terminal(), || log_output::Stdout);
     subscriber.init();
     let installed = Installed { at_start: setting.clone(), current: setting, reload };
     *INSTALLED.lock().unwrap_or_else(PoisonError::into_inner) = Some(installed);

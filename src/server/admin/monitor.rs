@@ -13,6 +13,7 @@ use crate::storage::LoadTimes;
 use crate::survey::{DiskSpace, failures_tolerated};
 use crate::telemetry::admin::process::{Process, open_fds};
 use crate::telemetry::admin::prometheus;
+use crate::telemetry::log_output;
 use crate::telemetry::metrics::{self, Provider, Readings};
 use std::collections::HashSet;
 use std::io;
@@ -105,6 +106,9 @@ impl Monitor {
         for (store, seconds) in crate::os::tls::expiries(&self.key_stores) {
             readings.set_own(metrics::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS, &store, seconds as f64);
         }
+        readings.set_own(metrics::LOG_LINES_DROPPED_TOTAL, "", log_output::dropped_lines() as f64);
+        let dropped_events = self.driver.audit.as_ref().map_or(0, |audit| audit.dropped());
+        readings.set_own(metrics::AUDIT_EVENTS_DROPPED_TOTAL, "", dropped_events as f64);
         readings.set_own(metrics::THREADS, "", process.threads as f64);
         readings.set_own(metrics::SCRAPE_SECONDS, "", started.elapsed().as_secs_f64());
         prometheus::filtered(prometheus::text(&readings, self.shows_process.then_some(&process)), names)

@@ -18,6 +18,7 @@ use crate::policy::auth::sasl::Logins;
 use crate::policy::guard::{Budget, PrefixRates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::reactor::{Linearizable, MultiReadLimits, Settings};
+use crate::telemetry::log_output;
 use crate::telemetry::talkers;
 use client_port::{ClientPort, Listeners};
 use reactor_thread::ReactorShared;
@@ -116,7 +117,7 @@ fn run_or_exit(
     let run = move || {
         if let Err(error) = run() {
             tracing::error!(%error, "{what} failed; exiting");
-            std::process::exit(1);
+            log_output::exit(1);
         }
     };
     thread(name, run).map(drop)

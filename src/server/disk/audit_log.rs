@@ -1,22 +1,29 @@
-//! The audit log's thread and file. Events come in batches through a bounded queue: who makes them faster than they are
-//! written waits, as with the original, whose requests write the log themselves. What an event says is in `audit`.
+//! The audit log's thread and file. Events come in batches through a bounded queue. A full queue slows requests down, so a
+//! flood cannot hide an event. Events are dropped only while the output is blocked. `audit` defines their content.
 
 use crate::config::{AuditFormat, Config};
 use crate::os::clock::Clock;
 use crate::policy::throttle::LogLimiter;
 use crate::server::ServerError;
 use crate::telemetry::audit::{Event, Operation, Result};
+use crate::telemetry::log_output;
 use crate::wire::proto::session::SessionId;
-use crossbeam_channel::{Receiver, Sender};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
-/// Batches that may wait to be written.
-const BATCHES_MAX: usize = 1024;
+/// An output that does not take this many bytes from a full queue within [`DRAIN_TIMEOUT`] counts as blocked.
+const DRAIN_BYTES: usize = 64 << 10;
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
+/// A flush gives up when the output has not taken [`DRAIN_BYTES`] in this time.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// Deletions of ephemeral nodes in one batch.
+const BATCH_EVENTS_MAX: usize = 256;
 /// Bytes of events that may wait. A rejected request can have a path or an ACL as large as the packet limit.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 /// The logger of the original, in full and as its pattern `%c{2}` shortens it.
@@ -31,11 +38,30 @@ enum Message {
     Flush(Sender<()>),
 }
 
+/// Shared with the writing thread. The counts are ordered with nothing else.
+#[derive(Default)]
+struct Counts {
+    queued_bytes: AtomicUsize,
+    /// All bytes that the thread has taken from the queue.
+    taken_bytes: AtomicUsize,
+    dropped_events: AtomicU64,
+}
+
+impl Counts {
+    fn take(&self, bytes: usize) {
+        self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
 /// The audit log of a server.
 pub struct AuditLog {
     to: Sender<Message>,
-    /// Bytes of the events in the queue.
-    queued: Arc<AtomicUsize>,
+    counts: Arc<Counts>,
+    /// `audit.blockWhenFull`.
+    blocks_when_full: bool,
+    /// The output is blocked: no caller waits for it until the queue is half empty.
+    is_dropping: AtomicBool,
     clock: Clock,
     user: String,
 }
@@ -54,23 +80,67 @@ impl AuditLog {
                 usize::try_from(config.audit_file_count).unwrap_or(1),
             )?),
         };
-        let (to, from) = crossbeam_channel::bounded(BATCHES_MAX);
+        let (to, from) = crossbeam_channel::unbounded();
         let (format, clock_of_thread) = (config.audit_format, clock);
-        let queued = Arc::new(AtomicUsize::new(0));
-        let counter = queued.clone();
+        let counts = Arc::new(Counts::default());
+        let counter = counts.clone();
         crate::server::thread("audit".into(), move || write_all(&from, &counter, file, format, &clock_of_thread))?;
-        Ok(Some(AuditLog { to, queued, clock, user: account() }))
+        let (blocks_when_full, is_dropping) = (config.audit_block_when_full(), AtomicBool::new(false));
+        Ok(Some(AuditLog { to, counts, blocks_when_full, is_dropping, clock, user: account() }))
     }
 
     /// Takes events of clients.
-    pub fn write(&self, events: Vec<Event>) {
-        let bytes = size(&events);
-        let queued_before = self.queued.fetch_add(bytes, Ordering::Relaxed);
+    pub fn write(&self, mut events: Vec<Event>) {
+        if !self.wait_for_room() {
+            self.counts.dropped_events.fetch_add(events.len() as u64, Ordering::Relaxed);
+            return;
+        }
+        events.shrink_to_fit();
+        self.counts.queued_bytes.fetch_add(size(&events), Ordering::Relaxed);
         // The thread ends with this sender, not before.
         let _ = self.to.send(Message::Events(self.clock.wall_ms(), events));
-        if queued_before > QUEUED_BYTES_MAX {
-            self.flush();
+    }
+
+    /// Returns false if the queue is full and the output is blocked.
+    fn wait_for_room(&self) -> bool {
+        let queued = || self.counts.queued_bytes.load(Ordering::Relaxed);
+        if self.is_dropping.load(Ordering::Relaxed) {
+            if queued() <= QUEUED_BYTES_MAX / 2 && self.is_dropping.swap(false, Ordering::Relaxed) {
+                tracing::warn!(dropped_total = self.dropped(), "the audit log accepts events again");
+            }
+            return queued() <= QUEUED_BYTES_MAX;
         }
+        if queued() <= QUEUED_BYTES_MAX {
+            return true;
+        }
+        let (mut checked, mut is_draining) = (Instant::now(), self.progress_check());
+        while queued() > QUEUED_BYTES_MAX - DRAIN_BYTES {
+            if checked.elapsed() >= DRAIN_TIMEOUT {
+                if !is_draining() {
+                    self.is_dropping.store(true, Ordering::Relaxed);
+                    tracing::error!("the audit log is blocked; dropping audit events (audit.blockWhenFull)");
+                    return false;
+                }
+                checked = Instant::now();
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        true
+    }
+
+    /// Each call of the result says whether the output has taken enough since the previous call to be waited for.
+    fn progress_check(&self) -> impl FnMut() -> bool {
+        let taken = || self.counts.taken_bytes.load(Ordering::Relaxed);
+        let mut last = taken();
+        move || {
+            let before = std::mem::replace(&mut last, taken());
+            self.blocks_when_full || last.wrapping_sub(before) >= DRAIN_BYTES
+        }
+    }
+
+    /// Events that were lost to a blocked or failing output.
+    pub fn dropped(&self) -> u64 {
+        self.counts.dropped_events.load(Ordering::Relaxed)
     }
 
     /// Something of the server itself.
@@ -86,17 +156,20 @@ impl AuditLog {
             znode: Some(path),
             ..Event::new(Operation::EphemeralDeletion, if there { Result::Success } else { Result::Failure })
         });
-        let events: Vec<_> = events.collect();
-        if !events.is_empty() {
-            self.write(events);
-        }
+        // One large batch would look like a blocked output while it is written.
+        events.collect::<Vec<_>>().chunks(BATCH_EVENTS_MAX).for_each(|batch| self.write(batch.to_vec()));
     }
 
-    /// Until everything is written.
+    /// Waits until everything is written, unless the output is blocked.
     pub fn flush(&self) {
         let (done, told) = crossbeam_channel::bounded(1);
         if self.to.send(Message::Flush(done)).is_ok() {
-            let _ = told.recv();
+            let mut is_draining = self.progress_check();
+            while told.recv_timeout(FLUSH_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+                if !is_draining() {
+                    return tracing::error!("the audit log is blocked; continuing without flushing it");
+                }
+            }
         }
     }
 }
@@ -107,13 +180,10 @@ fn size(events: &[Event]) -> usize {
     size_of_val(events) + texts.flatten().map(String::len).sum::<usize>()
 }
 
-fn write_all(
-    from: &Receiver<Message>,
-    queued: &AtomicUsize,
-    mut file: Option<Rolling>,
-    format: AuditFormat,
-    clock: &Clock,
-) {
+fn write_all(from: &Receiver<Message>, counts: &Counts, mut file: Option<Rolling>, format: AuditFormat, clock: &Clock) {
+    if file.is_none() {
+        log_output::bypass_queue();
+    }
     let (mut lost, mut complaints) = (0u64, LogLimiter::new(COMPLAINT_INTERVAL_MS));
     for message in from {
         let (time_ms, events) = match message {
@@ -123,7 +193,7 @@ fn write_all(
             }
             Message::Events(time_ms, events) => (time_ms, events),
         };
-        queued.fetch_sub(size(&events), Ordering::Relaxed);
+        counts.take(size(&events));
         let Some(file) = &mut file else {
             events.iter().for_each(|event| to_server_log(event, format, time_ms));
             continue;
@@ -137,6 +207,7 @@ fn write_all(
             Ok(()) => {}
             Err(error) => {
                 lost += events.len() as u64;
+                counts.dropped_events.fetch_add(events.len() as u64, Ordering::Relaxed);
                 if complaints.pass(clock.now_ms()).is_some() {
                     tracing::error!(%error, file = %file.path.display(), lost, "cannot write the audit log");
                 }
@@ -286,16 +357,42 @@ mod tests {
         std::fs::read_to_string(path).unwrap_or_else(|_| "-".into())
     }
 
+    fn event(bytes: usize) -> Vec<Event> {
+        vec![Event { znode: Some("n".repeat(bytes)), ..Event::new(Operation::Create, Result::Failure) }]
+    }
+
+    /// A log with a full queue and no writing thread.
+    fn full(blocks_when_full: bool) -> (AuditLog, Receiver<Message>) {
+        let ((to, from), (counts, is_dropping, clock, user)) = (crossbeam_channel::unbounded(), Default::default());
+        let log = AuditLog { to, counts, blocks_when_full, is_dropping, clock, user };
+        log.write(event(QUEUED_BYTES_MAX));
+        (log, from)
+    }
+
     #[test]
-    fn a_writer_waits_once_the_queue_is_full_in_bytes() {
-        let (to, from) = crossbeam_channel::bounded(BATCHES_MAX);
-        let log = AuditLog { to, queued: Arc::default(), clock: Clock::default(), user: String::new() };
-        let large =
-            Event { znode: Some("n".repeat(QUEUED_BYTES_MAX)), ..Event::new(Operation::Create, Result::Failure) };
-        let writer = std::thread::spawn(move || (0..2).for_each(|_| log.write(vec![large.clone()])));
-        let waits: Vec<_> = from.iter().map(|message| matches!(message, Message::Flush(_))).collect();
-        writer.join().unwrap();
-        assert_eq!(waits, [false, false, true]);
+    fn events_are_dropped_only_while_the_output_is_blocked() {
+        let (log, queue) = full(false);
+        (0..1000).for_each(|_| log.write(event(1)));
+        assert_eq!((log.dropped(), queue.len()), (1000, 1));
+        log.flush();
+        let mut is_draining = log.progress_check();
+        log.counts.take(QUEUED_BYTES_MAX);
+        assert_eq!([is_draining(), is_draining()], [true, false]);
+        log.write(event(1));
+        assert_eq!((log.dropped(), log.is_dropping.load(Ordering::Relaxed)), (1000, false));
+    }
+
+    #[test]
+    fn block_when_full_waits_for_a_blocked_output() {
+        let (log, queue) = full(true);
+        std::thread::scope(|scope| {
+            scope.spawn(|| log.write(event(1)));
+            std::thread::sleep(DRAIN_TIMEOUT * 2);
+            let queued = queue.len();
+            log.counts.take(QUEUED_BYTES_MAX);
+            assert_eq!(queued, 1);
+        });
+        assert_eq!((log.dropped(), queue.len()), (0, 2));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use crate::os::clock::Clock;
 use crate::server::ServerError;
 use crate::storage::Storage;
 use crate::store::{self, Dirs, Disk, FolderLock, RealDisk, SPACE_TO_RESTART, StoreError, WRITE_SNAPSHOT};
+use crate::telemetry::log_output;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,7 @@ pub fn start_over(error: &ServerError) {
         }
         _ => return,
     }
+    log_output::flush();
     let error = command.exec();
     tracing::error!(%error, "cannot restart the process");
 }
@@ -115,7 +117,7 @@ fn still_there(program: PathBuf) -> PathBuf {
 /// For threads that nobody waits for.
 pub(in crate::server) fn give_up(error: &ServerError) -> ! {
     start_over(error);
-    std::process::exit(error.exit_code())
+    log_output::exit(error.exit_code())
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::server::disk::measures::Measures;
 use crate::state::tree::Tree;
 use crate::storage::{Snapshot, Storage};
 use crate::store::{LiveFiles, Loss, RealDisk, StoreError};
+use crate::telemetry::log_output;
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
 use std::sync::Arc;
@@ -174,7 +175,7 @@ impl Snapshotter {
         self.take().map(drop).inspect_err(|error| {
             if self.storage.may_have_snapshot_since(self.host.tree().read(Tree::zxid)) {
                 tracing::error!(%error, "the restore failed after its snapshot was renamed; exiting so that a restart loads what is on disk");
-                std::process::exit(1);
+                log_output::exit(1);
             }
         })
     }

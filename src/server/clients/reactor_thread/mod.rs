@@ -17,6 +17,7 @@ use crate::server::locked;
 use crate::server::net::limits::{Admitted, Callers, Connections};
 use crate::server::security::tls::Secured;
 use crate::telemetry::admin::memory::Memory;
+use crate::telemetry::log_output;
 use crate::telemetry::metrics;
 use sockets::{Leftover, Ready, Sockets};
 use std::cell::{Cell, RefCell, RefMut};
@@ -316,7 +317,7 @@ impl EventLoop {
                 }
                 Err(error) => {
                     tracing::error!(%error, "cannot accept connections");
-                    std::process::exit(1);
+                    log_output::exit(1);
                 }
             }
         }

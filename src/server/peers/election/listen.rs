@@ -9,6 +9,7 @@ use crate::server::net::log_limit::LogLimit;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
 use crate::server::peers::ports;
 use crate::server::{ServerError, locked, thread};
+use crate::telemetry::log_output;
 use socket2::SockRef;
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -53,7 +54,7 @@ impl Listeners {
                      that myid is correct, and that no other process uses the port"
                 );
                 if alive.fetch_sub(1, Ordering::Relaxed) == 1 {
-                    std::process::exit(UNABLE_TO_BIND);
+                    log_output::exit(UNABLE_TO_BIND);
                 }
             })?;
         }

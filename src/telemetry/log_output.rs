@@ -1,0 +1,92 @@
+//! The standard output and standard error of a server process. Either may block forever, so only dedicated threads write
+//! to them, and every exit waits a bounded time for the last lines. Must not depend on any module but `log_queue`.
+
+use super::log_queue::{BLOCKED_AFTER, LogQueue};
+use std::cell::Cell;
+use std::io::{self, Write};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Arc, OnceLock};
+use std::thread::Builder;
+use std::time::Duration;
+
+/// How long a panic may take to print its message and backtrace.
+const PANIC_TIMEOUT: Duration = Duration::from_secs(5);
+
+static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
+
+thread_local! {
+    static BYPASSES_QUEUE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Standard output, behind the queue once that is started. Receives one whole line per write.
+pub(super) struct Stdout;
+
+impl Write for Stdout {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        match QUEUE.get().filter(|_| !BYPASSES_QUEUE.get()) {
+            Some(queue) => queue.push(line),
+            None => io::stdout().write_all(line)?,
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Moves the writing of the log to its own thread. The process must call [`flush`] before it ends.
+pub fn start() {
+    let queue = Arc::new(LogQueue::default());
+    let writer = queue.clone();
+    let report = |lines| tracing::warn!(lines, "dropped log lines because standard output did not accept them");
+    match Builder::new().name("stdout".into()).spawn(move || writer.write_to(io::stdout(), report)) {
+        Ok(_) => drop(QUEUE.set(queue)),
+        Err(error) => {
+            tracing::warn!(%error, "cannot start a thread for the log; a blocked output will block the server")
+        }
+    }
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        flush();
+        let (_printing, printed) = channel::<()>();
+        let _ = Builder::new().spawn(move || {
+            if printed.recv_timeout(PANIC_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+                std::process::abort();
+            }
+        });
+        print(panic);
+    }));
+}
+
+/// The calling thread waits for standard output from now on, and none of its lines is dropped.
+pub(crate) fn bypass_queue() {
+    BYPASSES_QUEUE.set(true);
+}
+
+pub(crate) fn dropped_lines() -> u64 {
+    QUEUE.get().map_or(0, |queue| queue.dropped())
+}
+
+/// Waits a bounded time until the queued lines are written.
+pub fn flush() {
+    if let Some(queue) = QUEUE.get() {
+        queue.flush();
+    }
+}
+
+/// Flushes the log and ends the process.
+pub fn exit(code: i32) -> ! {
+    flush();
+    std::process::exit(code)
+}
+
+/// Flushes the log and writes a line to standard error. Gives up if that fails or blocks.
+pub fn print_error(text: &str) {
+    flush();
+    let (line, (done, printed)) = (format!("{text}\n"), channel());
+    match Builder::new().spawn(move || done.send(io::stderr().write_all(line.as_bytes()))) {
+        Ok(_) => drop(printed.recv_timeout(BLOCKED_AFTER)),
+        Err(_) => drop(writeln!(io::stderr(), "{text}")),
+    }
+}
