@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::server::net::addresses::{bind, look_up, place_of};
 use crate::server::net::endpoint::Endpoint;
 use crate::server::net::limits::{Callers, Connections};
+use crate::server::net::named_port::NamedPort;
 use crate::server::security::tls::Https;
 use crate::server::{ServerError, thread};
 use crate::telemetry::admin::prometheus::CONTENT_TYPE;
@@ -18,7 +19,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::collections::HashSet;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ enum Answer {
 }
 
 /// A bound port, and its TLS side if it has one.
-pub struct Port(TcpListener, SocketAddr, Option<Arc<Https>>);
+pub struct Port(NamedPort, SocketAddr, Option<Arc<Https>>);
 
 /// The ports of the page, each with its TLS side, the plain one first. Empty if the configured provider has no page.
 pub(in crate::server) fn endpoints(config: &Config) -> Result<Vec<HttpEndpoint>, ServerError> {
@@ -70,16 +71,17 @@ pub(in crate::server) fn endpoints(config: &Config) -> Result<Vec<HttpEndpoint>,
 
 /// Listens on the [`endpoints`], if there are any.
 pub fn listen(config: &Config) -> Result<Option<Vec<Port>>, ServerError> {
-    let ports = endpoints(config)?.into_iter().map(|(endpoint, https)| open(endpoint.addresses[0], https));
+    let ports = endpoints(config)?
+        .into_iter()
+        .map(|(endpoint, https)| open(&config.metrics_http_host, endpoint.addresses[0], https));
     Ok(Some(ports.collect::<Result<Vec<_>, _>>()?).filter(|ports| !ports.is_empty()))
 }
 
-fn open(address: SocketAddr, https: Option<Arc<Https>>) -> Result<Port, ServerError> {
+fn open(host: &str, address: SocketAddr, https: Option<Arc<Https>>) -> Result<Port, ServerError> {
     let open = || {
         let listener = bind(address)?;
         let address = place_of(&listener, address.ip())?;
-        listener.set_nonblocking(true)?;
-        Ok(Port(listener, address, https))
+        Ok(Port(NamedPort::new(listener, host, bind)?, address, https))
     };
     open().map_err(|error| ServerError::Listen { address, error })
 }
@@ -96,17 +98,12 @@ pub fn start(ports: Vec<Port>, monitor: Arc<Monitor>) -> Result<SocketAddr, Serv
     thread("metrics".into(), move || runtime.block_on(std::future::pending::<()>())).map(|_| first)
 }
 
-async fn accept(listener: TcpListener, https: Option<Arc<Https>>, monitor: Arc<Monitor>) {
+async fn accept(mut listener: NamedPort, https: Option<Arc<Https>>, monitor: Arc<Monitor>) {
     https.clone().map(Https::watch).map(tokio::spawn);
-    let listener = match tokio::net::TcpListener::from_std(listener) {
-        Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "cannot listen on the metrics port"),
-    };
     let places = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
     loop {
         let (socket, peer) = match listener.accept().await {
-            // IPv4 callers of a dual-stack socket are IPv4 callers.
-            Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "accept failed on the metrics port");
                 tokio::time::sleep(ACCEPT_PAUSE).await;

@@ -4,7 +4,8 @@
 use crate::config::{ClientAddress, Config};
 use crate::server::ServerError;
 use crate::server::net::addresses::{place_of, socket_at};
-use crate::server::net::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, is_foreign, is_name};
+use crate::server::net::named_port::{NamedPort, can_move};
+use crate::server::net::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, client_hosts, is_foreign, is_name};
 use crate::server::net::port_moves::Moves;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener};
@@ -15,33 +16,36 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Listeners, each in the place of the one before; `None` only ends that.
-pub(in crate::server) type Listeners = UnboundedReceiver<Option<TcpListener>>;
+pub(in crate::server) type Listeners = UnboundedReceiver<Option<NamedPort>>;
 
 /// The client port of a server.
 pub(in crate::server) struct ClientPort {
     /// `None` while it is closed.
     at: Option<SocketAddr>,
-    listeners: UnboundedSender<Option<TcpListener>>,
+    /// As the configuration has it.
+    host: String,
+    listeners: UnboundedSender<Option<NamedPort>>,
     backlog: i32,
     keep_alive: bool,
 }
 
 impl ClientPort {
-    fn closed(config: &Config) -> (ClientPort, Listeners) {
+    fn closed(config: &Config, host: String) -> (ClientPort, Listeners) {
         let (backlog, keep_alive) = (config.client_port_listen_backlog, config.client_tcp_keep_alive);
         let (to, listeners) = unbounded_channel();
-        (ClientPort { at: None, listeners: to, backlog, keep_alive }, listeners)
+        (ClientPort { at: None, host, listeners: to, backlog, keep_alive }, listeners)
     }
 
     /// The port for TLS, which listens if `secureClientPort` is set.
     pub fn open_secure(config: &Config) -> Result<(ClientPort, Option<SocketAddr>, Listeners), ServerError> {
-        let (mut port, listeners) = ClientPort::closed(config);
+        let [_, host] = client_hosts(config);
+        let (mut port, listeners) = ClientPort::closed(config, host);
         if let Some(address) = secure_address(config) {
             tracing::info!("binding to port {address} for TLS");
             let failed = |error| ServerError::Listen { address, error };
             let listener = listen_on(address, port.backlog, port.keep_alive).map_err(failed)?;
             port.at = Some(place_of(&listener, address.ip()).map_err(failed)?);
-            port.accept_at(Some(listener));
+            port.serve(listener).map_err(failed)?;
         }
         let address = port.at;
         Ok((port, address, listeners))
@@ -53,7 +57,8 @@ impl ClientPort {
         config: &Config,
         secure: Option<SocketAddr>,
     ) -> Result<(ClientPort, SocketAddr, Listeners), ServerError> {
-        let (mut port, listeners) = ClientPort::closed(config);
+        let [host, _] = client_hosts(config);
+        let (mut port, listeners) = ClientPort::closed(config, host);
         let Some(address) = plain_address(config)? else {
             return Ok((port, secure.unwrap_or(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0)), listeners));
         };
@@ -66,11 +71,18 @@ impl ClientPort {
         };
         let address = address.map_err(|error| ServerError::System { what: "address", error })?;
         port.at = Some(address);
-        port.accept_at(Some(listener));
+        port.serve(listener).map_err(|error| ServerError::Listen { address, error })?;
         Ok((port, address, listeners))
     }
 
-    fn accept_at(&self, listener: Option<TcpListener>) {
+    fn serve(&self, listener: TcpListener) -> io::Result<()> {
+        let (backlog, keep_alive) = (self.backlog, self.keep_alive);
+        let port = NamedPort::new(listener, &self.host, move |address| listen_on(address, backlog, keep_alive))?;
+        self.accept_at(Some(port));
+        Ok(())
+    }
+
+    fn accept_at(&self, listener: Option<NamedPort>) {
         // Without a reactor the process ends.
         let _ = self.listeners.send(listener);
     }
@@ -119,22 +131,24 @@ impl ClientPort {
         let to = client.resolve().map_err(io::Error::other)?;
         let open = |address| listen_on(address, self.backlog, self.keep_alive);
         let everywhere = |address: SocketAddr| address.ip().is_unspecified();
+        let host = client.host.as_str();
+        let is_renamed = host != self.host && (can_move(host) || can_move(&self.host));
         let listener = match self.at.filter(|at| at.port() == to.port()) {
-            Some(at) if to == at || everywhere(to) && everywhere(at) => return Ok(None),
-            // All addresses and one of them exclude each other.
-            Some(at) if everywhere(to) || everywhere(at) => {
+            Some(at) if to == at && !is_renamed || everywhere(to) && everywhere(at) => return Ok(None),
+            // All addresses and one of them exclude each other, and two names may share an address.
+            Some(at) if everywhere(to) || everywhere(at) || is_renamed => {
                 self.accept_at(None);
                 let listener = patiently(|| open(to));
                 if listener.is_err() {
-                    self.accept_at(Some(patiently(|| open(at))?));
+                    self.serve(patiently(|| open(at))?)?;
                 }
                 listener?
             }
             // The other client port may be about to give this address up.
             _ => patiently(|| open(to))?,
         };
-        self.at = Some(to);
-        self.accept_at(Some(listener));
+        (self.at, self.host) = (Some(to), host.to_owned());
+        self.serve(listener)?;
         Ok(Some(to))
     }
 }

@@ -8,6 +8,7 @@ use crate::os::tls::{Flaw, HANDSHAKE, Rules, Settings, check_peer, explain};
 use crate::server::ServerError;
 use crate::server::driver::Arrival;
 use crate::server::net::limits::{Admitted, Connections};
+use crate::server::net::named_port::NamedPort;
 use crate::server::security::tls::{Secured, reload, shake_hands};
 use crate::telemetry::metrics;
 use rustls::ServerConfig;
@@ -132,24 +133,18 @@ impl Shared {
     async fn listen(self: Arc<Self>, mut listeners: Listeners, limits: Connections) {
         let mut current = None;
         loop {
-            let next = tokio::select! {
+            current = tokio::select! {
                 Some(next) = listeners.recv() => next,
-                () = self.accept(current.as_ref(), &limits) => return,
+                () = self.accept(current.as_mut(), &limits) => return,
             };
-            current = next.and_then(|listener| {
-                let listener =
-                    listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener));
-                listener.inspect_err(|error| tracing::error!(%error, "cannot accept TLS connections")).ok()
-            });
         }
     }
 
-    async fn accept(self: &Arc<Self>, listener: Option<&tokio::net::TcpListener>, limits: &Connections) {
+    async fn accept(self: &Arc<Self>, listener: Option<&mut NamedPort>, limits: &Connections) {
         let Some(listener) = listener else { return std::future::pending().await };
         loop {
             match listener.accept().await {
                 Ok((socket, peer)) => {
-                    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     if let Some(place) = self.reactors.admit(limits, &socket, peer) {
                         tokio::spawn(self.clone().secure(socket, peer, place));
                     }

@@ -4,7 +4,7 @@ use super::step::Effects;
 use super::{Driver, State};
 use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
-use crate::member::{Disconnect, Input, Member, Mode, Output, Transfer};
+use crate::member::{Disconnect, Input, Mode, Output, Transfer};
 use crate::server::disk::give_up::give_up;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
@@ -74,10 +74,6 @@ impl Host for Driver {
 
     fn unreachable(&self, peer: ServerId) {
         self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::VoterUnreachable(peer), 0);
-    }
-
-    fn is_looking(&self) -> bool {
-        self.member(Member::elected).is_none()
     }
 
     fn opened(&self, link: &Link) {

@@ -1,51 +1,33 @@
 //! Resolves names, binds and connects. A name is looked up each time, because a member may come back with another
-//! address; while the name server does not answer, the last addresses are used. Must not depend on a protocol.
+//! address; `names` has the fallback for a failing resolver. Must not depend on a protocol.
 
 use crate::config::address_literal;
-use crate::server::net::log_limit::LogLimit;
+use crate::server::net::names;
 use crate::server::thread;
 use socket2::{Domain, Socket, Type};
-use std::collections::HashMap;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
-use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// How long a name server may take for a name whose addresses are remembered.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How much earlier an address is dialled than the next one.
 const HEAD_START: Duration = Duration::from_millis(250);
-/// Names that are remembered.
-const NAMES_MAX: usize = 1024;
 
-/// What was said last of a name.
-#[derive(Default)]
-struct Cached {
-    /// Each with port 0.
-    addresses: Vec<SocketAddr>,
-    /// A name server has been asked and has not answered yet.
-    asked: bool,
-}
-
-static NAMES: LazyLock<Mutex<HashMap<String, Cached>>> = LazyLock::new(Mutex::default);
-static WARNINGS: LazyLock<LogLimit<String>> = LazyLock::new(LogLimit::default);
-
-fn names() -> MutexGuard<'static, HashMap<String, Cached>> {
-    NAMES.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The addresses of a name, IPv4 before IPv6, as the original prefers them: of `localhost` both sides mean the same.
+/// The addresses of a host, IPv4 before IPv6.
 pub(in crate::server) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
+    look_up_within(host, port, names::LOOKUP_TIMEOUT)
+}
+
+/// The same for a failover, which a slow resolver must not delay. The caller tries again if an address is outdated.
+pub(in crate::server) fn look_up_quickly(host: &str, port: u16) -> Vec<SocketAddr> {
+    look_up_within(host, port, names::SHORT_TIMEOUT)
+}
+
+fn look_up_within(host: &str, port: u16, timeout: Duration) -> Vec<SocketAddr> {
     let mut addresses = match address_literal(host) {
         // Only a link-local address needs its zone, which the C library translates.
         Some(address) if !(is_link_local(address) && host.contains('%')) => vec![SocketAddr::new(address, 0)],
-        _ => resolve(host, |host| {
-            let mut found: Vec<SocketAddr> = (host, 0).to_socket_addrs().into_iter().flatten().collect();
-            found.sort_by_key(SocketAddr::is_ipv6);
-            found.dedup();
-            found
-        }),
+        _ => names::resolve(host, timeout),
     };
     addresses.iter_mut().for_each(|address| address.set_port(port));
     addresses
@@ -65,52 +47,6 @@ fn with_interface(address: SocketAddr) -> SocketAddr {
         scoped.set_scope_id(index.and_then(|index| u32::from_str_radix(index, 16).ok()).unwrap_or(0));
     }
     scoped.into()
-}
-
-/// Asks for a name on a thread of its own: an answer can take longer than an election. Who has an old one does not wait for it.
-fn resolve(host: &str, ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'static) -> Vec<SocketAddr> {
-    let remembered = {
-        let mut names = names();
-        if names.len() >= NAMES_MAX {
-            names.retain(|_, cached| cached.asked);
-        }
-        let cached = names.entry(host.to_owned()).or_default();
-        let asked = std::mem::replace(&mut cached.asked, true);
-        if asked && !cached.addresses.is_empty() {
-            return cached.addresses.clone();
-        }
-        cached.addresses.clone()
-    };
-    let (to, answer) = channel();
-    let name = host.to_owned();
-    let asking = thread("look-up".into(), move || {
-        let found = ask(&name);
-        if let Some(cached) = names().get_mut(&name) {
-            cached.asked = false;
-            if !found.is_empty() {
-                cached.addresses.clone_from(&found);
-            }
-        }
-        // Nobody may wait any more.
-        let _ = to.send(found);
-    });
-    if asking.is_err() {
-        names().entry(host.to_owned()).or_default().asked = false;
-        return remembered;
-    }
-    let found = match remembered.is_empty() {
-        true => answer.recv().map_err(|_| RecvTimeoutError::Disconnected),
-        false => answer.recv_timeout(LOOKUP_TIMEOUT),
-    };
-    match found {
-        Ok(found) if !found.is_empty() => found,
-        _ => {
-            if !remembered.is_empty() && WARNINGS.allows(host.to_owned()) {
-                tracing::warn!(host, addresses = ?remembered, "cannot resolve this host name; using its last known addresses");
-            }
-            remembered
-        }
-    }
 }
 
 /// All addresses of this machine: IPv6, which takes IPv4 too, or IPv4 where there is no other.
@@ -190,32 +126,8 @@ pub(in crate::server) fn connect_to_any(found: Vec<SocketAddr>, timeout: Duratio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Instant;
 
     const HOME: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
-    #[test]
-    fn a_name_that_moves_is_found_and_one_without_an_answer_is_where_it_was() {
-        let (name, moved) = ("moves.invalid", SocketAddr::from(([127, 0, 0, 2], 0)));
-        assert!(resolve(name, |_| Vec::new()).is_empty());
-        assert_eq!(resolve(name, |_| vec![HOME]), [HOME]);
-        assert_eq!(resolve(name, move |_| vec![moved]), [moved]);
-        assert_eq!(resolve(name, |_| Vec::new()), [moved]);
-    }
-
-    #[test]
-    fn a_name_server_that_does_not_answer_keeps_nobody_who_has_an_old_one() {
-        let name = "slow.invalid";
-        assert_eq!(resolve(name, |_| vec![HOME]), [HOME]);
-        let (answer, waits) = channel();
-        let began = Instant::now();
-        let asked = move |_: &str| waits.recv().unwrap_or_default();
-        assert_eq!(resolve(name, asked), [HOME]);
-        // The one that is asked is not asked again, and this one does not wait at all.
-        assert_eq!(resolve(name, |_| panic!("asked twice")), [HOME]);
-        assert!(began.elapsed() < 20 * LOOKUP_TIMEOUT, "nobody waited for the answer");
-        answer.send(vec![HOME]).unwrap();
-    }
 
     #[test]
     fn numbers_are_no_names_and_localhost_is_ipv4_first() {

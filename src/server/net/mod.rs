@@ -5,5 +5,7 @@ pub(super) mod addresses;
 pub(super) mod endpoint;
 pub(super) mod limits;
 pub(super) mod log_limit;
+pub(super) mod named_port;
+pub(super) mod names;
 pub(super) mod own_names;
 pub(super) mod port_moves;

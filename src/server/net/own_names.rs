@@ -42,16 +42,10 @@ fn resolve_with(config: &Config, deadline: Instant, look_up: impl Fn(&str) -> Op
         }
         address
     };
-    // The configuration keeps only the addresses of the client ports. Their names are in its text.
-    let file = config.more.text.as_ref().and_then(|text| Properties::parse(text.expose().as_bytes()).ok());
-    let written = |key| file.as_ref().and_then(|file| file.get(key)).map_or("", |line| line.value.trim());
-    let own_line = config.more.my_id.and_then(|id| config.more.ensemble.members.get(&id)?.client.as_ref());
-    let client_host = own_line.map_or_else(|| written("clientPortAddress"), |client| client.host.as_str());
+    let [client_host, secure_host] = client_hosts(config);
     let mut resolved = config.clone();
-    resolved.client_port_address = config.client_port_address.map(|address| local(client_host, address));
-    let secure_line = config.own_line().and_then(|own| own.secure_client());
-    let secure_host = secure_line.map_or_else(|| written("secureClientPortAddress"), |client| client.host.as_str());
-    resolved.secure_client_port_address = config.secure_client_port_address.map(|address| local(secure_host, address));
+    resolved.client_port_address = config.client_port_address.map(|address| local(&client_host, address));
+    resolved.secure_client_port_address = config.secure_client_port_address.map(|address| local(&secure_host, address));
     let has_metrics = crate::server::provider_of(config) == crate::telemetry::metrics::Provider::Prometheus;
     // These two listeners look their names up themselves.
     for (enabled, host) in
@@ -62,6 +56,17 @@ fn resolve_with(config: &Config, deadline: Instant, look_up: impl Fn(&str) -> Op
         }
     }
     resolved
+}
+
+/// The hosts of the plain and of the secure client port, as written; empty if there is none.
+pub(in crate::server) fn client_hosts(config: &Config) -> [String; 2] {
+    // The configuration keeps only the addresses of the client ports. Their names are in its text.
+    let file = config.more.text.as_ref().and_then(|text| Properties::parse(text.expose().as_bytes()).ok());
+    let written = |key| file.as_ref().and_then(|file| file.get(key)).map_or("", |line| line.value.trim());
+    let plain = config.more.my_id.and_then(|id| config.more.ensemble.members.get(&id)?.client.as_ref());
+    let secure = config.own_line().and_then(|own| own.secure_client());
+    [(plain, "clientPortAddress"), (secure, "secureClientPortAddress")]
+        .map(|(line, key)| line.map_or_else(|| written(key), |client| client.host.as_str()).to_owned())
 }
 
 pub(in crate::server) fn warn_stale(host: &str, address: IpAddr) {

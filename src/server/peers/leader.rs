@@ -9,6 +9,7 @@ use crate::consensus::zab::{Packet, ServerId, kind};
 use crate::member::{Disconnect, Port};
 use crate::server::net::addresses::bind;
 use crate::server::net::log_limit::LogLimit;
+use crate::server::net::named_port;
 use crate::server::net::own_names::RETRY_PAUSE;
 use crate::server::{ServerError, locked, thread};
 use crate::wire::jute::Reader;
@@ -97,7 +98,11 @@ impl Shared {
         let (warnings, mut has_failed) = (LogLimit::<()>::default(), false);
         while self.is_open() {
             let error = match self.bind() {
-                Ok(listeners) => return self.accept_on(listeners, has_failed),
+                Ok(listeners) => {
+                    let bound = Vec::from_iter(listeners.iter().flat_map(TcpListener::local_addr));
+                    self.accept_on(listeners, has_failed);
+                    return self.follow_names(&bound);
+                }
                 Err(error) => error,
             };
             if self.port == Port::Quorum && warnings.allows(()) {
@@ -106,6 +111,14 @@ impl Shared {
                 tracing::error!(%error, "cannot listen on observerMasterPort; retrying, while observers connect to other members");
             }
             std::thread::sleep(if self.port == Port::Quorum { FAILURE_PAUSE } else { RETRY_PAUSE });
+        }
+    }
+
+    fn follow_names(self: &Arc<Self>, bound: &[SocketAddr]) {
+        for (host, port) in ports::learner_names(&self.peers.config, &self.peers.directory, self.peers.me, self.port) {
+            let (watched, shared) = (self.clone(), self.clone());
+            let listen = move |address| bind(address).map(|listener| shared.accept_on(vec![listener], false));
+            named_port::follow((&host, port), bound.to_vec(), move || watched.is_open(), listen);
         }
     }
 

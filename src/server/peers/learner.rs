@@ -5,7 +5,8 @@ use super::link::{Link, PacketReader, ends_batch};
 use super::{Peers, millis};
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::member::{Disconnect, Port};
-use crate::server::net::addresses::{connect_to_any, look_up};
+use crate::server::net::addresses::{connect_to_any, look_up_quickly};
+use crate::server::net::names;
 use crate::server::{ServerError, thread};
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -28,7 +29,7 @@ pub(in crate::server) fn dial(
 ) -> Result<(), ServerError> {
     let peers = peers.clone();
     let run = move || {
-        let reason = match connect(&peers, to, port, millis(timeout_ms)) {
+        let reason = match connect(&peers, to, port, millis(timeout_ms)).inspect(names::connected) {
             Ok(socket) => authenticate(&peers, link, to, socket).map_or_else(disconnect, |link| read(&peers, &link)),
             Err(error) => Disconnect::Unreachable(error.to_string()),
         };
@@ -40,7 +41,7 @@ pub(in crate::server) fn dial(
 fn connect(peers: &Peers, to: ServerId, port: Port, timeout: Duration) -> io::Result<TcpStream> {
     let number = |quorum| if port == Port::Quorum { quorum } else { peers.observer_master_port() };
     let names = peers.directory.quorum_ports(to);
-    let addresses = Vec::from_iter(names.iter().flat_map(|(host, port)| look_up(host, number(*port))));
+    let addresses = Vec::from_iter(names.iter().flat_map(|(host, port)| look_up_quickly(host, number(*port))));
     match (port, addresses.len()) {
         (Port::Quorum, 2..) => race(addresses, Instant::now() + timeout.min(ATTEMPT_TIMEOUT)),
         (Port::Quorum, _) => connect_to_any(addresses, timeout.min(ATTEMPT_TIMEOUT.max(timeout / 20))),

@@ -39,8 +39,6 @@ pub(super) trait Host: Send + Sync {
     fn voted(&self, from: ServerId, notification: Notification);
     /// A member's election port cannot be reached, or has closed its connection.
     fn unreachable(&self, peer: ServerId);
-    /// Whether the member has no leader.
-    fn is_looking(&self) -> bool;
     /// A quorum connection is established and authenticated.
     fn opened(&self, link: &Link);
     /// Packets have arrived. Returns when the link may be read again; `is_stall`: timeouts are suspended until then.

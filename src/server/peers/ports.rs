@@ -4,7 +4,7 @@ use super::directory::{Directory, HostPort};
 use crate::config::Config;
 use crate::consensus::zab::ServerId;
 use crate::member::Port;
-use crate::server::net::addresses::{anywhere, look_up};
+use crate::server::net::addresses::{anywhere, look_up, look_up_quickly};
 use crate::server::net::endpoint::Endpoint;
 use std::net::SocketAddr;
 
@@ -24,13 +24,18 @@ pub(super) fn resolve((host, port): &HostPort) -> Vec<SocketAddr> {
     if host.is_empty() { anywhere(*port).to_vec() } else { look_up(host, *port) }
 }
 
+/// The hosts and ports on which learners are accepted.
+pub(super) fn learner_names(config: &Config, directory: &Directory, me: ServerId, port: Port) -> Vec<HostPort> {
+    let number = |quorum| if port == Port::Quorum { quorum } else { observer_master(config) };
+    directory.quorum_ports(me).into_iter().map(|(host, port)| (host, number(port))).collect()
+}
+
 /// The addresses on which learners are accepted. Each entry lists alternatives.
 pub(super) fn learners(config: &Config, directory: &Directory, me: ServerId, port: Port) -> Vec<Vec<SocketAddr>> {
-    let number = |quorum| if port == Port::Quorum { quorum } else { observer_master(config) };
-    let own = directory.quorum_ports(me).into_iter().map(|(host, port)| (host, number(port)));
+    let own = learner_names(config, directory, me, port).into_iter();
     let mut wanted: Vec<Vec<SocketAddr>> = match config.quorum_listen_on_all_ips {
         true => own.map(|(_, port)| anywhere(port).to_vec()).collect(),
-        false => own.flat_map(|(host, port)| look_up(&host, port)).map(|address| vec![address]).collect(),
+        false => own.flat_map(|(host, port)| look_up_quickly(&host, port)).map(|address| vec![address]).collect(),
     };
     wanted.sort_unstable();
     wanted.dedup();

@@ -3,6 +3,7 @@
 use super::Bound;
 use crate::server::net::addresses::{bind as listen, place_of};
 use crate::server::net::endpoint::Endpoint;
+use crate::server::net::named_port::NamedPort;
 use std::io;
 use std::net::SocketAddr;
 
@@ -15,12 +16,11 @@ pub struct Refused {
 }
 
 /// Listens on the first address that is free; port 0 takes any.
-pub(super) fn bind(endpoint: &Endpoint) -> Result<Bound, Refused> {
+pub(super) fn bind(endpoint: &Endpoint, host: &str) -> Result<Bound, Refused> {
     let open = |address: SocketAddr| -> io::Result<Bound> {
         let listener = listen(address)?;
-        listener.set_nonblocking(true)?;
         let address = place_of(&listener, address.ip())?;
-        Ok((listener, address))
+        Ok((NamedPort::new(listener, host, listen)?, address))
     };
     endpoint.open(open).map_err(|error| Refused { name: endpoint.name.clone(), error })
 }
@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn localhost_is_where_java_has_it() {
-        let bind = |host, port| bind(&Endpoint::new("admin.serverPort", host, port, true));
+        let bind = |host, port| bind(&Endpoint::new("admin.serverPort", host, port, true), host);
         assert_eq!(bind("localhost", 0).unwrap().1.ip().to_string(), "127.0.0.1");
         assert!(
             bind("nobody.invalid", 0)

@@ -3,6 +3,7 @@
 
 use super::routes::Peer;
 use crate::server::net::limits::{Callers, Connections};
+use crate::server::net::named_port::NamedPort;
 use crate::server::security::tls::{Https, Stream};
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -11,7 +12,7 @@ use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,21 +32,16 @@ const HSTS: &str = "max-age=86400; includeSubDomains";
 
 /// Accepts for ever.
 pub async fn accept(
-    listener: TcpListener,
+    mut listener: NamedPort,
     limits: Connections,
     idle: Option<Duration>,
     routes: Router,
     https: Option<Arc<Https>>,
 ) {
     https.clone().map(Https::watch).map(tokio::spawn);
-    let listener = match tokio::net::TcpListener::from_std(listener) {
-        Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "the admin server cannot listen"),
-    };
     loop {
         let (socket, peer) = match listener.accept().await {
-            // IPv4 callers of a dual-stack socket are IPv4 callers.
-            Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "accept failed on the admin port");
                 tokio::time::sleep(PAUSE).await;

@@ -33,6 +33,7 @@ use crate::server::disk::snapshots::Snapshotter;
 use crate::server::driver::Driver;
 use crate::server::net::endpoint::Endpoint;
 use crate::server::net::limits::Connections;
+use crate::server::net::named_port::NamedPort;
 use crate::server::security::tls::Https;
 use crate::server::{ServerError, thread};
 use crate::state::tree::OwnerRules;
@@ -40,7 +41,7 @@ use crate::survey::{AdminEndpoint, Prober, RESPONSE_TIMEOUT};
 use crate::telemetry::admin::View;
 use crate::telemetry::admin::environment::Environment;
 use routes::Peer;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -193,7 +194,7 @@ impl AdminServer {
         trace_mask: Arc<AtomicI64>,
     ) -> Result<Option<AdminServer>, ServerError> {
         let Some((endpoint, https)) = Self::endpoint(config)? else { return Ok(None) };
-        let (listener, address) = match address::bind(&endpoint) {
+        let (listener, address) = match address::bind(&endpoint, &config.admin_server_address) {
             Ok(bound) => bound,
             Err(error) if !endpoint.is_required => {
                 tracing::warn!(%error, "continuing without the admin server");
@@ -288,5 +289,5 @@ fn peer_dialler(config: &Config) -> Option<crate::os::tls::Dialler> {
     needs_tls.then(|| crate::os::tls::Dialler::new(config).ok()).flatten()
 }
 
-/// The listener of the admin server as a standard one, so that the port is held before the thread runs.
-type Bound = (TcpListener, SocketAddr);
+/// The listener of the admin server, which holds the port before the thread runs.
+type Bound = (NamedPort, SocketAddr);

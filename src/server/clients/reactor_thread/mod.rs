@@ -15,9 +15,9 @@ use crate::server::driver::Arrival;
 use crate::server::driver::Driver;
 use crate::server::locked;
 use crate::server::net::limits::{Admitted, Callers, Connections};
+use crate::server::net::named_port::NamedPort;
 use crate::server::security::tls::Secured;
 use crate::telemetry::admin::memory::Memory;
-use crate::telemetry::log_output;
 use crate::telemetry::metrics;
 use sockets::{Leftover, Ready, Sockets};
 use std::cell::{Cell, RefCell, RefMut};
@@ -306,25 +306,13 @@ impl EventLoop {
     async fn listen(self: Rc<Self>, mut listeners: Listeners) {
         let mut accepting: Option<tokio::task::JoinHandle<()>> = None;
         while let Some(listener) = listeners.recv().await {
-            let Some(listener) = listener else {
-                accepting.take().inspect(|before| before.abort());
-                continue;
-            };
-            match listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener)) {
-                Ok(listener) => {
-                    let before = accepting.replace(spawn_local(self.clone().accept(listener)));
-                    before.inspect(|before| before.abort());
-                }
-                Err(error) => {
-                    tracing::error!(%error, "cannot accept connections");
-                    log_output::exit(1);
-                }
-            }
+            accepting.inspect(|before| before.abort());
+            accepting = listener.map(|listener| spawn_local(self.clone().accept(listener)));
         }
     }
 
     /// Accepts connections within the limits, and assigns each to a reactor.
-    async fn accept(self: Rc<Self>, listener: tokio::net::TcpListener) {
+    async fn accept(self: Rc<Self>, mut listener: NamedPort) {
         let shared = &self.shared;
         loop {
             let (socket, peer) = match listener.accept().await {
@@ -334,8 +322,6 @@ impl EventLoop {
                     continue;
                 }
             };
-            // IPv4 clients of a dual-stack socket are IPv4 clients.
-            let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
             let Some(place) = shared.admit(&shared.limits, &socket, peer) else { continue };
             let least = if shared.decides.is_none() { shared.assign_reactor() } else { usize::MAX };
             if least == self.id {

@@ -5,6 +5,7 @@ use super::{HostPort, Shared, bracketed, millis};
 use crate::consensus::quorum::Greeting;
 use crate::consensus::zab::ServerId;
 use crate::server::net::addresses::{connect_to_any, look_up};
+use crate::server::net::names;
 use crate::server::thread;
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::HashSet;
@@ -116,7 +117,7 @@ impl Shared {
             let mut seen = HashSet::new();
             found.retain(|address| seen.insert(*address));
             found.truncate(ADDRESSES_MAX);
-            connect_to_any(found, millis(self.peers.config.cnx_timeout_ms.into()))
+            connect_to_any(found, millis(self.peers.config.cnx_timeout_ms.into())).inspect(names::connected)
         };
         let socket = connect(&mut configured.iter()).or_else(|error| match elsewhere.is_empty() {
             true => Err(error),

@@ -4,9 +4,10 @@
 use super::{HostPort, Shared, bracketed, invalid};
 use crate::consensus::quorum::Greeting;
 use crate::os::tls::HANDSHAKE;
-use crate::server::net::addresses::{bind, look_up};
+use crate::server::net::addresses::bind;
 use crate::server::net::log_limit::LogLimit;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
+use crate::server::net::{named_port, names};
 use crate::server::peers::ports;
 use crate::server::{ServerError, locked, thread};
 use crate::telemetry::log_output;
@@ -27,11 +28,11 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Listeners(Vec<Arc<Listener>>);
 
-/// It has a socket once it is bound.
+/// One election address. It has a socket for each IP address that its name has had.
 #[derive(Default)]
 struct Listener {
     closed: AtomicBool,
-    socket: Mutex<Option<Arc<TcpListener>>>,
+    sockets: Mutex<Vec<Arc<TcpListener>>>,
 }
 
 impl Listeners {
@@ -64,9 +65,9 @@ impl Listeners {
     pub fn close(&mut self) {
         for one in self.0.drain(..) {
             one.closed.store(true, Ordering::Relaxed);
-            if let Some(socket) = &*locked(&one.socket) {
+            for socket in locked(&one.sockets).drain(..) {
                 // Wakes the thread that accepts.
-                let _ = SockRef::from(&**socket).shutdown(Shutdown::Both);
+                let _ = SockRef::from(&*socket).shutdown(Shutdown::Both);
             }
         }
     }
@@ -78,58 +79,33 @@ impl Listener {
     }
 
     /// Returns why there is no listening, unless it was told to end.
-    fn run(&self, shared: &Arc<Shared>, address: &HostPort) -> Option<io::Error> {
+    fn run(self: &Arc<Self>, shared: &Arc<Shared>, address: &HostPort) -> Option<io::Error> {
         let attempts = u32::try_from(shared.peers.config.election_port_bind_retry).unwrap_or(BIND_ATTEMPTS);
         let listener = match bind_with_retries(address, attempts, || self.closed()) {
             Ok(listener) => listener?,
             Err(error) => return Some(error),
         };
-        self.listen(listener);
-        std::thread::scope(|scope| {
-            if is_name(&address.0) {
-                let following = std::thread::Builder::new().spawn_scoped(scope, || self.follow_name(shared, address));
-                drop(following.inspect_err(|error| tracing::warn!(%error, "cannot watch this server's own host name")));
-            }
-            self.accept(shared);
-        });
+        let (watched, one, for_later) = (self.clone(), self.clone(), shared.clone());
+        let listen = move |address| {
+            let (listener, one, shared) = (bind(address)?, one.clone(), for_later.clone());
+            thread("election".into(), move || one.accept(&shared, listener)).map(drop).map_err(io::Error::other)
+        };
+        let bound = Vec::from_iter(listener.local_addr());
+        named_port::follow((&address.0, address.1), bound, move || !watched.closed(), listen);
+        self.accept(shared, listener);
         None
     }
 
-    /// Replaces the socket, and wakes the thread that accepts on the previous one.
-    fn listen(&self, listener: TcpListener) {
-        if let Some(previous) = locked(&self.socket).replace(Arc::new(listener)) {
-            let _ = SockRef::from(&*previous).shutdown(Shutdown::Both);
-        }
-    }
-
-    fn accept(&self, shared: &Arc<Shared>) {
-        let current = || locked(&self.socket).clone().filter(|_| !self.closed());
-        while let Some(listener) = current() {
+    fn accept(&self, shared: &Arc<Shared>, listener: TcpListener) {
+        let listener = Arc::new(listener);
+        // Under the lock, so that a concurrent close either finds the socket or is noticed here.
+        locked(&self.sockets).extend((!self.closed()).then(|| listener.clone()));
+        while !self.closed() {
             match listener.accept() {
                 _ if self.closed() => return,
                 Ok((socket, from)) if shared.handshakes.may_keep(&socket) => shared.admit(socket, from),
                 Ok(_) => {}
                 Err(_) => std::thread::sleep(Duration::from_millis(100)),
-            }
-        }
-    }
-
-    /// A stale name can point to an address that this host still has. While the server is LOOKING, this moves the listener
-    /// to where the other members now dial it.
-    fn follow_name(&self, shared: &Shared, (host, port): &HostPort) {
-        while !self.closed() {
-            std::thread::sleep(PAUSE);
-            if !shared.peers.host.is_looking() {
-                continue;
-            }
-            let bound = locked(&self.socket).as_ref().and_then(|socket| socket.local_addr().ok());
-            let found = look_up(host, *port);
-            if bound.is_some_and(|bound| !bound.ip().is_unspecified() && !found.contains(&bound))
-                && !self.closed()
-                && let Some(listener) = found.iter().find_map(|address| bind(*address).ok())
-            {
-                tracing::info!(host, addresses = ?found, "this server's own host name has a new address; listening there");
-                self.listen(listener);
             }
         }
     }
@@ -235,6 +211,10 @@ impl Shared {
             drop((socket, wire));
             self.dial(peer, Some(addresses));
             return Ok(());
+        }
+        // The peer may have moved, and the resolver may be down by the time this server has to dial it.
+        for (host, _) in self.peers.directory.election_ports(peer).iter().filter(|(host, _)| is_name(host)) {
+            names::refresh(host);
         }
         self.prepare(&wire, Some(peer))?;
         socket.set_read_timeout(None)?;

@@ -21,10 +21,6 @@ impl Host for Votes {
 
     fn unreachable(&self, _: ServerId) {}
 
-    fn is_looking(&self) -> bool {
-        true
-    }
-
     fn opened(&self, _: &Link) {}
 
     fn received(&self, _: LinkId, _: Vec<Packet>, _: bool) {}

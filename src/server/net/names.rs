@@ -1,0 +1,188 @@
+//! Looks host names up on separate threads, and remembers what to use while the resolver fails or hangs.
+//!
+//! An answer always wins over a remembered address, which may belong to another server by now. Must not depend on a
+//! protocol.
+
+use super::log_limit::LogLimit;
+use crate::server::{locked, thread};
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// How long the resolver is waited for if the name has remembered addresses.
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same during a failover, and after a failed lookup.
+pub(super) const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
+/// [`refresh`] starts no lookup within this time after the previous one.
+const REFRESH_PAUSE: Duration = Duration::from_millis(1_500);
+/// Names that are remembered.
+const NAMES_MAX: usize = 1024;
+
+/// What is known about a name. All addresses have port 0.
+#[derive(Default)]
+struct Entry {
+    /// The last successful lookup.
+    answer: Vec<SocketAddr>,
+    /// The last answer that differed from it.
+    previous: Vec<SocketAddr>,
+    /// The last address that accepted a connection.
+    worked: Option<SocketAddr>,
+    /// When the last lookup began.
+    asked: Option<Instant>,
+    is_pending: bool,
+    has_failed: bool,
+}
+
+impl Entry {
+    fn record(&mut self, found: Vec<SocketAddr>) {
+        (self.is_pending, self.has_failed) = (false, found.is_empty());
+        if !found.is_empty() && found != self.answer {
+            self.previous = std::mem::replace(&mut self.answer, found);
+        }
+    }
+
+    /// The last answer may have been wrong, or may name a server that has not started yet.
+    fn fallback(&self) -> Vec<SocketAddr> {
+        let (first, second) = match self.worked {
+            Some(_) => (self.worked.as_slice(), &self.answer),
+            None => (&self.answer[..], &self.previous),
+        };
+        first.iter().chain(second.iter().filter(|address| !first.contains(address))).copied().collect()
+    }
+}
+
+static NAMES: LazyLock<Mutex<HashMap<String, Entry>>> = LazyLock::new(Mutex::default);
+static ANSWERED: Condvar = Condvar::new();
+static WARNINGS: LazyLock<LogLimit<String>> = LazyLock::new(LogLimit::default);
+
+/// IPv4 comes before IPv6, as in Java, so that both mean the same by `localhost`.
+fn ask_system(host: &str) -> Vec<SocketAddr> {
+    let mut found: Vec<SocketAddr> = (host, 0).to_socket_addrs().into_iter().flatten().collect();
+    found.sort_by_key(SocketAddr::is_ipv6);
+    found.dedup();
+    found
+}
+
+/// Starts a lookup, unless one is running or began less than `pause` ago.
+fn begin<'a>(
+    names: &'a mut HashMap<String, Entry>,
+    host: &str,
+    pause: Duration,
+    ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'static,
+) -> &'a Entry {
+    if names.len() >= NAMES_MAX && !names.contains_key(host) {
+        names.retain(|_, entry| entry.is_pending);
+    }
+    let (entry, name) = (names.entry(host.to_owned()).or_default(), host.to_owned());
+    if !entry.is_pending && entry.asked.is_none_or(|asked| asked.elapsed() >= pause) {
+        let lookup = move || {
+            let found = ask(&name);
+            locked(&NAMES).entry(name).or_default().record(found);
+            ANSWERED.notify_all();
+        };
+        (entry.asked, entry.is_pending) = (Some(Instant::now()), thread("look-up".into(), lookup).is_ok());
+    }
+    entry
+}
+
+/// The addresses of a name. Only the first lookup of a name is waited for longer than `timeout`.
+pub(super) fn resolve(host: &str, timeout: Duration) -> Vec<SocketAddr> {
+    resolve_with(host, timeout, ask_system)
+}
+
+fn resolve_with(
+    host: &str,
+    timeout: Duration,
+    ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'static,
+) -> Vec<SocketAddr> {
+    let mut names = locked(&NAMES);
+    let entry = begin(&mut names, host, Duration::ZERO, ask);
+    let asked = entry.asked;
+    let elapsed = || asked.map_or(Duration::ZERO, |asked| asked.elapsed());
+    let timeout = match (entry.answer.is_empty(), entry.has_failed) {
+        (true, false) => Duration::MAX,
+        (false, true) => SHORT_TIMEOUT,
+        _ => timeout,
+    };
+    let waited = ANSWERED.wait_timeout_while(names, timeout.saturating_sub(elapsed()), |names| {
+        names.get(host).is_some_and(|entry| entry.is_pending && entry.asked == asked)
+    });
+    let (names, waited) = waited.unwrap_or_else(PoisonError::into_inner);
+    let Some(entry) = names.get(host) else { return Vec::new() };
+    let hangs = waited.timed_out() && elapsed() >= LOOKUP_TIMEOUT;
+    if !entry.has_failed && !hangs {
+        return entry.answer.clone();
+    }
+    let addresses = entry.fallback();
+    drop(names);
+    if !addresses.is_empty() && WARNINGS.allows(host.to_owned()) {
+        tracing::warn!(host, ?addresses, "cannot resolve this host name; using its last known addresses");
+    }
+    addresses
+}
+
+/// Returns the last answer at once, and looks the name up again in the background.
+pub(in crate::server) fn refresh(host: &str) -> Vec<SocketAddr> {
+    begin(&mut locked(&NAMES), host, REFRESH_PAUSE, ask_system).answer.clone()
+}
+
+/// Makes the peer of a dialled socket the fallback of the names that resolve to it. A connection to this host proves
+/// nothing: a name that wrongly resolves to loopback reaches this server's own port.
+pub(in crate::server) fn connected(socket: &TcpStream) {
+    if let (Ok(own), Ok(peer)) = (socket.local_addr(), socket.peer_addr())
+        && own.ip() != peer.ip()
+    {
+        set_worked(peer.ip());
+    }
+}
+
+fn set_worked(peer: IpAddr) {
+    for entry in locked(&NAMES).values_mut() {
+        entry.worked = entry.fallback().into_iter().find(|address| address.ip() == peer).or(entry.worked);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// These addresses are never dialled.
+    fn at(last: u8) -> SocketAddr {
+        ([127, 0, 79, last], 0).into()
+    }
+
+    fn answer(name: &str, found: &[u8]) -> Vec<SocketAddr> {
+        let found = found.iter().copied().map(at).collect();
+        resolve_with(name, Duration::MAX, |_| found)
+    }
+
+    #[test]
+    fn an_answer_wins_and_the_fallback_is_the_address_that_worked() {
+        let name = "moves.invalid";
+        assert_eq!(answer(name, &[]), []);
+        assert_eq!(answer(name, &[1]), [at(1)]);
+        set_worked(at(1).ip());
+        assert_eq!([answer(name, &[2]), answer(name, &[3])], [[at(2)], [at(3)]]);
+        assert_eq!(answer(name, &[]), [at(1), at(3)]);
+        set_worked(at(3).ip());
+        assert_eq!(answer(name, &[]), [at(3)]);
+    }
+
+    #[test]
+    fn a_name_that_was_never_dialled_survives_one_wrong_answer() {
+        let answers = [&[11][..], &[12], &[12], &[]].map(|found| answer("own.invalid", found));
+        assert_eq!(answers[3], [at(12), at(11)]);
+    }
+
+    #[test]
+    fn a_hanging_resolver_blocks_no_caller_and_is_asked_once() {
+        for (name, found) in [("slow.invalid", &[21][..]), ("unknown.invalid", &[])] {
+            let known = answer(name, found);
+            let (_release, hangs) = std::sync::mpsc::channel();
+            assert_eq!(resolve_with(name, SHORT_TIMEOUT, move |_| hangs.recv().unwrap_or_default()), known);
+            assert_eq!(resolve_with(name, LOOKUP_TIMEOUT, |_| vec![at(22)]), known);
+            assert_eq!(refresh(name), known);
+        }
+    }
+}
