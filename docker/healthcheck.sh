@@ -4,15 +4,20 @@
 export ZOO_CONF_DIR="${ZOO_CONF_DIR:-/conf}"
 export ZOOCFGDIR="$ZOO_CONF_DIR"
 
-# lives: requests /livez. The admin server has its own thread, so it responds even while clients wait for a stalled disk.
+# lives: prints the status line of /livez, which responds even while clients wait for a stalled disk.
 lives() {
     local host port line
     . zkEnv.sh
     [ "$(setting admin.enableServer "$ZOOCFG")" != false ] || return
     host="$(setting admin.serverAddress "$ZOOCFG" | tr -d '[]')" port="$(setting admin.serverPort "$ZOOCFG")"
-    exec 3<>"/dev/tcp/${host:-localhost}/${port:-8080}" && printf 'GET /livez HTTP/1.0\r\n\r\n' >&3 && read -r -t 3 line <&3 && [[ $line == *" 200 "* ]]
+    exec 3<>"/dev/tcp/${host:-localhost}/${port:-8080}" && printf 'GET /livez HTTP/1.0\r\n\r\n' >&3 && read -r -t 3 line <&3 && echo "$line"
 }
-if [ "${1:-}" = alive ] && (lives) 2>/dev/null; then exit 0; fi
+if [ "${1:-}" = alive ]; then
+    case "$(lives 2>/dev/null)" in
+        *" 200 "*) exit 0 ;;
+        *" 503 "*) echo "/livez reports a stuck thread" && exit 1 ;;
+    esac
+fi
 
 status="$(zkServer.sh status 2>&1)" && exit 0
 if [ "${1:-}" = alive ] && [[ $status =~ Client\ port\ found:\ ([0-9]+).\ Client\ address:\ ([^ ]+)\.\ Client\ SSL:\ ([a-z]+) ]]; then

@@ -8,6 +8,7 @@ mod admin;
 mod clients;
 mod disk;
 mod driver;
+mod full_disk;
 mod net;
 mod peers;
 mod rehearsal;
@@ -18,7 +19,8 @@ mod tests;
 mod tree_lock;
 
 pub use admin::http::AdminRefused;
-pub use disk::give_up::{start_over, wait_for_space};
+pub use disk::give_up::start_over;
+pub use full_disk::wait_for_space;
 pub(crate) use rehearsal::{rehearse_recovery, rehearse_settings};
 
 use crate::config::Config;

@@ -19,7 +19,17 @@ fn start(directory: &Path, more: &str) -> Server {
     Server::start(&config.unwrap()).unwrap()
 }
 
-fn await_that(what: &str, condition: impl Fn() -> bool) {
+/// The response up to the end of the connection; empty if that fails.
+pub(super) fn ask(address: SocketAddr, request: &str) -> String {
+    let mut response = String::new();
+    let _ = TcpStream::connect(address).and_then(|mut stream| {
+        stream.write_all(request.as_bytes())?;
+        stream.read_to_string(&mut response)
+    });
+    response
+}
+
+pub(super) fn await_that(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !condition() {
         assert!(Instant::now() < deadline, "timed out: {what}");
@@ -35,6 +45,24 @@ fn create(server: &Server, path: &str) -> bool {
         client.create(path, None, &[Acl::new(31, "world", "anyone")], CreateMode::Persistent).await
     };
     runtime.block_on(creating).is_ok()
+}
+
+#[test]
+fn a_connection_beyond_the_limits_gets_a_four_letter_word_and_no_session() {
+    for limit in ["maxClientCnxns=1", "maxCnxns=1"] {
+        let directory = tempfile::tempdir().unwrap();
+        let server = start(directory.path(), limit);
+        let _leaked = TcpStream::connect(server.address()).unwrap();
+        assert!(ask(server.address(), "srvr").contains("Mode: standalone"));
+        assert!(ask(server.address(), "ruok").contains("not in the whitelist"));
+        let connect_request = [&[0, 0, 0, 28][..], &[0; 28]].concat();
+        for request in [&connect_request[..], b"sr"] {
+            let mut stream = TcpStream::connect(server.address()).unwrap();
+            stream.write_all(request).unwrap();
+            assert_eq!(stream.read(&mut [0]).unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+        }
+        server.stop().unwrap();
+    }
 }
 
 #[test]

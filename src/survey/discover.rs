@@ -186,6 +186,9 @@ fn unknown_address() -> io::Error {
 fn seed(prober: &Prober, server: &str, read_config: &ReadConfig) -> Result<Seed, String> {
     let mut report = prober.report(server).map_err(|error| format!("{server}: {error}"))?;
     if report.membership.is_none() && report.role != Role::Standalone {
+        if let Some(reason) = &report.reason {
+            return Err(format!("{server} is not serving: {}", crate::wire::printable::escape(reason)));
+        }
         if !report.role.serves() {
             return Err(format!(
                 "{server} is running but has no quorum or is still syncing; it reveals its server list in that state \

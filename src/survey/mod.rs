@@ -12,6 +12,6 @@ mod status;
 mod tests;
 
 pub(crate) use discover::{ReadConfig, Seed};
-pub(crate) use probe::{Prober, RESPONSE_TIMEOUT, fields};
+pub(crate) use probe::{NOT_SERVING, Prober, RESPONSE_TIMEOUT, fields};
 pub(crate) use report::{AdminEndpoint, DiskSpace, REPORT_REQUEST, Report, Role};
 pub(crate) use status::{Health, MemberStatus, Status, failures_tolerated};

@@ -8,7 +8,7 @@ use super::report::{REPORT_REQUEST, Report, Role};
 use crate::os::tls::Dialler;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
-const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
+pub(crate) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
 /// How long a member may take to respond, unless the operator says otherwise.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(600);

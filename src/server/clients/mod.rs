@@ -3,8 +3,11 @@
 
 pub(super) mod budgets;
 mod client_port;
+mod over_limit;
 pub(super) mod reactor_thread;
 mod secure_port;
+
+pub(super) use secure_port::first_context;
 
 use super::admin::words::Words;
 use super::driver::Driver;
@@ -104,7 +107,7 @@ impl Ports {
 
 /// The ports that [`Ports::open`] binds. Refuses what it refuses before that.
 pub(super) fn endpoints(config: &Config) -> Result<Vec<Endpoint>, ServerError> {
-    let secure = secure_port::first_context(config)?.and(client_port::secure_address(config));
+    let secure = first_context(config)?.and(client_port::secure_address(config));
     let ports = [("secureClientPort", secure), ("clientPort", client_port::plain_address(config)?)];
     Ok(ports.into_iter().filter_map(|(key, address)| Some(Endpoint::at(key, address?, true))).collect())
 }

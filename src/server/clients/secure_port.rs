@@ -2,6 +2,7 @@
 //! holds all handshakes; a finished connection goes to a reactor, and is one of its clients.
 
 use super::client_port::{ClientPort, Listeners};
+use super::over_limit;
 use super::reactor_thread::ReactorShared;
 use crate::config::Config;
 use crate::os::tls::{Flaw, HANDSHAKE, Rules, Settings, check_peer, explain};
@@ -51,7 +52,7 @@ impl SecurePort {
 }
 
 /// The TLS settings of a start; `None` if the server serves no TLS.
-pub(super) fn first_context(config: &Config) -> Result<Option<Arc<ServerConfig>>, Flaw> {
+pub(in crate::server) fn first_context(config: &Config) -> Result<Option<Arc<ServerConfig>>, Flaw> {
     let is_wanted = config.secure_client_port.is_some() || config.client_port_unification;
     match config.may_serve_tls().then(|| context(config, false)) {
         Some(Err(error)) if !is_wanted => {
@@ -94,6 +95,10 @@ struct Shared {
 /// Zero and less are no limit (`org.apache.zookeeper.server.NettyServerCnxnFactory`).
 fn handshakes_max(limit: i32) -> usize {
     usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
+}
+
+fn handshake_timeout(permit: &Admitted) -> Duration {
+    if permit.is_spare() { over_limit::TIMEOUT } else { HANDSHAKE_TIMEOUT }
 }
 
 impl Work {
@@ -156,9 +161,10 @@ impl Shared {
 
     async fn decide(self: Arc<Self>, socket: TcpStream, peer: SocketAddr, place: Admitted) {
         let mut first = [0];
-        match tokio::time::timeout(HANDSHAKE_TIMEOUT, socket.peek(&mut first)).await {
+        match tokio::time::timeout(handshake_timeout(&place), socket.peek(&mut first)).await {
             Ok(Ok(1)) if first[0] == HANDSHAKE => self.secure(socket, peer, place).await,
             Ok(Ok(1)) => self.hand_over(socket, peer, place, None),
+            _ if place.is_spare() => self.reactors.reject(&socket, peer),
             _ => {}
         }
     }
@@ -173,10 +179,11 @@ impl Shared {
             handshakes.fetch_sub(1, Ordering::Relaxed);
             return count(metrics::TLS_HANDSHAKE_EXCEEDED);
         }
-        let secured = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.handshake(&socket, peer.ip())).await;
+        let secured = tokio::time::timeout(handshake_timeout(&place), self.handshake(&socket, peer.ip())).await;
         handshakes.fetch_sub(1, Ordering::Relaxed);
         let error = match secured {
             Ok(Ok(secured)) => return self.hand_over(socket, peer, place, Some(secured)),
+            _ if place.is_spare() => return self.reactors.reject(&socket, peer),
             Ok(Err(error)) => explain(error),
             Err(_) => io::Error::other("timed out"),
         };

@@ -48,8 +48,8 @@ pub fn start_over(error: &ServerError) {
 }
 
 /// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
-/// when a start is worth trying.
-pub fn wait_for_space(config: &Config) {
+/// when a start is worth trying. The result of `while_waiting` is kept until then.
+pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl FnOnce() -> G) {
     let storage = super::storage(config, Clock::default());
     let dirs = storage.dirs();
     let Some(doing) = std::env::var_os(DISK_WAS_FULL) else {
@@ -62,6 +62,7 @@ pub fn wait_for_space(config: &Config) {
         }
         return;
     };
+    let _guard = while_waiting();
     let margin = margin(dirs);
     // A snapshot that did not fit has given its space back. That alone is too little: a member would ask its leader for a
     // SNAP sync once a second.

@@ -15,8 +15,10 @@ mod mailbox;
 mod step;
 #[cfg(test)]
 pub(super) mod tests;
+mod vitals;
 
 pub(super) use mailbox::Arrival;
+pub(super) use vitals::Vitals;
 
 use super::disk::audit_log::AuditLog;
 use super::disk::log_thread::Log;

@@ -8,6 +8,10 @@ use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::sync::{Arc, Mutex, PoisonError};
 
+/// Connections beyond the limits that a client port keeps for four-letter words, from one address and in all.
+const SPARES_OF_ADDRESS_MAX: usize = 8;
+const SPARES_MAX: usize = 64;
+
 /// Who takes file descriptors by connecting. The last ones are for logs and snapshots: a log that cannot be opened ends the server.
 /// Before these come those for members, and before them some for the pages by which an operator sees what is wrong.
 #[derive(Debug, Clone, Copy)]
@@ -51,13 +55,15 @@ pub struct Connections {
     per_address_max: usize,
     total_max: usize,
     secure: bool,
-    counts: Arc<Mutex<Counts>>,
+    /// Of regular and of spare connections.
+    counts: Arc<[Mutex<Counts>; 2]>,
 }
 
 /// Holds a connection's place until it is dropped.
 #[derive(Debug)]
 pub struct Admitted {
     address: IpAddr,
+    is_spare: bool,
     connections: Connections,
 }
 
@@ -75,19 +81,38 @@ impl Connections {
 
     /// Takes a place, if there is one; it is free again when that is dropped.
     pub fn admit(&self, address: IpAddr) -> Option<Admitted> {
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        self.admit_within(address, (self.per_address_max, self.total_max), false)
+    }
+
+    /// A permit beyond the limits, for a connection that may only send a four-letter word.
+    pub fn admit_spare(&self, address: IpAddr) -> Option<Admitted> {
+        self.admit_within(address, (SPARES_OF_ADDRESS_MAX, SPARES_MAX), true)
+    }
+
+    fn admit_within(
+        &self,
+        address: IpAddr,
+        (per_address_max, total_max): (usize, usize),
+        is_spare: bool,
+    ) -> Option<Admitted> {
+        let mut counts = self.counts[usize::from(is_spare)].lock().unwrap_or_else(PoisonError::into_inner);
         let from_there = counts.by_address.get(&address).copied().unwrap_or(0);
         let full = |count: usize, max: usize| max > 0 && count >= max;
-        if full(from_there, self.per_address_max) || full(counts.total, self.total_max) {
+        if full(from_there, per_address_max) || full(counts.total, total_max) {
             return None;
         }
         *counts.by_address.entry(address).or_default() += 1;
         counts.total += 1;
-        Some(Admitted { address, connections: self.clone() })
+        Some(Admitted { address, is_spare, connections: self.clone() })
     }
 }
 
 impl Admitted {
+    /// Whether it comes from [`Connections::admit_spare`].
+    pub fn is_spare(&self) -> bool {
+        self.is_spare
+    }
+
     /// Whether it is one at `secureClientPort`.
     pub fn is_secure(&self) -> bool {
         self.connections.secure
@@ -96,7 +121,8 @@ impl Admitted {
 
 impl Drop for Admitted {
     fn drop(&mut self) {
-        let mut counts = self.connections.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts =
+            self.connections.counts[usize::from(self.is_spare)].lock().unwrap_or_else(PoisonError::into_inner);
         counts.total -= 1;
         if let Some(count) = counts.by_address.get_mut(&self.address) {
             *count -= 1;
@@ -129,5 +155,16 @@ mod tests {
         drop(first);
         let _fourth = limits.admit(b).unwrap();
         assert!(limits.admit(b).is_none(), "three again");
+    }
+
+    #[test]
+    fn spare_permits_are_bounded_and_take_no_regular_one() {
+        let limits = Connections::new(1, 1);
+        let spares = |addresses: u8| {
+            Vec::from_iter((0..200).filter_map(|at| limits.admit_spare([10, 0, 0, at % addresses].into())))
+        };
+        assert_eq!(spares(1).len(), SPARES_OF_ADDRESS_MAX);
+        let held = spares(200);
+        assert!(held.len() == SPARES_MAX && limits.admit([10, 0, 0, 0].into()).is_some());
     }
 }

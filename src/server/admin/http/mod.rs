@@ -7,9 +7,11 @@ mod commands;
 mod connection;
 mod history;
 mod insights;
+mod liveness;
 mod log_level;
 mod move_leader;
 mod page;
+mod probes;
 mod query;
 mod restore;
 mod routes;
@@ -22,6 +24,7 @@ mod tests;
 
 pub use address::Refused as AdminRefused;
 pub use history::Row;
+pub(in crate::server) use probes::serve_probes;
 
 use super::HttpEndpoint;
 use super::monitor::Monitor;
@@ -43,7 +46,7 @@ use crate::telemetry::admin::environment::Environment;
 use routes::Peer;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -132,6 +135,10 @@ struct Shared {
     trace_mask: Arc<AtomicI64>,
     running: OnceLock<Running>,
     history: history::History,
+    /// Why `/livez` fails.
+    stuck: Mutex<Option<&'static str>>,
+    /// Held while `/readyz` asks the core, so that a stuck core blocks one thread at most.
+    readiness: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Shared {
@@ -207,6 +214,8 @@ impl AdminServer {
             trace_mask,
             running: OnceLock::new(),
             history: history::History::default(),
+            stuck: Mutex::default(),
+            readiness: Arc::default(),
         });
         let end = Arc::new(Notify::new());
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -221,6 +230,7 @@ impl AdminServer {
             runtime.block_on(async {
                 tokio::select! {
                     () = connection::accept(listener, limits, idle, routes, https) => {}
+                    () = liveness::watch(serving.clone()) => {}
                     () = history::record(serving) => {}
                     () = ending.notified() => {}
                 }

@@ -2,6 +2,7 @@
 
 use super::super::scrape;
 use super::super::words::Output;
+use super::probes::{live, ready};
 use super::{Shared, commands, page};
 use crate::telemetry::admin::environment::host_name;
 use crate::telemetry::admin::prometheus;
@@ -47,24 +48,6 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
     // Commands at the root leave no room for it.
     let routes = if shared.settings.page && !url.is_empty() { probes.merge(page::routes(url)) } else { probes };
     routes.fallback(commands::answer).with_state(shared)
-}
-
-/// The process answers. It says nothing of whether clients are served.
-async fn live() -> Response {
-    text(StatusCode::OK, "ok\n")
-}
-
-/// Clients are served, here or, by a leader with `leaderServes=no`, by the others: whoever restarts one member after the other
-/// waits for this.
-async fn ready(State(shared): State<Arc<Shared>>) -> Response {
-    match (shared.serving(), shared.running.get()) {
-        (Some(_), _) => text(StatusCode::OK, "ok\n"),
-        (None, Some(_)) => {
-            let why = shared.guard().unwrap_or_else(|| "there is no leader, or the server is shutting down".into());
-            text(StatusCode::SERVICE_UNAVAILABLE, format!("not serving: {why}\n"))
-        }
-        (None, None) => text(StatusCode::SERVICE_UNAVAILABLE, "not serving: the server is loading its data\n"),
-    }
 }
 
 /// What the port of metrics shows, whichever provider is configured.

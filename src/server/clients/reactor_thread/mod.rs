@@ -5,6 +5,7 @@
 mod sockets;
 
 use super::client_port::Listeners;
+use super::over_limit;
 use super::secure_port::SecurePort;
 use crate::member::Input;
 use crate::policy::auth::Policy;
@@ -94,25 +95,33 @@ impl Default for Complaints {
 impl ReactorShared {
     /// A permit for a new connection, if the limits allow one. Otherwise the socket is reset when it is dropped.
     pub fn admit(&self, limits: &Connections, socket: &TcpStream, peer: SocketAddr) -> Option<Admitted> {
-        let leaves_files = Callers::Clients.may_keep(socket);
-        let permit = if leaves_files { limits.admit(peer.ip()) } else { None };
+        let from = peer.ip();
+        let permit = Callers::Clients
+            .may_keep(socket)
+            .then(|| limits.admit(from).or_else(|| limits.admit_spare(from)))
+            .flatten();
         if permit.is_none() {
-            if let Some(withheld) = self.may_log(&self.complaints.refused) {
-                let from = peer.ip();
-                if leaves_files {
-                    tracing::warn!(
-                        withheld,
-                        "Too many connections from {from} (maxClientCnxns, maxCnxns): closing the new one"
-                    );
-                } else {
-                    let why = "the remaining file descriptors are reserved for data files (ulimit -n, LimitNOFILE)";
-                    tracing::warn!(withheld, "closing a new connection from {from}: {why}");
-                }
-            }
-            self.driver.count(metrics::CONNECTION_REJECTED);
-            let _ = socket2::SockRef::from(socket).set_linger(Some(Duration::ZERO));
+            self.reject(socket, peer);
         }
         permit
+    }
+
+    /// Logs and counts a connection beyond the limits. The socket is reset when it is dropped.
+    pub fn reject(&self, socket: &TcpStream, peer: SocketAddr) {
+        if let Some(withheld) = self.may_log(&self.complaints.refused) {
+            let from = peer.ip();
+            if Callers::Clients.may_keep(socket) {
+                tracing::warn!(
+                    withheld,
+                    "Too many connections from {from} (maxClientCnxns, maxCnxns): closing the new one"
+                );
+            } else {
+                let why = "the remaining file descriptors are reserved for data files (ulimit -n, LimitNOFILE)";
+                tracing::warn!(withheld, "closing a new connection from {from}: {why}");
+            }
+        }
+        self.driver.count(metrics::CONNECTION_REJECTED);
+        let _ = socket2::SockRef::from(socket).set_linger(Some(Duration::ZERO));
     }
 
     /// Logs a failed accept and pauses. The usual cause is a lack of file descriptors.
@@ -382,8 +391,18 @@ impl EventLoop {
         }
     }
 
-    async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {
+    async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, mut secured: Option<Secured>) {
         let mailbox = &self.shared.driver.mailboxes[self.id];
+        let mut word = None;
+        if place.is_spare() {
+            // It does not count as a client while it waits.
+            mailbox.connections.fetch_sub(1, Ordering::Relaxed);
+            word = Box::pin(over_limit::read_word(&stream, secured.as_mut())).await;
+            if word.is_none() {
+                return self.shared.reject(&stream, peer);
+            }
+            mailbox.connections.fetch_add(1, Ordering::Relaxed);
+        }
         set_options(&stream, self.shared.keep_alive);
         let number = {
             let mut sockets = self.sockets();
@@ -392,6 +411,9 @@ impl EventLoop {
             sockets.open(number, stream, secured);
             number
         };
+        if let Some(word) = word {
+            self.run(|sockets| sockets.step(Some((number, &word))));
+        }
         self.exchange(number).await;
         self.process_remaining(number).await;
         self.run(|sockets| {

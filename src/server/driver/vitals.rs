@@ -1,0 +1,25 @@
+//! What the liveness probe needs to know about the driver's threads. Must not change anything.
+
+use super::Driver;
+
+/// A timer that is this late, or an inline write that takes this long, is not just waiting for a CPU.
+const LATE_MS: i64 = 1_000;
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server) struct Vitals {
+    /// The timer sleeps until a deadline that has not passed, or the server has stopped.
+    pub is_timer_on_time: bool,
+    /// A reactor or the timer may be writing the log or an epoch file.
+    pub waits_for_disk: bool,
+}
+
+impl Driver {
+    /// Waits for the core's lock.
+    pub fn vitals(&self) -> Vitals {
+        let state = self.lock();
+        Vitals {
+            is_timer_on_time: state.is_stopped || state.timer_ms > self.clock.now_ms() - LATE_MS,
+            waits_for_disk: state.member.is_blocked() || self.now().stalled_ms >= LATE_MS,
+        }
+    }
+}

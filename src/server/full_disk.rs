@@ -1,0 +1,163 @@
+//! Answers probes and `oxkeeper status` while the process waits for disk space and has no server.
+//! Must not open a data file: the offline tools that free space need the directories.
+
+use super::admin::http::serve_probes;
+use super::net::addresses::bind;
+use super::net::limits::Connections;
+use super::{ServerError, clients, disk, thread};
+use crate::config::Config;
+use crate::survey::{DiskSpace, NOT_SERVING, REPORT_REQUEST, Report};
+use crate::telemetry::admin::version;
+use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::oneshot;
+use tokio_rustls::TlsAcceptor;
+
+const REASON: &str = "the disk is full; the server starts again by itself when there is free space";
+/// Connections to a client port at a time, and from one address.
+const CONNECTIONS_MAX: usize = 128;
+const CONNECTIONS_OF_ADDRESS_MAX: usize = 32;
+/// How long a connection to a client port may last.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause after a failed accept.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
+/// when a start is worth trying.
+pub fn wait_for_space(config: &Config) {
+    disk::give_up::wait_for_space(config, || Responder::start(config).map_err(warn));
+}
+
+fn warn(error: ServerError) {
+    tracing::warn!(%error, "cannot answer probes while waiting for free space");
+}
+
+/// Holds the admin port and the client ports. They are free when it has been dropped.
+struct Responder(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+
+impl Responder {
+    fn start(config: &Config) -> Result<Responder, ServerError> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| ServerError::System { what: "runtime", error })?;
+        let (config, (stop, stopped)) = (Arc::new(config.clone()), oneshot::channel());
+        let (plain, secure) = (config.clone(), config.clone());
+        runtime.spawn(async move { serve_probes(&config, REASON).await.map_err(warn) });
+        runtime.spawn(
+            async move { serve(&plain, plain.client_port_address, plain.client_port, None).await.map_err(warn) },
+        );
+        runtime.spawn(async move { serve_tls(&secure).await.map_err(warn) });
+        let serving = thread("full-disk".into(), move || {
+            let _ = runtime.block_on(stopped);
+            runtime.shutdown_background();
+        })?;
+        Ok(Responder(Some((stop, serving))))
+    }
+}
+
+impl Drop for Responder {
+    fn drop(&mut self) {
+        if let Some((stop, serving)) = self.0.take() {
+            drop(stop);
+            let _ = serving.join();
+        }
+    }
+}
+
+/// The port stays closed if checking a client's certificate needs the network.
+async fn serve_tls(config: &Arc<Config>) -> Result<(), ServerError> {
+    let needs_network = config.ssl_crl || config.ssl_ocsp || config.ssl_client_hostname_verification;
+    let Some(context) = clients::first_context(config)?.filter(|_| !needs_network) else { return Ok(()) };
+    serve(config, config.secure_client_port_address, config.secure_client_port, Some(context.into())).await
+}
+
+async fn serve(
+    config: &Arc<Config>,
+    host: Option<IpAddr>,
+    port: Option<u16>,
+    tls: Option<TlsAcceptor>,
+) -> Result<(), ServerError> {
+    let Some(port) = port else { return Ok(()) };
+    let address = SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port);
+    let listener = bind(address).and_then(|listener| {
+        listener.set_nonblocking(true)?;
+        tokio::net::TcpListener::from_std(listener)
+    });
+    let listener = listener.map_err(|error| ServerError::Listen { address, error })?;
+    let limits = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
+    loop {
+        let Ok((socket, peer)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let Some(permit) = limits.admit(peer.ip()) else { continue };
+        let (config, tls) = (config.clone(), tls.clone());
+        tokio::spawn(tokio::time::timeout(EXCHANGE_TIMEOUT, async move {
+            let _permit = permit;
+            match tls {
+                Some(tls) => answer(tls.accept(socket).await?, &config).await,
+                None => answer(socket, &config).await,
+            }
+        }));
+    }
+}
+
+/// Answers only `srvr`, which every whitelist allows. A monitor that sends `ruok` must still raise its alarm.
+async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, config: &Config) -> io::Result<()> {
+    let mut request = [0; 64];
+    let length = stream.read(&mut request).await?;
+    let response = match &request[..length] {
+        request if request.starts_with(REPORT_REQUEST) && config.reports_status() => {
+            serde_json::to_string(&report(config))?
+        }
+        request if request.starts_with(b"srvr") => format!("{NOT_SERVING}\n"),
+        _ => return Ok(()),
+    };
+    stream.write_all(response.as_bytes()).await?;
+    stream.shutdown().await
+}
+
+fn report(config: &Config) -> Report {
+    let disks = [&config.data_dir, &config.data_log_dir].into_iter().filter_map(|dir| DiskSpace::of(dir));
+    Report {
+        implementation: "oxkeeper".into(),
+        version: version::OXKEEPER.into(),
+        id: config.more.my_id.filter(|_| config.is_quorum()),
+        reason: Some(REASON.into()),
+        disk: disks.min_by_key(|disk| disk.free_percent()),
+        membership: config.is_quorum().then(|| config.more.ensemble.to_string()),
+        ..Report::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::SystemProperties;
+    use crate::server::tests::{ask, await_that};
+    use std::net::TcpListener;
+
+    #[test]
+    fn probes_name_the_disk_and_the_ports_are_free_afterwards() {
+        // No other test binds this address, so the ports stay free.
+        let [client, admin] =
+            [(); 2].map(|()| TcpListener::bind("127.0.0.81:0").unwrap()).map(|free| free.local_addr().unwrap());
+        let text = format!(
+            "dataDir=/nowhere\nclientPortAddress={0}\nadmin.serverAddress={0}\nclientPort={1}\nadmin.serverPort={2}",
+            client.ip(),
+            client.port(),
+            admin.port()
+        );
+        let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
+        let responder = Responder::start(&config).unwrap();
+        await_that("the status report", || ask(client, "srvr+").contains(REASON));
+        assert!(ask(client, "srvr").starts_with(NOT_SERVING) && ask(client, "ruok").is_empty());
+        let [live, ready] = ["livez", "readyz"].map(|route| ask(admin, &format!("GET /{route} HTTP/1.0\r\n\r\n")));
+        assert!(live.contains(" 200 ") && ready.contains(" 503 ") && ready.contains(REASON), "{live}{ready}");
+        drop(responder);
+        [client, admin].iter().for_each(|address| drop(bind(*address).unwrap()));
+    }
+}
