@@ -131,6 +131,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found a damaged or missing data file"
           description: "The server replaces the file from memory. Its log names the file. Check the disk, and whether another program changes the data directories."
+      - alert: OxkeeperMemberSick
+        expr: oxkeeper_sick > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is sick: {{ $labels.cause }}"
+          description: "Run `oxkeeper status`. Ask `oxkeeper status --can-stop` before you restart any member."
+      - alert: OxkeeperPeerSick
+        expr: oxkeeper_sick_peer > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports a sick member: {{ $labels.finding }}"
+          description: "That member may be unable to report this itself. Run `oxkeeper status`."
+      - alert: OxkeeperStaleReads
+        expr: oxkeeper_read_age_seconds > 10
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} may be {{ $value | humanizeDuration }} behind the ensemble"
+          description: "Check the member's link to the leader, and its disk."
       - alert: OxkeeperDropsLogLines
         expr: increase(oxkeeper_log_lines_dropped_total[15m]) > 0
         labels: { severity: warning }

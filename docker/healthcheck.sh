@@ -4,22 +4,26 @@
 export ZOO_CONF_DIR="${ZOO_CONF_DIR:-/conf}"
 export ZOOCFGDIR="$ZOO_CONF_DIR"
 
-# lives: prints the status line of /livez, which responds even while clients wait for a stalled disk.
-lives() {
-    local host port line
+# probe ROUTE: prints the HTTP status line. The admin server responds even while clients wait for a stalled disk.
+probe() {
+    local route=$1 host port line
     . zkEnv.sh
     [ "$(setting admin.enableServer "$ZOOCFG")" != false ] || return
     host="$(setting admin.serverAddress "$ZOOCFG" | tr -d '[]')" port="$(setting admin.serverPort "$ZOOCFG")"
-    exec 3<>"/dev/tcp/${host:-localhost}/${port:-8080}" && printf 'GET /livez HTTP/1.0\r\n\r\n' >&3 && read -r -t 3 line <&3 && echo "$line"
+    exec 3<>"/dev/tcp/${host:-localhost}/${port:-8080}" && printf 'GET %s HTTP/1.0\r\n\r\n' "$route" >&3 && read -r -t 3 line <&3 && echo "$line"
 }
 if [ "${1:-}" = alive ]; then
-    case "$(lives 2>/dev/null)" in
+    case "$(probe /livez 2>/dev/null)" in
         *" 200 "*) exit 0 ;;
         *" 503 "*) echo "/livez reports a stuck thread" && exit 1 ;;
     esac
 fi
 
-status="$(zkServer.sh status 2>&1)" && exit 0
+status="$(zkServer.sh status 2>&1)" && {
+    # A member that has fallen behind keeps its role, but serves no clients.
+    [[ ${1:-} != alive && "$(probe /readyz 2>/dev/null)" == *" 503 "* ]] || exit 0
+    status="the server has a role but serves no clients; /readyz names the cause"
+}
 if [ "${1:-}" = alive ] && [[ $status =~ Client\ port\ found:\ ([0-9]+).\ Client\ address:\ ([^ ]+)\.\ Client\ SSL:\ ([a-z]+) ]]; then
     port="${BASH_REMATCH[1]}" host="${BASH_REMATCH[2]}" secure="${BASH_REMATCH[3]}"
     [ "$secure" = true ] || exec oxkeeper 4lw "$host" "$port" srvr >/dev/null

@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
+use super::findings::FINDINGS_FIELD;
 use super::report::{REPORT_REQUEST, Report, Role};
 use crate::os::tls::Dialler;
 
@@ -116,8 +117,9 @@ fn field<'a>(response: &'a str, wanted: &str) -> Option<&'a str> {
 }
 
 fn from_srvr(response: &str) -> io::Result<Report> {
+    let findings = field(response, FINDINGS_FIELD).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     if response.starts_with(NOT_SERVING) {
-        return Ok(Report::default());
+        return Ok(Report { findings, ..Report::default() });
     }
     let (Some(version), Some(mode)) = (field(response, "Zookeeper version"), field(response, "Mode")) else {
         let why = "no ZooKeeper response: this is not a client port, it requires TLS, or it has reached maxClientCnxns";
@@ -133,6 +135,7 @@ fn from_srvr(response: &str) -> io::Result<Report> {
         zxid: zxid.map(|zxid| zxid as i64),
         // One of them is this request.
         clients: connections.map(|count| count.saturating_sub(1)),
+        findings,
         ..Report::default()
     })
 }

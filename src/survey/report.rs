@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::findings::Findings;
 use crate::config::Ensemble;
 
 /// Oxkeeper responds with a [`Report`]. Apache ZooKeeper ignores the last byte, as it does a line end, and runs `srvr`.
@@ -39,6 +40,7 @@ pub(crate) struct Report {
     /// The quorum port and the election port of this server.
     pub peer_ports: Option<(u16, u16)>,
     pub admin: Option<AdminEndpoint>,
+    pub findings: Findings,
 }
 
 impl Report {

@@ -1,10 +1,11 @@
 //! Judges an ensemble by what its members have reported. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use serde::Serialize;
 
+use super::findings::Cause;
 use super::report::{DiskSpace, Report, Role};
 use crate::config::{Ensemble, PeerType};
 use crate::wire::proto::Zxid;
@@ -28,7 +29,7 @@ pub(super) struct Observation {
 pub(crate) enum Health {
     /// There is one leader, and every member is synced with it.
     Healthy,
-    /// There is a quorum, but a member is down, lags or has other data.
+    /// There is a quorum, but a member is down, is sick, lags or has other data.
     Degraded,
     /// There is no quorum.
     Unavailable,
@@ -58,7 +59,12 @@ pub(crate) struct MemberStatus {
     /// The name of a [`Role`], `down` or `unknown`.
     pub state: &'static str,
     /// It serves, and is synced with the leader.
+    #[serde(skip)]
+    pub is_synced: bool,
+    /// It is synced, and not sick.
     pub healthy: bool,
+    /// Why it is sick.
+    pub causes: Vec<Cause>,
     pub implementation: Option<String>,
     pub version: Option<String>,
     pub zxid: Option<String>,
@@ -95,9 +101,14 @@ impl Status {
         // A leader that has been replaced may not know it yet.
         let leader = leaders.max_by_key(|(_, report)| report.zxid).map(|(id, report)| (id, report.clone()));
         let judge = |(id, observation)| member_status(id, &ensemble, observation, leader.as_ref());
-        let members: Vec<_> = observed.into_iter().map(judge).collect();
-        let is_healthy = |id| members.iter().any(|member| member.id == id && member.healthy);
-        let failures_tolerated = failures_tolerated(&ensemble, is_healthy).filter(|_| leader.is_some());
+        let sick = sick_members(&observed, leader.as_ref().map(|(id, _)| *id));
+        let members: Vec<_> = observed.into_iter().map(judge).map(|member| member.with_findings(&sick)).collect();
+        let margin = |counts: fn(&MemberStatus) -> bool| {
+            failures_tolerated(&ensemble, |id| members.iter().any(|member| member.id == id && counts(member)))
+        };
+        // A sick member that still serves keeps the ensemble available, but adds no redundancy.
+        let has_quorum = leader.is_some() && margin(|member| member.is_synced).is_some();
+        let failures_tolerated = has_quorum.then(|| margin(|member| member.healthy).unwrap_or(0));
         let health = match failures_tolerated {
             None => Health::Unavailable,
             _ if members.iter().all(|member| member.healthy && member.digest_matches != Some(false)) => Health::Healthy,
@@ -122,12 +133,33 @@ impl Status {
     pub(crate) fn is_healthy(&self, id: i64) -> bool {
         self.member(id).is_ok_and(|member| member.healthy)
     }
+}
 
-    /// How many more voters could fail if this member stopped; `None` if there would be no quorum.
-    pub(crate) fn failures_tolerated_without(&self, id: i64) -> Option<usize> {
-        self.failures_tolerated?;
-        failures_tolerated(&self.ensemble, |other| other != id && self.is_healthy(other))
+impl MemberStatus {
+    /// Completes the verdict with what the members have found about this one.
+    fn with_findings(mut self, sick: &BTreeSet<(i64, Cause)>) -> MemberStatus {
+        let is_withdrawn = self.report.as_ref().is_some_and(|report| report.findings.withdrawn.is_some());
+        let causes = sick.iter().filter(|(id, _)| *id == self.id).map(|(_, cause)| *cause);
+        // The election port of a member that is down says nothing about the cause.
+        self.causes = causes.filter(|cause| *cause != Cause::ElectionPort || self.state != "down").collect();
+        self.is_synced = self.healthy && !is_withdrawn;
+        self.healthy = self.is_synced && self.causes.is_empty();
+        let texts = self.causes.iter().map(|cause| cause.text()).chain(is_withdrawn.then_some("it serves no clients"));
+        let texts = Vec::from_iter(texts.chain(self.problem.as_deref()));
+        self.problem = (!texts.is_empty()).then(|| texts.join("; "));
+        self
     }
+}
+
+/// The findings of all members. A leader that has been replaced counts only for itself.
+fn sick_members(observed: &BTreeMap<i64, Observation>, leader: Option<i64>) -> BTreeSet<(i64, Cause)> {
+    let mut sick = BTreeSet::new();
+    for (id, observation) in observed {
+        let Ok(report) = &observation.report else { continue };
+        let is_replaced = report.role == Role::Leader && leader != Some(*id);
+        sick.extend(report.findings.sick.iter().filter(|(member, _)| member == id || !is_replaced));
+    }
+    sick
 }
 
 impl From<Report> for MemberStatus {
@@ -239,7 +271,7 @@ fn disk_warning(member: &MemberStatus) -> Option<String> {
 fn summary(members: &[MemberStatus], leader: Option<i64>, failures_tolerated: Option<usize>) -> String {
     let count =
         |counts: fn(&MemberStatus) -> bool| members.iter().filter(|member| member.voter && counts(member)).count();
-    let (voters, synced, running) = (count(|_| true), count(|one| one.healthy), count(|one| one.report.is_some()));
+    let (voters, synced, running) = (count(|_| true), count(|one| one.is_synced), count(|one| one.report.is_some()));
     let Some(leader) = leader else {
         return format!("no leader responds; {running} of {voters} voters respond");
     };
@@ -248,7 +280,9 @@ fn summary(members: &[MemberStatus], leader: Option<i64>, failures_tolerated: Op
         Some(0) => "the next failure loses the quorum".into(),
         Some(failures) => format!("{failures} more can fail"),
     };
-    format!("server.{leader} leads, {synced} of {voters} voters are synced; {margin}")
+    let sick = members.iter().filter(|member| !member.causes.is_empty());
+    let sick = String::from_iter(sick.map(|member| format!(", server.{} is sick", member.id)));
+    format!("server.{leader} leads, {synced} of {voters} voters are synced{sick}; {margin}")
 }
 
 /// How many of the voters that are up can fail, whichever they are, before the quorum is lost. `None` if they are no

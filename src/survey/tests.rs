@@ -63,15 +63,65 @@ fn a_follower_counts_only_while_it_is_synced_with_the_leader() {
     ] {
         let status = status([leader(NOW, followers), report(Role::Follower, NOW), third]);
         assert_eq!((status.members[2].state, status.health, status.leader), (state, health, Some(1)), "{status:?}");
-        assert_eq!(status.failures_tolerated_without(2).is_some(), health == Health::Healthy);
-        assert_eq!(status.failures_tolerated_without(3), Some(0));
+        assert_eq!(status.can_stop(2).is_ok(), health == Health::Healthy);
+        assert_eq!(status.can_stop(3), Ok(()));
     }
+}
+
+fn finding(report: io::Result<Report>, sick: &[(i64, Cause)], peers: &[i64]) -> io::Result<Report> {
+    let findings = Findings { sick: sick.into(), withdrawn: None, election_peers: Some(peers.into()) };
+    Ok(Report { findings, ..report? })
+}
+
+#[test]
+fn a_sick_member_is_named_and_only_it_can_stop() {
+    let (follower, sick) = (|| report(Role::Follower, 5), [(3, Cause::Disk)]);
+    let blaming = || finding(leader(5, &[2, 3]), &sick, &[2, 3]);
+    for (first, third) in [
+        (leader(5, &[2, 3]), finding(follower(), &sick, &[1, 2])),
+        (blaming(), follower()),
+        (blaming(), Err(io::ErrorKind::TimedOut.into())),
+    ] {
+        let status = status([first, follower(), third]);
+        assert_eq!((status.health, status.failures_tolerated), (Health::Degraded, Some(0)));
+        assert!(status.members[2].problem.as_ref().unwrap().starts_with("its disk"));
+        assert_eq!([1, 2, 3].map(|id| status.can_stop(id).is_ok()), [false, false, true]);
+    }
+    let needed = status([blaming(), Err(io::ErrorKind::TimedOut.into()), follower()]);
+    assert_eq!((needed.health, needed.can_stop(3).is_ok()), (Health::Degraded, false));
+}
+
+#[test]
+fn the_remaining_voters_need_a_quorum_with_working_election_links() {
+    for (voters, broken, stoppable) in [
+        (3, &[][..], &[1, 2, 3][..]),
+        (3, &[(2, 3)], &[2, 3]),
+        (3, &[(3, 1), (3, 2)], &[3]),
+        (5, &[(5, 1), (5, 2), (5, 3), (5, 4)], &[1, 2, 3, 4, 5]),
+        (5, &[(2, 3), (4, 5)], &[2, 3, 4, 5]),
+    ] {
+        let observe = |id| {
+            let (lost, peers): (Vec<_>, Vec<_>) = (1..=voters).partition(|peer| broken.contains(&(id, *peer)));
+            let sick = Vec::from_iter(lost.into_iter().map(|peer| (peer, Cause::ElectionPort)));
+            let report = finding(report(if id == 1 { Role::Leader } else { Role::Follower }, 5), &sick, &peers);
+            (id, Observation { address: None, is_guess: false, report })
+        };
+        let status = Status::of(ensemble(voters, ""), (1..=voters).map(observe).collect());
+        assert_eq!(Vec::from_iter((1..=voters).filter(|id| status.can_stop(*id).is_ok())), stoppable, "{broken:?}");
+        assert_eq!(status.health, if broken.is_empty() { Health::Healthy } else { Health::Degraded });
+    }
+}
+
+#[test]
+fn a_cause_of_a_later_release_still_counts() {
+    let report: Report = serde_json::from_str(r#"{"findings":{"sick":[[2,"clock"]]}}"#).unwrap();
+    assert_eq!(report.findings.sick, [(2, Cause::Other)]);
 }
 
 #[test]
 fn followers_without_a_responding_leader_are_no_quorum() {
     let status = status([Err(io::ErrorKind::TimedOut.into()), report(Role::Follower, 5), report(Role::Follower, 5)]);
-    assert_eq!((status.health, status.failures_tolerated_without(1)), (Health::Unavailable, None));
+    assert_eq!((status.health, status.can_stop(1).is_ok()), (Health::Unavailable, false));
 }
 
 #[test]

@@ -58,13 +58,13 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
 
 fn can_stop(status: &Status, id: i64) -> Result<(bool, String), Failure> {
     status.member(id).map_err(invalid)?;
-    let can = status.failures_tolerated_without(id).is_some();
-    let answer = match can {
-        false => format!("server.{id} cannot stop: the other synced voters are no quorum"),
-        true if status.leader == Some(id) => format!("server.{id} can stop; it leads, so an election follows"),
-        true => format!("server.{id} can stop"),
-    };
-    Ok((can, answer))
+    Ok(match status.can_stop(id) {
+        Err(why) => (false, format!("server.{id} cannot stop: {why}")),
+        Ok(()) if status.leader == Some(id) => {
+            (true, format!("server.{id} can stop; it leads, so an election follows"))
+        }
+        Ok(()) => (true, format!("server.{id} can stop")),
+    })
 }
 
 fn problems(status: &Status) -> Vec<String> {

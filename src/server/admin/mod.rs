@@ -1,6 +1,7 @@
 //! Operator interfaces: the admin server, four-letter words and the metrics endpoint. They ask the driver and the
 //! reactors, and must not depend on `clients`.
 
+mod health;
 pub(super) mod http;
 pub(super) mod monitor;
 pub(super) mod scrape;

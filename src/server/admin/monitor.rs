@@ -6,11 +6,12 @@ use super::words::{Output, Worker, listing};
 use crate::config::Config;
 use crate::member::{Member, Mode};
 use crate::reactor::{CatchUps, Reactor, ReactorStats};
+use crate::server::admin::health::HealthView;
 use crate::server::disk::measures::Measures;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
 use crate::storage::LoadTimes;
-use crate::survey::{DiskSpace, failures_tolerated};
+use crate::survey::{DiskSpace, Findings, failures_tolerated};
 use crate::telemetry::admin::process::{Process, open_fds};
 use crate::telemetry::admin::prometheus;
 use crate::telemetry::log_output;
@@ -100,7 +101,9 @@ impl Monitor {
             readings.set_own(metrics::DISK_FREE_BYTES, label, disk.free_bytes as f64);
             readings.set_own(metrics::DISK_SIZE_BYTES, label, disk.size_bytes as f64);
         }
-        if let Some(failures) = self.driver.member(redundancy) {
+        let health = HealthView::of(&self.driver);
+        health.put_metrics(&mut readings);
+        if let Some(failures) = self.driver.member(|member| redundancy(member, &health.findings)) {
             readings.set_own(metrics::FAILURES_TOLERATED, "", failures as f64);
         }
         for (store, seconds) in crate::os::tls::expiries(&self.key_stores) {
@@ -282,11 +285,14 @@ impl Monitor {
     }
 }
 
-/// On a leader: how many more voters can fail.
-fn redundancy(member: &Member) -> Option<usize> {
+/// On a leader: how many more voters can fail. Sick ones do not count.
+fn redundancy(member: &Member, findings: &Findings) -> Option<usize> {
     let followers = member.followers().filter(|_| member.status().mode == Mode::Leading)?;
     let is_up = |id| Some(id) == member.elected() || followers.iter().any(|(follower, _)| *follower == id);
-    Some(failures_tolerated(&member.configuration()?.active, is_up).unwrap_or(0))
+    Some(
+        failures_tolerated(&member.configuration()?.active, |id| is_up(id) && findings.causes_of(id).next().is_none())
+            .unwrap_or(0),
+    )
 }
 
 /// Of two who ask, the first may get to an answer last: counters would go back.

@@ -65,6 +65,8 @@ pub struct Words {
     pub(in crate::server) reports: Worker,
     /// Builds status reports, which must not queue behind other commands. `None` if they are turned off.
     statuses: Option<Worker>,
+    /// False only with `statusReport.enabled=false`.
+    reports_findings: bool,
     /// Set if there is an admin server.
     pub(in crate::server) admin: OnceLock<AdminEndpoint>,
 }
@@ -109,6 +111,7 @@ impl Words {
             listings: Worker::new("admin-listing"),
             reports: Worker::new("admin-report"),
             statuses: config.reports_status().then(|| Worker::new("admin-status")),
+            reports_findings: config.status_report_enabled(),
             admin: OnceLock::new(),
             client_address: (port >= 0 && !config.reconfig_enabled).then(|| {
                 let address = config.client_port_address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
@@ -168,7 +171,8 @@ impl Words {
         if !self.allowed.contains(&command.word) {
             return four_letter::not_whitelisted(command).into();
         }
-        if let Some(worker) = self.statuses.as_ref().filter(|_| [&word[..], argument].concat() == REPORT_REQUEST) {
+        let wants_report = [&word[..], argument].concat() == REPORT_REQUEST;
+        if let Some(worker) = self.statuses.as_ref().filter(|_| wants_report) {
             let words = self.clone();
             let report = worker.run(async move { serde_json::json!(words.status_report(1)).to_string() });
             return report.await.unwrap_or_else(|error| format!("srvr cannot start a thread: {error}\n").into());
@@ -178,12 +182,14 @@ impl Words {
         if let Some(effect) = command.effect(serving, argument) {
             self.perform(effect).await;
         }
+        let findings = wants_report.then(|| self.findings_line()).flatten();
         let output = self.report(command.parts.to_vec(), viewer, move |view, warning| {
             let mut view = View { serving, ..view };
             if secure {
                 view.connections = std::mem::take(&mut view.secure_connections);
             }
             let mut text = command.text(&view);
+            text.extend(findings);
             text.extend(warning.map(|warning| format!("{warning}\n")));
             text
         });

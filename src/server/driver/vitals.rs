@@ -1,6 +1,7 @@
-//! What the liveness probe needs to know about the driver's threads. Must not change anything.
+//! What probes need to know about the core's health and the driver's threads. Must not change anything.
 
 use super::Driver;
+use crate::member::Health;
 
 /// A timer that is this late, or an inline write that takes this long, is not just waiting for a CPU.
 const LATE_MS: i64 = 1_000;
@@ -14,6 +15,16 @@ pub(in crate::server) struct Vitals {
 }
 
 impl Driver {
+    pub fn health(&self) -> Health {
+        self.member(|member| member.health(self.now()))
+    }
+
+    /// 0 on a standalone server.
+    pub fn server_id(&self) -> i64 {
+        let config = self.storage.config();
+        config.more.my_id.filter(|_| config.is_quorum()).unwrap_or(0)
+    }
+
     /// Waits for the core's lock.
     pub fn vitals(&self) -> Vitals {
         let state = self.lock();

@@ -65,6 +65,10 @@ own! {
     LOG_LINES_DROPPED_TOTAL = "oxkeeper_log_lines_dropped_total", Counter, "", "Log lines that standard output did not accept";
     AUDIT_EVENTS_DROPPED_TOTAL = "oxkeeper_audit_events_dropped_total", Counter, "",
         "Audit events that were lost because the audit log was blocked or not writable";
+    SICK = "oxkeeper_sick", Gauge, "cause", "1 while this member finds itself sick: disk, link, election_port or pause";
+    SICK_PEER = "oxkeeper_sick_peer", Gauge, "finding", "1 for each other member that this one finds sick, as server.N:cause";
+    WITHDRAWN = "oxkeeper_withdrawn", Gauge, "", "1 while this member has a role, but is too far behind to serve clients";
+    READ_AGE_SECONDS = "oxkeeper_read_age_seconds", Gauge, "", "Reads show every write that was acknowledged at least this long ago";
 }
 
 impl Own {

@@ -6,6 +6,7 @@ use super::commands::{proven, viewer};
 use super::routes::{ASTRAY, body, is_led_astray, text};
 use super::{Running, Shared, insights, query};
 use crate::policy::auth;
+use crate::server::admin::health::HealthView;
 use crate::state::tree::{AclList, Node, Owner, Tree};
 use crate::survey::DiskSpace;
 use crate::telemetry::admin::commands::named;
@@ -120,7 +121,12 @@ async fn overview(State(shared): State<Arc<Shared>>, request: Request) -> Respon
     let since = query::parameters(request.uri().query()).get("since").and_then(|since| since.parse().ok());
     let parts = vec![Part::Statistics, Part::Sizes, Part::Settings, Part::Ensemble, Part::Snapshot];
     let server = shared.clone();
-    let render = move |view| overview_of(&view, server.history.since(since.unwrap_or(0)), server.guard());
+    let render = move |view: View| {
+        let mut overview = overview_of(&view, server.history.since(since.unwrap_or(0)), server.guard());
+        overview["sickness"] =
+            server.running.get().and_then(|running| HealthView::of(&running.driver).obstacle(view.serving)).into();
+        overview
+    };
     report(&shared, request, parts, render).await
 }
 

@@ -3,6 +3,7 @@
 use super::routes::text;
 use super::{AdminServer, CONNECTIONS_MAX, CONNECTIONS_OF_ADDRESS_MAX, Shared, address, connection};
 use crate::config::Config;
+use crate::server::admin::health::HealthView;
 use crate::server::net::limits::Connections;
 use crate::server::{ServerError, locked};
 use axum::Router;
@@ -48,10 +49,12 @@ pub(super) async fn ready(State(shared): State<Arc<Shared>>) -> Response {
 
 fn readiness(shared: &Shared) -> Response {
     let Some(running) = shared.running.get() else { return not_serving("the server is loading its data") };
-    if running.words.is_serving() {
-        return ok();
+    let (has_role, health) = (running.words.is_serving(), HealthView::of(&running.driver));
+    match shared.guard().filter(|_| !has_role).or_else(|| health.obstacle(has_role)) {
+        Some(why) => not_serving(&why),
+        None if has_role => text(StatusCode::OK, format!("ok\n{}", health.warnings())),
+        None => not_serving("there is no leader, or the server is shutting down"),
     }
-    not_serving(&shared.guard().unwrap_or_else(|| "there is no leader, or the server is shutting down".into()))
 }
 
 /// Serves the admin port of a process that cannot start its server yet: `/livez` succeeds, and every other route says why.

@@ -2,13 +2,20 @@
 
 use super::Words;
 use crate::member::{Member, Mode};
-use crate::survey::{DiskSpace, Report, Role};
+use crate::server::admin::health::HealthView;
+use crate::survey::{DiskSpace, FINDINGS_FIELD, Report, Role};
 use crate::telemetry::admin::version;
 
 /// The newest digest samples that a report holds. They span more transactions than a healthy member lags.
 const DIGESTS_MAX: usize = 100;
 
 impl Words {
+    /// The line that `srvr+` adds to the text of `srvr` while a member is sick, if the full report is withheld.
+    pub(super) fn findings_line(&self) -> Option<String> {
+        let findings = self.reports_findings.then(|| HealthView::of(&self.driver).findings)?;
+        (!findings.sick.is_empty()).then(|| format!("{FINDINGS_FIELD}: {}\n", serde_json::json!(findings)))
+    }
+
     /// The client address of this server, with the host of its server line.
     pub(in crate::server) fn own_address(&self, report: &Report) -> String {
         let ensemble = report.ensemble();
@@ -56,6 +63,7 @@ impl Words {
             observers: driver.member(Member::observers).into_iter().map(|(_, id)| id).collect(),
             peer_ports: listed.map(|address| (address.quorum_port, address.election_port)).or(at_start),
             admin: self.admin.get().cloned(),
+            findings: HealthView::of(driver).findings,
         }
     }
 }

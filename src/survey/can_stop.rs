@@ -1,0 +1,53 @@
+//! Whether the other voters could elect a leader and commit if one member stopped. No I/O.
+
+use super::findings::Cause;
+use super::status::{MemberStatus, Status, failures_tolerated};
+use crate::config::Ensemble;
+
+/// Sets of voters that are tried. The search is exponential, and its input comes from the network.
+const ATTEMPTS_MAX: usize = 4096;
+
+impl Status {
+    /// The error says why this member must keep running.
+    pub(crate) fn can_stop(&self, id: i64) -> Result<(), String> {
+        // A broken election link has two ends. Either is useful in a quorum without the other.
+        let is_sound =
+            |one: &MemberStatus| one.is_synced && one.causes.iter().all(|cause| *cause == Cause::ElectionPort);
+        let others = Vec::from_iter(self.members.iter().filter(|one| one.id != id && one.voter && is_sound(one)));
+        if self.failures_tolerated.is_none() || !is_quorum(&self.ensemble, &others) {
+            return Err("the other healthy voters are no quorum".into());
+        }
+        match broken_link(&others).filter(|_| !has_connected_quorum(&self.ensemble, others)) {
+            Some([one, other]) => Err(format!(
+                "the other voters could not elect a leader, because server.{one} does not reach server.{other} on the \
+                 election port"
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn is_quorum(ensemble: &Ensemble, voters: &[&MemberStatus]) -> bool {
+    failures_tolerated(ensemble, |id| voters.iter().any(|voter| voter.id == id)).is_some()
+}
+
+/// Two of these voters whose election link one of them reports as broken.
+fn broken_link(voters: &[&MemberStatus]) -> Option<[i64; 2]> {
+    voters.iter().find_map(|one| {
+        let peers = one.report.as_ref()?.findings.election_peers.as_ref()?;
+        let other = voters.iter().find(|other| other.id != one.id && !peers.contains(&other.id))?;
+        Some([one.id, other.id])
+    })
+}
+
+/// Leaves out either end of a broken link until a quorum without one remains.
+fn has_connected_quorum(ensemble: &Ensemble, voters: Vec<&MemberStatus>) -> bool {
+    let mut candidates = vec![voters];
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(voters) = candidates.pop() else { break };
+        let Some(ends) = broken_link(&voters) else { return true };
+        let smaller = ends.map(|end| Vec::from_iter(voters.iter().copied().filter(|voter| voter.id != end)));
+        candidates.extend(smaller.into_iter().filter(|voters| is_quorum(ensemble, voters)));
+    }
+    false
+}
