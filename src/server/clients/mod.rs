@@ -3,8 +3,11 @@
 
 pub(super) mod budgets;
 mod client_port;
+mod over_limit;
 pub(super) mod reactor_thread;
 mod secure_port;
+
+pub(super) use secure_port::first_context;
 
 use super::admin::words::Words;
 use super::driver::Driver;
@@ -18,6 +21,7 @@ use crate::policy::auth::sasl::Logins;
 use crate::policy::guard::{Budget, PrefixRates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::reactor::{Linearizable, MultiReadLimits, Settings};
+use crate::telemetry::log_output;
 use crate::telemetry::talkers;
 use client_port::{ClientPort, Listeners};
 use reactor_thread::ReactorShared;
@@ -103,7 +107,7 @@ impl Ports {
 
 /// The ports that [`Ports::open`] binds. Refuses what it refuses before that.
 pub(super) fn endpoints(config: &Config) -> Result<Vec<Endpoint>, ServerError> {
-    let secure = secure_port::first_context(config)?.and(client_port::secure_address(config));
+    let secure = first_context(config)?.and(client_port::secure_address(config));
     let ports = [("secureClientPort", secure), ("clientPort", client_port::plain_address(config)?)];
     Ok(ports.into_iter().filter_map(|(key, address)| Some(Endpoint::at(key, address?, true))).collect())
 }
@@ -116,7 +120,7 @@ fn run_or_exit(
     let run = move || {
         if let Err(error) = run() {
             tracing::error!(%error, "{what} failed; exiting");
-            std::process::exit(1);
+            log_output::exit(1);
         }
     };
     thread(name, run).map(drop)

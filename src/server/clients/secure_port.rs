@@ -2,12 +2,14 @@
 //! holds all handshakes; a finished connection goes to a reactor, and is one of its clients.
 
 use super::client_port::{ClientPort, Listeners};
+use super::over_limit;
 use super::reactor_thread::ReactorShared;
 use crate::config::Config;
 use crate::os::tls::{Flaw, HANDSHAKE, Rules, Settings, check_peer, explain};
 use crate::server::ServerError;
 use crate::server::driver::Arrival;
 use crate::server::net::limits::{Admitted, Connections};
+use crate::server::net::named_port::NamedPort;
 use crate::server::security::tls::{Secured, reload, shake_hands};
 use crate::telemetry::metrics;
 use rustls::ServerConfig;
@@ -50,7 +52,7 @@ impl SecurePort {
 }
 
 /// The TLS settings of a start; `None` if the server serves no TLS.
-pub(super) fn first_context(config: &Config) -> Result<Option<Arc<ServerConfig>>, Flaw> {
+pub(in crate::server) fn first_context(config: &Config) -> Result<Option<Arc<ServerConfig>>, Flaw> {
     let is_wanted = config.secure_client_port.is_some() || config.client_port_unification;
     match config.may_serve_tls().then(|| context(config, false)) {
         Some(Err(error)) if !is_wanted => {
@@ -95,6 +97,10 @@ fn handshakes_max(limit: i32) -> usize {
     usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }
 
+fn handshake_timeout(permit: &Admitted) -> Duration {
+    if permit.is_spare() { over_limit::TIMEOUT } else { HANDSHAKE_TIMEOUT }
+}
+
 impl Work {
     /// Holds handshakes until the process ends.
     pub fn run(mut self, reactors: Arc<ReactorShared>) -> io::Result<()> {
@@ -132,24 +138,18 @@ impl Shared {
     async fn listen(self: Arc<Self>, mut listeners: Listeners, limits: Connections) {
         let mut current = None;
         loop {
-            let next = tokio::select! {
+            current = tokio::select! {
                 Some(next) = listeners.recv() => next,
-                () = self.accept(current.as_ref(), &limits) => return,
+                () = self.accept(current.as_mut(), &limits) => return,
             };
-            current = next.and_then(|listener| {
-                let listener =
-                    listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener));
-                listener.inspect_err(|error| tracing::error!(%error, "cannot accept TLS connections")).ok()
-            });
         }
     }
 
-    async fn accept(self: &Arc<Self>, listener: Option<&tokio::net::TcpListener>, limits: &Connections) {
+    async fn accept(self: &Arc<Self>, listener: Option<&mut NamedPort>, limits: &Connections) {
         let Some(listener) = listener else { return std::future::pending().await };
         loop {
             match listener.accept().await {
                 Ok((socket, peer)) => {
-                    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     if let Some(place) = self.reactors.admit(limits, &socket, peer) {
                         tokio::spawn(self.clone().secure(socket, peer, place));
                     }
@@ -161,9 +161,10 @@ impl Shared {
 
     async fn decide(self: Arc<Self>, socket: TcpStream, peer: SocketAddr, place: Admitted) {
         let mut first = [0];
-        match tokio::time::timeout(HANDSHAKE_TIMEOUT, socket.peek(&mut first)).await {
+        match tokio::time::timeout(handshake_timeout(&place), socket.peek(&mut first)).await {
             Ok(Ok(1)) if first[0] == HANDSHAKE => self.secure(socket, peer, place).await,
             Ok(Ok(1)) => self.hand_over(socket, peer, place, None),
+            _ if place.is_spare() => self.reactors.reject(&socket, peer),
             _ => {}
         }
     }
@@ -178,10 +179,11 @@ impl Shared {
             handshakes.fetch_sub(1, Ordering::Relaxed);
             return count(metrics::TLS_HANDSHAKE_EXCEEDED);
         }
-        let secured = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.handshake(&socket, peer.ip())).await;
+        let secured = tokio::time::timeout(handshake_timeout(&place), self.handshake(&socket, peer.ip())).await;
         handshakes.fetch_sub(1, Ordering::Relaxed);
         let error = match secured {
             Ok(Ok(secured)) => return self.hand_over(socket, peer, place, Some(secured)),
+            _ if place.is_spare() => return self.reactors.reject(&socket, peer),
             Ok(Err(error)) => explain(error),
             Err(_) => io::Error::other("timed out"),
         };

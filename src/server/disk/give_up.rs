@@ -8,6 +8,7 @@ use crate::os::clock::Clock;
 use crate::server::ServerError;
 use crate::storage::Storage;
 use crate::store::{self, Dirs, Disk, FolderLock, RealDisk, SPACE_TO_RESTART, StoreError, WRITE_SNAPSHOT};
+use crate::telemetry::log_output;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -41,13 +42,14 @@ pub fn start_over(error: &ServerError) {
         }
         _ => return,
     }
+    log_output::flush();
     let error = command.exec();
     tracing::error!(%error, "cannot restart the process");
 }
 
 /// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
-/// when a start is worth trying.
-pub fn wait_for_space(config: &Config) {
+/// when a start is worth trying. The result of `while_waiting` is kept until then.
+pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl FnOnce() -> G) {
     let storage = super::storage(config, Clock::default());
     let dirs = storage.dirs();
     let Some(doing) = std::env::var_os(DISK_WAS_FULL) else {
@@ -60,6 +62,7 @@ pub fn wait_for_space(config: &Config) {
         }
         return;
     };
+    let _guard = while_waiting();
     let margin = margin(dirs);
     // A snapshot that did not fit has given its space back. That alone is too little: a member would ask its leader for a
     // SNAP sync once a second.
@@ -115,7 +118,7 @@ fn still_there(program: PathBuf) -> PathBuf {
 /// For threads that nobody waits for.
 pub(in crate::server) fn give_up(error: &ServerError) -> ! {
     start_over(error);
-    std::process::exit(error.exit_code())
+    log_output::exit(error.exit_code())
 }
 
 #[cfg(test)]

@@ -7,9 +7,11 @@ mod commands;
 mod connection;
 mod history;
 mod insights;
+mod liveness;
 mod log_level;
 mod move_leader;
 mod page;
+mod probes;
 mod query;
 mod restore;
 mod routes;
@@ -22,6 +24,7 @@ mod tests;
 
 pub use address::Refused as AdminRefused;
 pub use history::Row;
+pub(in crate::server) use probes::serve_probes;
 
 use super::HttpEndpoint;
 use super::monitor::Monitor;
@@ -33,6 +36,7 @@ use crate::server::disk::snapshots::Snapshotter;
 use crate::server::driver::Driver;
 use crate::server::net::endpoint::Endpoint;
 use crate::server::net::limits::Connections;
+use crate::server::net::named_port::NamedPort;
 use crate::server::security::tls::Https;
 use crate::server::{ServerError, thread};
 use crate::state::tree::OwnerRules;
@@ -40,9 +44,9 @@ use crate::survey::{AdminEndpoint, Prober, RESPONSE_TIMEOUT};
 use crate::telemetry::admin::View;
 use crate::telemetry::admin::environment::Environment;
 use routes::Peer;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -131,6 +135,10 @@ struct Shared {
     trace_mask: Arc<AtomicI64>,
     running: OnceLock<Running>,
     history: history::History,
+    /// Why `/livez` fails.
+    stuck: Mutex<Option<&'static str>>,
+    /// Held while `/readyz` asks the core, so that a stuck core blocks one thread at most.
+    readiness: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Shared {
@@ -193,7 +201,7 @@ impl AdminServer {
         trace_mask: Arc<AtomicI64>,
     ) -> Result<Option<AdminServer>, ServerError> {
         let Some((endpoint, https)) = Self::endpoint(config)? else { return Ok(None) };
-        let (listener, address) = match address::bind(&endpoint) {
+        let (listener, address) = match address::bind(&endpoint, &config.admin_server_address) {
             Ok(bound) => bound,
             Err(error) if !endpoint.is_required => {
                 tracing::warn!(%error, "continuing without the admin server");
@@ -206,6 +214,8 @@ impl AdminServer {
             trace_mask,
             running: OnceLock::new(),
             history: history::History::default(),
+            stuck: Mutex::default(),
+            readiness: Arc::default(),
         });
         let end = Arc::new(Notify::new());
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -220,6 +230,7 @@ impl AdminServer {
             runtime.block_on(async {
                 tokio::select! {
                     () = connection::accept(listener, limits, idle, routes, https) => {}
+                    () = liveness::watch(serving.clone()) => {}
                     () = history::record(serving) => {}
                     () = ending.notified() => {}
                 }
@@ -288,5 +299,5 @@ fn peer_dialler(config: &Config) -> Option<crate::os::tls::Dialler> {
     needs_tls.then(|| crate::os::tls::Dialler::new(config).ok()).flatten()
 }
 
-/// The listener of the admin server as a standard one, so that the port is held before the thread runs.
-type Bound = (TcpListener, SocketAddr);
+/// The listener of the admin server, which holds the port before the thread runs.
+type Bound = (NamedPort, SocketAddr);

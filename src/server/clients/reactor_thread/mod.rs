@@ -5,6 +5,7 @@
 mod sockets;
 
 use super::client_port::Listeners;
+use super::over_limit;
 use super::secure_port::SecurePort;
 use crate::member::Input;
 use crate::policy::auth::Policy;
@@ -15,6 +16,7 @@ use crate::server::driver::Arrival;
 use crate::server::driver::Driver;
 use crate::server::locked;
 use crate::server::net::limits::{Admitted, Callers, Connections};
+use crate::server::net::named_port::NamedPort;
 use crate::server::security::tls::Secured;
 use crate::telemetry::admin::memory::Memory;
 use crate::telemetry::metrics;
@@ -93,25 +95,33 @@ impl Default for Complaints {
 impl ReactorShared {
     /// A permit for a new connection, if the limits allow one. Otherwise the socket is reset when it is dropped.
     pub fn admit(&self, limits: &Connections, socket: &TcpStream, peer: SocketAddr) -> Option<Admitted> {
-        let leaves_files = Callers::Clients.may_keep(socket);
-        let permit = if leaves_files { limits.admit(peer.ip()) } else { None };
+        let from = peer.ip();
+        let permit = Callers::Clients
+            .may_keep(socket)
+            .then(|| limits.admit(from).or_else(|| limits.admit_spare(from)))
+            .flatten();
         if permit.is_none() {
-            if let Some(withheld) = self.may_log(&self.complaints.refused) {
-                let from = peer.ip();
-                if leaves_files {
-                    tracing::warn!(
-                        withheld,
-                        "Too many connections from {from} (maxClientCnxns, maxCnxns): closing the new one"
-                    );
-                } else {
-                    let why = "the remaining file descriptors are reserved for data files (ulimit -n, LimitNOFILE)";
-                    tracing::warn!(withheld, "closing a new connection from {from}: {why}");
-                }
-            }
-            self.driver.count(metrics::CONNECTION_REJECTED);
-            let _ = socket2::SockRef::from(socket).set_linger(Some(Duration::ZERO));
+            self.reject(socket, peer);
         }
         permit
+    }
+
+    /// Logs and counts a connection beyond the limits. The socket is reset when it is dropped.
+    pub fn reject(&self, socket: &TcpStream, peer: SocketAddr) {
+        if let Some(withheld) = self.may_log(&self.complaints.refused) {
+            let from = peer.ip();
+            if Callers::Clients.may_keep(socket) {
+                tracing::warn!(
+                    withheld,
+                    "Too many connections from {from} (maxClientCnxns, maxCnxns): closing the new one"
+                );
+            } else {
+                let why = "the remaining file descriptors are reserved for data files (ulimit -n, LimitNOFILE)";
+                tracing::warn!(withheld, "closing a new connection from {from}: {why}");
+            }
+        }
+        self.driver.count(metrics::CONNECTION_REJECTED);
+        let _ = socket2::SockRef::from(socket).set_linger(Some(Duration::ZERO));
     }
 
     /// Logs a failed accept and pauses. The usual cause is a lack of file descriptors.
@@ -305,25 +315,13 @@ impl EventLoop {
     async fn listen(self: Rc<Self>, mut listeners: Listeners) {
         let mut accepting: Option<tokio::task::JoinHandle<()>> = None;
         while let Some(listener) = listeners.recv().await {
-            let Some(listener) = listener else {
-                accepting.take().inspect(|before| before.abort());
-                continue;
-            };
-            match listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener)) {
-                Ok(listener) => {
-                    let before = accepting.replace(spawn_local(self.clone().accept(listener)));
-                    before.inspect(|before| before.abort());
-                }
-                Err(error) => {
-                    tracing::error!(%error, "cannot accept connections");
-                    std::process::exit(1);
-                }
-            }
+            accepting.inspect(|before| before.abort());
+            accepting = listener.map(|listener| spawn_local(self.clone().accept(listener)));
         }
     }
 
     /// Accepts connections within the limits, and assigns each to a reactor.
-    async fn accept(self: Rc<Self>, listener: tokio::net::TcpListener) {
+    async fn accept(self: Rc<Self>, mut listener: NamedPort) {
         let shared = &self.shared;
         loop {
             let (socket, peer) = match listener.accept().await {
@@ -333,8 +331,6 @@ impl EventLoop {
                     continue;
                 }
             };
-            // IPv4 clients of a dual-stack socket are IPv4 clients.
-            let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
             let Some(place) = shared.admit(&shared.limits, &socket, peer) else { continue };
             let least = if shared.decides.is_none() { shared.assign_reactor() } else { usize::MAX };
             if least == self.id {
@@ -395,8 +391,18 @@ impl EventLoop {
         }
     }
 
-    async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {
+    async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, mut secured: Option<Secured>) {
         let mailbox = &self.shared.driver.mailboxes[self.id];
+        let mut word = None;
+        if place.is_spare() {
+            // It does not count as a client while it waits.
+            mailbox.connections.fetch_sub(1, Ordering::Relaxed);
+            word = Box::pin(over_limit::read_word(&stream, secured.as_mut())).await;
+            if word.is_none() {
+                return self.shared.reject(&stream, peer);
+            }
+            mailbox.connections.fetch_add(1, Ordering::Relaxed);
+        }
         set_options(&stream, self.shared.keep_alive);
         let number = {
             let mut sockets = self.sockets();
@@ -405,6 +411,9 @@ impl EventLoop {
             sockets.open(number, stream, secured);
             number
         };
+        if let Some(word) = word {
+            self.run(|sockets| sockets.step(Some((number, &word))));
+        }
         self.exchange(number).await;
         self.process_remaining(number).await;
         self.run(|sockets| {

@@ -1,0 +1,36 @@
+//! What probes need to know about the core's health and the driver's threads. Must not change anything.
+
+use super::Driver;
+use crate::member::Health;
+
+/// A timer that is this late, or an inline write that takes this long, is not just waiting for a CPU.
+const LATE_MS: i64 = 1_000;
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server) struct Vitals {
+    /// The timer sleeps until a deadline that has not passed, or the server has stopped.
+    pub is_timer_on_time: bool,
+    /// A reactor or the timer may be writing the log or an epoch file.
+    pub waits_for_disk: bool,
+}
+
+impl Driver {
+    pub fn health(&self) -> Health {
+        self.member(|member| member.health(self.now()))
+    }
+
+    /// 0 on a standalone server.
+    pub fn server_id(&self) -> i64 {
+        let config = self.storage.config();
+        config.more.my_id.filter(|_| config.is_quorum()).unwrap_or(0)
+    }
+
+    /// Waits for the core's lock.
+    pub fn vitals(&self) -> Vitals {
+        let state = self.lock();
+        Vitals {
+            is_timer_on_time: state.is_stopped || state.timer_ms > self.clock.now_ms() - LATE_MS,
+            waits_for_disk: state.member.is_blocked() || self.now().stalled_ms >= LATE_MS,
+        }
+    }
+}
