@@ -98,6 +98,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} zxids are left in this epoch"
           description: "When the zxid counter rolls over, the leader steps down and clients wait for an election. To choose the time, restart the leader during a quiet period."
+      - alert: OxkeeperSequenceRunsOut
+        expr: oxkeeper_sequence_numbers_left < 500000000
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}: a znode has {{ $value | humanize }} sequence numbers left"
+          description: "At 0, sequential creates below it fail. Search the log for `the sequence counter` to find the znode, then delete it and create it again."
       - alert: ZooKeeperFileDescriptors
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.85
         for: 5m

@@ -127,6 +127,9 @@ methods {
         .bound(AtLeast(0)),
         "Memory for recent changes, from which a client with persistent watches gets the events that it missed while \
          it was disconnected. 0 turns this off, and such events are lost as in Apache ZooKeeper.";
+    sequence_overflow_refuse: bool = Key::prop("sequenceOverflow.refuse", Bool, "true", Now),
+        "Reject a sequential create with BadArguments when the parent's counter has reached 2147483647. If false, that \
+         number is assigned repeatedly, as in Apache ZooKeeper. The leader's setting applies.";
     oversize_request_reply: bool = Key::prop("oversizeRequest.reply", Bool, "false", Now),
         "Answer a request that exceeds jute.maxbuffer by at most 64 MB with BadArguments, instead of closing the \
          connection.";

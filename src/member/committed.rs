@@ -5,7 +5,7 @@ use super::guard::Guard;
 use super::lifecycle::REPORT_INTERVAL_MS;
 use super::{Output, SharedTree, Step};
 use crate::mutant::{self, Mutant};
-use crate::state::tree::{Node, Tree};
+use crate::state::tree::{Node, Tree, is_sequence_exhausted};
 use crate::store::markers::{Committed, Markers};
 use crate::wire::proto::Zxid;
 
@@ -76,7 +76,7 @@ fn contradicts(known: &Committed, later: &Tree) -> bool {
             return true;
         }
     }
-    known.zxid > 0 && root.cversion.wrapping_sub(known.creations) < added
+    known.zxid > 0 && !is_sequence_exhausted(root) && root.cversion.wrapping_sub(known.creations) < added
 }
 
 impl<S: SharedTree> Step<'_, S> {
@@ -164,5 +164,22 @@ impl<S: SharedTree> Step<'_, S> {
         let (now_ms, commitment) = (self.now.ms(), &mut self.member.quorum().commitment);
         commitment.stays_out |= now_ms - *commitment.refusing_since_ms.get_or_insert(now_ms) >= stay_out_after_ms;
         self.end_role_and_pause("it lacks transactions that were committed", pause_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::proto::records::StatPersisted;
+
+    #[test]
+    fn a_root_whose_counter_has_stopped_is_no_sign_of_another_history() {
+        for (cversion, is_foreign) in [(7, true), (i32::MAX, false)] {
+            let mut later = Tree::new(Default::default(), false);
+            later.restore_owned("", None, -1, StatPersisted { cversion, pzxid: 9, ..Default::default() }).unwrap();
+            later.restore_owned("/new", None, -1, StatPersisted { czxid: 8, ..Default::default() }).unwrap();
+            let known = Committed { zxid: 5, creations: cversion, ..Committed::default() };
+            assert_eq!(contradicts(&known, &later), is_foreign);
+        }
     }
 }

@@ -81,8 +81,8 @@ impl Digests {
                 tracing::error!(
                     %zxid,
                     "digest mismatch: this member's data differs from the leader's (harmless if the leader is a Java \
-                     server whose charset is not UTF-8 and paths contain non-ASCII characters). Compare the members' \
-                     snapshots with `oxkeeper snapshot compare`"
+                     server and a sequence counter is exhausted, or if its charset is not UTF-8 and paths contain \
+                     non-ASCII characters). Compare the members' snapshots with `oxkeeper snapshot compare`"
                 );
             }
         }

@@ -104,6 +104,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn session_tick(&mut self) {
         let (now, mode) = (self.now, self.member.mode());
         self.schedule_session_tick();
+        self.warn_of_ending_sequences();
         // Scrapes may be rare, and a late rotation of the quantiles would forget new samples with the old ones.
         self.member.metrics.readings.turn(now.ms());
         if now.read_until_ms < now.ms() && mode.forwards() {

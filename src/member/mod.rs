@@ -34,6 +34,7 @@ mod reconfig;
 mod report;
 mod requests;
 mod role;
+mod sequences;
 mod sessions;
 mod settings;
 mod stall;
@@ -103,6 +104,7 @@ pub struct Member {
     /// The inputs that arrived meanwhile.
     deferred: VecDeque<Input>,
     digests: digests::Digests,
+    warned_sequences: sequences::Warned,
     metrics: metrics::Metrics,
     random: SmallRng,
     #[cfg(any(test, feature = "simulation"))]
@@ -201,6 +203,7 @@ impl Member {
             held: None,
             deferred: VecDeque::new(),
             digests: Default::default(),
+            warned_sequences: Default::default(),
             random: SmallRng::seed_from_u64(seed),
             #[cfg(any(test, feature = "simulation"))]
             rejection: None,
@@ -299,7 +302,10 @@ impl<S: SharedTree> Step<'_, S> {
             Input::Abort => self.abort(),
             Input::PeerOpened(link) if is_stopped => self.emit(Output::Close { link, why: None }),
             _ if is_stopped => {}
-            Input::Start => self.start(),
+            Input::Start => {
+                self.warn_of_ending_sequences();
+                self.start();
+            }
             Input::Timeout => self.timeout(),
             Input::Requests { generation, since_us, submissions } => self.requests(generation, since_us, submissions),
             Input::ClientClosed { session, connection } => {

@@ -50,6 +50,7 @@ pub(super) fn new_engine(rules: Rules, tree: &Tree, settings: &super::Settings, 
     }
     let mut engine = Engine::new(rules, sessions, tree);
     engine.has_key_scheme = settings.has_key_scheme;
+    engine.refuses_sequence_overflow = settings.refuses_sequence_overflow;
     engine
 }
 

@@ -44,6 +44,8 @@ pub struct Settings {
     pub audit: bool,
     /// Whether `KeyAuthenticationProvider` is configured.
     pub has_key_scheme: bool,
+    /// `sequenceOverflow.refuse`.
+    pub refuses_sequence_overflow: bool,
     /// `selfHealing.enabled`.
     pub self_healing: bool,
     /// `holdClients.enabled`.
@@ -111,6 +113,7 @@ impl Settings {
             oracle: config.oracle_path.is_some(),
             audit: config.audit_enable,
             has_key_scheme: config.auth_schemes().contains(crate::policy::auth::key::SCHEME),
+            refuses_sequence_overflow: config.sequence_overflow_refuse(),
             self_healing: config.self_healing_enabled(),
             holds_clients: config.hold_clients_enabled(),
             leader_serves: config.leader_serves,

@@ -6,15 +6,17 @@
 use super::catch_up::{Batch, CatchUp, End, REQUEST_BYTES_MAX, Replay, Restored, WATCHES_MAX};
 use super::read::{NULL_PATH, ReadRequest, WatchAction, event, put_event};
 use super::watches::WatchKind;
-use super::work::WATCH_WORK;
+use super::work::{NODE_WORK, WATCH_WORK};
 use crate::mutant::{self, Mutant};
 use crate::policy::auth::IndexedAcl;
-use crate::state::tree::{Node, Tree};
+use crate::state::tree::{Node, Tree, is_sequence_exhausted};
 use crate::wire::jute::{DecodeError, Reader};
 use crate::wire::proto::{OpCode, Zxid};
 
 /// An event takes at most this many times the bytes that its path takes in the request.
 pub(super) const EVENT_GROWTH: usize = 8;
+/// A parent with an exhausted sequence counter and more children than this counts as changed, without a look at each.
+const EXAMINED_CHILDREN_MAX: usize = 1_000;
 
 pub(super) fn is_set_watches(op: OpCode) -> bool {
     matches!(op, OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
@@ -168,6 +170,13 @@ impl Cursor {
                 (List::Data | List::Child, None) => Some(event::DELETED),
                 (List::Data, Some(node)) => is_new(node.stat.mzxid).then_some(event::DATA_CHANGED),
                 (List::Exist, node) => node.map(|_| event::CREATED),
+                // Its pzxid shows only deletions.
+                (List::Child, Some(node)) if is_sequence_exhausted(&node.stat) && !is_new(node.stat.pzxid) => {
+                    let children = node.children();
+                    work += NODE_WORK * children.len().min(EXAMINED_CHILDREN_MAX);
+                    let has_new = || children.iter().any(|child| is_new(tree.node(*child).stat.czxid));
+                    (children.len() > EXAMINED_CHILDREN_MAX || has_new()).then_some(event::CHILDREN_CHANGED)
+                }
                 (List::Child, Some(node)) => is_new(node.stat.pzxid).then_some(event::CHILDREN_CHANGED),
                 (List::Persistent | List::Recursive, _) => None,
             };

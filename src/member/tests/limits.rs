@@ -2,8 +2,6 @@
 
 use super::*;
 use crate::policy::guard::{Budget, Budgets, PrefixRates, Usage};
-use std::io::{self, Write};
-use std::sync::Mutex;
 
 #[test]
 fn order_2_writes_over_the_budget_are_refused_in_order_until_usage_falls() {
@@ -102,27 +100,10 @@ fn a_write_that_fails_the_eager_acl_check_takes_no_transaction() {
     assert_eq!(world.tree().zxid(), Zxid::new(1, 3), "only requests 1, 2 and 7 take a zxid");
 }
 
-#[derive(Clone, Default)]
-struct Lines(Arc<Mutex<Vec<u8>>>);
-
-impl Write for Lines {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 #[test]
 fn bounded_repeated_client_errors_are_logged_once_per_kind() {
-    let (lines, mut world) = (Lines::default(), World::new());
-    let writer = lines.clone();
-    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
-    // With a single subscriber, `tracing` caches the interest of whichever test reaches a log line first.
-    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
-    tracing::subscriber::with_default(subscriber, || {
+    let mut world = World::new();
+    let text = logged(|| {
         for _ in 0..50 {
             let client = world.open(0);
             world.turn(0, Some((client.number, b"GET / HTTP/1.1")));
@@ -138,7 +119,6 @@ fn bounded_repeated_client_errors_are_logged_once_per_kind() {
             }
         }
     });
-    let text = String::from_utf8(lines.0.lock().unwrap().clone()).unwrap();
     for phrase in [
         "exceeds jute.maxbuffer",
         "is not a ConnectRequest",

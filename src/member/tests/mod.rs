@@ -3,6 +3,7 @@
 
 mod clients;
 mod harness;
+mod log_lines;
 mod peers;
 
 mod backlog;
@@ -19,6 +20,7 @@ mod limits;
 mod local_sessions;
 mod ordering;
 mod oversize;
+mod sequences;
 mod sessions;
 mod statistics;
 mod watches;
@@ -36,5 +38,6 @@ use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader, TxnRecord};
 use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use clients::*;
 use harness::*;
+use log_lines::logged;
 use peers::*;
 use std::sync::Arc;

@@ -9,6 +9,7 @@ use crate::reactor::{CatchUps, Reactor, ReactorStats};
 use crate::server::disk::measures::Measures;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
+use crate::state::tree::{SEQUENCE_RESERVE, Tree};
 use crate::storage::LoadTimes;
 use crate::survey::{DiskSpace, failures_tolerated};
 use crate::telemetry::admin::process::{Process, open_fds};
@@ -237,6 +238,8 @@ impl Monitor {
             readings.set_for(metrics::QUOTA_COUNT_USAGE_PER_NAMESPACE, &namespace, count);
             readings.set_for(metrics::QUOTA_BYTES_USAGE_PER_NAMESPACE, &namespace, bytes);
         }
+        let left = self.driver.tree.read(Tree::ending_sequences).first().map_or(SEQUENCE_RESERVE, |(left, _)| *left);
+        readings.set_own(metrics::SEQUENCE_NUMBERS_LEFT, "", f64::from(left));
         let local_sessions = self.driver.member(|member| member.engine().local_sessions.len());
         for (gauge, value) in [
             (metrics::ZNODE_COUNT, nodes as i64),

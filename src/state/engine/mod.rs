@@ -88,6 +88,8 @@ pub struct Engine {
     pub configurations: Option<Configurations>,
     /// Whether `KeyAuthenticationProvider` is configured.
     pub(crate) has_key_scheme: bool,
+    /// `sequenceOverflow.refuse`.
+    pub(crate) refuses_sequence_overflow: bool,
     outstanding: Outstanding,
     /// The last zxid given out.
     zxid: Zxid,
@@ -98,6 +100,7 @@ pub struct Engine {
     /// Of lines about soft quotas, and about transactions that are too long: clients cause them, and all writes wait for each.
     soft_quota: LogLimiter,
     too_long: LogLimiter,
+    sequence_overflow: LogLimiter,
 }
 
 impl Engine {
@@ -109,12 +112,14 @@ impl Engine {
             sessions,
             configurations: None,
             has_key_scheme: false,
+            refuses_sequence_overflow: true,
             outstanding: Outstanding::default(),
             zxid: tree.zxid(),
             digest: tree.digest(),
             over_quota: BTreeMap::new(),
             soft_quota: LogLimiter::new(COMPLAINT_INTERVAL_MS),
             too_long: LogLimiter::new(COMPLAINT_INTERVAL_MS),
+            sequence_overflow: LogLimiter::new(COMPLAINT_INTERVAL_MS),
         }
     }
 

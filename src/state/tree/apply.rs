@@ -190,6 +190,7 @@ impl Tree {
     fn raise_cversion(&mut self, parent: NodeId, parent_path: &str, cversion: i32, zxid: i64) {
         if cversion > self.node(parent).stat.cversion {
             self.change_stat(parent, parent_path, |stat| (stat.cversion, stat.pzxid) = (cversion, zxid));
+            self.track_sequence(parent, cversion);
         }
     }
 

@@ -13,6 +13,7 @@ mod node;
 mod quota;
 mod recent;
 mod restore;
+mod sequences;
 mod walk;
 
 pub use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
@@ -23,6 +24,7 @@ pub use node::{Node, NodeId, Owner, OwnerRules};
 pub use quota::{Exceeded, Quota};
 pub(crate) use recent::PastChange;
 pub use restore::RestoreError;
+pub(crate) use sequences::{SEQUENCE_RESERVE, is_sequence_exhausted};
 pub use walk::{SnapshotWalk, Walk};
 
 use crate::policy::auth::IndexedAcl;
@@ -46,6 +48,7 @@ pub struct Tree {
     ephemerals: HashMap<SessionId, HashSet<NodeId>>,
     containers: HashSet<NodeId>,
     ttls: HashSet<NodeId>,
+    ending_sequences: HashSet<NodeId>,
     quotas: quota::Quotas,
     zxid: Zxid,
     /// `zxid`, except after [`Tree::set_zxid`].
@@ -79,6 +82,7 @@ impl Tree {
             ephemerals: HashMap::new(),
             containers: HashSet::new(),
             ttls: HashSet::new(),
+            ending_sequences: HashSet::new(),
             quotas: quota::Quotas::default(),
             zxid: Zxid::ZERO,
             transaction: Zxid::ZERO,
@@ -403,6 +407,7 @@ impl Tree {
         let id = self.pages.insert(node);
         assert_eq!(id, NodeId::ROOT, "the root is the first node");
         self.index.insert(self.index.hash(""), id);
+        self.track_sequence(id, stat.cversion);
     }
 
     /// Adds a node that is not there yet. The list's count was already raised for it.
@@ -427,6 +432,7 @@ impl Tree {
         self.pages.get_mut(parent).children.as_mut().expect("made above").ids.push(id);
         self.pages.count_descendant(parent, 1);
         self.index.insert(self.index.hash(path), id);
+        self.track_sequence(id, stat.cversion);
         match self.rules.owner(stat.ephemeral_owner) {
             Owner::Nobody => {}
             Owner::Container => drop(self.containers.insert(id)),
@@ -457,6 +463,9 @@ impl Tree {
         self.digest = digest::replace(self.digest, path, node.digest, 0);
         let (parent, slot, owner, acl) = (node.parent, node.slot, node.stat.ephemeral_owner, node.acl);
         self.data_size -= (path.len() + node.data_len()) as u64;
+        if sequences::is_ending(node.stat.cversion) {
+            self.ending_sequences.remove(&id);
+        }
         self.quotas.removed(&self.pages, id);
         match self.rules.owner(owner) {
             Owner::Nobody => {}

@@ -62,6 +62,8 @@ own! {
     FAILURES_TOLERATED = "oxkeeper_failures_tolerated", Gauge, "", "On the leader: how many more voters can fail before the quorum is lost";
     CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS = "oxkeeper_certificate_expiry_timestamp_seconds", Gauge, "store",
         "Unix time at which the first certificate in a chain that this server presents expires";
+    SEQUENCE_NUMBERS_LEFT = "oxkeeper_sequence_numbers_left", Gauge, "",
+        "Fewest sequence numbers that any parent has left; 536870912 means at least that many";
 }
 
 impl Own {

@@ -374,11 +374,13 @@ fn tree(recovered: &Recovered, mut replay: Replay, report: &mut Report) {
             Finding::new(Level::Warning, text).remedy("Plan an election of a new leader, which begins a new epoch"),
         );
     }
-    for (path, children) in exhausted(&replay.tree) {
-        let text = format!(
-            "{path}: the counter for sequential nodes is exhausted ({children}): the next sequential create fails"
-        );
-        report.findings.push(Finding::new(Level::Warning, text).remedy("Use another parent for sequential nodes"));
+    for (left, path) in replay.tree.ending_sequences() {
+        let text = match left {
+            0 => format!("{path}: the counter for sequential nodes is exhausted: the next sequential create fails"),
+            _ => format!("{path}: the counter for sequential nodes has {left} numbers left"),
+        };
+        let remedy = "Delete the parent and create it again, or use another parent for sequential nodes";
+        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
     }
     let orphans = replay.tree.orphaned_sessions();
     if !orphans.is_empty() {
@@ -400,15 +402,4 @@ fn tree(recovered: &Recovered, mut replay: Replay, report: &mut Report) {
         digest: replay.tree.digest(),
         digest_proven: replay.digest_mismatches == 0 && replay.compared == Some(last),
     });
-}
-
-/// Parents whose counter of sequence nodes cannot go on.
-fn exhausted(tree: &Tree) -> Vec<(String, i32)> {
-    let mut found = Vec::new();
-    crate::state::tree::Walk::default().chunk(tree, usize::MAX, |path, node| {
-        if node.stat.cversion == i32::MAX {
-            found.push((path.to_owned(), node.stat.cversion));
-        }
-    });
-    found
 }

@@ -4,7 +4,7 @@
 use super::fatal::is_fatal_to_create;
 use super::{AclOf, Engine, NodeView, Refusal, Request, Txnal, Undecodable, new_stat, validate_quota_text};
 use crate::policy::auth::IndexedAcl;
-use crate::state::tree::{CONTAINER_OWNER, Owner, TTL_MAX_MS, TTL_OWNER};
+use crate::state::tree::{CONTAINER_OWNER, Owner, TTL_MAX_MS, TTL_OWNER, is_sequence_exhausted};
 use crate::wire::jute::{Buffer, Decode, List, Reader, Text};
 use crate::wire::proto::acl::{self, AclEntry};
 use crate::wire::proto::records::{CreateRequest, CreateTtlRequest};
@@ -105,6 +105,18 @@ impl Engine {
         let acl = self.rules.policy.fix_acl_with(&create.acl, at.request.identities, self.has_key_scheme)?;
         let parent = self.node(at, parent_path)?;
         self.permit(at, &parent, acl::CREATE)?;
+        if mode.sequential && self.refuses_sequence_overflow && is_sequence_exhausted(&parent.stat) {
+            if let Some(withheld) = self.sequence_overflow.pass(at.request.time_ms) {
+                tracing::warn!(
+                    parent = if parent_path.is_empty() { "/" } else { parent_path },
+                    session = format_args!("{:#x}", at.request.session),
+                    withheld,
+                    "rejecting a sequential create with BadArguments: the sequence counter is exhausted"
+                );
+            }
+            // Not NodeExists, which recipes take for success or retry without end.
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
         let full = match mode.sequential {
             true => Cow::Owned(format!("{wanted}{:010}", parent.stat.cversion)),
             false => Cow::Borrowed(wanted),
@@ -131,7 +143,7 @@ impl Engine {
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
         let mut parent_after = parent.clone();
         parent_after.children += 1;
-        // As in apply: the counter stops at its end, and the next sequential name clashes.
+        // As in apply: the counter stops at its end.
         if parent_cversion > parent.stat.cversion {
             parent_after.stat.cversion = parent_cversion;
             parent_after.stat.pzxid = at.zxid.0;

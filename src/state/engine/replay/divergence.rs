@@ -7,9 +7,10 @@
 //! - A Java server hashes paths in its default charset, which may not be UTF-8.
 //! - After setData or setACL on `/`, a Java server's digest of the root depends on the name last used for it.
 //! - A Java leader computes the digest with a child counter that has wrapped around, which the tree does not store.
+//!   Its later digests build on that one for as long as it has outstanding transactions.
 //! - A standalone server removes the ephemerals of unknown sessions at startup, without a transaction.
 
-use crate::state::tree::Tree;
+use crate::state::tree::{Tree, is_sequence_exhausted};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::records::StatPersisted;
 use crate::wire::proto::txn::Txn;
@@ -21,6 +22,8 @@ pub(crate) struct Divergence {
     has_non_ascii: bool,
     /// The data or the ACL of the root has been set.
     root_is_set: bool,
+    /// The tree has, or has had, a parent whose sequence counter is exhausted.
+    has_exhausted_sequence: bool,
     /// A transaction since the last comparison may have changed the difference harmlessly.
     excused: bool,
     /// The transaction of the last comparison.
@@ -40,6 +43,7 @@ impl Divergence {
     /// Takes note of a node of the snapshot.
     pub fn node(&mut self, path: &str, stat: &StatPersisted) {
         self.has_non_ascii |= !path.is_ascii();
+        self.has_exhausted_sequence |= is_sequence_exhausted(stat);
         self.root_is_set |= path.is_empty() && (stat.mzxid != 0 || stat.aversion != 0);
     }
 
@@ -57,6 +61,7 @@ impl Divergence {
         match txn {
             Txn::Create(create) => {
                 self.excused |= create.parent_cversion < -1;
+                self.has_exhausted_sequence |= create.parent_cversion < -1;
                 self.touch(create.path.as_deref());
             }
             Txn::Delete { path } | Txn::SetData { path, .. } | Txn::SetAcl { path, .. } => self.touch(path.as_deref()),
@@ -70,10 +75,12 @@ impl Divergence {
     /// Compares `tree` with the digest that was logged for the transaction `zxid`.
     pub fn compare(&mut self, zxid: Zxid, logged: u64, tree: &Tree) {
         let difference = logged.wrapping_sub(tree.digest());
+        // The create that wrapped the counter may precede the first comparison.
+        let may_have_wrapped = self.has_exhausted_sequence && (self.compared.is_none() || self.harmless != 0);
         let is_new_writer = self.compared.replace(zxid).is_none_or(|before| before.epoch() != zxid.epoch());
         // While the writer computes digests differently, the end of a fuzzy range cannot be recognized either.
         let may_differ = self.depends_on_writer() && (is_new_writer || self.harmless != 0);
-        let excused = std::mem::take(&mut self.excused) || may_differ;
+        let excused = std::mem::take(&mut self.excused) || may_differ || may_have_wrapped;
         if difference == 0 || difference == self.harmless {
             (self.harmless, self.since) = (difference, None);
         } else if self.since.is_none() {

@@ -98,3 +98,23 @@ fn a_snapshot_without_a_digest_is_compared_after_its_fuzzy_range() {
     assert_eq!(replayed(from_snapshot(), &log[1..]).compared, Some(Zxid::new(2, 6)));
     assert_eq!(replayed(from_snapshot(), [1, 2, 3, 5].map(|at| &log[at])).diverged_at(), Some(Zxid::new(2, 6)));
 }
+
+#[test]
+fn a_wrapped_sequence_counter_excuses_mismatches_until_the_digests_agree_again() {
+    for (offsets, diverged) in [([7, 9, 4], None), ([7, 0, 4], Some(Zxid::new(1, 3)))] {
+        let (mut divergence, tree) = (Divergence::default(), empty().tree);
+        let (path, kind) = (Some("/q/a".into()), CreateKind::Persistent);
+        divergence.compare(Zxid::new(1, 0), tree.digest(), &tree);
+        divergence.transaction(&Txn::Create(CreateTxn {
+            path,
+            data: None,
+            acl: None,
+            kind,
+            parent_cversion: i32::MIN,
+        }));
+        for (offset, counter) in offsets.into_iter().zip(1..) {
+            divergence.compare(Zxid::new(1, counter), tree.digest() + offset, &tree);
+        }
+        assert_eq!(divergence.since(), diverged);
+    }
+}
