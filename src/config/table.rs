@@ -277,6 +277,15 @@ methods {
         "Four-letter words that are enabled; * enables all.";
     slow_request_threshold_ms: i64 = Key::prop("slowRequest.threshold", IntOrDefault, "0", Now).unit(Milliseconds),
         "Log requests that take longer than this, at most a few per second; 0 disables the log.";
+    jvm_pause_monitor: bool = Key::cfg("jvm.pause.monitor", Bool, "false", Now),
+        "Log pauses of the process or its host, and record them in the metric jvm_pause_time_ms.";
+    jvm_pause_warn_threshold_ms: i64 =
+        Key::cfg("jvm.pause.warn-threshold.ms", Int, "10000", Now).unit(Milliseconds),
+        "Pause above which a warning is logged.";
+    jvm_pause_info_threshold_ms: i64 = Key::cfg("jvm.pause.info-threshold.ms", Int, "1000", Now).unit(Milliseconds),
+        "Pause above which an INFO line is logged.";
+    jvm_pause_sleep_time_ms: i64 = Key::cfg("jvm.pause.sleep.time.ms", Int, "500", Now).unit(Milliseconds),
+        "Sampling interval of the pause monitor.";
     top_talkers_enabled: bool = Key::prop("topTalkers.enabled", Truth, "true", Now),
         "Track load by session, address, identity, path prefix and operation, for oxkeeper top and the web page.";
     top_talkers_half_life_ms: Millis = Key::prop("topTalkers.halfLife", IntOrDefault, "60000", Now)
@@ -655,15 +664,6 @@ methods {
         "Dead watchers above which WatchManagerOptimized delays closing connections.";
     bit_hash_cache_size: i32 = Key::prop("bitHashCacheSize", IntOrDefault, "10", JvmOnly),
         "Size of the BitHashSet cache in WatchManagerOptimized.";
-    jvm_pause_monitor: bool = Key::cfg("jvm.pause.monitor", Bool, "false", JvmOnly),
-        "Enable the JVM pause monitor.";
-    jvm_pause_warn_threshold_ms: i64 =
-        Key::cfg("jvm.pause.warn-threshold.ms", Int, "10000", JvmOnly).unit(Milliseconds),
-        "JVM pause from which a warning is logged.";
-    jvm_pause_info_threshold_ms: i64 = Key::cfg("jvm.pause.info-threshold.ms", Int, "1000", JvmOnly).unit(Milliseconds),
-        "JVM pause from which an INFO line is logged.";
-    jvm_pause_sleep_time_ms: i64 = Key::cfg("jvm.pause.sleep.time.ms", Int, "500", JvmOnly).unit(Milliseconds),
-        "Sampling interval of the JVM pause monitor.";
     nio_num_selector_threads: Option<i32> = Key::prop("nio.numSelectorThreads", IntOrDefault, "", JvmOnly)
         .otherwise("the square root of half the cores"),
         "NIO selector threads.";

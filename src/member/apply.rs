@@ -171,6 +171,7 @@ impl<S: SharedTree> Step<'_, S> {
         let mut record = TxnRecord::decode(record).expect("the record was prepared or decoded before");
         let (session, forwards) = (record.header.client_id, self.member.mode().forwards());
         assert_eq!(record.header.zxid(), zxid, "a record is pending under another zxid");
+        self.member.log_expiry_by_leader(&record.header);
         match &mut record.txn {
             Txn::CreateSession { timeout_ms } => {
                 // It may have become local again, if it moved before its upgrade was committed.

@@ -136,7 +136,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.local_sweep = None;
         }
         for session in expired {
-            tracing::info!("Expiring session 0x{session:x} (local session), timeout exceeded");
+            self.member.log_expiry(session);
             if let Some(connection) = self.member.engine.local_sessions.remove(session) {
                 self.disconnect(connection);
             }
@@ -181,7 +181,7 @@ impl<S: SharedTree> Step<'_, S> {
             false => cleanup.sweep = None,
         }
         for session in &expired {
-            tracing::info!("Expiring session 0x{session:x}: the session timeout was exceeded");
+            self.member.log_expiry(*session);
         }
         if batch.len() > 0 {
             let readings = &mut self.member.metrics.readings;

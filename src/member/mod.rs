@@ -17,6 +17,7 @@ mod dial;
 mod digests;
 mod election;
 mod expiry;
+mod expiry_log;
 mod forward;
 mod guard;
 mod handover;

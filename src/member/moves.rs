@@ -14,6 +14,11 @@ use crate::wire::proto::session::SessionId;
 /// Owners that are members have this bit. It is neither in a server id nor in the number of an accepted link.
 const MEMBER: u64 = 1 << 63;
 
+/// The server id of an owner that is a listed member.
+pub(super) fn member_of(owner: u64) -> Option<u64> {
+    (owner & MEMBER != 0).then_some(owner & !MEMBER)
+}
+
 /// The session whose move a packet announces.
 pub(super) fn moved_session(packet: &Packet) -> Option<SessionId> {
     let data = packet.data.as_deref().filter(|_| packet.kind == kind::PING)?;

@@ -69,6 +69,7 @@ impl<S: SharedTree> Step<'_, S> {
         let rules = member.engine.rules().clone();
         let engine = self.shared.read(|tree| new_engine(rules, tree, &member.settings, self.now));
         let old = std::mem::replace(&mut member.engine, engine);
+        member.engine.sessions.copy_client_records(&old.sessions, THIS_SERVER);
         if member.hold.is_some() {
             let Engine { sessions, local_sessions, .. } = &mut member.engine;
             sessions.inherit(old.sessions, None, self.now.ms());

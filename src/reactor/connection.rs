@@ -118,7 +118,7 @@ pub(super) enum Waiting {
         audited: Option<Box<Audited>>,
         /// Where the ledger counts it.
         place: Option<Place>,
-        /// For the log of slow requests.
+        /// For the log of slow requests and large replies.
         path: Option<CompactString>,
         /// Its estimated work.
         work: usize,

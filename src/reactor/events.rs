@@ -131,6 +131,7 @@ impl Reactor {
             } else {
                 output.end().extend_from_slice(frame);
             }
+            self.large_replies.check(connection, None, frame.len(), || Some(event.path), now_ms);
             connection.tally.bytes += frame.len() as u64;
             connection.stats.sent += 1;
             self.stats.sent += 1;

@@ -87,6 +87,7 @@ impl Reactor {
     ) -> bool {
         let Some(connection) = self.connections.get_mut(&number) else { return false };
         connection.timeout_ms = timeout_ms;
+        touch.client.set_address(connection.remote);
         connection.state = State::Open { session, touch };
         if behind {
             connection.lane.push_back(Waiting::Place);

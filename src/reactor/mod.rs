@@ -17,6 +17,7 @@ mod guarding;
 mod handshake;
 mod identities;
 mod input;
+mod large_replies;
 mod limits;
 mod linearizable;
 mod listing;
@@ -195,6 +196,7 @@ pub struct Reactor {
     ledger: Option<Box<Ledger>>,
     departed: Departed,
     slow: Slow,
+    large_replies: large_replies::LargeReplies,
     complaints: Complaints,
     /// The name of who has proven nothing, of most connections.
     anyone: Arc<str>,
@@ -244,6 +246,7 @@ impl Reactor {
             ledger,
             departed: Departed::default(),
             slow: Slow::default(),
+            large_replies: Default::default(),
             complaints: Complaints::default(),
             anyone: talking::ANYONE.into(),
             reads: 0,
@@ -434,6 +437,7 @@ impl Reactor {
                             audited.tell(&self.settings, reply, turn);
                         }
                         self.slow.waited(&self.settings, connection, op, xid, path.as_deref(), latency, now_ms);
+                        self.large_replies.check(connection, Some(op), reply.len(), || path.as_deref(), now_ms);
                     }
                     if close {
                         connection.state = State::Closing;
@@ -456,6 +460,7 @@ impl Reactor {
                     let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
                     self.stats.count(latency);
                     self.slow.waited(&self.settings, connection, op, xid, None, latency, now_ms);
+                    self.large_replies.check(connection, Some(op), answer.len(), || None, now_ms);
                     if !answer.is_empty() {
                         counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
                     }
@@ -582,7 +587,8 @@ impl Reactor {
                 };
                 let bytes = HEADER + frame.len();
                 let place = self.ledger.as_mut().and_then(|ledger| ledger.went(op, path_bytes(op, body), bytes));
-                let path = if self.settings.slow_request_ms > 0 { path_of(op, body).map(Into::into) } else { None };
+                let may_be_logged = self.settings.slow_request_ms > 0 || bytes > SMALL_REPLY;
+                let path = if may_be_logged { path_of(op, body).map(Into::into) } else { None };
                 let identities = connection.identities.clone();
                 let audited = self.settings.audit && audit::is_audited(op);
                 let audited = audited.then(|| Audited::new(session, op, body, identities.clone()));
@@ -701,6 +707,7 @@ impl Reactor {
             counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
         }
         if size > SMALL_REPLY {
+            self.large_replies.check(connection, Some(op), size, path, now_ms);
             connection.granted = None;
             connection.count_progress();
         }

@@ -9,6 +9,7 @@ mod clients;
 mod disk;
 mod driver;
 mod net;
+mod pause_monitor;
 mod peers;
 mod rehearsal;
 mod security;

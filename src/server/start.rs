@@ -69,6 +69,8 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
     disk::autopurge::start(config, snapshotter.clone(), budget)?;
     rescue.start()?;
+    let closing = snapshotter.clone();
+    super::pause_monitor::start(config, measures.clone(), move || closing.is_closed())?;
     disk::scrubber::start(driver.clone(), log, snapshotter.clone(), measures.clone())?;
     if let Some(admin) = &admin {
         let (owners, digest, ensemble) = (storage.owner_rules(), config.digest_enabled, config.is_quorum());

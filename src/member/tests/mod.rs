@@ -8,6 +8,7 @@ mod peers;
 
 mod backlog;
 mod catch_up;
+mod client_trouble;
 mod connecting;
 mod expiry;
 mod follower;

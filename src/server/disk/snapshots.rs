@@ -109,7 +109,7 @@ impl Snapshotter {
         self.is_closed.store(true, Ordering::Release);
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(in crate::server) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
     }
 

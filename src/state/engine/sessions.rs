@@ -2,6 +2,8 @@
 //! touches its session; that must not cost a lock, so the touch is one relaxed store to a shared number, and the table
 //! looks at it when the session's bucket is due.
 
+mod client;
+
 use crate::wire::proto::session::{self, SessionId};
 use hashbrown::{HashMap, HashSet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +26,7 @@ pub struct Touch {
     /// When the client was last heard, ms of the monotonic clock. Ordered with nothing: a late value only expires later.
     last_ms: AtomicI64,
     closing: AtomicBool,
+    pub(crate) client: client::ClientRecord,
 }
 
 impl Touch {
@@ -133,7 +136,11 @@ impl SessionTable {
             session.touch.touch(now_ms);
             return session.touch.clone();
         }
-        let touch = Arc::new(Touch { last_ms: AtomicI64::new(now_ms), closing: AtomicBool::new(false) });
+        let touch = Arc::new(Touch {
+            last_ms: AtomicI64::new(now_ms),
+            closing: AtomicBool::new(false),
+            client: Default::default(),
+        });
         let due_ms = self.due_after(now_ms, timeout_ms);
         let session = Session {
             timeout_ms,

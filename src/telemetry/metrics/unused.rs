@@ -12,7 +12,6 @@ pub const UNUSED: &[(&str, &str)] = &[
     ("dead_watchers_cleared", "there is no separate watch cleaner thread"),
     ("dead_watchers_queued", "there is no separate watch cleaner thread"),
     ("insecure_admin_count", "the admin server has no port unification"),
-    ("jvm_pause_time_ms", "there is no JVM"),
     ("learner_handler_qp_size", "learner queues are measured in bytes, against one limit"),
     ("learner_handler_qp_time_ms", "learner queues carry no marker packets"),
     ("netty_queued_buffer_capacity", "there is no Netty; waiting requests stay in the socket buffer"),

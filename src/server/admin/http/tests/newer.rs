@@ -90,3 +90,13 @@ fn the_data_of_quota_nodes_is_validated() {
         }
     });
 }
+
+#[test]
+fn the_pause_monitor_records_samples_only_if_enabled() {
+    let [off, on] =
+        [false, true].map(|on| Fixture::start(&format!("jvm.pause.monitor={on}\njvm.pause.sleep.time.ms=0")));
+    let samples =
+        |fixture: &Fixture| fixture.get("/commands/monitor").json()["cnt_jvm_pause_time_ms"].as_i64().unwrap();
+    assert!((0..10_000).any(|_| samples(&on) > 0));
+    assert_eq!(samples(&off), 0);
+}
