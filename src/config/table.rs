@@ -127,6 +127,9 @@ methods {
         .bound(AtLeast(0)),
         "Memory for recent changes, from which a client with persistent watches gets the events that it missed while \
          it was disconnected. 0 turns this off, and such events are lost as in Apache ZooKeeper.";
+    watch_catch_up_skip_received: bool = Key::prop("watchCatchUp.skipReceived", Bool, "true", Now),
+        "Do not repeat watch events that a client has received, judging by its later pings. If false, a client that \
+         reconnects gets every event after its last reply.";
     sequence_overflow_refuse: bool = Key::prop("sequenceOverflow.refuse", Bool, "true", Now),
         "Reject a sequential create with BadArguments when the parent's counter has reached 2147483647. If false, that \
          number is assigned repeatedly, as in Apache ZooKeeper. The leader's setting applies.";

@@ -31,6 +31,7 @@ mod moves;
 mod observer_master;
 mod pending;
 mod propose;
+mod receipts;
 mod reconfig;
 mod report;
 mod requests;
@@ -346,6 +347,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.session_tick();
         }
         if self.member.next_check_ms.is_some_and(|at_ms| now_ms >= at_ms) {
+            self.share_receipts();
             self.check_timeouts();
         }
         self.close_overdue_clients();

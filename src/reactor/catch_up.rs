@@ -32,6 +32,8 @@ pub(super) struct Batch<'a> {
     pub watches: &'a Watches,
     pub number: Number,
     pub counts: &'a mut CatchUps,
+    /// The client has the events up to here, although it may send an older zxid.
+    pub received: Zxid,
     pub work_max: usize,
     /// The most bytes of events.
     pub bytes_max: usize,

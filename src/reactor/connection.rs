@@ -6,6 +6,7 @@ use super::buffer::Buffer;
 use super::limits::Resource;
 use super::oversize::Oversize;
 use super::pool::Share;
+use super::receipts::Receipts;
 use super::set_watches::{Cursor, EVENT_GROWTH};
 use super::work::identity_bytes;
 use crate::policy::auth::sasl::Exchange;
@@ -221,6 +222,7 @@ pub struct Connection {
     pub(super) events_waiting: usize,
     /// Those of them that were added since the socket last took anything.
     pub(super) events_stalled: usize,
+    pub(super) receipts: Receipts,
     pub(super) heard_ms: i64,
     /// The input was left with frames in it, because the connection had to be held back.
     pub(super) held_back: bool,
@@ -277,6 +279,7 @@ impl Connection {
             queued_events: 0,
             behind_events: false,
             events_stalled: 0,
+            receipts: Receipts::default(),
             left: false,
             input: Buffer::default(),
             output: Buffer::default(),

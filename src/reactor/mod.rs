@@ -27,6 +27,7 @@ mod oversize;
 mod pause;
 mod pool;
 mod read;
+mod receipts;
 mod reply;
 mod send_queue;
 mod set_watches;
@@ -188,6 +189,8 @@ pub struct Reactor {
     /// Whether `KeyAuthenticationProvider` is configured.
     pub(crate) has_key_scheme: bool,
     pub(crate) catch_ups: CatchUps,
+    /// `watchCatchUp.skipReceived`.
+    pub(crate) skips_received: bool,
     /// Who may hear of changes, while these are told.
     verdicts: Verdicts,
     /// Connections that go on once everything is delivered, and whether behind a write.
@@ -256,6 +259,7 @@ impl Reactor {
             multi_read: MultiReadLimits::DEFAULT,
             has_key_scheme: false,
             catch_ups: CatchUps::default(),
+            skips_received: true,
             work: 0,
             work_max: TURN_WORK,
             is_scheduled: false,
@@ -555,6 +559,7 @@ impl Reactor {
         match op {
             OpCode::AUTH => return self.authenticate(tree, number, header.xid, body, now_ms, turn),
             OpCode::SASL => return self.sasl(number, header.xid, body, now_ms, turn),
+            OpCode::PING => connection.pinged(tree.zxid(), self.watches.is_subscriber(number), now_ms),
             _ => {}
         }
         if !self.settings.policy.admits(&connection.identities) {
@@ -653,6 +658,7 @@ impl Reactor {
             watches: &self.watches,
             number,
             counts: &mut self.catch_ups,
+            received: if self.skips_received { connection.received() } else { Zxid::ZERO },
             work_max: self.work_max.saturating_sub(self.work),
             bytes_max: reply_max,
             now_ms,

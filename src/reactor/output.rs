@@ -70,6 +70,7 @@ impl Reactor {
     pub fn sent(&mut self, number: Number, count: usize, now_ms: impl FnOnce() -> i64) -> bool {
         let Some(connection) = self.connections.get_mut(&number) else { return false };
         connection.output.took(count);
+        connection.receipts.sent_bytes = connection.receipts.sent_bytes.saturating_add(count);
         let events = connection.events_waiting.min(connection.output.len());
         self.limits.events.set(&mut connection.events_waiting, events);
         if count > 0 {

@@ -115,7 +115,7 @@ impl Cursor {
             batch.counts.incomplete += 1;
             return (End::Incomplete, 0);
         };
-        let at = self.catch_up.get_or_insert_with(|| CatchUp::new(Zxid(self.since), batch.now_ms));
+        let at = self.catch_up.get_or_insert_with(|| CatchUp::new(Zxid(self.since).max(batch.received), batch.now_ms));
         let (end, work) = Replay { tree, restored, batch, may_read, fired: &mut self.fired }.run(at, out, actions);
         match end {
             End::Complete => self.lists = &LISTS[..3],

@@ -187,7 +187,12 @@ impl Watches {
                 |it: &Watched| it.hash == hash && it.data.get(number) & modes != 0 && *it.path == path[..length];
             self.shards[watch_shard(hash)].find(hash, is_it).is_some()
         };
-        self.by_connection.get(&number).is_some_and(|owned| owned.persistent > 0) && prefixes(path).any(hears)
+        self.is_subscriber(number) && prefixes(path).any(hears)
+    }
+
+    /// Whether a connection has a persistent watch.
+    pub(super) fn is_subscriber(&self, number: Number) -> bool {
+        self.by_connection.get(&number).is_some_and(|owned| owned.persistent > 0)
     }
 
     /// Removes such a watch; false when there was none.

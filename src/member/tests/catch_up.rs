@@ -225,3 +225,89 @@ fn bounded_large_missed_events_wait_for_the_pool_of_replies() {
         world.reactors[0].sent(client.number, 0, || 0);
     }
 }
+
+impl World {
+    /// The client pings this often, each time after `interval_ms`. The core's timers do not run.
+    fn pings(&mut self, client: Client, count: usize, interval_ms: i64) {
+        for _ in 0..count {
+            self.now_ms += interval_ms;
+            self.send(client, -2, OpCode::PING, &Raw(Vec::new()));
+            self.flush(client);
+        }
+    }
+
+    fn flush(&mut self, client: Client) {
+        let reactor = &mut self.reactors[client.reactor];
+        let bytes = reactor.output(client.number).unwrap().len();
+        reactor.sent(client.number, bytes, || self.now_ms);
+    }
+
+    fn receipts_sent(&mut self, link: LinkId) -> Vec<(SessionId, Zxid)> {
+        self.sent.remove(&link).unwrap_or_default().iter().flat_map(receipts::decode).collect()
+    }
+}
+
+#[test]
+fn watch_4_only_events_that_later_pings_confirm_are_not_repeated() {
+    let usual_ms = i64::from(TIMEOUT_MS) / 3;
+    for (what, events, pings, interval_ms, skips, repeats) in [
+        ("a listener", 3, 5, usual_ms, true, 0),
+        ("turned off", 3, 5, usual_ms, false, 3),
+        ("a client that may hear nothing", 3, 4, usual_ms, true, 3),
+        ("pings that a stall has delayed", 3, 3, 100 * usual_ms, true, 3),
+        ("a burst of pings", 3, 100, 10, true, 3),
+        ("events that a slow link may still hold", 2_000, 8, usual_ms, true, 2_000),
+        ("the same, later", 2_000, 12, usual_ms, true, 0),
+    ] {
+        let (mut world, writer, watcher, since) = start(1 << 20);
+        world.reactors[1].skips_received = skips;
+        world.restore_watches(watcher, since, RECURSIVE_A);
+        world.create_many(writer, 0..events);
+        world.flush(watcher);
+        world.pings(watcher, pings, interval_ms);
+        world.create_many(writer, events..events + 1);
+        let watcher = world.reconnect(world.session(watcher));
+        assert_eq!(world.restore_watches(watcher, since, RECURSIVE_A).len(), repeats + 1, "{what}");
+    }
+}
+
+#[test]
+fn watch_4_pings_confirm_nothing_that_the_socket_has_not_taken() {
+    let (mut world, writer, watcher, since) = start(1 << 20);
+    world.restore_watches(watcher, since, RECURSIVE_A);
+    world.create_many(writer, 0..3);
+    for _ in 0..20 {
+        world.now_ms += 2_000;
+        world.send(watcher, -2, OpCode::PING, &Raw(Vec::new()));
+    }
+    let watcher = world.reconnect(world.session(watcher));
+    assert_eq!(world.restore_watches(watcher, since, RECURSIVE_A).len(), 3);
+}
+
+#[test]
+fn watch_4_a_follower_uses_the_receipts_of_others_and_reports_what_it_has_applied() {
+    let mut world = World::follower();
+    let (client, link) = (world.resume(0), world.leader_link());
+    for (counter, path) in [(1, "/a"), (2, "/a/b"), (3, "/a/c")] {
+        world.leader_sends_create(kind::PROPOSAL, counter, 1, path);
+        world.leader_commits(counter);
+    }
+    world.leader_sends_create(kind::PROPOSAL, 4, 1, "/a/pending");
+    world.input(Input::Packets { link, packets: vec![receipts::encode(&[(SESSION, z(2))])] });
+    assert_eq!(without_zxids(&world.restore_watches(client, z(1).0, RECURSIVE_A)), [(CREATED, "/a/c")]);
+    world.pings(client, 5, 625);
+    world.advance(500);
+    assert_eq!(world.receipts_sent(link), [(SESSION, z(3))]);
+}
+
+#[test]
+fn a_leader_relays_a_receipt_once_and_only_for_a_known_session() {
+    let mut world = World::leader();
+    world.join(3, kind::FOLLOWERINFO);
+    let client = world.connect_with_quorum();
+    let receipt = (world.session(client), z(1));
+    for link in [2, 3, 2] {
+        world.input(Input::Packets { link, packets: vec![receipts::encode(&[receipt, (-7, z(1))])] });
+    }
+    assert_eq!([world.receipts_sent(2), world.receipts_sent(3)], [vec![], vec![receipt]]);
+}

@@ -69,6 +69,7 @@ impl Ports {
             }),
             reads_trace_mask: config.four_letter_word_allowed("stmk"),
             answers_oversize: config.oversize_request_reply(),
+            skips_received: config.watch_catch_up_skip_received(),
             multi_read: MultiReadLimits::new(
                 config.multi_read_max_ops().into(),
                 config.multi_read_max_response_bytes(),

@@ -69,6 +69,8 @@ pub struct ReactorShared {
     /// `oversizeRequest.reply`.
     pub answers_oversize: bool,
     pub multi_read: crate::reactor::MultiReadLimits,
+    /// `watchCatchUp.skipReceived`.
+    pub skips_received: bool,
     /// Whether `KeyAuthenticationProvider` is configured.
     pub has_key_scheme: bool,
     /// `client.portUnification`: detects TLS on the plaintext port.
@@ -179,6 +181,7 @@ pub fn run(
     reactor.linearizable = shared.linearizable.clone();
     reactor.answers_oversize = shared.answers_oversize;
     (reactor.multi_read, reactor.has_key_scheme) = (shared.multi_read, shared.has_key_scheme);
+    reactor.skips_received = shared.skips_received;
     let sockets = RefCell::new(Sockets::new(id, shared.driver.clone(), reactor));
     let event_loop = Rc::new(EventLoop {
         id,

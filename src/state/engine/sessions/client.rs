@@ -2,9 +2,10 @@
 //! Expiry must not depend on it.
 
 use super::SessionTable;
+use crate::wire::proto::Zxid;
 use crate::wire::proto::session::SessionId;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU64, Ordering::Relaxed};
 
 /// No field is ordered with another access.
 #[derive(Debug, Default)]
@@ -13,9 +14,26 @@ pub(crate) struct ClientRecord {
     /// their addresses, so it serves only the log.
     ip: [AtomicU64; 2],
     port: AtomicU16,
+    /// The client has received its watch events up to this zxid. A stale value only repeats more events.
+    received: AtomicI64,
+    /// The highest such zxid that has been passed on to other members. Only the core uses it.
+    shared: AtomicI64,
 }
 
 impl ClientRecord {
+    pub fn confirm(&self, zxid: Zxid) {
+        self.received.fetch_max(zxid.0, Relaxed);
+    }
+
+    pub fn received(&self) -> Zxid {
+        Zxid(self.received.load(Relaxed))
+    }
+
+    /// Returns whether this receipt has yet to be passed on, which the caller then does.
+    fn share(&self, zxid: Zxid) -> bool {
+        zxid.0 > 0 && self.shared.fetch_max(zxid.0, Relaxed) < zxid.0
+    }
+
     pub fn set_address(&self, address: SocketAddr) {
         let bits = match address.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
@@ -49,9 +67,29 @@ impl SessionTable {
         Some(LastSeen { timeout_ms: session.timeout_ms, address, owner: session.owner })
     }
 
+    /// The receipts of this server's clients that are new since the last call.
+    pub(crate) fn take_receipts(&self) -> Vec<(SessionId, Zxid)> {
+        let mut receipts = Vec::from_iter(self.here.iter().filter_map(|id| {
+            let client = &self.sessions.get(id)?.touch.client;
+            Some((*id, client.received())).filter(|(_, zxid)| client.share(*zxid))
+        }));
+        receipts.sort_unstable();
+        receipts
+    }
+
+    /// Records a receipt from another member. Returns whether it is new. Nothing is kept of unknown sessions.
+    pub(crate) fn add_receipt(&self, id: SessionId, zxid: Zxid) -> bool {
+        let Some(session) = self.sessions.get(&id) else { return false };
+        session.touch.client.confirm(zxid);
+        session.touch.client.share(zxid)
+    }
+
     /// Keeps what the table of the previous role knew.
     pub(crate) fn copy_client_records(&self, old: &SessionTable, me: u64) {
         for (id, session) in &self.sessions {
+            if let Some(before) = old.sessions.get(id) {
+                session.touch.client.confirm(before.touch.client.received());
+            }
             if let Some(address) = old.last_seen(*id, me).and_then(|seen| seen.address) {
                 session.touch.client.set_address(address);
             }
