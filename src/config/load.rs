@@ -320,6 +320,9 @@ impl Config {
             self.more.super_users.insert(key.to_owned(), value);
         } else if let (Some(name), Some(_)) = (key.strip_prefix(METRICS.prefix), line) {
             self.no_effect_yet(METRICS.applies, key, line);
+            if name.starts_with("ssl.") {
+                self.warn_of_unknown(key, line);
+            }
             self.more.metrics_properties.insert(name.to_owned(), value);
         } else {
             return false;
@@ -327,10 +330,13 @@ impl Config {
         true
     }
 
+    fn warn_of_unknown(&mut self, key: &str, line: Option<usize>) {
+        let hint = mistakes::nearest_key(key).map(|key| format!("; did you mean {key}?")).unwrap_or_default();
+        self.note(Loudness::Warn, key, line, format!("is not known and has no effect{hint}"));
+    }
+
     fn take_unknown(&mut self, line: &Property) {
-        let hint = mistakes::nearest_key(&line.key).map(|key| format!("; did you mean {key}?")).unwrap_or_default();
-        let text = format!("is not known and has no effect{hint}");
-        self.note(Loudness::Warn, &line.key, Some(line.line), text);
+        self.warn_of_unknown(&line.key, Some(line.line));
         self.more.unknown.insert(line.key.clone(), line.value.clone());
     }
 

@@ -76,11 +76,18 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_security_key_refuses_the_start_where_it_could_matter() {
-        assert!(parse("ssl.other.trustStore.location=/ca.pem").is_ok());
-        let error = parse("secureClientPort=2\nssl.clientAuht=need").unwrap_err();
-        assert!(error.contains("ssl.clientAuht") && error.contains("did you mean ssl.clientAuth?"), "{error}");
-        assert!(parse("quorum.auth.serverRequireSas=true").is_err());
+    fn an_unknown_security_key_is_a_warning_with_the_nearest_key() {
+        for (key, nearest) in [
+            ("ssl.clientAuht", "ssl.clientAuth"),
+            ("ssl.keystore.type", "ssl.keyStore.type"),
+            ("ssl.keyStore.keyPassword", "ssl.keyStore.password"),
+            ("quorum.auth.learner.loginContext", "quorum.auth.learner.saslLoginContext"),
+            ("enforce.auth.scheme", "enforce.auth.schemes"),
+            ("metricsProvider.ssl.keystore.type", "metricsProvider.ssl.keyStore.type"),
+        ] {
+            let notes = format!("{:?}", parse(&format!("secureClientPort=2\n{key}=hush")).unwrap().more.notes);
+            assert!(notes.contains(&format!("did you mean {nearest}?")) && !notes.contains("hush"), "{notes}");
+        }
     }
 
     #[test]

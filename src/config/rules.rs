@@ -10,7 +10,6 @@ use super::dynamic::NEXT;
 use super::error::{ConfigError, ExitCode, Loudness, Note};
 use super::families::{AUTH_PROVIDER, SERVER};
 use super::load::read_file;
-use super::mistakes::nearest_key;
 use super::properties::Properties;
 use super::servers::{ClientAddress, Ensemble};
 use super::table::{Config, name};
@@ -152,7 +151,6 @@ impl Config {
         self.settle_secure_client_address()?;
         self.settle_unification();
         self.check_auth()?;
-        self.check_unknown_security_keys()?;
         self.settle_peer_type();
         self.check_quorum()
     }
@@ -288,25 +286,6 @@ impl Config {
 
     fn warn_of_no_key(&mut self, unification: &str, store: &str) {
         self.note(Loudness::Warn, unification, None, format!("needs {store}; only plaintext connections are accepted"));
-    }
-
-    /// Ignoring such a key could admit clients or members that the operator meant to keep out.
-    fn check_unknown_security_keys(&self) -> Result<(), ConfigError> {
-        let matters = |key: &&String| match key.as_str() {
-            // Kafka's switch for its own client.
-            "ssl.client.enable" => false,
-            key if key.starts_with("ssl.quorum.") => {
-                self.ssl_quorum || self.port_unification || self.admin_force_https || self.admin_port_unification
-            }
-            key if key.starts_with("metricsProvider.ssl.") => self.metrics_https_port().is_some(),
-            key if key.starts_with("ssl.") => self.may_serve_tls(),
-            key => key.starts_with("quorum.auth.") || key.starts_with("enforce.auth."),
-        };
-        let of_metrics =
-            Vec::from_iter(self.more.metrics_properties.keys().map(|name| format!("metricsProvider.{name}")));
-        let Some(key) = self.more.unknown.keys().chain(&of_metrics).find(matters) else { return Ok(()) };
-        let hint = nearest_key(key).map_or("remove it".into(), |nearest| format!("did you mean {nearest}?"));
-        Err(ConfigError::key(key, format!("is not known, and a security setting is never ignored; {hint}")))
     }
 
     fn check_auth(&mut self) -> Result<(), ConfigError> {

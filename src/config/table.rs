@@ -115,7 +115,7 @@ super::tls_table::with_tls_keys! { [
         "Rate limits for subtrees, such as /app=1000. A request counts towards the longest matching path.";
 }
 methods {
-    multi_read_max_ops: i32 = Key::prop("multiRead.maxOps", IntOrDefault, "1000", Now),
+    multi_read_max_ops: i32 = Key::prop("multiRead.maxOps", IntOrDefault, "0", Now),
         "Maximum number of operations in a multiRead; 0 or less means unlimited.";
     multi_read_max_response_bytes: i64 = Key::prop("multiRead.maxResponseBytes", IntOrDefault, "67108864", Now).unit(Bytes),
         "Maximum size of the data and the child names in the reply to a multiRead; 0 or less means 1 GB.";

@@ -115,7 +115,7 @@ pub(crate) struct MultiReadLimits {
 }
 
 impl MultiReadLimits {
-    pub(crate) const DEFAULT: Self = MultiReadLimits { ops_max: 1000, bytes_max: 64 << 20 };
+    pub(crate) const DEFAULT: Self = MultiReadLimits { ops_max: usize::MAX, bytes_max: 64 << 20 };
     /// The length of a frame has 31 bits.
     const BYTES_MAX: usize = 1 << 30;
 

@@ -94,6 +94,9 @@ enum Command {
     Version {
         /// With "zookeeper", print the line of zkServer.sh version
         of: Option<String>,
+        /// Further words have no effect
+        #[arg(hide = true)]
+        _rest: Vec<String>,
         /// Print one JSON object
         #[arg(long)]
         json: bool,
@@ -156,6 +159,13 @@ fn starts_server(tree: &clap::Command, arguments: &[String]) -> bool {
     }
 }
 
+/// `help` with an unknown topic prints the help of the last command that it names, or that of the program.
+fn without_unknown_topic<'a>(tree: &clap::Command, arguments: &'a [String]) -> &'a [String] {
+    let Some((_, topic)) = arguments.split_first().filter(|(first, _)| *first == "help") else { return arguments };
+    let known = topic.iter().scan(tree, |command, name| command.find_subcommand(name).map(|inner| *command = inner));
+    &arguments[..=known.count()]
+}
+
 /// Runs the command that `arguments` name; the first of them is the program's name. For a server, it calls `serve` with
 /// the configuration's arguments and the system properties.
 pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties) -> ExitCode) -> ExitCode {
@@ -168,6 +178,7 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
     if rest[0] == "cli" {
         return ExitCode::from(cli::run(rest[1..].iter().cloned(), environment));
     }
+    let arguments = &arguments[..=without_unknown_topic(&tree, rest).len()];
     let parsed = CommandLine::from_arg_matches(&tree.get_matches_from(arguments));
     match parsed.unwrap_or_else(|error| error.exit()).command {
         // Only `oxkeeper -- cli` and the like get here.
@@ -182,7 +193,9 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
         Command::Setting(args) => tools::finish(|out| setting::run(&args, out)),
         Command::Completions { shell } => tools::finish(|out| print(&generate::completions(shell), out)),
         Command::Man { dir } => tools::finish(|_| generate::man_pages(&dir).map(|()| 0)),
-        Command::Version { of, json } => tools::finish(|out| print(version_text(of.as_deref(), json).as_bytes(), out)),
+        Command::Version { of, json, .. } => {
+            tools::finish(|out| print(version_text(of.as_deref(), json).as_bytes(), out))
+        }
     }
 }
 

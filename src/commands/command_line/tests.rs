@@ -97,3 +97,11 @@ fn completions_name_commands_and_options() {
         assert!(["sample-config", "4lw", "log-dir"].iter().all(|name| script.contains(name)), "{shell:?}");
     }
 }
+
+#[test]
+fn help_and_version_accept_any_words() {
+    assert!(parse("version a b").is_ok());
+    for (line, kept) in [("help me", "help"), ("help txnlog dump x", "help txnlog dump"), ("doctor x", "doctor x")] {
+        assert_eq!(without_unknown_topic(&tree(), &arguments(line)), arguments(kept));
+    }
+}

@@ -100,3 +100,13 @@ fn the_pause_monitor_records_samples_only_if_enabled() {
     assert!((0..10_000).any(|_| samples(&on) > 0));
     assert_eq!(samples(&off), 0);
 }
+
+#[test]
+fn a_multi_read_has_no_default_limit_on_its_operations() {
+    Fixture::start("").client(async |client| {
+        let mut part = MultiHeader { op: OpCode::GET_DATA.0, done: false, err: -1 }.to_bytes();
+        PathWatchRequest { path: Some("/".into()), watch: false }.encode(&mut part);
+        let read = client.send(OpCode::MULTI_READ, [part.repeat(5_000), MULTI_END.to_bytes()].concat()).await;
+        assert!(read.unwrap().reply().await.is_ok());
+    });
+}
