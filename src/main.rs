@@ -71,13 +71,15 @@ fn notify_systemd(state: &str) {
     }
 }
 
-/// `socket` is a path, or an abstract name after `@`.
+/// `socket` is a path, or on Linux an abstract name after `@`.
 fn send_datagram(socket: &std::ffi::OsStr, text: &str) -> std::io::Result<usize> {
+    #[cfg(target_os = "linux")]
     use std::os::linux::net::SocketAddrExt;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     let address = match socket.as_encoded_bytes().strip_prefix(b"@") {
+        #[cfg(target_os = "linux")]
         Some(name) => SocketAddr::from_abstract_name(name)?,
-        None => SocketAddr::from_pathname(socket)?,
+        _ => SocketAddr::from_pathname(socket)?,
     };
     let sender = UnixDatagram::unbound()?;
     sender.set_write_timeout(Some(NOTIFY_TIMEOUT))?;
