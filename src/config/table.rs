@@ -115,7 +115,7 @@ super::tls_table::with_tls_keys! { [
         "Rate limits for subtrees, such as /app=1000. A request counts towards the longest matching path.";
 }
 methods {
-    multi_read_max_ops: i32 = Key::prop("multiRead.maxOps", IntOrDefault, "1000", Now),
+    multi_read_max_ops: i32 = Key::prop("multiRead.maxOps", IntOrDefault, "0", Now),
         "Maximum number of operations in a multiRead; 0 or less means unlimited.";
     multi_read_max_response_bytes: i64 = Key::prop("multiRead.maxResponseBytes", IntOrDefault, "67108864", Now).unit(Bytes),
         "Maximum size of the data and the child names in the reply to a multiRead; 0 or less means 1 GB.";
@@ -127,6 +127,12 @@ methods {
         .bound(AtLeast(0)),
         "Memory for recent changes, from which a client with persistent watches gets the events that it missed while \
          it was disconnected. 0 turns this off, and such events are lost as in Apache ZooKeeper.";
+    watch_catch_up_skip_received: bool = Key::prop("watchCatchUp.skipReceived", Bool, "true", Now),
+        "Do not repeat watch events that a client has received, judging by its later pings. If false, a client that \
+         reconnects gets every event after its last reply.";
+    sequence_overflow_refuse: bool = Key::prop("sequenceOverflow.refuse", Bool, "true", Now),
+        "Reject a sequential create with BadArguments when the parent's counter has reached 2147483647. If false, that \
+         number is assigned repeatedly, as in Apache ZooKeeper. The leader's setting applies.";
     oversize_request_reply: bool = Key::prop("oversizeRequest.reply", Bool, "false", Now),
         "Answer a request that exceeds jute.maxbuffer by at most 64 MB with BadArguments, instead of closing the \
          connection.";
@@ -274,6 +280,15 @@ methods {
         "Four-letter words that are enabled; * enables all.";
     slow_request_threshold_ms: i64 = Key::prop("slowRequest.threshold", IntOrDefault, "0", Now).unit(Milliseconds),
         "Log requests that take longer than this, at most a few per second; 0 disables the log.";
+    jvm_pause_monitor: bool = Key::cfg("jvm.pause.monitor", Bool, "false", Now),
+        "Log pauses of the process or its host, and record them in the metric jvm_pause_time_ms.";
+    jvm_pause_warn_threshold_ms: i64 =
+        Key::cfg("jvm.pause.warn-threshold.ms", Int, "10000", Now).unit(Milliseconds),
+        "Pause above which a warning is logged.";
+    jvm_pause_info_threshold_ms: i64 = Key::cfg("jvm.pause.info-threshold.ms", Int, "1000", Now).unit(Milliseconds),
+        "Pause above which an INFO line is logged.";
+    jvm_pause_sleep_time_ms: i64 = Key::cfg("jvm.pause.sleep.time.ms", Int, "500", Now).unit(Milliseconds),
+        "Sampling interval of the pause monitor.";
     top_talkers_enabled: bool = Key::prop("topTalkers.enabled", Truth, "true", Now),
         "Track load by session, address, identity, path prefix and operation, for oxkeeper top and the web page.";
     top_talkers_half_life_ms: Millis = Key::prop("topTalkers.halfLife", IntOrDefault, "60000", Now)
@@ -658,15 +673,6 @@ methods {
         "Dead watchers above which WatchManagerOptimized delays closing connections.";
     bit_hash_cache_size: i32 = Key::prop("bitHashCacheSize", IntOrDefault, "10", JvmOnly),
         "Size of the BitHashSet cache in WatchManagerOptimized.";
-    jvm_pause_monitor: bool = Key::cfg("jvm.pause.monitor", Bool, "false", JvmOnly),
-        "Enable the JVM pause monitor.";
-    jvm_pause_warn_threshold_ms: i64 =
-        Key::cfg("jvm.pause.warn-threshold.ms", Int, "10000", JvmOnly).unit(Milliseconds),
-        "JVM pause from which a warning is logged.";
-    jvm_pause_info_threshold_ms: i64 = Key::cfg("jvm.pause.info-threshold.ms", Int, "1000", JvmOnly).unit(Milliseconds),
-        "JVM pause from which an INFO line is logged.";
-    jvm_pause_sleep_time_ms: i64 = Key::cfg("jvm.pause.sleep.time.ms", Int, "500", JvmOnly).unit(Milliseconds),
-        "Sampling interval of the JVM pause monitor.";
     nio_num_selector_threads: Option<i32> = Key::prop("nio.numSelectorThreads", IntOrDefault, "", JvmOnly)
         .otherwise("the square root of half the cores"),
         "NIO selector threads.";

@@ -154,7 +154,9 @@ impl Extension {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Extension, DecodeError> {
-        let Some([VERSION..=u8::MAX, fields @ ..]) = bytes.strip_prefix(MAGIC) else { return Err(DecodeError::Value(0)) };
+        let Some([VERSION..=u8::MAX, fields @ ..]) = bytes.strip_prefix(MAGIC) else {
+            return Err(DecodeError::Value(0));
+        };
         let (mut reader, mut fields) = (Reader::unlimited(fields), Vec::new());
         while !reader.is_empty() {
             let (tag, body) = (reader.int()?, reader.buffer()?.unwrap_or_default());

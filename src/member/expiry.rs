@@ -104,6 +104,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn session_tick(&mut self) {
         let (now, mode) = (self.now, self.member.mode());
         self.schedule_session_tick();
+        self.warn_of_ending_sequences();
         // Scrapes may be rare, and a late rotation of the quantiles would forget new samples with the old ones.
         self.member.metrics.readings.turn(now.ms());
         if now.read_until_ms < now.ms() && mode.forwards() {
@@ -135,7 +136,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.local_sweep = None;
         }
         for session in expired {
-            tracing::info!("Expiring session 0x{session:x} (local session), timeout exceeded");
+            self.member.log_expiry(session);
             if let Some(connection) = self.member.engine.local_sessions.remove(session) {
                 self.disconnect(connection);
             }
@@ -183,7 +184,7 @@ impl<S: SharedTree> Step<'_, S> {
             false => cleanup.sweep = None,
         }
         for session in &expired {
-            tracing::info!("Expiring session 0x{session:x}: the session timeout was exceeded");
+            self.member.log_expiry(*session);
         }
         if batch.len() > 0 {
             let readings = &mut self.member.metrics.readings;

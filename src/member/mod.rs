@@ -19,6 +19,7 @@ mod dial;
 mod digests;
 mod election;
 mod expiry;
+mod expiry_log;
 mod failover;
 mod forward;
 mod guard;
@@ -36,10 +37,12 @@ mod moves;
 mod observer_master;
 mod pending;
 mod propose;
+mod receipts;
 mod reconfig;
 mod report;
 mod requests;
 mod role;
+mod sequences;
 mod sessions;
 mod settings;
 mod slow_disk;
@@ -116,6 +119,7 @@ pub struct Member {
     /// The inputs that arrived meanwhile.
     deferred: VecDeque<Input>,
     digests: digests::Digests,
+    warned_sequences: sequences::Warned,
     metrics: metrics::Metrics,
     random: SmallRng,
     #[cfg(any(test, feature = "simulation"))]
@@ -225,6 +229,7 @@ impl Member {
             held: None,
             deferred: VecDeque::new(),
             digests: Default::default(),
+            warned_sequences: Default::default(),
             random: SmallRng::seed_from_u64(seed),
             #[cfg(any(test, feature = "simulation"))]
             rejection: None,
@@ -329,7 +334,10 @@ impl<S: SharedTree> Step<'_, S> {
             Input::Abort => self.abort(),
             Input::PeerOpened(link) if is_stopped => self.emit(Output::Close { link, why: None }),
             _ if is_stopped => {}
-            Input::Start => self.start(),
+            Input::Start => {
+                self.warn_of_ending_sequences();
+                self.start();
+            }
             Input::Timeout => self.timeout(),
             Input::Requests { generation, since_us, submissions } => self.requests(generation, since_us, submissions),
             Input::ClientClosed { session, connection } => {
@@ -376,6 +384,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.session_tick();
         }
         if self.member.next_check_ms.is_some_and(|at_ms| now_ms >= at_ms) {
+            self.share_receipts();
             self.check_timeouts();
         }
         self.close_overdue_clients();

@@ -17,6 +17,7 @@ mod guarding;
 mod handshake;
 mod identities;
 mod input;
+mod large_replies;
 mod lease;
 mod limits;
 mod linearizable;
@@ -27,6 +28,7 @@ mod oversize;
 mod pause;
 mod pool;
 mod read;
+mod receipts;
 mod reply;
 mod send_queue;
 mod set_watches;
@@ -188,6 +190,8 @@ pub struct Reactor {
     /// Whether `KeyAuthenticationProvider` is configured.
     pub(crate) has_key_scheme: bool,
     pub(crate) catch_ups: CatchUps,
+    /// `watchCatchUp.skipReceived`.
+    pub(crate) skips_received: bool,
     /// Who may hear of changes, while these are told.
     verdicts: Verdicts,
     /// Connections that go on once everything is delivered, and whether behind a write.
@@ -196,6 +200,7 @@ pub struct Reactor {
     ledger: Option<Box<Ledger>>,
     departed: Departed,
     slow: Slow,
+    large_replies: large_replies::LargeReplies,
     complaints: Complaints,
     /// The name of who has proven nothing, of most connections.
     anyone: Arc<str>,
@@ -247,6 +252,7 @@ impl Reactor {
             ledger,
             departed: Departed::default(),
             slow: Slow::default(),
+            large_replies: Default::default(),
             complaints: Complaints::default(),
             anyone: talking::ANYONE.into(),
             reads: 0,
@@ -256,6 +262,7 @@ impl Reactor {
             multi_read: MultiReadLimits::DEFAULT,
             has_key_scheme: false,
             catch_ups: CatchUps::default(),
+            skips_received: true,
             work: 0,
             work_max: TURN_WORK,
             is_scheduled: false,
@@ -438,6 +445,7 @@ impl Reactor {
                             audited.tell(&self.settings, reply, turn);
                         }
                         self.slow.waited(&self.settings, connection, op, xid, path.as_deref(), latency, now_ms);
+                        self.large_replies.check(connection, Some(op), reply.len(), || path.as_deref(), now_ms);
                     }
                     if close {
                         self.withheld.remove(&number);
@@ -461,6 +469,7 @@ impl Reactor {
                     let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
                     self.stats.count(latency);
                     self.slow.waited(&self.settings, connection, op, xid, None, latency, now_ms);
+                    self.large_replies.check(connection, Some(op), answer.len(), || None, now_ms);
                     if !answer.is_empty() {
                         counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
                     }
@@ -555,6 +564,7 @@ impl Reactor {
         match op {
             OpCode::AUTH => return self.authenticate(tree, number, header.xid, body, now_ms, turn),
             OpCode::SASL => return self.sasl(number, header.xid, body, now_ms, turn),
+            OpCode::PING => connection.pinged(tree.zxid(), self.watches.is_subscriber(number), now_ms),
             _ => {}
         }
         if !self.settings.policy.admits(&connection.identities) {
@@ -587,7 +597,8 @@ impl Reactor {
                 };
                 let bytes = HEADER + frame.len();
                 let place = self.ledger.as_mut().and_then(|ledger| ledger.went(op, path_bytes(op, body), bytes));
-                let path = if self.settings.slow_request_ms > 0 { path_of(op, body).map(Into::into) } else { None };
+                let may_be_logged = self.settings.slow_request_ms > 0 || bytes > SMALL_REPLY;
+                let path = if may_be_logged { path_of(op, body).map(Into::into) } else { None };
                 let identities = connection.identities.clone();
                 let audited = self.settings.audit && audit::is_audited(op);
                 let audited = audited.then(|| Audited::new(session, op, body, identities.clone()));
@@ -652,6 +663,7 @@ impl Reactor {
             watches: &self.watches,
             number,
             counts: &mut self.catch_ups,
+            received: if self.skips_received { connection.received() } else { Zxid::ZERO },
             work_max: self.work_max.saturating_sub(self.work),
             bytes_max: reply_max,
             now_ms,
@@ -706,6 +718,7 @@ impl Reactor {
             counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
         }
         if size > SMALL_REPLY {
+            self.large_replies.check(connection, Some(op), size, path, now_ms);
             connection.granted = None;
             connection.count_progress();
         }

@@ -10,6 +10,7 @@ mod disk;
 mod driver;
 mod full_disk;
 mod net;
+mod pause_monitor;
 mod peers;
 mod rehearsal;
 mod security;

@@ -3,10 +3,12 @@
 
 mod clients;
 mod harness;
+mod log_lines;
 mod peers;
 
 mod backlog;
 mod catch_up;
+mod client_trouble;
 mod connecting;
 mod expiry;
 mod follower;
@@ -20,6 +22,7 @@ mod limits;
 mod local_sessions;
 mod ordering;
 mod oversize;
+mod sequences;
 mod sessions;
 mod sickness;
 mod statistics;
@@ -38,5 +41,6 @@ use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader, TxnRecord};
 use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use clients::*;
 use harness::*;
+use log_lines::logged;
 use peers::*;
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //! touches its session; that must not cost a lock, so the touch is one relaxed store to a shared number, and the table
 //! looks at it when the session's bucket is due.
 
+mod client;
+
 use crate::wire::proto::session::{self, SessionId};
 use hashbrown::{HashMap, HashSet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +28,7 @@ pub struct Touch {
     closing: AtomicBool,
     /// Until when the client may be answered. Ordered with nothing: the reactor is woken after a renewal.
     leased_until_ms: AtomicI64,
+    pub(crate) client: client::ClientRecord,
 }
 
 impl Touch {
@@ -147,7 +150,12 @@ impl SessionTable {
             session.touch.touch(now_ms);
             return session.touch.clone();
         }
-        let touch = Arc::new(Touch { last_ms: now_ms.into(), closing: false.into(), leased_until_ms: i64::MAX.into() });
+        let touch = Arc::new(Touch {
+            last_ms: AtomicI64::new(now_ms),
+            closing: AtomicBool::new(false),
+            leased_until_ms: AtomicI64::new(i64::MAX),
+            client: Default::default(),
+        });
         let due_ms = self.due_after(now_ms, timeout_ms);
         let session = Session {
             timeout_ms,

@@ -69,6 +69,8 @@ own! {
     SICK_PEER = "oxkeeper_sick_peer", Gauge, "finding", "1 for each other member that this one finds sick, as server.N:cause";
     WITHDRAWN = "oxkeeper_withdrawn", Gauge, "", "1 while this member has a role, but is too far behind to serve clients";
     READ_AGE_SECONDS = "oxkeeper_read_age_seconds", Gauge, "", "Reads show every write that was acknowledged at least this long ago";
+    SEQUENCE_NUMBERS_LEFT = "oxkeeper_sequence_numbers_left", Gauge, "",
+        "Fewest sequence numbers that any parent has left; 536870912 means at least that many";
 }
 
 impl Own {

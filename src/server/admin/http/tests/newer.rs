@@ -90,3 +90,23 @@ fn the_data_of_quota_nodes_is_validated() {
         }
     });
 }
+
+#[test]
+fn the_pause_monitor_records_samples_only_if_enabled() {
+    let [off, on] =
+        [false, true].map(|on| Fixture::start(&format!("jvm.pause.monitor={on}\njvm.pause.sleep.time.ms=0")));
+    let samples =
+        |fixture: &Fixture| fixture.get("/commands/monitor").json()["cnt_jvm_pause_time_ms"].as_i64().unwrap();
+    assert!((0..10_000).any(|_| samples(&on) > 0));
+    assert_eq!(samples(&off), 0);
+}
+
+#[test]
+fn a_multi_read_has_no_default_limit_on_its_operations() {
+    Fixture::start("").client(async |client| {
+        let mut part = MultiHeader { op: OpCode::GET_DATA.0, done: false, err: -1 }.to_bytes();
+        PathWatchRequest { path: Some("/".into()), watch: false }.encode(&mut part);
+        let read = client.send(OpCode::MULTI_READ, [part.repeat(5_000), MULTI_END.to_bytes()].concat()).await;
+        assert!(read.unwrap().reply().await.is_ok());
+    });
+}
