@@ -57,6 +57,8 @@ pub enum Field {
     Leader(LeaderReport),
     /// The notification that carries it is no vote.
     Voter(VoterReport),
+    /// Last in its packet: up to which zxid these sessions have received their watch events.
+    Receipts(Vec<(SessionId, Zxid)>),
 }
 
 /// From a learner that serves, to the leader.
@@ -108,6 +110,7 @@ impl Field {
                 (8, [&[it.lacks_quorum.into(), it.is_replaceable.into(), it.commit_wait_ms], &it.live[..]].concat())
             }
             Field::Voter(it) => (9, [&[it.wants_election.into(), it.serving_epoch], &it.receives[..]].concat()),
+            Field::Receipts(pairs) => (10, pairs.iter().flat_map(|(session, zxid)| [*session, zxid.0]).collect()),
         }
     }
 
@@ -136,6 +139,7 @@ impl Field {
             (9, &[wants, serving_epoch, ref receives @ ..]) => {
                 Field::Voter(VoterReport { wants_election: wants != 0, serving_epoch, receives: receives.into() })
             }
+            (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (1..=9, _) => return Err(DecodeError::Value(tag.into())),
             _ => return Ok(None),
         }))
@@ -230,6 +234,7 @@ mod tests {
             Field::Confirmation { sent_ms: 4, quorum_age_ms: 6 },
             Field::Leader(LeaderReport { lacks_quorum: false, is_replaceable: true, commit_wait_ms: 8, live: vec![1] }),
             Field::Voter(VoterReport { wants_election: true, serving_epoch: 9, receives: vec![2, 3] }),
+            Field::Receipts(vec![(1, Zxid(2))]),
         ])
     }
 

@@ -79,7 +79,6 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     pub(super) fn packets(&mut self, link: LinkId, packets: Vec<Packet>) {
-        self.receive_receipts(link, &packets);
         if self.member.role.learning().is_some_and(|learning| learning.link == link) {
             self.packets_from_leader(packets);
         } else {

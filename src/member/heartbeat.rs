@@ -190,6 +190,7 @@ impl<S: SharedTree> Step<'_, S> {
             }
             return;
         }
+        self.receive_receipts(LEADER, &mut extension);
         for field in extension.0 {
             match field {
                 Field::Refusals(sessions) => sessions.into_iter().for_each(|id| self.member.leases.refuse(id)),
@@ -209,8 +210,13 @@ impl<S: SharedTree> Step<'_, S> {
         match Extension::decode(packet.data.as_deref().unwrap_or_default()) {
             _ if !is_synchronized => {}
             Err(error) => self.close_link(link, Some(format!("cannot decode its extension packet: {error}"))),
-            Ok(extension) if self.member.role.learning().is_some() => self.relay_extension(link, extension.0),
-            Ok(mut extension) => self.answer_claimant((link, extension.take_via()), extension),
+            Ok(mut extension) => {
+                self.receive_receipts(link, &mut extension);
+                match self.member.role {
+                    Role::Leading(_) => self.answer_claimant((link, extension.take_via()), extension),
+                    _ => self.relay_extension(link, extension.0),
+                }
+            }
         }
     }
 

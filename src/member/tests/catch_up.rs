@@ -1,6 +1,7 @@
 //! A client that restores persistent watches gets the events that it has missed (WATCH-4).
 
 use super::*;
+use crate::consensus::extension::Field;
 use crate::reactor::CatchUps;
 use crate::reactor::event::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED};
 use rand::seq::IndexedRandom;
@@ -243,7 +244,8 @@ impl World {
     }
 
     fn receipts_sent(&mut self, link: LinkId) -> Vec<(SessionId, Zxid)> {
-        self.sent.remove(&link).unwrap_or_default().iter().flat_map(receipts::decode).collect()
+        let receipts = |field| if let Field::Receipts(receipts) = field { receipts } else { Vec::new() };
+        self.peer_reads_fields(link).into_iter().flat_map(receipts).collect()
     }
 }
 
@@ -286,16 +288,19 @@ fn watch_4_pings_confirm_nothing_that_the_socket_has_not_taken() {
 
 #[test]
 fn watch_4_a_follower_uses_the_receipts_of_others_and_reports_what_it_has_applied() {
-    let mut world = World::follower();
+    let mut world = World::extended_follower();
     let (client, link) = (world.resume(0), world.leader_link());
     for (counter, path) in [(1, "/a"), (2, "/a/b"), (3, "/a/c")] {
         world.leader_sends_create(kind::PROPOSAL, counter, 1, path);
         world.leader_commits(counter);
     }
     world.leader_sends_create(kind::PROPOSAL, 4, 1, "/a/pending");
-    world.input(Input::Packets { link, packets: vec![receipts::encode(&[(SESSION, z(2))])] });
+    world.peer_extends(link, vec![Field::Receipts(vec![(SESSION, z(2))])]);
     assert_eq!(without_zxids(&world.restore_watches(client, z(1).0, RECURSIVE_A)), [(CREATED, "/a/c")]);
-    world.pings(client, 5, 625);
+    for _ in 0..5 {
+        world.confirm_heartbeats(700);
+        world.pings(client, 1, 0);
+    }
     world.advance(500);
     assert_eq!(world.receipts_sent(link), [(SESSION, z(3))]);
 }
@@ -305,9 +310,10 @@ fn a_leader_relays_a_receipt_once_and_only_for_a_known_session() {
     let mut world = World::leader();
     world.join(3, kind::FOLLOWERINFO);
     let client = world.connect_with_quorum();
+    [2, 3].into_iter().for_each(|link| world.member.role.as_leader().learners.set_extension(link));
     let receipt = (world.session(client), z(1));
     for link in [2, 3, 2] {
-        world.input(Input::Packets { link, packets: vec![receipts::encode(&[receipt, (-7, z(1))])] });
+        world.peer_extends(link, vec![Field::Receipts(vec![receipt, (-7, z(1))])]);
     }
     assert_eq!([world.receipts_sent(2), world.receipts_sent(3)], [vec![], vec![receipt]]);
 }
