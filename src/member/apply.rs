@@ -177,13 +177,7 @@ impl<S: SharedTree> Step<'_, S> {
         assert_eq!(record.header.zxid(), zxid, "a record is pending under another zxid");
         self.member.log_expiry_by_leader(&record.header);
         match &mut record.txn {
-            Txn::CreateSession { timeout_ms } => {
-                // It may have become local again, if it moved before its upgrade was committed.
-                if self.member.engine.upgrade(session).is_some() {
-                    self.member.leases.upgrade(session);
-                }
-                self.member.engine.sessions.track(session, *timeout_ms, self.now.ms());
-            }
+            Txn::CreateSession { timeout_ms } => self.session_created(session, *timeout_ms),
             Txn::CloseSession { paths } if mutant::is(Mutant::EphemeralsSurvive) && forwards => {
                 (*paths, record.header.client_id) = (Some(Vec::new()), 0);
             }

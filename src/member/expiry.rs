@@ -110,11 +110,6 @@ impl<S: SharedTree> Step<'_, S> {
         if now.read_until_ms < now.ms() && mode.forwards() {
             // The leader's pings are not being read, so it is told unasked that this member and its sessions are alive.
             self.report_sessions(self.member.role.history().last());
-            // By now the leader has dropped this member, and the sessions of its clients are about to expire.
-            if now.stalled_ms.min(now.ms() - self.member.status.serving_since_ms) >= self.member.settings.times.sync_ms
-            {
-                self.disconnect_all_clients();
-            }
         }
         if mode.serves() {
             self.member.local_sweep.get_or_insert(Sweep::new(now));

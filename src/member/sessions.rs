@@ -87,6 +87,14 @@ impl<S: SharedTree> Step<'_, S> {
         self.notify(connection.reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
     }
 
+    pub(super) fn session_created(&mut self, session: SessionId, timeout_ms: i32) {
+        // It may have become local again, if it moved before its upgrade was committed.
+        if self.member.engine.upgrade(session).is_some() {
+            self.member.leases.upgrade(session);
+        }
+        self.member.engine.sessions.track(session, timeout_ms, self.now.ms());
+    }
+
     /// Whether the session has reconnected, or is reconnecting, on another connection. A request that is still queued
     /// on this one must be dropped: it would take effect after what the client has seen since. closeSession is always
     /// accepted.

@@ -213,9 +213,8 @@ fn no_packet_of_a_batch_is_processed_after_the_role_ends() {
 /// Otherwise they would believe that they hold locks which other clients have by now.
 #[test]
 fn a_stalled_follower_disconnects_its_clients_before_their_sessions_expire() {
-    let sync_ms = TIMES.sync_ms;
     // In the first case, the stall began before this role did.
-    for (began_ms, stalled_ms, is_closed) in [(-4_000, sync_ms, false), (1, sync_ms - 1, false), (0, sync_ms, true)] {
+    for (began_ms, stalled_ms, is_closed) in [(-4_000, 5_000, false), (0, 2_999, false), (0, 3_000, true)] {
         let mut follower = World::follower();
         let client = follower.resume(0);
         follower.stall.begins(began_ms);
