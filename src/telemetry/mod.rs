@@ -6,7 +6,6 @@
 pub mod admin;
 pub mod audit;
 mod log_filter;
-#[doc(hidden)]
 pub mod log_output;
 mod log_queue;
 pub(crate) mod logging;
