@@ -122,6 +122,11 @@ fn resolve_with(
     addresses
 }
 
+/// The addresses that a name had before its last change.
+pub(in crate::server) fn previous(host: &str) -> Vec<SocketAddr> {
+    locked(&NAMES).get(host).map(|entry| entry.previous.clone()).unwrap_or_default()
+}
+
 /// Returns the last answer at once, and looks the name up again in the background.
 pub(in crate::server) fn refresh(host: &str) -> Vec<SocketAddr> {
     begin(&mut locked(&NAMES), host, REFRESH_PAUSE, ask_system).answer.clone()
@@ -173,6 +178,7 @@ mod tests {
     fn a_name_that_was_never_dialled_survives_one_wrong_answer() {
         let answers = [&[11][..], &[12], &[12], &[]].map(|found| answer("own.invalid", found));
         assert_eq!(answers[3], [at(12), at(11)]);
+        assert_eq!(previous("own.invalid"), [at(11)]);
     }
 
     #[test]

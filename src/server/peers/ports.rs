@@ -6,6 +6,7 @@ use crate::consensus::zab::ServerId;
 use crate::member::Port;
 use crate::server::net::addresses::{anywhere, look_up, look_up_quickly};
 use crate::server::net::endpoint::Endpoint;
+use crate::server::net::names;
 use std::net::SocketAddr;
 
 /// The election ports, of which one must be open. The empty host stands for all addresses of this machine.
@@ -35,11 +36,19 @@ pub(super) fn learners(config: &Config, directory: &Directory, me: ServerId, por
     let own = learner_names(config, directory, me, port).into_iter();
     let mut wanted: Vec<Vec<SocketAddr>> = match config.quorum_listen_on_all_ips {
         true => own.map(|(_, port)| anywhere(port).to_vec()).collect(),
-        false => own.flat_map(|(host, port)| look_up_quickly(&host, port)).map(|address| vec![address]).collect(),
+        false => own.flat_map(|(host, port)| current_and_previous(&host, port)).map(|address| vec![address]).collect(),
     };
     wanted.sort_unstable();
     wanted.dedup();
     wanted
+}
+
+/// A learner whose resolver is stale or down dials the previous address.
+fn current_and_previous(host: &str, port: u16) -> Vec<SocketAddr> {
+    let mut addresses = look_up_quickly(host, port);
+    addresses.extend(names::previous(host).into_iter().filter(|address| !address.ip().is_unspecified()));
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    addresses
 }
 
 /// `observerMasterPort`, or 0.
