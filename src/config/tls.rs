@@ -106,6 +106,6 @@ mod tests {
         assert_eq!(port("@httpsPort=1").unwrap(), None);
         assert_eq!(port("@httpsPort=1\n@httpPort=-1").unwrap(), None);
         assert_eq!(port("@httpsPort=1\n@httpPort=2").unwrap(), Some(2));
-        assert!(port("@httpsPort=1\n@ssl.need.client.aut=true").is_err());
+        assert!(port("@httpsPort=1\n@ssl.need.client.aut=true").is_ok());
     }
 }

@@ -28,7 +28,6 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
             "kinds-restarted",
             "log-size-limit",
             "separate-datalogdir",
-            "seq-overflow-start",
             "small",
             "snapshot-gz",
             "snapshot-mixed",
@@ -84,6 +83,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
         "digest.enabled=false",
         "Oxkeeper reads it, Apache's server with default settings refuses",
     ),
+    (1, &["seq-overflow-start"], "numbers left", "a sequence counter is near its end"),
     (
         1,
         &["seq-overflow"],
