@@ -94,8 +94,11 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn heartbeat_if_due(&mut self, is_blocked: bool) {
         let now_ms = self.now.ms();
         let Some(due_ms) = self.member.next_heartbeat_ms.filter(|due_ms| now_ms >= *due_ms) else { return };
-        self.member.next_heartbeat_ms = Some(now_ms + self.member.settings.health.heartbeat_ms);
         self.note_own_delays(now_ms - due_ms, is_blocked);
+        // A silent leader is noticed when its time is up, not at the heartbeat after that.
+        let times = self.member.settings.health;
+        let left_ms = Some(times.leader_timeout_ms - self.member.silence_ms(now_ms)).filter(|ms| *ms > 0);
+        self.member.next_heartbeat_ms = Some(now_ms + left_ms.unwrap_or(i64::MAX).min(times.heartbeat_ms));
         if is_blocked {
             // A leader that saves a configuration on a slow disk is not silent.
             self.report_to_learners();
