@@ -112,6 +112,8 @@ impl World {
                 self.wires_of(n).into_iter().for_each(|(wire, side)| self.reset_wire(wire, 1 - side));
             }
             Kind::NarrowLink => self.narrow_links(n, until + 1_500),
+            // Sessions expire only while the others are a quorum.
+            Kind::CutThenPause if !self.cut.is_empty() => {}
             Kind::CutThenPause => self.cut_then_pause(n),
             Kind::HungDisk => self.nodes[n].hangs_until = until,
             Kind::FailingSync => self.damage_disk(n, DiskFaults { sync_error: 0.05, ..DiskFaults::default() }, until),
@@ -206,7 +208,8 @@ impl World {
     fn cut_then_pause(&mut self, n: usize) {
         self.count(Fault::CutThenPause);
         let timeout_ms = i64::from(self.plan.session_timeout_ms).min(2_000);
-        let until = self.now + timeout_ms * 3 / 2;
+        let until = self.now + timeout_ms + 800;
+        let n = self.clients.last().filter(|_| self.plan.has_holder).map_or(n, |holder| holder.server);
         self.cut_network(Kind::Isolation, n, until);
         self.within(0, timeout_ms * 2 / 3, Event::Pause { node: n, until });
     }

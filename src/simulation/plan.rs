@@ -137,9 +137,10 @@ impl Plan {
         }
         if seed % 16 == 4 {
             // Sessions expire only while an ensemble has a leader for long.
-            let kinds = vec![Kind::CutThenPause, Kind::NarrowLink, Kind::OneWayPartition, Kind::Isolation];
-            let (accidents, session_timeout_ms) = (Vec::new(), one_of(random, [600, 1_000, 2_000]));
-            return Plan { kinds, accidents, fault_pause_ms: 1_200, has_holder: true, session_timeout_ms, ..plan };
+            let kinds = [&[Kind::CutThenPause; 6][..], &[Kind::NarrowLink, Kind::OneWayPartition]].concat();
+            let (accidents, session_timeout_ms) = (Vec::new(), one_of(random, [600, 2_000, 2_000]));
+            let plan = Plan { fault_pause_ms: 1_200, faults_until: 30_000, has_clock_jumps: false, ..plan };
+            return Plan { kinds, accidents, clients: 2, movers: 0, has_holder: true, session_timeout_ms, ..plan };
         }
         if seed % 64 != 32 {
             return plan;

@@ -106,6 +106,13 @@ impl World {
         }
     }
 
+    /// After the outputs of a step.
+    pub fn check_applied_ahead(&mut self, p: &mut Process) {
+        if p.role.applied.is_some() && !p.role.is_aborted() && !p.tree().is_logged(p.tree().zxid()) {
+            self.check_applied(p);
+        }
+    }
+
     /// What a serving member has applied is committed, on the disks of a quorum, and on its own unless that is slow (D1, D11).
     fn check_applied(&mut self, p: &mut Process) {
         let (n, count) = (p.n, self.nodes[p.n].files.count_until(p.tree().zxid()));
@@ -130,6 +137,10 @@ impl World {
             if self.plan.is_standalone {
                 self.reach(Situation::Standalone);
             }
+        }
+        // A transaction that is applied ahead of the log may have its Append among the outputs that are still to come.
+        if self.nodes[n].files.transactions[count - 1].0 < p.tree().last_transaction() {
+            return;
         }
         if self.nodes[n].files.is_diverged {
             self.check_diverged(p);

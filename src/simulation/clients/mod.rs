@@ -91,7 +91,7 @@ pub struct Client {
     mover: Option<Mover>,
     allows_read_only: bool,
     /// The server of its last connection.
-    server: usize,
+    pub server: usize,
     pub away_until: i64,
     /// The longest time that it has waited for a reply.
     pub longest_wait_ms: i64,

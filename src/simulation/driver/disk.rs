@@ -226,6 +226,7 @@ impl World {
             _ => {}
         }
         let delay = if matches!(job, Job::ReadOracle) { self.range(0, 2) } else { self.disk_delay(p.n) };
+        p.disk.has_been_slow |= delay >= SLOW_MS;
         self.later(p.n, delay, 0, Task::RunJob(Box::new(job)));
     }
 

@@ -268,6 +268,7 @@ impl World {
             self.perform(p, output)?;
         }
         p.outputs = outputs;
+        self.check_applied_ahead(p);
         self.check_wakes(p);
         self.start_log_write(p);
         self.resume_readers(p);
