@@ -1,0 +1,198 @@
+#!/usr/bin/env python3
+"""Kafka and Curator through partial failures, a rolling upgrade, and saturating load. Needs root.
+
+  checks.py OXKEEPER - [NAME...]
+
+The arguments and the last line are those of ensemble/scenario.py. run.sh runs several scenarios at a time.
+
+  FAILURE_SECONDS     the time of each failure (default 30; 60 for slow-link)
+  RELEASE_PROGRAM     release 23a6941, for rolling-upgrade (default: built from git)
+  SATURATION_MINUTES  the time of the saturating load (default 20)
+  COMPILER            a shell command that is repeated beside that load (default: a clean build of this package; empty: none)
+"""
+
+import itertools
+import json
+import os
+import shlex
+import signal
+import subprocess
+import sys
+import time
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+
+import sandbox
+
+# isort: split
+import scenario
+from admin import move_leader
+from cluster import RECOVERY_S, Cluster
+from failures import FAILURES, Failure, frozen
+from probes import Creator, Session, Writer
+from scenario import COMMANDS, OX3, check_everything, wait_for
+from zk import Client, mode, word
+
+Kinds = dict[int, str]
+ADMIN_PORT = 8080
+ADMIN = ("admin.enableServer=true", f"admin.serverPort={ADMIN_PORT}")
+KAFKA_SESSION_MS = 18000
+CLEAN_BUILD = "cargo clean -q && cargo build -q --locked --offline"
+LOADS = ["set -c 48 -d 64", "mixed -c 48 -d 64", "create-delete -c 48 -d 64", "get -c 48 -d 256"]
+LOAD_S = 30
+
+
+def endure(cluster: Cluster, failure: Failure, sick: int) -> None:
+    """One failure and the recovery from it. The writer makes sure that the disks are in use."""
+    with closing(Writer(cluster, cluster.others(sick)[0], 30)), failure.inject(cluster, sick):
+        time.sleep(float(os.environ.get("FAILURE_SECONDS", failure.seconds)))
+    cluster.settle()
+
+
+def curator(failure: Failure, kinds: Kinds) -> str:
+    with Cluster(kinds, failure.disk) as cluster:
+        leader = cluster.leader()
+        follower, healthy = cluster.others(leader)
+        sick = leader if failure.on_leader else follower
+        hosts = [cluster.connect_string(sick), cluster.connect_string(healthy), cluster.connect_string()]
+        log = Path(cluster.folder, "curator")
+        with log.open("w") as file:
+            clients = subprocess.Popen([*shlex.split(COMMANDS["curator"]), *hosts], stdin=subprocess.PIPE, stdout=file, stderr=file)
+        wait_for(lambda: "ready\n" in log.read_text() or clients.poll() is not None, 300)
+        endure(cluster, failure, sick)
+        clients.communicate(timeout=RECOVERY_S)
+        assert clients.returncode == 0, log.read_text()[-1500:]
+        return "never two owners; " + log.read_text().rpartition("ok: ")[2].splitlines()[0]
+
+
+def kafka(kinds: Kinds) -> str:
+    """The same brokers go through all failures. Each failure hits a member to which a broker is connected."""
+    with Cluster(kinds, slow_disks=True, extra=ADMIN) as cluster:
+        end, log = Path(cluster.folder, "end"), Path(cluster.folder, "kafka")
+        environment = {**os.environ, "ZK_CONNECT": cluster.connect_string(), "SESSION_MS": str(KAFKA_SESSION_MS)}
+        with log.open("w") as file:
+            flow = subprocess.Popen([COMMANDS["kafka"], end], stdout=file, stderr=file, env=environment)
+        wait_for(lambda: end.with_suffix(".flows").exists() or flow.poll() is not None, 300)
+
+        def with_broker() -> list[int]:
+            return [n for n in kinds if f"to={KAFKA_SESSION_MS}," in word(cluster.client(n), "cons")]
+
+        for failure in FAILURES.values():
+            assert flow.poll() is None, log.read_text()[-3000:]
+            wait_for(with_broker)
+            sick = with_broker()[0]
+            make_leader(cluster, [sick] if failure.on_leader else cluster.others(sick))
+            endure(cluster, failure, sick)
+        end.touch()
+        assert flow.wait(RECOVERY_S) == 0, log.read_text()[-3000:]
+        check_everything(cluster, [])
+        return "no session expired; " + log.read_text().rpartition("ok: ")[2].splitlines()[0]
+
+
+def make_leader(cluster: Cluster, candidates: list[int]) -> int:
+    """Returns the candidate that leads. A hand-over to a member that has just recovered can be refused, so it is repeated."""
+    deadline = time.monotonic() + RECOVERY_S
+    while (leader := cluster.settle()) not in candidates:
+        status = move_leader((cluster.network.address(leader), ADMIN_PORT), candidates[0])
+        assert time.monotonic() < deadline, f"move_leader answers {status}: {cluster.tail(leader)}"
+        time.sleep(1)
+    return leader
+
+
+def await_writes(writers: list[Creator]) -> None:
+    goals = {writer: len(writer.created) + 20 for writer in writers}
+    wait_for(lambda: all(len(writer.created) >= goal for writer, goal in goals.items()), RECOVERY_S)
+
+
+def freeze_until_replaced(cluster: Cluster, leader: int) -> None:
+    with frozen(cluster, leader):
+        wait_for(lambda: any(mode(cluster.client(n)) == "leader" for n in cluster.others(leader)))
+        time.sleep(1)
+    cluster.settle()
+
+
+def rolling_upgrade(kinds: Kinds) -> str:
+    """From the release and back. In each of the four mixed states, a member of each kind leads and is then frozen."""
+    with Cluster(dict.fromkeys(kinds, "release"), extra=ADMIN) as cluster:
+        writers = [Creator(cluster, n) for n in kinds]
+        sessions = [*writers, *(Session(cluster, n, 30) for n in kinds)]
+        for kind, n in itertools.product(("ox", "release"), kinds):
+            cluster.kill(n, signal.SIGTERM)
+            cluster.kinds[n] = kind
+            cluster.start(n)
+            present = sorted(set(cluster.kinds.values()))
+            for leading in present:
+                leader = make_leader(cluster, [m for m in kinds if cluster.kinds[m] == leading])
+                await_writes(writers)
+                if len(present) > 1:
+                    freeze_until_replaced(cluster, leader)
+                    await_writes(writers)
+                assert not any(s.expired for s in sessions), f"a session has expired: {cluster.kinds}, led by {leader}"
+        assert {s.path[1:] for s in sessions} <= set(Client(cluster.client(1)).children("/")), "an ephemeral znode is lost"
+        for session in sessions:
+            session.close()
+        created = [path for writer in writers for path in writer.created]
+        assert len(set(created)) == len(created), "a sequence number was acknowledged twice"
+        check_everything(cluster, created)
+        return f"{len(created)} writes and all sessions kept, {sum(s.closes for s in sessions)} reconnects"
+
+
+def saturation(kinds: Kinds) -> str:
+    """Saturating load beside a compiler causes no election and closes no connection, even of the shortest sessions."""
+    seconds = 60 * float(os.environ.get("SATURATION_MINUTES", "20"))
+    program, build = shlex.split(COMMANDS["ox"])[0], os.environ.get("COMPILER", CLEAN_BUILD)
+    with Cluster(kinds) as cluster:
+        data = [Path(cluster.folder, str(n), "data") for n in kinds]
+
+        def epochs() -> list[str]:
+            return [(directory / "version-2/acceptedEpoch").read_text() for directory in data]
+
+        sessions = [Session(cluster, n, timeout_s) for n in kinds for timeout_s in (4, 6, 18)]
+        compiler = subprocess.Popen(["sh", "-c", f"while {build or 'sleep 60'}; do :; done"], cwd=sandbox.ROOT, start_new_session=True,
+                                    env={**os.environ, "CARGO_TARGET_DIR": f"{cluster.folder}/target"})
+        first, operations = epochs(), 0
+        loads = LOADS * max(1, round(seconds / LOAD_S / len(LOADS)))
+        try:
+            for number, load in enumerate(loads, 1):
+                command = f"bench {load} -s {cluster.connect_string()} -t {seconds / len(loads)} --warmup 0 --threads 2 --json --quiet"
+                done = subprocess.run([program, *command.split()], capture_output=True, text=True, timeout=10 * LOAD_S, check=False)
+                when = f"in load {number} of {len(loads)} ({load})\n" + "".join(map(cluster.tail, kinds))
+                assert epochs() == first, f"an election {when}"
+                closed = [(s.home, s.timeout_s) for s in sessions if s.closes]
+                assert not closed, f"connections closed (member, timeout): {closed} {when}"
+                assert done.returncode == 0, f"{done.stdout}{done.stderr} {when}"
+                report = json.loads(done.stdout)
+                assert not report["connections_lost"], f"{report} {when}"
+                assert compiler.poll() is None, "the compiler has failed"
+                operations += report["ops"]
+                # Autopurge runs once an hour at most, and the logs would fill the disk before.
+                for directory in data:
+                    subprocess.run([program, "purge", directory, "-n", "3"], stdout=subprocess.DEVNULL, check=True)
+        finally:
+            if compiler.poll() is None:
+                os.killpg(compiler.pid, signal.SIGKILL)
+        return f"{operations} operations in {seconds:g} s, no election, no connection closed"
+
+
+def main() -> int:
+    scenario.SCENARIOS = [
+        ("kafka", kafka, OX3),
+        ("rolling-upgrade", rolling_upgrade, OX3),
+        *((f"curator-{name}", partial(curator, failure), OX3) for name, failure in FAILURES.items()),
+        ("saturation", saturation, OX3),
+    ]
+    names = sys.argv[3:] or [name for name, *_ in scenario.SCENARIOS]
+    if names != ["--list"]:
+        if reason := sandbox.obstacle():
+            print(f"SKIPPED {', '.join(names)}: {reason}\n0 passed, 0 failed, {len(names)} skipped")
+            return 0
+        for prefix, needed in (("kafka", "kafka"), ("curator", "curator"), ("rolling-upgrade", "release")):
+            if any(name.startswith(prefix) for name in names):
+                COMMANDS[needed] = sandbox.program(needed)
+        sandbox.enter()
+    return scenario.main()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

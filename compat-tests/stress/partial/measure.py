@@ -1,0 +1,138 @@
+"""measure.py COMMAND SERVER ROW SECONDS SESSIONS: one measurement of bench.py. Prints its figures as JSON."""
+
+import itertools
+import json
+import math
+import os
+import resource
+import statistics
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from time import monotonic as now
+
+import sandbox
+
+# isort: split
+from cluster import Cluster
+from etcd import Etcd, EtcdWriter
+from failures import FAILURES, Failure
+from probes import Reader, Rival, Session, Writer
+from scenario import OX3
+from zk import Client
+
+Figures = dict[str, float]
+WARMUP_S, PING_INTERVAL_S, PING_THREADS = 5, 10, 20
+
+
+def write_figures(writers: list[Writer] | list[EtcdWriter], sick: int, began: float) -> Figures:
+    figures: Figures = {}
+    for writer in writers:
+        group = "own" if writer.home == sick else "others"
+        writes = [(start, end) for start, end in writer.writes if start > began]
+        times = [began, *sorted(end for _, end in writer.writes if end > began), now()]
+        pause = max(later - earlier for earlier, later in itertools.pairwise(times))
+        latency = statistics.median([end - start for start, end in writes] or [math.inf])
+        for name, value in ((f"write pause, {group} (s)", pause), (f"write p50, {group} (ms)", latency * 1000)):
+            figures[name] = max(figures.get(name, 0), value)
+    return dict(sorted(figures.items()))
+
+
+def zookeeper_failure(failure: Failure, seconds: float) -> Figures:
+    with Cluster(OX3, failure.disk) as cluster:
+        leader = cluster.leader()
+        follower, healthy = cluster.others(leader)
+        sick = leader if failure.on_leader else follower
+        writers = [Writer(cluster, n, timeout_s) for n in (healthy, follower, leader) for timeout_s in (6, 18, 30)]
+        readers = [Reader(cluster, n, writers[2]) for n in cluster.kinds]
+        owners = []
+        # The overlap depends on the time of the last ping, so the owners start at different times.
+        for _ in range(WARMUP_S):
+            owners += [Session(cluster, sick, timeout_s, interval_s=1) for timeout_s in (6, 12, 15, 18, 30)]
+            time.sleep(1)
+        rival = Rival(cluster, healthy, owners)
+        sessions = [*writers, *readers, *owners, rival]
+        assert cluster.leader() == leader and not any(s.closes for s in sessions), "the ensemble was unstable before the failure"
+        with failure.inject(cluster, sick):
+            began = now()
+            time.sleep(seconds)
+            for session in sessions:
+                session.close()
+            return {
+                "two owners (s)": rival.two_owners_s(),
+                "read age (s)": max(reader.age_s for reader in readers),
+                **write_figures(writers, sick, began),
+                "closed, others": sum(s.closes for s in sessions if s.home != sick),
+                "closed, own": sum(s.closes for s in sessions if s.home == sick),
+                "expired": sum(s.expired or s in rival.gone for s in sessions),
+            }
+
+
+def etcd_failure(failure: Failure, seconds: float) -> Figures:
+    with Etcd(OX3, failure.disk) as cluster:
+        writers = [EtcdWriter(cluster, n) for n in cluster.kinds]
+        time.sleep(WARMUP_S)
+        leader = cluster.leader()
+        sick = leader if failure.on_leader else cluster.others(leader)[0]
+        with failure.inject(cluster, sick):
+            began = now()
+            time.sleep(seconds)
+            return write_figures(writers, sick, began)
+
+
+def cpu_s(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def keep_idle(cluster: Cluster, numbers: range, clients: dict[int, Client], stop: threading.Event) -> None:
+    """Opens the sessions and then pings them, evenly spread in time."""
+    step_s = PING_INTERVAL_S / numbers.stop
+    due = now() + numbers.start * step_s
+    try:
+        for number in itertools.cycle(numbers):
+            if stop.wait(due - now()):
+                return
+            due += numbers.step * step_s
+            if number in clients:
+                clients[number].ping()
+            else:
+                clients[number] = Client(cluster.client(number % 3 + 1), 3000 * PING_INTERVAL_S, wait=20)
+    except Exception:
+        stop.set()
+        raise
+
+
+def idle(seconds: float, sessions: int) -> Figures:
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    clients: dict[int, Client] = {}
+    stop = threading.Event()
+    with Cluster(OX3) as cluster, ThreadPoolExecutor(PING_THREADS) as pool:
+        leader = cluster.leader()
+        threads = [pool.submit(keep_idle, cluster, range(n, sessions, PING_THREADS), clients, stop) for n in range(PING_THREADS)]
+        try:
+            while len(clients) < sessions and not stop.is_set():
+                time.sleep(1)
+            stop.wait(PING_INTERVAL_S)
+            before = {n: cpu_s(process.pid) for n, process in cluster.processes.items()}
+            stop.wait(seconds)
+            percent = {n: (cpu_s(process.pid) - before[n]) * 100 / seconds for n, process in cluster.processes.items()}
+        finally:
+            stop.set()
+        for thread in threads:
+            thread.result()
+        return {"leader (% of a core)": percent.pop(leader), "busier follower (% of a core)": max(percent.values())}
+
+
+def main() -> None:
+    sandbox.enter()
+    server, row, seconds, sessions = sys.argv[2:]
+    measure = etcd_failure if server == "etcd" else zookeeper_failure
+    print(json.dumps(idle(float(seconds), int(sessions)) if row == "idle" else measure(FAILURES[row], float(seconds))))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,47 @@
+#!/usr/bin/env bash
+# programs.sh NAME: installs or builds a program that these tests need, once, and prints its command.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../../lib/common.sh"
+set -eo pipefail
+RELEASE=23a6941
+here="$COMPAT/stress/partial"
+exec 7>"$CACHE/partial-$1.lock"
+flock 7
+case "$1" in
+    java)
+        resolve zookeeper
+        echo "$LIB/java-server" ;;
+    kafka)
+        resolve zookeeper
+        resolve kafka
+        echo "$COMPAT/systems/kafka/flow.sh" ;;
+    curator)
+        resolve curator
+        compile curator "$here"
+        echo "java ${JVM[*]} -Xmx128m -Dorg.slf4j.simpleLogger.defaultLogLevel=error -Dzookeeper.sasl.client=false" \
+            "-cp $CACHE/classes-partial:$(classpath curator) Mutexes" ;;
+    slow_disk)
+        program="$CACHE/slow_disk-$(sha256sum <"$here/slow_disk.c" | cut -c1-12)"
+        [ -x "$program" ] || cc -O2 -Wall -pthread -o "$program" "$here/slow_disk.c"
+        echo "$program" ;;
+    etcd)
+        command -v etcd && exit
+        # Unpacked, because installing the package would start a service.
+        if [ ! -x "$CACHE/etcd/usr/bin/etcd" ]; then
+            mkdir -p "$CACHE/etcd"
+            cd "$CACHE/etcd"
+            { apt-get download -q etcd-server || { apt-get update -q && apt-get download -q etcd-server; }; } >&2
+            dpkg-deb --extract etcd-server_*.deb .
+        fi
+        echo "$CACHE/etcd/usr/bin/etcd" ;;
+    release)
+        [ -z "${RELEASE_PROGRAM:-}" ] || { program="$(realpath -e "$RELEASE_PROGRAM")"; echo "$program server"; exit; }
+        tree="$CACHE/release-$RELEASE"
+        if [ ! -x "$tree/target/quick/oxkeeper" ]; then
+            mkdir -p "$tree"
+            git -C "$ROOT" archive "$RELEASE" | tar -x -C "$tree"
+            (cd "$tree" && cargo build --locked --profile quick --bin oxkeeper --target-dir target) >&2
+        fi
+        echo "$tree/target/quick/oxkeeper server" ;;
+    *) echo "no program is called $1" >&2; exit 2 ;;
+esac
