@@ -7,9 +7,8 @@ import os
 import resource
 import statistics
 import sys
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from time import monotonic as now
 
@@ -19,12 +18,12 @@ import sandbox
 from cluster import Cluster
 from etcd import Etcd, EtcdWriter
 from failures import FAILURES, Failure
-from probes import Reader, Rival, Session, Writer
+from probes import PING, Reader, Rival, Session, Writer
 from scenario import OX3
 from zk import Client
 
 Figures = dict[str, float]
-WARMUP_S, PING_INTERVAL_S, PING_THREADS = 5, 10, 20
+WARMUP_S, PING_INTERVAL_S, OPENING_THREADS = 5, 10, 20
 
 
 def write_figures(writers: list[Writer] | list[EtcdWriter], sick: int, began: float) -> Figures:
@@ -87,43 +86,33 @@ def cpu_s(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def keep_idle(cluster: Cluster, numbers: range, clients: dict[int, Client], stop: threading.Event) -> None:
-    """Opens the sessions and then pings them, evenly spread in time."""
-    step_s = PING_INTERVAL_S / numbers.stop
-    due = now() + numbers.start * step_s
-    try:
-        for number in itertools.cycle(numbers):
-            if stop.wait(due - now()):
-                return
-            due += numbers.step * step_s
-            if number in clients:
-                clients[number].ping()
-            else:
-                clients[number] = Client(cluster.client(number % 3 + 1), 3000 * PING_INTERVAL_S, wait=20)
-    except Exception:
-        stop.set()
-        raise
+def ping_all(clients: list[Future[Client]], pinged: set[Client]) -> None:
+    """Pings the open sessions, evenly spread over one interval. It reads each reply in the next interval, so that it never waits."""
+    began = now()
+    for number, opening in enumerate(clients):
+        if (early_s := began + PING_INTERVAL_S * number / len(clients) - now()) > 0:
+            time.sleep(early_s)
+        if opening.done():
+            client = opening.result()
+            if client in pinged:
+                client.frame()
+            client.socket.sendall(PING)
+            pinged.add(client)
 
 
 def idle(seconds: float, sessions: int) -> Figures:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    clients: dict[int, Client] = {}
-    stop = threading.Event()
-    with Cluster(OX3) as cluster, ThreadPoolExecutor(PING_THREADS) as pool:
+    with ThreadPoolExecutor(OPENING_THREADS) as pool, Cluster(OX3) as cluster:
         leader = cluster.leader()
-        threads = [pool.submit(keep_idle, cluster, range(n, sessions, PING_THREADS), clients, stop) for n in range(PING_THREADS)]
-        try:
-            while len(clients) < sessions and not stop.is_set():
-                time.sleep(1)
-            stop.wait(PING_INTERVAL_S)
-            before = {n: cpu_s(process.pid) for n, process in cluster.processes.items()}
-            stop.wait(seconds)
-            percent = {n: (cpu_s(process.pid) - before[n]) * 100 / seconds for n, process in cluster.processes.items()}
-        finally:
-            stop.set()
-        for thread in threads:
-            thread.result()
+        clients = [pool.submit(Client, cluster.client(n % 3 + 1), 3000 * PING_INTERVAL_S, wait=20) for n in range(sessions)]
+        pinged: set[Client] = set()
+        while len(pinged) < sessions:
+            ping_all(clients, pinged)
+        began, before = now(), {n: cpu_s(process.pid) for n, process in cluster.processes.items()}
+        for _ in range(math.ceil(seconds / PING_INTERVAL_S)):
+            ping_all(clients, pinged)
+        percent = {n: (cpu_s(process.pid) - before[n]) * 100 / (now() - began) for n, process in cluster.processes.items()}
         return {"leader (% of a core)": percent.pop(leader), "busier follower (% of a core)": max(percent.values())}
 
 

@@ -40,7 +40,7 @@ case "$1" in
         if [ ! -x "$tree/target/quick/oxkeeper" ]; then
             mkdir -p "$tree"
             git -C "$ROOT" archive "$RELEASE" | tar -x -C "$tree"
-            (cd "$tree" && cargo build --locked --profile quick --bin oxkeeper --target-dir target) >&2
+            (cd "$tree" && OXKEEPER_REVISION="$RELEASE" cargo build --locked --profile quick --bin oxkeeper --target-dir target) >&2
         fi
         echo "$tree/target/quick/oxkeeper server" ;;
     *) echo "no program is called $1" >&2; exit 2 ;;
