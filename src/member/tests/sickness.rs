@@ -114,6 +114,7 @@ fn sick_3_a_follower_applies_commits_ahead_of_a_slow_log_and_records_nothing_ahe
     world.leader_sends_create(kind::PROPOSAL, 2, 0, "/proposed");
     assert!(world.has_node("/committed") && !world.has_node("/proposed") && is_sick(&world, 1, Cause::Disk));
     assert!(!world.tree().is_logged(z(1)) && !world.has_output(|output| matches!(output, Output::SaveCommitted(_))));
+    assert_eq!(world.tree().last_logged(), Zxid::ZERO, "the scrubber expects no more");
     world.fsync();
     let acks = [(); 2].map(|()| world.peer_reads(world.leader_link(), kind::ACK).unwrap().zxid);
     assert_eq!((acks, world.tree().is_logged(z(1))), ([z(1), z(2)], true));

@@ -10,6 +10,7 @@ use crate::state::tree::Tree;
 use crate::storage::{Damage, Findings};
 use crate::store::StoreError;
 use crate::telemetry::metrics;
+use crate::wire::proto::Zxid;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -84,8 +85,7 @@ impl Scrubber {
         if !self.is_serving() {
             return Ok(false);
         }
-        // A transaction is applied only after it has been logged.
-        let durable = self.host.tree().read(Tree::last_transaction);
+        let durable = self.host.tree().read(Tree::last_logged);
         let (generation, mut scrub) = (snapshotter.generation(), snapshotter.storage().begin_scrub(durable)?);
         drop(lock);
         let are_epochs_intact = self.check_epochs()?;
@@ -142,11 +142,20 @@ impl Scrubber {
         result
     }
 
+    /// Returns the current zxid of the tree once the log has reached it, or `None` if the server stops serving first.
+    fn wait_for_log(&self) -> Option<Zxid> {
+        let applied = self.host.tree().read(Tree::zxid);
+        while !self.host.tree().read(|tree| tree.is_logged(applied)) && self.is_serving() {
+            std::thread::sleep(APPLY_POLL);
+        }
+        self.is_serving().then_some(applied)
+    }
+
     /// Writes a snapshot that makes the damaged files unnecessary. The caller holds the snapshot lock.
     fn repair(&self, findings: &Findings) -> Result<(), StoreError> {
         let damaged = findings.snapshot.iter().chain(&findings.log);
         damaged.for_each(|damage| self.report(damage, "writing a new snapshot"));
-        let applied = self.host.tree().read(Tree::zxid);
+        let Some(applied) = self.wait_for_log() else { return Ok(()) };
         if !self.log.roll() {
             return Ok(());
         }

@@ -141,6 +141,16 @@ impl Tree {
         self.logged = logged;
     }
 
+    /// The last applied transaction that is in this server's log.
+    pub(crate) fn last_logged(&self) -> Zxid {
+        match self.logged {
+            // The start of an epoch is no transaction, and the one before it is not known here.
+            Some(logged) if logged.counter() == 0 => Zxid::ZERO,
+            Some(logged) => logged.min(self.transaction),
+            None => self.transaction,
+        }
+    }
+
     /// Whether an applied transaction is in this server's log.
     pub(crate) fn is_logged(&self, zxid: Zxid) -> bool {
         self.logged.is_none_or(|logged| zxid <= logged)
