@@ -59,7 +59,10 @@ impl<S: SharedTree> Step<'_, S> {
         touch: &Arc<Touch>,
         timeout_ms: i32,
     ) {
-        if !matches!(self.member.mode(), Mode::Standalone | Mode::ReadOnly) {
+        if matches!(self.member.mode(), Mode::Standalone | Mode::ReadOnly) {
+            // A local session may have had a lease before read-only mode began.
+            touch.lease_until(i64::MAX);
+        } else {
             self.member.leases.open(session, connection, touch.clone(), timeout_ms.into(), self.now.ms());
         }
     }

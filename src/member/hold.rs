@@ -148,8 +148,8 @@ impl<S: SharedTree> Step<'_, S> {
 
         let engine = &self.member.engine;
         let sessions = engine.sessions.connected(THIS_SERVER).chain(engine.local_sessions.connected(THIS_SERVER));
-        let is_lost = |it: &Connected| it.has_moved || self.member.leases.is_suspended(it.id);
-        let until_ms = |it: &Connected| if is_lost(it) { now_ms } else { deadline_ms(heard_ms, it) };
+        let until_ms =
+            |it: &Connected| if it.has_moved || !it.is_answered { now_ms } else { deadline_ms(heard_ms, it) };
         let mut connections = Vec::from_iter(sessions.map(|it| (until_ms(&it), it.id, it.connection)));
         connections.sort_unstable_by(|left, right| right.cmp(left));
         let (epoch, visible) = (self.member.status.epoch_start.0 >> 32, self.shared.read(Tree::last_transaction));

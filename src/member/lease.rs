@@ -151,11 +151,6 @@ impl Leases {
         }
     }
 
-    /// Whether the client gets nothing before the next proof, not even the reply to its handshake.
-    pub fn is_suspended(&self, session: SessionId) -> bool {
-        self.leases.get(&session).is_some_and(|lease| !lease.touch.is_leased(i64::MIN))
-    }
-
     pub fn refuse(&mut self, session: SessionId) {
         self.leases.entry(session).and_modify(|lease| lease.state = State::Refused);
     }

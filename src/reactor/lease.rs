@@ -21,6 +21,7 @@ impl Reactor {
         };
         let may_send = touch.is_leased(now_ms());
         if may_send {
+            touch.set_answered();
             self.withheld.remove(&number);
         } else {
             self.withheld.insert(number);

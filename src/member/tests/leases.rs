@@ -120,3 +120,27 @@ fn a_malformed_extension_packet_closes_only_its_link() {
     assert!(world.has_output(|output| matches!(output, Output::Close { link: 2, why: Some(_) })));
     assert_eq!(world.status.mode, Mode::Leading);
 }
+
+#[test]
+fn a_connection_whose_handshake_was_withheld_is_not_held() {
+    let mut world = World::extended_follower();
+    world.advance(2_000);
+    let client = world.begin_resume(Zxid::ZERO);
+    world.leader_revalidates(0);
+    assert!(world.raw(client).is_empty());
+    world.peer_closes(world.leader_link());
+    world.wake();
+    assert!(world.is_closed(client) && world.raw(client).is_empty());
+}
+
+#[test]
+fn a_local_session_needs_no_lease_in_read_only_mode() {
+    let setup = Setup::ensemble(&[1, 2, 3], &[]);
+    let mut world = setup.with(|it| (it.local_sessions, it.member.read_only_after_ms) = (true, Some(3_500))).follow();
+    let client = world.connect(0);
+    let session = world.session(client);
+    world.peer_closes(world.leader_link());
+    world.advance(3_500);
+    world.wake();
+    assert_eq!(session_of(&world.handshake(session, Some(true)).1), session);
+}

@@ -28,6 +28,8 @@ pub struct Touch {
     closing: AtomicBool,
     /// Until when the client may be answered. Ordered with nothing: the reactor is woken after a renewal.
     leased_until_ms: AtomicI64,
+    /// Its current connection has been sent something. A late value closes a connection that could have been held.
+    is_answered: AtomicBool,
     pub(crate) client: client::ClientRecord,
 }
 
@@ -43,6 +45,10 @@ impl Touch {
 
     pub(crate) fn lease_until(&self, until_ms: i64) {
         self.leased_until_ms.store(until_ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_answered(&self) {
+        self.is_answered.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn is_leased(&self, now_ms: i64) -> bool {
@@ -82,6 +88,8 @@ pub(crate) struct Connected {
     pub reported_ms: Option<i64>,
     /// Its client has gone to another member.
     pub has_moved: bool,
+    /// Its handshake has been answered.
+    pub is_answered: bool,
 }
 
 /// A session in the order in which they are due.
@@ -154,6 +162,7 @@ impl SessionTable {
             last_ms: AtomicI64::new(now_ms),
             closing: AtomicBool::new(false),
             leased_until_ms: AtomicI64::new(i64::MAX),
+            is_answered: AtomicBool::new(false),
             client: Default::default(),
         });
         let due_ms = self.due_after(now_ms, timeout_ms);
@@ -285,6 +294,7 @@ impl SessionTable {
                 heard_ms: session.touch.last_ms.load(Ordering::Relaxed),
                 reported_ms: session.told_ms,
                 has_moved: session.has_moved || self.has_left(*id, me),
+                is_answered: session.touch.is_answered.load(Ordering::Relaxed),
             })
         })
     }
@@ -344,6 +354,7 @@ impl SessionTable {
         (session.timeout_ms, session.has_moved) = (timeout_ms, false);
         (session.connection, session.is_connected) = (Some(connection), true);
         session.touch.touch(now_ms);
+        session.touch.is_answered.store(false, Ordering::Relaxed);
         let touch = session.touch.clone();
         self.here.insert(id);
         self.renew(id);
