@@ -105,7 +105,10 @@ impl<S: SharedTree> Step<'_, S> {
     /// Returns whether the notification is only the carrier of a report.
     pub(super) fn extension_from_voter(&mut self, from: ServerId, extension: Option<&Extension>) -> bool {
         let (now_ms, quorum) = (self.now.ms(), self.member.quorum());
-        if quorum.membership.active().members.contains_key(&from) {
+        if extension.is_some() {
+            quorum.reports.add_recipient(from);
+        }
+        if extension.is_none() || quorum.membership.active().members.contains_key(&from) {
             quorum.reports.note(quorum.me, from, extension, now_ms);
         }
         let is_report = extension.and_then(Extension::voter_report).is_some();
@@ -191,12 +194,13 @@ impl<S: SharedTree> Step<'_, S> {
         let quorum = self.member.quorum();
         let voters = quorum.election.membership();
         let sends = has_extension && voters.is_voter(quorum.me);
+        running.iter().for_each(|id| quorum.reports.add_recipient(*id));
         running.retain(|id| sends && *id != quorum.me && voters.is_voter(*id));
         quorum.reports.expect(&running, now_ms);
         let receives = quorum.reports.recent(now_ms).map(|(id, _)| id).collect();
         let report = VoterReport { wants_election, serving_epoch, receives };
         let mut recipients = quorum.reports.take_due(&report, now_ms);
-        recipients.retain(|id| sends && quorum.membership.active().members.contains_key(id));
+        recipients.retain(|id| sends && *id != quorum.me && quorum.membership.active().members.contains_key(id));
         for to in recipients {
             // If Apache ZooKeeper has just taken that member's place, it ignores the notification of an observer.
             let election = &self.member.quorum().election;

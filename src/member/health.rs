@@ -114,7 +114,7 @@ impl Member {
         let lags = self.is_withdrawn() || self.is_in_epoch() && self.lag_ms(now_ms) >= limit_ms;
         let cannot_connect = matches!(&self.role, Role::Connecting(_, dial) if dial.elapsed_ms(now_ms) >= limit_ms);
         let own = [
-            (disk.is_sick() && self.is_in_epoch() || disk_wait_ms >= limit_ms).then_some(Cause::Disk),
+            (disk.is_sick() || disk_wait_ms >= limit_ms).then_some(Cause::Disk),
             lags.then(|| self.cause_of_lag()),
             cannot_connect.then_some(Cause::Link),
             vitals.resumed_ms.filter(|at_ms| now_ms - at_ms < limit_ms).map(|_| Cause::Pause),

@@ -70,7 +70,7 @@ pub enum Input {
     /// A quorum connection ended, or an [`Output::Dial`] failed. Unknown links are ignored.
     PeerClosed { link: LinkId, reason: Disconnect },
     /// Packets that arrived together. A batch ends after a TRUNC or SNAP packet, and the driver reads no further from
-    /// a link until [`super::Member::wants_packets`] allows it.
+    /// a link until [`super::Member::wants_packets`] allows it. An empty batch says that a large packet is arriving.
     Packets { link: LinkId, packets: Vec<Packet> },
     /// An [`Output::Transfer`] was written to the socket.
     Transferred(LinkId),

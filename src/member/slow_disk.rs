@@ -111,13 +111,16 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn watch_disk(&mut self) {
         let (now_ms, times) = (self.now.ms(), self.member.settings.health);
         let leaders_wait_ms = match &self.member.role {
-            _ if !self.member.is_in_epoch() => return,
+            _ if !self.member.is_in_epoch() => None,
             Role::Learning(learning) if learning.learner.observes() && !learning.has_extension => None,
             role => Some(role.learning().map_or(0, |learning| learning.report.commit_wait_ms)),
         };
         let disk = &mut self.member.quorum().disk;
         let hands_over = disk.assess(leaders_wait_ms, now_ms, times) && now_ms >= disk.next_hand_over_ms;
         let applies_ahead = disk.is_slow && !mutant::is(Mutant::ClientsWaitForSlowDisk);
+        if !self.member.is_in_epoch() {
+            return;
+        }
         let mut out = Vec::new();
         match &mut self.member.role {
             Role::Leading(leading) => leading.leader.apply_ahead(applies_ahead, &mut out),

@@ -6,6 +6,9 @@ use crate::consensus::extension::{Extension, VoterReport};
 use crate::consensus::zab::ServerId;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Servers that are remembered as recipients. Any server may send a vote, also one that is added only later.
+const RECIPIENTS_MAX: usize = 1_024;
+
 pub(super) struct VoterReports {
     times: HealthTimes,
     /// The members that have the extension. No other gets a report.
@@ -30,7 +33,6 @@ impl VoterReports {
             self.received.remove(&from);
             return;
         };
-        self.recipients.insert(from);
         let Some(report) = extension.voter_report() else { return };
         if report.receives.contains(&me) {
             self.unproven_since_ms.entry(from).and_modify(|since_ms| *since_ms = now_ms);
@@ -38,12 +40,18 @@ impl VoterReports {
         self.received.insert(from, (report.clone(), now_ms));
     }
 
+    pub fn add_recipient(&mut self, id: ServerId) {
+        if self.recipients.len() >= RECIPIENTS_MAX {
+            self.recipients.pop_last();
+        }
+        self.recipients.insert(id);
+    }
+
     /// The leader receives heartbeats from these other voters, so their reports should arrive too.
     pub fn expect(&mut self, running: &[ServerId], now_ms: i64) {
         self.unproven_since_ms.retain(|id, _| running.contains(id));
         for id in running {
             self.unproven_since_ms.entry(*id).or_insert(now_ms);
-            self.recipients.insert(*id);
         }
     }
 

@@ -134,3 +134,25 @@ fn a_leader_hands_over_if_its_disk_hangs_and_those_of_a_quorum_do_not() {
         assert_eq!(world.status.mode != Mode::Leading, others_log);
     }
 }
+
+#[test]
+fn sick_2_a_leader_whose_large_packet_is_still_arriving_is_not_silent() {
+    let mut world = World::extended_follower();
+    for _ in 0..10 {
+        world.input(Input::Packets { link: world.leader_link(), packets: Vec::new() });
+        world.advance(300);
+        voter_reports(&mut world, 3, true, 0);
+    }
+    assert_eq!(world.status.mode, Mode::Following);
+}
+
+#[test]
+fn reports_go_to_observers_with_the_extension_and_to_no_member_without_it() {
+    let mut world = Setup::ensemble(&[1], &[4, 5]).lead();
+    [4, 5].into_iter().for_each(|link| world.join(link, kind::OBSERVERINFO));
+    world.peer_extends(4, vec![Field::Heartbeat(Default::default())]);
+    world.outputs.clear();
+    world.advance(900);
+    let gets_report = |id| world.has_output(|output| matches!(output, Output::SendVote { to, .. } if *to == id));
+    assert_eq!([1, 4, 5].map(gets_report), [false, true, false]);
+}

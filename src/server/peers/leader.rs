@@ -191,7 +191,11 @@ impl Shared {
         let link = Link::start(peers, peers.next_link.fetch_add(1, Ordering::Relaxed), peer, socket, reader)?;
         let (mut allowance, mut count) = (self.allowances.open(), 0);
         let error = loop {
-            let packets = match link.read(|bytes| allowance.hold(bytes, || self.listed(*identity))) {
+            let is_arriving = |bytes| {
+                peers.host.received(link.id, Vec::new(), false);
+                allowance.hold(bytes, || self.listed(*identity))
+            };
+            let packets = match link.read(is_arriving) {
                 Ok(packets) => packets,
                 Err(error) => break error,
             };

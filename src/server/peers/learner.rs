@@ -88,8 +88,12 @@ fn authenticate(peers: &Arc<Peers>, link: LinkId, to: ServerId, socket: TcpStrea
 }
 
 fn read(peers: &Peers, link: &Link) -> Disconnect {
+    let is_arriving = |_| {
+        peers.host.received(link.id, Vec::new(), false);
+        Ok(())
+    };
     let error = loop {
-        match link.read(|_| Ok(())) {
+        match link.read(is_arriving) {
             // The core knows that the leader is not read during a TRUNC or SNAP sync.
             Ok(packets) => {
                 let is_stall = !packets.last().is_some_and(ends_batch);
