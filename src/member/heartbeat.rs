@@ -90,7 +90,11 @@ impl<S: SharedTree> Step<'_, S> {
                 "closing client connections: no leader has confirmed their sessions in time"
             );
         }
-        overdue.into_iter().for_each(|(session, connection)| self.drop_client(session, connection));
+        for (session, connection) in overdue {
+            // After a pause, the connection may have pings that will now never be read.
+            self.member.engine.table_of(session).touch_no_earlier(session, self.now.ms());
+            self.drop_client(session, connection);
+        }
     }
 
     /// Runs the periodic work of an ensemble's member that does not wait for a barrier.

@@ -144,3 +144,14 @@ fn a_local_session_needs_no_lease_in_read_only_mode() {
     world.wake();
     assert_eq!(session_of(&world.handshake(session, Some(true)).1), session);
 }
+
+#[test]
+fn a_client_that_a_paused_leader_disconnects_has_its_whole_timeout_to_return() {
+    let mut world = World::sole_leader();
+    let client = world.connect(0);
+    let session = world.session(client);
+    world.now_ms += 4_000;
+    world.advance(4_900);
+    world.settle();
+    assert!(world.is_closed(client) && world.tree().sessions().contains_key(&session));
+}
