@@ -58,6 +58,8 @@ impl World {
             let client = &mut self.clients[c];
             let (session, server) = (client.session, client.server);
             let has_expired = client.is_ready && client.is_global && self.history.expired.contains(&session);
+            // A restored backup brings a session back, with its ephemeral nodes.
+            let has_expired = has_expired && !self.history.tree.sessions().contains_key(&session);
             if has_expired && !client.is_read_only && !std::mem::replace(&mut client.liveness.is_checked, true) {
                 self.reach(Situation::LeaseChecked);
                 if self.is_within_read_timeout(c) {
