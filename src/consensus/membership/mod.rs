@@ -131,6 +131,11 @@ impl<D: Disk> Membership<D> {
             self.last_seen = next;
             return self.settle();
         }
+        // A start may refuse configuration files that are older than the data, so the data goes back first.
+        if next.version < self.last_seen.version {
+            self.last_seen = next.clone();
+            self.save()?;
+        }
         if let Some(file) = &self.file {
             let path = beside(file, NEXT);
             let written = replace_small(&self.disk, &path, dynamic::dynamic_text(&next, true).as_bytes());
