@@ -41,9 +41,14 @@ impl Member {
 }
 
 impl<S: SharedTree> Step<'_, S> {
-    /// This member begins to serve.
+    /// This member begins to serve. A leader that is a quorum by itself may still be saving its epoch, and no client may
+    /// see that epoch before then. Its first proof follows the barrier.
     pub(super) fn begin_leases(&mut self) {
         let (terms, at_ms) = match &self.member.role {
+            Role::Leading(_) if self.member.is_blocked() => {
+                self.member.leases.suspend_all();
+                (Terms::Claimed, None)
+            }
             Role::Leading(leading) => (Terms::Claimed, Some(leading.rounds.confirmed_ms())),
             Role::Learning(learning) if !learning.has_extension => (Terms::Reported, Some(learning.connected_ms)),
             _ => (Terms::Claimed, None),
@@ -116,6 +121,15 @@ impl<S: SharedTree> Step<'_, S> {
             self.withdraw_if_behind();
         }
         self.log_health();
+    }
+
+    /// A barrier has ended. It may have displaced the heartbeat for which clients wait.
+    pub(super) fn resume_heartbeats(&mut self) {
+        self.member.next_heartbeat_ms = Some(self.now.ms() + 1);
+        if !self.member.is_blocked() && self.member.role.leading().is_some() && self.member.leases.proven_ms().is_none()
+        {
+            self.send_heartbeat();
+        }
     }
 
     fn send_heartbeat(&mut self) {

@@ -151,6 +151,11 @@ impl Leases {
         }
     }
 
+    /// No client is answered before the next proof.
+    pub fn suspend_all(&mut self) {
+        self.leases.values().for_each(|lease| lease.touch.lease_until(i64::MIN));
+    }
+
     pub fn refuse(&mut self, session: SessionId) {
         self.leases.entry(session).and_modify(|lease| lease.state = State::Refused);
     }

@@ -110,6 +110,7 @@ impl<S: SharedTree> Step<'_, S> {
         if std::mem::take(&mut self.member.is_partial) {
             self.member.digests.snapshot_completed(self.member.pending.last_zxid());
         }
+        self.begin_leases();
         self.healed();
         if let Role::Leading(leading) = &mut self.member.role {
             assert!(self.member.pending.is_empty(), "epoch {epoch} begins with unapplied transactions");
@@ -127,7 +128,6 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.quorum().election.set_epoch(epoch);
         self.member.quorum().failover.begin_role();
         self.member.quorum().disk.discard_samples();
-        self.begin_leases();
         self.emit(Output::Job(Job::CompleteSync));
         if mode == Mode::Following && self.member.settings.observer_masters {
             self.emit(Output::Listen(Some(Port::ObserverMaster)));

@@ -364,8 +364,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn job_done(&mut self, done: Done) {
         match done {
-            // The barrier may have displaced the heartbeat for which new clients wait.
-            Done::Saved => self.member.next_heartbeat_ms = Some(self.now.ms() + 1),
+            Done::Saved => self.resume_heartbeats(),
             Done::Oracle(grants) => self.oracle_read(grants),
             Done::Flushed(epochs) => self.flushed(epochs),
             Done::Reloaded { tree, is_partial, loss, failure } => self.reloaded(*tree, is_partial, loss, failure),

@@ -29,6 +29,17 @@ impl Reactor {
         may_send
     }
 
+    /// The core closes a connection. Without a lease, its remaining output is dropped.
+    pub(super) fn close_for_core(&mut self, number: Number, now_ms: i64, turn: &mut Turn) {
+        if let Some(connection) = self.connections.get_mut(&number) {
+            if matches!(&connection.state, State::Open { touch, .. } if !touch.is_leased(now_ms)) {
+                self.withheld.insert(number);
+            }
+            connection.state = State::Closing;
+            turn.close.push(number);
+        }
+    }
+
     pub(super) fn flush_withheld(&mut self, turn: &mut Turn) {
         self.withheld.retain(|number| self.connections.contains_key(number));
         turn.flush.extend(&self.withheld);

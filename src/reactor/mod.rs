@@ -518,9 +518,8 @@ impl Reactor {
                 Item::CloseAll => {
                     self.generation += 1;
                     // What follows may never have been committed: nobody is told of it, in this very turn either.
-                    for (number, connection) in &mut self.connections {
-                        connection.state = State::Closing;
-                        turn.close.push(*number);
+                    for number in Vec::from_iter(self.connections.keys().copied()) {
+                        self.close_for_core(number, now_ms, turn);
                     }
                     turn.submissions.clear();
                     self.free.clear();
@@ -529,12 +528,7 @@ impl Reactor {
                     // What they asked for is not answered any more.
                     self.departed = Departed::default();
                 }
-                Item::Close { number } => {
-                    if let Some(connection) = self.connections.get_mut(&number) {
-                        connection.state = State::Closing;
-                        turn.close.push(number);
-                    }
-                }
+                Item::Close { number } => self.close_for_core(number, now_ms, turn),
             }
         }
     }

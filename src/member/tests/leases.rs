@@ -113,6 +113,20 @@ fn lease_1_a_claimed_session_lives_for_its_timeout_after_the_last_heartbeat() {
 }
 
 #[test]
+fn a_leader_that_needs_no_follower_answers_held_clients_only_when_its_epoch_is_saved() {
+    let mut world = World::sole_leader();
+    let client = world.connect(0);
+    world.member.ending = Some(role::Ending { why: String::new(), pause_ms: 0 });
+    world.input(Input::Timeout);
+    world.holds_jobs = true;
+    world.elect(1);
+    assert!(!ping(&mut world, client));
+    world.holds_jobs = false;
+    world.finish_job(Done::Saved);
+    assert_eq!(xids(&world.replies(client)), [-2]);
+}
+
+#[test]
 fn a_malformed_extension_packet_closes_only_its_link() {
     let mut world = World::leader();
     let cut = &Extension(vec![Field::Via(1)]).encode()[..10];
@@ -154,4 +168,16 @@ fn a_client_that_a_paused_leader_disconnects_has_its_whole_timeout_to_return() {
     world.advance(4_900);
     world.settle();
     assert!(world.is_closed(client) && world.tree().sessions().contains_key(&session));
+}
+
+#[test]
+fn lease_1_a_close_does_not_flush_a_handshake_reply_that_has_no_lease() {
+    let mut world = World::leader();
+    let first = world.connect_with_quorum();
+    let session = world.session(first);
+    world.advance(2_000);
+    let second = world.begin_handshake(0, session, 0);
+    world.input(Input::Abort);
+    world.wake();
+    assert!(world.is_closed(second) && world.raw(second).is_empty());
 }
