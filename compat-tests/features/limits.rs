@@ -198,7 +198,7 @@ fn a_memory_budget_keeps_the_server_alive_and_deletes_make_room_again() {
 /// The allocator keeps the pages of small things that are gone.
 #[test]
 fn a_memory_budget_knows_that_pages_without_nodes_are_room() {
-    memory_runs_out(50, 4_000);
+    memory_runs_out(64, 4_000);
 }
 
 /// Nodes of so many bytes until none is taken any more, and then none.
