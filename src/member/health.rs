@@ -197,6 +197,10 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.quorum().vitals.behind_ms = Some(now_ms);
             self.disconnect_all_clients();
         }
+        // No member has a newer proof than its leader, so clients have nowhere to keep their sessions alive.
+        if self.member.is_withdrawn() && self.member.role.leading().is_some() {
+            self.member.engine.sessions.touch_all(now_ms);
+        }
     }
 
     /// On a leader: whether its healthy followers are a quorum without it.

@@ -12,6 +12,8 @@ impl Reactor {
         if !self.settings.ensemble {
             return true;
         }
+        // A proof may take effect after its leader is lost. What waited for it then waits for the next leader (F1).
+        let is_held = self.is_paused() && self.withheld.contains(&number);
         let Some(connection) = self.connections.get_mut(&number) else { return true };
         let State::Open { touch, .. } = &connection.state else {
             if self.withheld.remove(&number) {
@@ -19,7 +21,7 @@ impl Reactor {
             }
             return true;
         };
-        let may_send = touch.is_leased(now_ms());
+        let may_send = !is_held && touch.is_leased(now_ms());
         if may_send {
             touch.set_answered();
             self.withheld.remove(&number);

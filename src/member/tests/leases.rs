@@ -181,3 +181,36 @@ fn lease_1_a_close_does_not_flush_a_handshake_reply_that_has_no_lease() {
     world.wake();
     assert!(world.is_closed(second) && world.raw(second).is_empty());
 }
+
+#[test]
+fn f1_a_withheld_ping_is_not_answered_after_the_leader_is_lost() {
+    let (mut world, client) = follower_with_client();
+    world.advance(2_000);
+    assert!(!ping(&mut world, client));
+    let confirmation = Field::Confirmation { sent_ms: world.now_ms, quorum_age_ms: 0 };
+    world.peer_extends(world.leader_link(), vec![confirmation]);
+    world.peer_closes(world.leader_link());
+    world.wake();
+    assert!(!world.is_closed(client) && world.raw(client).is_empty());
+}
+
+#[test]
+fn a_leader_expires_no_session_while_it_refuses_clients() {
+    let mut world = World::leader();
+    let client = world.connect_with_quorum();
+    let session = world.session(client);
+    for answers_rounds in [false, true] {
+        for _ in 0..60 {
+            world.advance(250);
+            world.peer_sends(2, kind::PING, z(0), &[]);
+            if answers_rounds {
+                world.answer_pings(2);
+            }
+            if world.member.engine.sessions.standing(session) != crate::state::engine::Standing::Alive {
+                return assert!(answers_rounds && !world.member.is_withdrawn());
+            }
+        }
+        assert!(world.member.is_withdrawn(), "the leader has caught up, and the session does not expire");
+    }
+    panic!("the leader does not catch up");
+}
