@@ -39,22 +39,23 @@
 //!
 #![doc = include_str!("ARCHITECTURE.md")]
 
+pub mod client;
 mod commands;
 pub mod config;
 mod consensus;
-mod login;
+mod disk;
 mod member;
 #[doc(hidden)]
 pub mod mutant;
 mod os;
 mod policy;
 pub mod reactor;
+mod security;
 pub mod server;
 #[cfg(any(test, feature = "simulation"))]
 #[doc(hidden)]
 pub mod simulation;
 mod state;
-mod storage;
 pub mod store;
 mod survey;
 mod telemetry;
@@ -63,12 +64,13 @@ mod wire;
 // The layers are private. These are the public paths of their modules.
 #[doc(hidden)]
 pub use commands::command_line::run as run_command_line;
-pub use commands::{bench, cli, client, dev, tools, top};
-pub use consensus::{membership, quorum, zab};
+pub use commands::{bench, cli, dev, tools, top};
+pub use consensus::{election as quorum, membership, zab};
+pub use os::{clock, signals};
+pub use policy::{guard, throttle};
 #[doc(hidden)]
-pub use login::fuzz_logins;
-pub use os::{clock, signals, tls};
-pub use policy::{auth, guard, throttle};
+pub use security::kerberos::fuzz_logins;
+pub use security::{auth, tls};
 pub use state::{engine, tree};
 #[doc(hidden)]
 pub use telemetry::log_output;

@@ -18,29 +18,29 @@ const RULES: &[(&str, &str)] = &[
     ("os::clock", ""),
     ("os::memory", ""),
     ("os::signals", ""),
-    ("os::tls", "wire::printable config"),
-    ("policy::auth", "wire"),
+    ("security::tls", "wire::printable config"),
+    ("security::auth", "wire"),
     ("policy::guard", "wire"),
     ("policy::throttle", "wire"),
     ("store", "mutant wire config"),
     ("telemetry::audit", "wire"),
     ("telemetry::metrics", "wire"),
     ("telemetry::talkers", "wire"),
-    ("telemetry::admin", "wire policy::auth telemetry::metrics telemetry::talkers"),
+    ("telemetry::admin", "wire security::auth telemetry::metrics telemetry::talkers"),
     ("telemetry::log_filter", ""),
     ("telemetry::log_queue", ""),
     ("telemetry::log_output", "telemetry::log_queue"),
     ("telemetry::logging", "wire::printable telemetry::log_filter telemetry::log_output"),
-    ("login", "config policy::auth telemetry::admin"),
+    ("login", "config security::auth telemetry::admin"),
     ("consensus::zab", "mutant wire config store"),
-    ("consensus::quorum", "mutant wire config consensus::zab"),
-    ("consensus::extension", "wire consensus::zab consensus::quorum"),
+    ("consensus::election", "mutant wire config consensus::zab"),
+    ("consensus::extension", "wire consensus::zab consensus::election"),
     ("consensus::membership", "mutant wire config store consensus::zab"),
-    ("survey", "config os::tls store wire"),
-    ("state::tree", "wire policy::auth"),
+    ("survey", "config security::tls store wire"),
+    ("state::tree", "wire security::auth"),
     (
         "state::engine",
-        "mutant wire config policy::auth policy::throttle store telemetry::metrics consensus::zab consensus::quorum state::tree",
+        "mutant wire config security::auth policy::throttle store telemetry::metrics consensus::zab consensus::election state::tree",
     ),
     ("reactor", "mutant wire policy telemetry::audit telemetry::metrics telemetry::talkers state"),
     ("member", "mutant wire config policy store telemetry consensus state reactor"),
@@ -48,28 +48,28 @@ const RULES: &[(&str, &str)] = &[
     ("server", "mutant wire config os policy store telemetry login consensus survey state reactor member storage"),
     ("simulation", "mutant wire config policy store telemetry consensus state reactor member storage"),
     ("commands::terminal", "wire::printable"),
-    ("commands::client", "wire config os::tls policy::auth login"),
-    ("commands::bench", "wire config commands::client"),
-    ("commands::subtree", "wire commands::client"),
+    ("client", "wire config security::tls security::auth login"),
+    ("commands::bench", "wire config client"),
+    ("commands::subtree", "wire client"),
     (
         "commands::cli",
-        "wire config os::clock os::tls telemetry::admin commands::terminal commands::client commands::subtree",
+        "wire config os::clock security::tls telemetry::admin commands::terminal client commands::subtree",
     ),
-    ("commands::connect", "config os::tls commands::client commands::cli"),
-    ("commands::http", "os::tls"),
+    ("commands::connect", "config security::tls client commands::cli"),
+    ("commands::http", "security::tls"),
     (
         "commands::top",
-        "wire commands::http os::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
+        "wire commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
     ),
     ("commands::dev", "wire config os::signals server commands::cli"),
     (
         "commands::tools",
-        "wire config store telemetry::admin consensus::membership state storage server commands::terminal commands::client \
+        "wire config store telemetry::admin consensus::membership state storage server commands::terminal client \
          commands::subtree commands::cli commands::connect",
     ),
     (
         "commands::ensemble",
-        "wire config store survey commands::terminal commands::client commands::connect commands::http commands::tools",
+        "wire config store survey commands::terminal client commands::connect commands::http commands::tools",
     ),
     (
         "commands::command_line",
@@ -78,7 +78,7 @@ const RULES: &[(&str, &str)] = &[
 ];
 
 /// The modules and layers that run unchanged in the simulator.
-const PURE: &str = "wire policy telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::quorum \
+const PURE: &str = "wire policy telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::election \
                     consensus::extension state reactor member";
 
 /// The parts of `std` that a pure module must not use. Atomic counters are allowed.
@@ -206,8 +206,8 @@ fn the_checks_find_violations() {
     for (path, text) in [
         ("wire::unknown", ""),
         ("wire", "fn misplaced() {}"),
-        ("store::log", "use crate::{wire::proto::Zxid, server::Server};"),
-        ("store::log", "use crate::proto::Zxid;"),
+        ("disk::log", "use crate::{wire::proto::Zxid, server::Server};"),
+        ("disk::log", "use crate::proto::Zxid;"),
         ("state::tree::node", "use super::super::engine::Engine;"),
     ] {
         assert_eq!(import_violations(&module(path, text)).len(), 1, "{path}: {text}");

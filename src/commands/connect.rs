@@ -5,10 +5,10 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::client::{self, Client, Options};
 use crate::commands::cli::{Configuration, credentials, four_letter};
-use crate::commands::client::{self, Client, Options};
 use crate::config::SystemProperties;
-use crate::os::tls::Dialler;
+use crate::security::tls::Dialler;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:2181";
 /// How long one server may take to open a session.

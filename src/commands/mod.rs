@@ -1,11 +1,10 @@
-//! The client library and every subcommand except `server`.
+//! Every subcommand except `server`.
 //!
 //! This is the last layer: no other layer may depend on it. It must not depend on reactors or the simulator, and only
 //! `dev` and `check` may use `server`.
 
 pub mod bench;
 pub mod cli;
-pub mod client;
 pub(crate) mod command_line;
 pub(crate) mod connect;
 pub mod dev;

@@ -5,7 +5,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use crate::commands::client::{Client, CreateMode, Error, Op, OpResult, Pending};
+use crate::client::{Client, CreateMode, Error, Op, OpResult, Pending};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::{ALL, Acl, CREATE};
 

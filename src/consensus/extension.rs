@@ -11,7 +11,7 @@
 //!
 //! A later version may add tags, and numbers at the end of a field that has no list. Readers skip both.
 
-use crate::consensus::quorum::Notification;
+use crate::consensus::election::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId, kind};
 use crate::wire::jute::{DecodeError, Encode, Reader};
 use crate::wire::proto::Zxid;
@@ -219,7 +219,7 @@ pub fn is_announced(packet: &Packet) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::quorum::{PeerState, Vote};
+    use crate::consensus::election::{PeerState, Vote};
     use rand::rngs::SmallRng;
     use rand::{RngExt, SeedableRng};
 

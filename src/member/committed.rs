@@ -4,9 +4,9 @@
 use super::guard::Guard;
 use super::lifecycle::REPORT_INTERVAL_MS;
 use super::{Output, SharedTree, Step};
+use crate::disk::markers::{Committed, Markers};
 use crate::mutant::{self, Mutant};
 use crate::state::tree::{Node, Tree, is_sequence_exhausted};
-use crate::store::markers::{Committed, Markers};
 use crate::wire::proto::Zxid;
 
 /// The average time between two writes of the marker.

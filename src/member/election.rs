@@ -4,8 +4,8 @@ use super::lifecycle::REPORT_INTERVAL_MS;
 use super::role::{Leaderless, Looking, ReadOnly, Role};
 use super::{Job, Output, SharedTree, Step};
 use crate::config::Ensemble;
+use crate::consensus::election::{self, Election, Notification, PeerState};
 use crate::consensus::extension::Extension;
-use crate::consensus::quorum::{self, Election, Notification, PeerState};
 use crate::consensus::zab::ServerId;
 use crate::telemetry::metrics;
 
@@ -115,37 +115,37 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// The configuration has changed. An election that is running starts over.
-    pub(super) fn restart_election(&mut self, voters: quorum::Membership) {
+    pub(super) fn restart_election(&mut self, voters: election::Membership) {
         let (last, now_ms) = (self.member.role.history().last(), self.now.ms());
         let epoch = if let Role::Looking(leaderless, _) = &self.member.role { leaderless.epochs.current } else { 0 };
         let (last, epoch) = self.member.own_vote(last, epoch);
         self.step_election(|election, out| election.install(voters, last, epoch, now_ms, out));
     }
 
-    fn step_election(&mut self, step: impl FnOnce(&mut Election, &mut Vec<quorum::Output>)) {
+    fn step_election(&mut self, step: impl FnOnce(&mut Election, &mut Vec<election::Output>)) {
         let mut out = Vec::new();
         step(&mut self.member.quorum().election, &mut out);
         // A newer configuration restarts the election. The votes from before must not replace those of the restart.
-        if out.iter().any(|output| matches!(output, quorum::Output::Newer(..))) {
-            out.sort_by_key(|output| !matches!(output, quorum::Output::Send(..)));
+        if out.iter().any(|output| matches!(output, election::Output::Newer(..))) {
+            out.sort_by_key(|output| !matches!(output, election::Output::Send(..)));
         }
         for output in out {
             match output {
-                quorum::Output::Send(to, notification) => {
+                election::Output::Send(to, notification) => {
                     let extension = self.member.settings.has_extension.then(Extension::default);
                     self.emit(Output::SendVote { to, notification, extension });
                 }
-                quorum::Output::Decided(_, vote) => self.elected(vote.leader),
-                quorum::Output::Newer(peer, ensemble) => self.newer_configuration(peer, *ensemble),
-                quorum::Output::Differs(peer, why) => tracing::warn!(
+                election::Output::Decided(_, vote) => self.elected(vote.leader),
+                election::Output::Newer(peer, ensemble) => self.newer_configuration(peer, *ensemble),
+                election::Output::Differs(peer, why) => tracing::warn!(
                     peer,
                     why,
                     "a member disagrees about who the members are: make the server lines the same on all members, or \
                      the ensemble may elect no leader or two"
                 ),
-                quorum::Output::Deserted(_) => self.voter_is_looking(self.member.settings.epoch_timeout_ms),
+                election::Output::Deserted(_) => self.voter_is_looking(self.member.settings.epoch_timeout_ms),
                 // A voter that knows of the hand-over connects at once. Apache ZooKeeper waits for the others until `initLimit`.
-                quorum::Output::Unaware(_) => self.voter_is_looking(Some(self.member.settings.times.tick_ms)),
+                election::Output::Unaware(_) => self.voter_is_looking(Some(self.member.settings.times.tick_ms)),
             }
         }
     }

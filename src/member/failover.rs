@@ -6,8 +6,8 @@
 use super::role::Role;
 use super::settings::HealthTimes;
 use super::{Member, Output, SharedTree, Step};
+use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::extension::{Extension, Field, VoterReport};
-use crate::consensus::quorum::{Notification, PeerState};
 use crate::consensus::zab::{ServerId, Voters};
 use crate::mutant::{self, Mutant};
 

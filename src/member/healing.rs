@@ -9,13 +9,13 @@ use super::lifecycle::REPORT_INTERVAL_MS;
 use super::role::Role;
 use super::{Job, Member, Output, SharedTree, Step};
 use crate::config::Ensemble;
+use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::membership::startup::is_from_reconfig;
 use crate::consensus::membership::{Membership, parse};
-use crate::consensus::quorum::{Notification, PeerState};
 use crate::consensus::zab::{Learner, Packet, Safeguards, ServerId, Shortfall, Voters, kind};
+use crate::disk::markers::{Markers, MemberState};
+use crate::disk::{EpochFile, Epochs};
 use crate::mutant::{self, Mutant};
-use crate::store::markers::{Markers, MemberState};
-use crate::store::{EpochFile, Epochs};
 use crate::wire::proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,14 +10,14 @@
 //!    and watch events while it holds the write lock, so they become visible with the change that caused them.
 
 use crate::config::Ensemble;
+use crate::consensus::election::Notification;
 use crate::consensus::extension::Extension;
-use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
+use crate::disk::markers::{Committed, MemberState};
+use crate::disk::{EpochFile, Epochs};
 use crate::reactor::{Delivery, Submission};
 use crate::state::engine::ConnectionKey;
 use crate::state::tree::Tree;
-use crate::store::markers::{Committed, MemberState};
-use crate::store::{EpochFile, Epochs};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::session::SessionId;
 use bytes::Bytes;

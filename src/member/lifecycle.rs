@@ -4,9 +4,9 @@ use super::expiry::Cleanup;
 use super::role::{Ending, Flushing, Leaderless, Leading, Next, Phase, ReadOnly, Role, Stage};
 use super::{Job, Mode, Output, Port, Process, SharedTree, Status, Step};
 use crate::consensus::zab::{History, Leader};
+use crate::disk::Epochs;
 use crate::mutant::{self, Mutant};
 use crate::state::tree::Tree;
-use crate::store::Epochs;
 use crate::wire::proto::Zxid;
 
 /// The time between two checks until a leader serves. The ensemble is down while it waits for voters that have left.

@@ -59,14 +59,14 @@ pub use metrics::{ms, record_age};
 pub use settings::Settings;
 pub use stall::Stall;
 
+use crate::consensus::election::Election;
 use crate::consensus::membership::Membership;
-use crate::consensus::quorum::Election;
 use crate::consensus::zab::{History, ServerId};
+use crate::disk::markers::Markers;
 use crate::policy::throttle::ConnectionThrottle;
 use crate::reactor::{Delivery, Item};
 use crate::state::engine::{ConnectionKey, Engine, Rules};
 use crate::state::tree::Tree;
-use crate::store::markers::Markers;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use role::{Ending, Flushing, Leading, Next, Role};

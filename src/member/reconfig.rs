@@ -4,16 +4,16 @@
 use super::role::{Phase, Role};
 use super::{Configuration, Job, Member, MembershipChange, Output, SharedTree, Step};
 use crate::config::Ensemble;
+use crate::consensus::election;
 use crate::consensus::membership::{Activated, Consequence, Membership, parse};
-use crate::consensus::quorum;
 use crate::consensus::zab::{self, ServerId};
 use crate::state::engine::Configurations;
 use crate::state::tree::Tree;
 use crate::wire::proto::{Zxid, path};
 
 /// The voters, as the election counts them.
-pub(super) fn voters(membership: &Membership<()>) -> quorum::Membership {
-    quorum::Membership::new(membership.active().clone(), Some(membership.last_seen()))
+pub(super) fn voters(membership: &Membership<()>) -> election::Membership {
+    election::Membership::new(membership.active().clone(), Some(membership.last_seen()))
 }
 
 /// Writes the active configuration into a tree that was loaded or received. A configuration that the log holds and

@@ -14,8 +14,8 @@ use super::sync::LearnerLinks;
 use super::{Mode, Now, Settings, earliest};
 use crate::consensus::extension::LeaderReport;
 use crate::consensus::zab::{History, Leader, Learner, LinkId, ServerId};
+use crate::disk::Epochs;
 use crate::state::tree::Tree;
-use crate::store::Epochs;
 use crate::wire::proto::Zxid;
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,7 +1,7 @@
 //! The settings of a member, derived from the configuration file.
 
 use crate::config::Config;
-use crate::consensus::quorum::Pauses;
+use crate::consensus::election::Pauses;
 use crate::consensus::zab::Times;
 use crate::policy::throttle::{ConnectionThrottleSettings, SessionWeights};
 use crate::state::engine::ReaperRules;
@@ -148,7 +148,7 @@ impl Settings {
             observer_masters: config.observer_master_port > 0,
             oracle: config.oracle_path.is_some(),
             audit: config.audit_enable,
-            has_key_scheme: config.auth_schemes().contains(crate::policy::auth::key::SCHEME),
+            has_key_scheme: config.auth_schemes().contains(crate::security::auth::key::SCHEME),
             refuses_sequence_overflow: config.sequence_overflow_refuse(),
             self_healing: config.self_healing_enabled(),
             holds_clients: config.hold_clients_enabled(),

@@ -1,8 +1,7 @@
-//! Operating system services: clocks, memory, signals and TLS.
+//! Operating system services: clocks, memory and signals.
 //!
 //! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 
 pub mod clock;
 pub mod memory;
 pub mod signals;
-pub mod tls;

@@ -1,8 +1,7 @@
-//! Admission policy: authentication, ACLs, throttling and resource budgets.
+//! Admission policy: throttling and resource budgets.
 //!
 //! These modules only decide, and their callers enforce. They use no I/O, clock, thread or randomness, and must not
 //! depend on any layer but `wire`.
 
-pub mod auth;
 pub mod guard;
 pub mod throttle;

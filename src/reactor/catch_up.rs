@@ -5,7 +5,7 @@
 use super::read::{WatchAction, event, put_event};
 use super::watches::{Number, WatchKind, Watches, hash_of, prefixes};
 use super::work::NODE_WORK;
-use crate::policy::auth::IndexedAcl;
+use crate::security::auth::IndexedAcl;
 use crate::state::tree::{ChangeKind, PastChange, Tree};
 use crate::wire::proto::Zxid;
 use hashbrown::HashTable;

@@ -3,8 +3,8 @@
 
 use super::read::{begin_reply, end_reply};
 use super::{Number, Reactor, Turn};
-use crate::policy::auth::sasl::Step;
-use crate::policy::auth::{AuthOutcome, key};
+use crate::security::auth::sasl::Step;
+use crate::security::auth::{AuthOutcome, key};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::jute::{Decode, Encode, Reader};

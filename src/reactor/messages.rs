@@ -5,7 +5,7 @@ use super::limits::{POOL_BYTES, SMALL_REPLY};
 use super::listing::Listings;
 use super::read::{Progress, Room, execute_within};
 use super::{Number, ReadRequest, WaitingRead, WatchAction};
-use crate::policy::auth::Policy;
+use crate::security::auth::Policy;
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::state::tree::{Change, Tree};
 use crate::telemetry::audit;

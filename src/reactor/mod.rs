@@ -57,10 +57,10 @@ pub(crate) use read::MultiReadLimits;
 pub(crate) use watched_paths::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::TURN_WORK;
 
-use crate::policy::auth::sasl::Logins;
-use crate::policy::auth::{Policy, Verdicts};
 use crate::policy::guard::{Budget, PrefixRates, Rates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
+use crate::security::auth::sasl::Logins;
+use crate::security::auth::{Policy, Verdicts};
 use crate::state::engine::ConnectionKey;
 use crate::state::tree::Tree;
 use crate::telemetry::audit;
@@ -299,7 +299,7 @@ impl Reactor {
         self.next_number += 1;
         let certified = certified.map(|name| self.settings.policy.x509_ids(name)).unwrap_or_default();
         let identities: Arc<[Id]> =
-            std::iter::once(crate::policy::auth::ip_identity(remote.ip())).chain(certified).collect();
+            std::iter::once(crate::security::auth::ip_identity(remote.ip())).chain(certified).collect();
         let name = self.name_of(&identities);
         let rate = self.rate_of(&identities);
         self.stats.arrived(remote, secure);

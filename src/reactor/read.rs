@@ -7,7 +7,7 @@ use super::listing::Listings;
 use super::set_watches::{Cursor, is_set_watches};
 use super::watches::{WatchKind, WatcherType};
 use super::work::{NODE_WORK, TURN_WORK};
-use crate::policy::auth::{self, Policy, Verdicts};
+use crate::security::auth::{self, Policy, Verdicts};
 use crate::state::tree::{CONTAINER_OWNER, Node, NodeId, Owner, TTL_MAX_MS, TTL_OWNER, Tree};
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_length, put_text};
 use crate::wire::proto::acl::{self, Id};

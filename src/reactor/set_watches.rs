@@ -8,7 +8,7 @@ use super::read::{NULL_PATH, ReadRequest, WatchAction, event, put_event};
 use super::watches::WatchKind;
 use super::work::{NODE_WORK, WATCH_WORK};
 use crate::mutant::{self, Mutant};
-use crate::policy::auth::IndexedAcl;
+use crate::security::auth::IndexedAcl;
 use crate::state::tree::{Node, Tree, is_sequence_exhausted};
 use crate::wire::jute::{DecodeError, Reader};
 use crate::wire::proto::{OpCode, Zxid};

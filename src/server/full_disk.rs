@@ -4,7 +4,7 @@
 use super::admin::http::serve_probes;
 use super::net::addresses::bind;
 use super::net::limits::Connections;
-use super::{ServerError, clients, disk, thread};
+use super::{ServerError, clients, disk_threads, thread};
 use crate::config::Config;
 use crate::survey::{DiskSpace, NOT_SERVING, REPORT_REQUEST, Report};
 use crate::telemetry::admin::version;
@@ -29,7 +29,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
 /// when a start is worth trying.
 pub fn wait_for_space(config: &Config) {
-    disk::give_up::wait_for_space(config, || Responder::start(config).map_err(warn));
+    disk_threads::give_up::wait_for_space(config, || Responder::start(config).map_err(warn));
 }
 
 fn warn(error: ServerError) {

@@ -6,32 +6,34 @@
 
 mod admin;
 mod clients;
-mod disk;
+mod disk_threads;
 mod driver;
 mod full_disk;
-mod net;
+pub(crate) mod net;
 mod pause_monitor;
 mod peers;
 mod rehearsal;
-mod security;
+#[cfg(test)]
+mod sasl_tests;
 mod start;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod tree_lock;
 
 pub use admin::http::AdminRefused;
-pub use disk::give_up::start_over;
+pub use disk_threads::give_up::start_over;
 pub use full_disk::wait_for_space;
 pub(crate) use rehearsal::{rehearse_recovery, rehearse_settings};
 
 use crate::config::Config;
+use crate::disk::{FolderLock, StoreError};
 use crate::os::clock::Clock;
-use crate::store::{FolderLock, StoreError};
 use crate::telemetry::audit::{Operation, Result as AuditResult};
 use crate::telemetry::metrics::Provider;
 use admin::http::AdminServer;
-use disk::audit_log::AuditLog;
-use disk::rescue::Rescue;
+use disk_threads::audit_log::AuditLog;
+use disk_threads::rescue::Rescue;
 use driver::Driver;
 use std::io;
 use std::net::SocketAddr;
@@ -76,7 +78,7 @@ pub enum ServerError {
     Unsupported(String),
     /// Keys, trust stores or what is said of them.
     #[error(transparent)]
-    Tls(#[from] crate::os::tls::Flaw),
+    Tls(#[from] crate::security::tls::Flaw),
 }
 
 impl ServerError {
@@ -108,10 +110,10 @@ pub struct Server {
 pub fn check(config: &Config) -> Result<(), ServerError> {
     if config.is_quorum() {
         peers::check_listed(config)?;
-        security::credentials::Credentials::new(config)?;
+        peers::authentication::Credentials::new(config)?;
     }
-    security::tls::Https::of_admin(config)?;
-    security::tls::Https::of_metrics(config)?;
+    tls::Https::of_admin(config)?;
+    tls::Https::of_metrics(config)?;
     Ok(())
 }
 
@@ -189,7 +191,7 @@ fn provider_of(config: &Config) -> Provider {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

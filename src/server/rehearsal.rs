@@ -8,8 +8,8 @@ use super::net::addresses::{look_up, socket_at};
 use super::net::endpoint::Endpoint;
 use super::{ServerError, check, clients, peers, start};
 use crate::config::{Config, Member};
-use crate::storage::Storage;
-use crate::store::{Disk, DryDisk, StoreError, holder};
+use crate::disk::procedures::Storage;
+use crate::disk::{Disk, DryDisk, StoreError, holder};
 use crate::wire::proto::Zxid;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -176,9 +176,9 @@ fn compare_members(config: &Config, own: &[Endpoint]) -> Result<(), ServerError>
 
 #[cfg(test)]
 pub(super) fn assert_foreseen(config: &Config, refusal: Option<&ServerError>) {
-    let dirs = crate::store::Dirs::new(&config.data_dir, Some(&config.data_log_dir));
+    let dirs = crate::disk::Dirs::new(&config.data_dir, Some(&config.data_log_dir));
     // A check runs beside the server that it is to replace, and does not foresee that this one keeps running.
-    if let Some(refusal) = refusal.filter(|_| !crate::store::FolderLock::is_taken(&dirs.snapshots)) {
+    if let Some(refusal) = refusal.filter(|_| !crate::disk::FolderLock::is_taken(&dirs.snapshots)) {
         let rehearsed = rehearse_recovery(config, false).and_then(|data| rehearse_settings(&data.config, false));
         assert!(rehearsed.is_err(), "oxkeeper check accepts what a start refuses: {refusal}");
     }

@@ -6,25 +6,25 @@ use super::admin::monitor::Monitor;
 use super::admin::scrape;
 use super::admin::words::{TRACE_MASK, Words};
 use super::clients::{self, Ports};
-use super::disk::audit_log::AuditLog;
-use super::disk::log_thread::Log;
-use super::disk::measures::Measures;
-use super::disk::rescue::Rescue;
-use super::disk::snapshots::Snapshotter;
+use super::disk_threads::audit_log::AuditLog;
+use super::disk_threads::log_thread::Log;
+use super::disk_threads::measures::Measures;
+use super::disk_threads::rescue::Rescue;
+use super::disk_threads::snapshots::Snapshotter;
 use super::driver::{Driver, REACTORS_MAX};
-use super::security::logins;
-use super::{Server, ServerError, disk, net, provider_of, thread};
+use super::{Server, ServerError, disk_threads, net, provider_of, thread};
 use crate::config::Config;
 use crate::consensus::membership::Membership;
 use crate::consensus::membership::startup::{self, Refusal};
+use crate::disk::procedures::{self, LoadTimes, Storage};
+use crate::disk::{Disk, FolderLock, RealDisk, StoreError};
 use crate::member::{Member, Recovered, Settings};
 use crate::os::clock::Clock;
-use crate::policy::auth::sasl::Logins;
-use crate::policy::auth::{Algorithm, Policy};
+use crate::security::auth::sasl::Logins;
+use crate::security::auth::{Algorithm, Policy};
+use crate::security::logins;
 use crate::state::engine::{MemberRules, Rules};
 use crate::state::tree::Tree;
-use crate::storage::{self, LoadTimes, Storage};
-use crate::store::{Disk, FolderLock, RealDisk, StoreError};
 use crate::wire::proto::path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -46,7 +46,7 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let config = &net::own_names::resolve(config);
     let started = Instant::now();
     let Security { policy, logins } = Security::load(config)?;
-    let lock = disk::storage(config, clock).open(FolderLock::take)?;
+    let lock = disk_threads::storage(config, clock).open(FolderLock::take)?;
     // These two answer while the data loads.
     let metrics_page = scrape::listen(config)?;
     let trace_mask = Arc::new(AtomicI64::new(TRACE_MASK));
@@ -67,11 +67,11 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let timer_thread = driver.start(log.clone(), snapshotter.clone(), measures.clone(), client_ports)?;
     ports.serve(config, settings, &driver, &words, moves)?;
     let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
-    disk::autopurge::start(config, snapshotter.clone(), budget)?;
+    disk_threads::autopurge::start(config, snapshotter.clone(), budget)?;
     rescue.start()?;
     let closing = snapshotter.clone();
     super::pause_monitor::start(config, measures.clone(), move || closing.is_closed())?;
-    disk::scrubber::start(driver.clone(), log, snapshotter.clone(), measures.clone())?;
+    disk_threads::scrubber::start(driver.clone(), log, snapshotter.clone(), measures.clone())?;
     if let Some(admin) = &admin {
         let (owners, digest, ensemble) = (storage.owner_rules(), config.digest_enabled, config.is_quorum());
         let (driver, snapshotter) = (driver.clone(), snapshotter.clone());
@@ -107,8 +107,8 @@ pub(super) struct Recovery<D> {
     pub config: Config,
     storage: Storage<D>,
     membership: Option<Membership<D>>,
-    pub data: storage::Loaded,
-    start: storage::Started,
+    pub data: procedures::Loaded,
+    start: procedures::Started,
 }
 
 /// Every step of a start that reads or repairs files. `oxkeeper check` runs it on a disk that changes nothing.
@@ -142,7 +142,7 @@ pub(super) fn load(
     audit: Option<Arc<AuditLog>>,
 ) -> Result<Loaded, ServerError> {
     let Recovery { config, storage, membership, mut data, start } =
-        recover(&RealDisk, config, |config| disk::storage(config, clock))?;
+        recover(&RealDisk, config, |config| disk_threads::storage(config, clock))?;
 
     // One core is left to the log and the other threads.
     let reactors = std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).clamp(1, REACTORS_MAX);

@@ -1,7 +1,7 @@
 //! Whole servers in this process, on loopback.
 
 use super::*;
-use crate::commands::client::{Client, CreateMode, Options};
+use crate::client::{Client, CreateMode, Options};
 use crate::config::SystemProperties;
 use crate::member::{Member, Mode};
 use crate::wire::proto::acl::Acl;

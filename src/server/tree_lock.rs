@@ -1,8 +1,8 @@
 //! The read-write lock around the tree, which itself knows nothing of threads. Must not depend on any other part of the
 //! server.
 
+use crate::disk::procedures::ReadTree;
 use crate::state::tree::Tree;
-use crate::storage::ReadTree;
 use std::sync::{LockResult, PoisonError, RwLock, TryLockResult};
 use std::time::Instant;
 

@@ -10,12 +10,12 @@ use super::plan::{CONFIG_FILE, GROWN_VOTERS};
 use super::world::{Event, World};
 use crate::consensus::membership::startup::{Refusal, effective_config};
 use crate::consensus::zab::ServerId;
+use crate::disk::markers::{DATA_LOST, STATE};
+use crate::disk::procedures::{LogEntry, Storage};
+use crate::disk::{self, Disk, EpochFile, INCOMPLETE, SUPERSEDED, SimDisk, WATERMARK};
 use crate::member::{Input, Member, Output, Recovered, Stall};
 use crate::reactor::{Submission, Wanted};
 use crate::state::engine::{ConnectionKey, Rules};
-use crate::storage::{LogEntry, Storage};
-use crate::store::markers::{DATA_LOST, STATE};
-use crate::store::{self, Disk, EpochFile, INCOMPLETE, SUPERSEDED, SimDisk, WATERMARK};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::path::CONFIG;
 use crate::wire::proto::session::first_id;
@@ -223,7 +223,7 @@ impl World {
             let state = node.storage.markers().state;
             let records_standalone = state.as_ref().is_some_and(|it| it.standalone_after.is_some());
             let is_needed = self.plan.grows || records_standalone;
-            let lacks = |file| matches!(store::read_epoch(&node.disk, node.storage.dirs(), file), Ok(None));
+            let lacks = |file| matches!(disk::read_epoch(&node.disk, node.storage.dirs(), file), Ok(None));
             return match name_of(path) {
                 INCOMPLETE => true,
                 // Once `memberState` is damaged, only the evidence of that damage keeps standalone writes out.
@@ -236,11 +236,11 @@ impl World {
         };
         let copy = node.disk.fork();
         copy.install(path, bytes.to_vec());
-        let epoch = |file| store::read_epoch(&copy, node.storage.dirs(), file).ok().flatten();
+        let epoch = |file| disk::read_epoch(&copy, node.storage.dirs(), file).ok().flatten();
         match (name_of(path), epoch(EpochFile::Accepted), epoch(EpochFile::Current)) {
             ("acceptedEpoch", Some(accepted), current) => current.is_none_or(|current| accepted >= current),
             ("currentEpoch", Some(accepted), Some(current)) => accepted >= current,
-            (INCOMPLETE, ..) => !store::is_incomplete(&copy, node.storage.dirs()).unwrap_or(true),
+            (INCOMPLETE, ..) => !disk::is_incomplete(&copy, node.storage.dirs()).unwrap_or(true),
             _ => false,
         }
     }
@@ -250,7 +250,7 @@ impl World {
     fn run_standalone(&mut self, n: usize) -> bool {
         self.stop(n);
         let node = &self.nodes[n];
-        let is_member = matches!(store::read_epoch(&node.disk, node.storage.dirs(), EpochFile::Current), Ok(Some(1..)));
+        let is_member = matches!(disk::read_epoch(&node.disk, node.storage.dirs(), EpochFile::Current), Ok(Some(1..)));
         if !is_member || node.files.is_damaged && node.files.harm.is_some() {
             return false;
         }

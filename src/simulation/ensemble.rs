@@ -4,7 +4,7 @@ use super::plan::{CONFIG_FILE, Plan};
 use crate::config::{Config, Ensemble};
 use crate::consensus::membership::parse;
 use crate::consensus::zab::ServerId;
-use crate::store::{Disk, SimDisk, StoreError, read_small};
+use crate::disk::{Disk, SimDisk, StoreError, read_small};
 use std::path::Path;
 
 /// The role of a server in a configuration.

@@ -4,8 +4,8 @@ use super::coverage::Fault;
 use super::driver::{Death, Task};
 use super::world::{Event, World};
 use crate::consensus::zab::ServerId;
+use crate::disk::sim_disk::Faults as DiskFaults;
 use crate::member::Mode;
-use crate::store::sim_disk::Faults as DiskFaults;
 
 /// A kind of fault. Each run has a random subset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! The simulator: whole ensembles in one thread, from one seed. It is the second driver of the shipped core
-//! ([`crate::member`]), reactors and file procedures ([`crate::storage`]), with simulated disks, networks and clocks.
+//! ([`crate::member`]), reactors and file procedures ([`crate::disk::procedures`]), with simulated disks, networks and clocks.
 //! It makes no protocol decision of its own, and must not depend on `server`.
 //!
 //! `plan` draws a run from the seed and `phases` runs it. `driver` does what the server's threads do, `clients`,

@@ -5,8 +5,8 @@ use super::driver::{Death, Process};
 use super::plan::Finale;
 use super::world::World;
 use crate::consensus::zab::{ServerId, Voters};
+use crate::disk::EpochFile;
 use crate::member::{Guard, Mode};
-use crate::store::EpochFile;
 
 /// How long an ensemble may take to serve again after the last fault.
 const RECOVERY_MS: i64 = 30_000;

@@ -11,7 +11,7 @@ use super::probe::{Prober, timed_out};
 use super::report::{Report, Role};
 use super::status::{Observation, Status};
 use crate::config::{Config, Ensemble, Member, SystemProperties};
-use crate::store::holder;
+use crate::disk::holder;
 
 /// How long the other named servers are waited for once one has supplied the server list.
 const GRACE: Duration = Duration::from_millis(100);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::findings::FINDINGS_FIELD;
 use super::report::{REPORT_REQUEST, Report, Role};
-use crate::os::tls::Dialler;
+use crate::security::tls::Dialler;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 pub(crate) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";

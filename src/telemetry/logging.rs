@@ -152,7 +152,7 @@ mod tests {
         tracing::dispatcher::with_default(&subscriber, || {
             tracing::debug!(target: "oxkeeper::consensus::zab::leader", "selected");
             tracing::error!(target: "oxkeeper::consensus::zab::learner", "hidden");
-            tracing::info!(target: "oxkeeper::consensus::quorum", "hidden");
+            tracing::info!(target: "oxkeeper::consensus::election", "hidden");
         });
         let log = std::fs::read_to_string(file.path()).unwrap();
         assert!(log.contains("selected") && !log.contains("hidden"), "{log}");

@@ -1,7 +1,7 @@
 //! One session of the load generator: a non-blocking socket, the requests under way in their order, frames parsed where
 //! they were read. Knows no workload; the loop that drives it is `engine`.
 
-use crate::commands::client::{Login, Options, Session, connect_request, session_of};
+use crate::client::{Login, Options, Session, connect_request, session_of};
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::records::{ReplyHeader, RequestHeader, SaslToken};

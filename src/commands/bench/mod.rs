@@ -24,7 +24,7 @@ mod workloads;
 pub use args::{Args, Workload};
 pub use report::Report;
 
-use crate::commands::client::{Error, Login, Options, addresses, split};
+use crate::client::{Error, Login, Options, addresses, split};
 use crate::config::SystemProperties;
 use std::path::Path;
 use std::process::ExitCode;

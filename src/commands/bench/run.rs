@@ -12,7 +12,7 @@ use super::stats::{Class, Outcome};
 use super::storm::{self, Storm};
 use super::watch::{Fanout, WatchKind};
 use super::workloads::{FILL_DIRECTORY, Fill, Keyed, KeyedKind, Listing, Nodes, NodesKind, Random};
-use crate::commands::client::{Client, Error, Login, Options};
+use crate::client::{Client, Error, Login, Options};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! The nodes a workload needs, made before and removed after it, not measured. Uses the asynchronous client.
 
-use crate::commands::client::{Client, CreateMode, Error, Op, OpResult};
+use crate::client::{Client, CreateMode, Error, Op, OpResult};
 use crate::wire::jute::Encode;
 use crate::wire::proto::acl::{ALL, Acl};
 use crate::wire::proto::records::{CreateRequest, SetDataRequest};

@@ -3,7 +3,7 @@
 
 use super::engine::Plan;
 use super::stats::{Class, Outcome};
-use crate::commands::client::{Options, connect_request, session_of};
+use crate::client::{Options, connect_request, session_of};
 use crate::wire::proto::OpCode;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};

@@ -4,9 +4,9 @@
 use super::console::Format;
 use super::path::check;
 use super::session::Settings;
-use crate::commands::client::Login;
+use crate::client::Login;
 use crate::config::{Properties, SystemProperties, text};
-use crate::os::tls::Dialler;
+use crate::security::tls::Dialler;
 use std::path::Path;
 use std::time::Duration;
 

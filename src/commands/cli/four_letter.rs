@@ -2,7 +2,7 @@
 //! (`org.apache.zookeeper.client.FourLetterWordMain`). zkServer.sh and health checks use it, which so need no netcat.
 
 use crate::config::SystemProperties;
-use crate::os::tls::Dialler;
+use crate::security::tls::Dialler;
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;

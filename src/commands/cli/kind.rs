@@ -2,7 +2,7 @@
 //! A server shows its clients that field of ephemeral nodes only. An Oxkeeper tells it all who ask for it; a server of
 //! the original would close the session, so a session of its own finds out which server this is.
 
-use crate::commands::client::{Client, CreateMode, Error};
+use crate::client::{Client, CreateMode, Error};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
 use crate::wire::proto::records::Stat;

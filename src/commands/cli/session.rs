@@ -1,11 +1,11 @@
 //! A session that outlives its connections: it reconnects, leaves its watches and identities anew, and tells of its
 //! states (`org.apache.zookeeper.ClientCnxn`). Knows no command and no chroot beyond adding it. Next room:
-//! `zookeeper`, the operations on it; below: `crate::commands::client`, one connection.
+//! `zookeeper`, the operations on it; below: `crate::client`, one connection.
 
 use super::error::Failure;
 use super::watches::{Received, Watches, event_name, lists};
-use crate::commands::client::{self, Client, Error, Events, Login, Options, addresses};
-use crate::os::tls::Dialler;
+use crate::client::{self, Client, Error, Events, Login, Options, addresses};
+use crate::security::tls::Dialler;
 use crate::wire::proto::ErrorCode;
 use rand::RngExt;
 use rand::seq::SliceRandom;

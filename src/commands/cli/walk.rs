@@ -5,7 +5,7 @@ use super::error::Failure;
 use super::kind::{Kind, Kinds};
 use super::path::child;
 use super::session::{Session, failure};
-use crate::commands::client::{Client, Error};
+use crate::client::{Client, Error};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::records::Stat;
 use std::collections::VecDeque;

@@ -1,7 +1,7 @@
 //! The watches this session has left, as the Java client keeps them (`org.apache.zookeeper.ZKWatchManager`): which
 //! event is for whom, what removewatches may remove, and what a new connection must leave again. Knows no connection.
 
-use crate::commands::client;
+use crate::client;
 pub use crate::wire::proto::records::WatchKind as Kind;
 use std::collections::BTreeSet;
 

@@ -5,7 +5,7 @@ use super::error::Failure;
 use super::path::check;
 use super::session::Session;
 use super::watches::{Kind, Removal};
-use crate::commands::client::{Client, CreateMode, Error, WatchMode};
+use crate::client::{Client, CreateMode, Error, WatchMode};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::path::CONFIG;

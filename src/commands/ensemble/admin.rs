@@ -132,7 +132,7 @@ fn admin_url(server: &str, report: &Report, target: &Target) -> Result<AdminUrl,
     };
     let (host, bound) = (server.rsplit_once(':').map_or(server, |(host, _)| host), admin.address.ip());
     let resolves_to = |wanted: &dyn Fn(IpAddr) -> bool| {
-        crate::commands::client::addresses(server).is_ok_and(|all| all.iter().any(|address| wanted(address.ip())))
+        crate::client::addresses(server).is_ok_and(|all| all.iter().any(|address| wanted(address.ip())))
     };
     if bound.is_loopback() && !resolves_to(&|ip| ip.is_loopback()) {
         return Err(format!(

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::plan::{self, Change, Step};
 use super::{Common, Failure, Outcome, Output, Target, Waiter, in_session, invalid, prepare, refused, seconds, table};
-use crate::commands::client::Client;
+use crate::client::Client;
 use crate::commands::connect;
 use crate::config::{Member, PeerType};
 use crate::survey::Status;

@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::client::Client;
 use super::connect::{self, ConnectArgs, Connector};
 use super::terminal;
 use super::tools::{Failure, Output};
+use crate::client::Client;
 use crate::survey::{Prober, RESPONSE_TIMEOUT, ReadConfig, Status};
 use crate::wire::proto::path;
 

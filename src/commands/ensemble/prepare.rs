@@ -8,7 +8,7 @@ use serde_json::json;
 use super::member::Joiner;
 use super::{Common, Failure, Outcome, Target, invalid, refused};
 use crate::config::{Config, Ensemble, Member, PeerType, Properties, SystemProperties, dynamic, text};
-use crate::store::{Dirs, RealDisk, replace_small, replace_small_like};
+use crate::disk::{Dirs, RealDisk, replace_small, replace_small_like};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::output::{Failure, bar};
-use crate::store::{
+use crate::disk::{
     Dirs, Flaw, Frame, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, RealDisk, Verdict, Watermark, Writer, folder_of,
 };
 use crate::wire::proto::Zxid;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::testing::{contents, golden, text};
-use crate::store::{Dirs, FolderLock};
+use crate::disk::{Dirs, FolderLock};
 
 fn path(folder: &Path, name: &str) -> String {
     folder.join(name).to_str().unwrap().to_owned()

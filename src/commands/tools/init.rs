@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::live;
 use super::output::{Failure, Output};
-use crate::store::disk::replace_small;
-use crate::store::{Dirs, Disk, RealDisk};
+use crate::disk::disk::replace_small;
+use crate::disk::{Dirs, Disk, RealDisk};
 
 /// Arguments of `init`.
 #[derive(Debug, Args)]

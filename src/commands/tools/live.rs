@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use super::output::Failure;
-use crate::store::{Dirs, FolderLock, RealDisk, folder_of, holder as processes, markers};
+use crate::disk::{Dirs, FolderLock, RealDisk, folder_of, holder as processes, markers};
 
 /// What shows that a folder is in use; `None` when nothing does.
 pub fn holder(dirs: &Dirs) -> Option<String> {

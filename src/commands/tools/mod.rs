@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::config::Properties;
-use crate::store::{Dirs, Disk, LogName, RealDisk, SnapshotName};
+use crate::disk::{Dirs, Disk, LogName, RealDisk, SnapshotName};
 use crate::wire::proto::Zxid;
 
 pub use output::{Failure, Output};

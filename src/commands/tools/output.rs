@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Write};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::store::StoreError;
+use crate::disk::StoreError;
 
 /// Why a tool ends without a result.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,8 +14,8 @@ use super::check::{Finding, Level};
 use super::live;
 use super::output::{Failure, Output};
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
+use crate::disk::{Dirs, holder};
 use crate::server::{rehearse_recovery, rehearse_settings};
-use crate::store::{Dirs, holder};
 use crate::wire::printable;
 
 /// The systemd unit reads this file, and runs a configuration below [`SERVICE_CONFIG_DIR`].

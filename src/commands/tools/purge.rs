@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::output::{Failure, Output};
-use crate::store::{self, Dirs, RETAIN_MIN, RealDisk};
+use crate::disk::{self, Dirs, RETAIN_MIN, RealDisk};
 
 const USAGE: &str = "\
 Usage:
@@ -46,7 +46,7 @@ pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
     // Also beside a running server, as scheduled jobs do it with the original's zkCleanup.sh: what goes is older than anything
     // a server reads or writes.
     let changed = changes(&dirs);
-    let purged = store::purge(&RealDisk, &dirs, count)?;
+    let purged = disk::purge(&RealDisk, &dirs, count)?;
     let logs = purged.logs.iter().map(|name| dirs.logs.join(name));
     let removed = logs.chain(purged.snapshots.iter().map(|name| dirs.snapshots.join(name)));
     if args.json {

@@ -2,7 +2,7 @@
 
 use crate::commands::cli::four_letter;
 use crate::commands::http::{AdminUrl, Request};
-use crate::os::tls::Dialler;
+use crate::security::tls::Dialler;
 use crate::telemetry::admin::top::Top;
 use crate::wire::printable;
 use std::io;

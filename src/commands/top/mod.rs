@@ -10,7 +10,7 @@ mod model;
 
 use crate::commands::cli::{Configuration, four_letter};
 use crate::commands::connect::server_list;
-use crate::os::tls::Dialler;
+use crate::security::tls::Dialler;
 use crate::telemetry::admin::top::Top;
 use crate::telemetry::talkers::Measure;
 use crate::wire::printable;

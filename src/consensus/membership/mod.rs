@@ -15,7 +15,7 @@ pub(crate) mod startup;
 use crate::config::dynamic::{self, NEXT};
 use crate::config::{ClientAddress, Config, Ensemble, Flaw};
 use crate::consensus::zab::ServerId;
-use crate::store::{Dirs, Disk, StoreError, folder_of, is_full, read_small, replace_small, replace_small_like};
+use crate::disk::{Dirs, Disk, StoreError, folder_of, is_full, read_small, replace_small, replace_small_like};
 use saved::Saved;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -280,7 +280,7 @@ fn beside(file: &Path, ending: &str) -> PathBuf {
 mod tests {
     use super::*;
     use crate::config::SystemProperties;
-    use crate::store::{DiskFile, RealDisk, SimDisk};
+    use crate::disk::{DiskFile, RealDisk, SimDisk};
     use std::collections::BTreeMap;
 
     /// The files of a folder, with what belongs to the machine written as in the test data.

@@ -5,7 +5,7 @@
 
 use super::{CONFIG_BYTES_MAX, parse};
 use crate::config::{Ensemble, Member};
-use crate::store::{Dirs, Disk, StoreError, read_small, replace_small};
+use crate::disk::{Dirs, Disk, StoreError, read_small, replace_small};
 use std::io;
 use std::path::{Path, PathBuf};
 

@@ -7,7 +7,7 @@ use super::saved::{Saved, addresses, read_text};
 use super::{Membership, beside, parse};
 use crate::config::{Config, Ensemble, dynamic};
 use crate::consensus::zab::Voters;
-use crate::store::{Dirs, Disk, EpochFile, StoreError, read_epoch, replace_small};
+use crate::disk::{Dirs, Disk, EpochFile, StoreError, read_epoch, replace_small};
 use std::path::PathBuf;
 
 /// An empty file in `version-2` that makes the next start use the configured server list. That start removes it.
@@ -190,7 +190,7 @@ fn discard_held(disk: &impl Disk, dirs: &Dirs, version: i64) -> Result<(), Store
 mod tests {
     use super::*;
     use crate::config::SystemProperties;
-    use crate::store::{RealDisk, write_epoch};
+    use crate::disk::{RealDisk, write_epoch};
 
     const ENABLED: &str = "reconfigEnabled=true\nstandaloneEnabled=false\n";
     const GROWN: i64 = 0x1_0000_0005;

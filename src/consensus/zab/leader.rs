@@ -9,8 +9,8 @@ mod shortfall;
 
 use super::packet::put_history;
 use super::{History, LinkId, Output, Packet, Plan, Rejection, ServerId, Times, Violation, Voters, kind};
+use crate::disk::Epochs;
 use crate::mutant::{self, Mutant};
-use crate::store::Epochs;
 use crate::wire::jute::Reader;
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;

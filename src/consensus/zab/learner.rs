@@ -6,8 +6,8 @@
 
 use super::observers::Observers;
 use super::{History, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
+use crate::disk::{EpochFile, Epochs};
 use crate::mutant::{self, Mutant};
-use crate::store::{EpochFile, Epochs};
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::txn::{Txn, TxnRecord};

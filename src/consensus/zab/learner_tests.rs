@@ -1,5 +1,5 @@
 use super::*;
-use crate::store::Epochs;
+use crate::disk::Epochs;
 use crate::wire::jute::Encode;
 use crate::wire::proto::txn::{Txn, TxnHeader, TxnRecord};
 use crate::wire::proto::{ErrorCode, OpCode};

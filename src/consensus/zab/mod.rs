@@ -26,7 +26,7 @@ pub use packet::{PROTOCOL, Packet, kind};
 pub(crate) use rejection::Rejection;
 pub use voters::Voters;
 
-use crate::store::EpochFile;
+use crate::disk::EpochFile;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Id;
 use bytes::Bytes;

@@ -4,11 +4,11 @@
 use super::*;
 use crate::config::{Config, Ensemble};
 use crate::consensus::membership::Membership;
-use crate::policy::auth::Policy;
+use crate::disk::SimDisk;
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
+use crate::security::auth::Policy;
 use crate::state::engine::{MemberRules, Rules};
 use crate::state::tree::OwnerRules;
-use crate::store::SimDisk;
 use crate::telemetry::{audit, talkers};
 use bytes::{Bytes, BytesMut};
 use std::cell::{Cell, Ref, RefCell};

@@ -2,9 +2,9 @@
 
 use super::connecting::tree_at;
 use super::*;
-use crate::consensus::quorum::{Notification, PeerState, Vote};
+use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::zab::ServerId;
-use crate::store::markers::{Committed, MemberState};
+use crate::disk::markers::{Committed, MemberState};
 use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
 
 /// A member of three whose log ends at transaction 5 of epoch 1.

@@ -1,7 +1,7 @@
 //! A leader and its learners: forwarded requests, sync permits, lost voters and the oracle.
 
 use super::*;
-use crate::consensus::quorum::{Notification, PeerState, Vote};
+use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::zab;
 
 /// A Java follower forwards whatever its client sends. The client gets an error, and the follower stays connected.

@@ -30,8 +30,8 @@ mod watches;
 
 use super::*;
 use crate::consensus::zab::{LinkId, Packet, Times, kind};
+use crate::disk::{EpochFile, Epochs};
 use crate::reactor::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Submission, Turn, Wanted};
-use crate::store::{EpochFile, Epochs};
 use crate::telemetry::metrics::{self, Provider, Readings};
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::acl::AclEntry;

@@ -1,8 +1,8 @@
 //! Silent leaders, slow disks and slow links: when a member acts, and when it must not.
 
 use super::*;
+use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::extension::{Extension, Field, LeaderReport, VoterReport};
-use crate::consensus::quorum::{Notification, PeerState, Vote};
 
 fn voter_sends(world: &mut World, from: ServerId, state: PeerState, fields: Vec<Field>) {
     let vote = Vote { leader: 2, zxid: z(0), round: 1, epoch: 1 };

@@ -8,4 +8,4 @@ pub(super) mod scrape;
 pub(super) mod words;
 
 /// An HTTP port, and its TLS side if it has one.
-pub(super) type HttpEndpoint = (super::net::endpoint::Endpoint, Option<std::sync::Arc<super::security::tls::Https>>);
+pub(super) type HttpEndpoint = (super::net::endpoint::Endpoint, Option<std::sync::Arc<super::tls::Https>>);

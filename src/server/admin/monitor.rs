@@ -4,14 +4,14 @@
 
 use super::words::{Output, Worker, listing};
 use crate::config::Config;
+use crate::disk::procedures::LoadTimes;
 use crate::member::{Member, Mode};
 use crate::reactor::{CatchUps, Reactor, ReactorStats};
 use crate::server::admin::health::HealthView;
-use crate::server::disk::measures::Measures;
+use crate::server::disk_threads::measures::Measures;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
 use crate::state::tree::{SEQUENCE_RESERVE, Tree};
-use crate::storage::LoadTimes;
 use crate::survey::{DiskSpace, Findings, failures_tolerated};
 use crate::telemetry::admin::process::{Process, open_fds};
 use crate::telemetry::admin::prometheus;
@@ -74,7 +74,7 @@ impl Monitor {
             shows_process: config.metrics_export_jvm_info,
             memory_budget: u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20),
             speaks_tls: config.may_serve_tls(),
-            key_stores: crate::os::tls::server_files(config),
+            key_stores: crate::security::tls::server_files(config),
             serves_observers: config.observer_master_port > 0,
             dirs: [("data", config.data_dir.clone()), ("log", config.data_log_dir.clone())],
             driver,
@@ -107,7 +107,7 @@ impl Monitor {
         if let Some(failures) = self.driver.member(|member| redundancy(member, &health.findings)) {
             readings.set_own(metrics::FAILURES_TOLERATED, "", failures as f64);
         }
-        for (store, seconds) in crate::os::tls::expiries(&self.key_stores) {
+        for (store, seconds) in crate::security::tls::expiries(&self.key_stores) {
             readings.set_own(metrics::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS, &store, seconds as f64);
         }
         readings.set_own(metrics::LOG_LINES_DROPPED_TOTAL, "", log_output::dropped_lines() as f64);

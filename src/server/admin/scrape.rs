@@ -9,7 +9,7 @@ use crate::server::net::addresses::{bind, look_up, place_of};
 use crate::server::net::endpoint::Endpoint;
 use crate::server::net::limits::{Callers, Connections};
 use crate::server::net::named_port::NamedPort;
-use crate::server::security::tls::Https;
+use crate::server::tls::Https;
 use crate::server::{ServerError, thread};
 use crate::telemetry::admin::prometheus::CONTENT_TYPE;
 use hyper::header::{ALLOW, CONTENT_TYPE as TYPE, HeaderValue};

@@ -1,13 +1,13 @@
 //! Measures memory and disk for the budgets, and keeps the rates of identities. What is decided by them is in `guard`.
 
 use crate::config::Config;
+use crate::disk::{Dirs, Disk, RealDisk};
 use crate::os::clock::Clock;
 use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
 use crate::server::ServerError;
-use crate::server::disk::autopurge::forget_superseded;
+use crate::server::disk_threads::autopurge::forget_superseded;
 use crate::server::driver::Driver;
 use crate::state::tree::Tree;
-use crate::store::{Dirs, Disk, RealDisk};
 use hashbrown::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

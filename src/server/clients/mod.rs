@@ -16,11 +16,11 @@ use super::net::limits::Connections;
 use super::net::port_moves::Moves;
 use super::{ServerError, provider_of, thread};
 use crate::config::Config;
-use crate::policy::auth::Policy;
-use crate::policy::auth::sasl::Logins;
 use crate::policy::guard::{Budget, PrefixRates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::reactor::{Linearizable, MultiReadLimits, Settings};
+use crate::security::auth::Policy;
+use crate::security::auth::sasl::Logins;
 use crate::telemetry::log_output;
 use crate::telemetry::talkers;
 use client_port::{ClientPort, Listeners};
@@ -78,7 +78,7 @@ impl Ports {
                 config.multi_read_max_ops().into(),
                 config.multi_read_max_response_bytes(),
             ),
-            has_key_scheme: config.auth_schemes().contains(crate::policy::auth::key::SCHEME),
+            has_key_scheme: config.auth_schemes().contains(crate::security::auth::key::SCHEME),
             decides: self.secure.as_ref().map(|(port, ..)| port.clone()).filter(|_| config.client_port_unification),
             complaints: Default::default(),
         });

@@ -1,7 +1,7 @@
 //! Connections beyond `maxClientCnxns` or `maxCnxns`. They get a moment to send a four-letter word, so that an operator can
 //! inspect a server whose connections have leaked. Must not depend on a reactor.
 
-use crate::server::security::tls::Secured;
+use crate::server::tls::Secured;
 use crate::telemetry::admin::four_letter::is_word;
 use std::io;
 use std::time::Duration;

@@ -1,15 +1,15 @@
 //! Runs the core's disk jobs outside its lock: a barrier on the thread whose step asked for it, the others on the job
-//! thread. A job that fails ends the process. Must not depend on file formats or their order: [`crate::storage`] does.
+//! thread. A job that fails ends the process. Must not depend on file formats or their order: [`crate::disk::procedures`] does.
 
 use super::{Driver, State};
+use crate::disk::StoreError;
+use crate::disk::markers::Committed;
+use crate::disk::procedures::{Loaded, Receive};
 use crate::member::{Done, Input, Job, MembershipChange};
-use crate::server::disk::give_up::give_up;
-use crate::server::disk::snapshots::Snapshotter;
+use crate::server::disk_threads::give_up::give_up;
+use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::locked;
 use crate::server::peers::Link;
-use crate::storage::{Loaded, Receive};
-use crate::store::StoreError;
-use crate::store::markers::Committed;
 use crate::wire::proto::Zxid;
 use std::io::{self, Read};
 use std::path::Path;

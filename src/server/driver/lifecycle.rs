@@ -3,10 +3,10 @@
 use super::links::Network;
 use super::{Driver, State};
 use crate::member::{Input, Member};
-use crate::server::disk::Host;
-use crate::server::disk::log_thread::Log;
-use crate::server::disk::measures::Measures;
-use crate::server::disk::snapshots::Snapshotter;
+use crate::server::disk_threads::Host;
+use crate::server::disk_threads::log_thread::Log;
+use crate::server::disk_threads::measures::Measures;
+use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{Election, Link, Peers};
 use crate::server::{ServerError, thread};

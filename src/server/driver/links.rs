@@ -2,14 +2,14 @@
 
 use super::step::Effects;
 use super::{Driver, State};
+use crate::consensus::election::Notification;
 use crate::consensus::extension::Extension;
-use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
+use crate::disk::procedures::{NODES_PER_STEP, SnapshotStream};
 use crate::member::{Disconnect, Input, Output, Transfer};
-use crate::server::disk::give_up::give_up;
+use crate::server::disk_threads::give_up::give_up;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
-use crate::storage::{NODES_PER_STEP, SnapshotStream};
 use crate::telemetry::metrics;
 use std::io::{self, BufWriter, Write};
 use std::net::TcpStream;

@@ -1,14 +1,14 @@
 //! The records that wait for the log, and the driver as the disk threads see it. Must not depend on how they are written.
 
 use super::Driver;
+use crate::disk::Epochs;
+use crate::disk::markers::Markers;
+use crate::disk::procedures::LogEntry;
 use crate::member::{Input, Member, Mode};
-use crate::server::disk::log_thread::{Held, Log};
-use crate::server::disk::{Host, LogWork};
+use crate::server::disk_threads::log_thread::{Held, Log};
+use crate::server::disk_threads::{Host, LogWork};
 use crate::server::locked;
 use crate::server::tree_lock::TreeLock;
-use crate::storage::LogEntry;
-use crate::store::Epochs;
-use crate::store::markers::Markers;
 use crate::wire::proto::Zxid;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{MutexGuard, PoisonError};

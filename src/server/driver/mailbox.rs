@@ -3,7 +3,7 @@
 
 use crate::reactor::{Delivery, Reactor};
 use crate::server::net::limits::Admitted;
-use crate::server::security::tls::Secured;
+use crate::server::tls::Secured;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};

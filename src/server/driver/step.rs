@@ -2,11 +2,11 @@
 //! Must not depend on why the core has put something out.
 
 use super::{Driver, State};
+use crate::disk::procedures::LogEntry;
 use crate::member::{Fatal, Input, Job, Output};
 use crate::server::ServerError;
-use crate::server::disk::give_up::give_up;
+use crate::server::disk_threads::give_up::give_up;
 use crate::server::peers::Link;
-use crate::storage::LogEntry;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 

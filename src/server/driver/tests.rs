@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::config::{Config, SystemProperties};
+use crate::disk::{FolderLock, StoreError};
 use crate::reactor::Wanted;
-use crate::server::disk::Host;
+use crate::server::disk_threads::Host;
 use crate::server::start::{Loaded, load};
 use crate::state::engine::ConnectionKey;
-use crate::store::{FolderLock, StoreError};
 use std::time::Duration;
 
 /// A standalone server none of whose threads runs.
@@ -21,7 +21,7 @@ impl Unstarted {
         // Without an fsync the disk always counts as quick.
         let text = format!("dataDir={}\nforceSync=no", directory.path().display());
         let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
-        crate::server::disk::storage(&config, Clock::default()).open(FolderLock::take).unwrap();
+        crate::server::disk_threads::storage(&config, Clock::default()).open(FolderLock::take).unwrap();
         let server = load(&config, Clock::default(), &Arc::default(), None).unwrap();
         server.driver.log.get_or_init(|| server.log.clone());
         server.driver.step(Input::Start);

@@ -14,7 +14,7 @@ use std::time::Duration;
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// The addresses of a host, IPv4 before IPv6.
-pub(in crate::server) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
+pub(crate) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
     look_up_within(host, port, names::LOOKUP_TIMEOUT)
 }
 

@@ -1,7 +1,7 @@
 //! What all ports share: name resolution, binding, dialling, connection limits and rate limits for log lines.
 //! Must not depend on any other part of the server.
 
-pub(super) mod addresses;
+pub(crate) mod addresses;
 pub(super) mod endpoint;
 pub(super) mod limits;
 pub(super) mod log_limit;

@@ -4,6 +4,7 @@
 //! listen on. Must not depend on `driver`, `disk`, `admin` or `clients`.
 
 mod allowance;
+pub(super) mod authentication;
 mod directory;
 mod election;
 mod handshakes;
@@ -20,12 +21,12 @@ pub(super) use ports::endpoints;
 
 use super::ServerError;
 use super::net::log_limit::LogLimit;
-use super::security::credentials::Credentials;
 use crate::config::Config;
+use crate::consensus::election::Notification;
 use crate::consensus::extension::Extension;
-use crate::consensus::quorum::Notification;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::{Disconnect, Transfer};
+use authentication::Credentials;
 use directory::Directory;
 use link::Backlog;
 use std::io;

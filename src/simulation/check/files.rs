@@ -3,6 +3,10 @@
 use super::healing::{Harm, Loss, Servers};
 use super::history::{History, dump, read_backup};
 use crate::config::Ensemble;
+use crate::disk::procedures::Loaded;
+use crate::disk::{
+    self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError, Watermark,
+};
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Node, Process};
 use crate::simulation::network::SnapshotEnd;
@@ -10,10 +14,6 @@ use crate::simulation::plan::empty_tree;
 use crate::simulation::world::World;
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
-use crate::storage::Loaded;
-use crate::store::{
-    self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError, Watermark,
-};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
@@ -164,7 +164,7 @@ impl World {
         let mut replayed = Replayed::default();
         // Once an empty last log is removed, a start reads the log before it, of which the snapshot has everything.
         let needs_logs = loaded.recovered.replayed > 0 || !files.is_damaged;
-        if let Err(error) = store::examine(&disk.fork(), storage.dirs(), &RecoverOptions::default(), &mut replayed)
+        if let Err(error) = disk::examine(&disk.fork(), storage.dirs(), &RecoverOptions::default(), &mut replayed)
             && needs_logs
         {
             return self.fail(n, format_args!("D7: its files cannot be read twice: {error}"));
@@ -202,7 +202,7 @@ impl World {
         }
         // The logs of the next epoch would fit behind an older snapshot that ends too early.
         let older = without_newest(disk, storage.dirs()).filter(|_| last.counter() != 0);
-        let recover = |disk| store::recover(&disk, storage.dirs(), &RecoverOptions::default(), &mut replayed).ok();
+        let recover = |disk| disk::recover(&disk, storage.dirs(), &RecoverOptions::default(), &mut replayed).ok();
         if let Some(older) = older.and_then(recover).map(|found| found.last_zxid).filter(|older| *older != last) {
             self.fail(n, format_args!("D8: its snapshots lead to {last} and to {older}"));
         }
@@ -242,11 +242,11 @@ impl World {
         }
         let (disk, dirs, last) = (&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), p.tree().zxid());
         let mut replay = Replay::new(empty_tree());
-        let Ok(found) = store::examine(disk, dirs, &RecoverOptions::default(), &mut replay) else { return };
+        let Ok(found) = disk::examine(disk, dirs, &RecoverOptions::default(), &mut replay) else { return };
         if found.last_zxid != last && last.counter() != 0 {
             return self.fail(p.n, format_args!("D8: is at {last} in memory and at {} on disk", found.last_zxid));
         }
-        if let Some(zxid) = replay.diverged_at().filter(|_| matches!(store::is_incomplete(disk, dirs), Ok(false))) {
+        if let Some(zxid) = replay.diverged_at().filter(|_| matches!(disk::is_incomplete(disk, dirs), Ok(false))) {
             return self.fail(p.n, format_args!("D11: would refuse its files for a digest mismatch at {zxid}"));
         }
         replay.tree.restore_done();
@@ -281,7 +281,7 @@ impl World {
         let (mut disk, dirs) = (node.disk.fork(), node.storage.dirs());
         for lost in 0..3 {
             let mut replay = Replay::new(empty_tree());
-            let found = match store::recover(&disk, dirs, &RecoverOptions::default(), &mut replay) {
+            let found = match disk::recover(&disk, dirs, &RecoverOptions::default(), &mut replay) {
                 // A start refuses such a tree too.
                 Ok(_) if node.files.is_damaged && replay.diverged_at().is_some() => break,
                 Ok(found) => found.last_zxid,
@@ -310,7 +310,7 @@ impl World {
     /// A member that the others have left behind with a new history still has the committed one in its files (H3).
     pub fn check_history_kept(&mut self, n: usize) {
         let (node, mut replay) = (&self.nodes[n], Replay::new(empty_tree()));
-        let found = store::examine(&node.disk, node.storage.dirs(), &RecoverOptions::default(), &mut replay);
+        let found = disk::examine(&node.disk, node.storage.dirs(), &RecoverOptions::default(), &mut replay);
         replay.tree.restore_done();
         let odd = found.map(|_| difference(&dump(&self.history.tree), &dump(&replay.tree)));
         if let Some(odd) = odd.unwrap_or_else(|error| Some(error.to_string())) {
@@ -323,7 +323,7 @@ impl World {
 fn looks_unfinished(disk: &SimDisk, dirs: &Dirs, base: Zxid, replayed: &Replayed) -> bool {
     let (mut snapshots, watermark) = (dirs.list_snapshots(disk).unwrap_or_default(), Watermark::read(disk, dirs));
     snapshots.retain(|name| name.zxid > base && replayed.0.iter().all(|(zxid, _)| *zxid != name.zxid));
-    let lacks_end = |name| matches!(store::looks_whole(disk, dirs, name), Ok(false));
+    let lacks_end = |name| matches!(disk::looks_whole(disk, dirs, name), Ok(false));
     !snapshots.is_empty() && snapshots.iter().all(|name| lacks_end(name) && !watermark.completed(name.zxid))
 }
 
@@ -333,7 +333,7 @@ fn check_diffs(node: &Node, last: Zxid) -> Result<(), String> {
     let history = files.zxids(files.count_until(last));
     for log in storage.dirs().list_logs(disk).map_err(|error| error.to_string())? {
         let mut sent = vec![log.zxid];
-        let read = store::between(disk, storage.dirs(), ReadOptions::default(), log.zxid, last, |zxid, _| {
+        let read = disk::between(disk, storage.dirs(), ReadOptions::default(), log.zxid, last, |zxid, _| {
             sent.push(zxid);
             Ok(())
         });

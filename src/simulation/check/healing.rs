@@ -4,12 +4,12 @@
 use super::files::Files;
 use crate::consensus::membership::parse;
 use crate::consensus::zab::{ServerId, Voters};
+use crate::disk::Watermark;
 use crate::member::Guard;
 use crate::simulation::coverage::{SITUATIONS, Situation};
 use crate::simulation::driver::Process;
 use crate::simulation::network::SnapshotEnd;
 use crate::simulation::world::World;
-use crate::store::Watermark;
 use crate::wire::proto::Zxid;
 
 /// How a member has lost data. Each kind is harder to notice than those before it.

@@ -5,13 +5,13 @@ use super::judge::Requests;
 use crate::config::Ensemble;
 use crate::consensus::membership::parse;
 use crate::consensus::zab::{ServerId, Voters};
+use crate::disk;
+use crate::disk::procedures::SnapshotStream;
 use crate::reactor::{event, put_write_reply};
 use crate::simulation::coverage::Situation;
 use crate::simulation::plan::{Plan, Sessions, empty_tree};
 use crate::state::engine::Replay;
 use crate::state::tree::{Change, ChangeKind, Tree, Walk};
-use crate::storage::SnapshotStream;
-use crate::store;
 use crate::wire::jute::{Decode, Reader};
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::path::CONFIG;
@@ -109,7 +109,7 @@ pub fn first_tree(plan: &Plan) -> Tree {
 /// The tree of [`History::backup`].
 pub fn read_backup(bytes: &[u8]) -> Tree {
     let mut replay = Replay::new(empty_tree());
-    store::read_stream(bytes, Zxid::ZERO, &mut replay).expect("a whole snapshot");
+    disk::read_stream(bytes, Zxid::ZERO, &mut replay).expect("a whole snapshot");
     replay.tree.restore_done();
     replay.tree
 }

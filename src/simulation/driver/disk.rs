@@ -1,16 +1,16 @@
-//! Stands in for the server's log, snapshot and job threads. All file access goes through [`crate::storage`], after a
+//! Stands in for the server's log, snapshot and job threads. All file access goes through [`crate::disk::procedures`], after a
 //! random delay, on a disk that may fail or lose power in any call.
 
 use super::{Death, Process, Task};
 use crate::consensus::zab::LinkId;
+use crate::disk::procedures::{Loaded, LogEntry, Receive, SnapshotJob, TxnLog};
+use crate::disk::{SimDisk, StoreError};
 use crate::member::{Done, Input, Job, MembershipChange};
 use crate::simulation::check::{read_backup, snapshot_of};
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::network::SnapshotEnd;
 use crate::simulation::plan::{INIT_MS, empty_tree};
 use crate::simulation::world::World;
-use crate::storage::{Loaded, LogEntry, Receive, SnapshotJob, TxnLog};
-use crate::store::{SimDisk, StoreError};
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use std::time::Duration;

@@ -3,13 +3,13 @@
 
 use super::{Death, Process, Task};
 use crate::consensus::zab::{LinkId, Packet, ServerId, kind};
+use crate::disk::procedures::SnapshotStream;
 use crate::member::{Disconnect, Input, Mode, Port, Transfer};
 use crate::simulation::check::LinkView;
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::network::{LEARNER, MASTER, Message};
 use crate::simulation::plan::{INIT_MS, STREAM_PAUSE_MS};
 use crate::simulation::world::{Event, World};
-use crate::storage::SnapshotStream;
 use crate::wire::proto::Zxid;
 use bytes::{Bytes, BytesMut};
 

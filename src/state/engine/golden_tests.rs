@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::Replay;
+use crate::disk::golden_tests::{Dump, DumpNode, check_all};
 use crate::state::tree::{NodeId, OwnerRules, Tree, Walk};
-use crate::store::golden_tests::{Dump, DumpNode, check_all};
 use crate::wire::proto::acl::Acl;
 
 pub(super) fn dump(mut replay: Replay) -> Dump {

@@ -22,8 +22,8 @@ pub use replay::Replay;
 pub(crate) use sessions::Connected;
 pub use sessions::{Attached, ConnectionKey, SessionTable, Standing, Touch};
 
-use crate::policy::auth::Policy;
 use crate::policy::throttle::LogLimiter;
+use crate::security::auth::Policy;
 use crate::state::tree::{OwnerRules, Tree};
 use crate::telemetry::metrics::{self, Readings};
 use crate::wire::proto::session::SessionId;

@@ -11,12 +11,12 @@ use serde_json::Value;
 
 use super::Replay;
 use super::golden_tests::dump;
-use crate::state::tree::{OwnerRules, SnapshotWalk, Tree};
-use crate::store::golden_tests::{Dump, dump_naive};
-use crate::store::naive_tree::NaiveTree;
-use crate::store::{
+use crate::disk::golden_tests::{Dump, dump_naive};
+use crate::disk::naive_tree::NaiveTree;
+use crate::disk::{
     Compression, Dirs, LogOptions, LogWriter, RecoverOptions, Restore, SimDisk, SnapshotWriter, encode_node, recover,
 };
+use crate::state::tree::{OwnerRules, SnapshotWalk, Tree};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::path::split;

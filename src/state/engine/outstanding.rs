@@ -1,7 +1,7 @@
 //! Changes that have a zxid and are not applied yet: an overlay over the tree, so that a pipelined request is judged by
 //! the state it will meet (`outstandingChanges` of the original).
 
-use crate::policy::auth::IndexedAcl;
+use crate::security::auth::IndexedAcl;
 use crate::state::tree::{AclId, Node, NodeId, Owner, Tree};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::records::StatPersisted;

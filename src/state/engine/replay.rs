@@ -1,11 +1,11 @@
-//! The tree's side of recovery: what `crate::store` reads is filled in here.
+//! The tree's side of recovery: what `crate::disk` reads is filled in here.
 
 mod divergence;
 #[cfg(test)]
 mod tests;
 
+use crate::disk::{NodeRefused, Restore, SnapshotNode};
 use crate::state::tree::Tree;
-use crate::store::{NodeRefused, Restore, SnapshotNode};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::StatPersisted;
@@ -56,7 +56,7 @@ impl Replay {
     /// The transaction from which on the tree is not the one that the log was written for: transactions are missing or were changed,
     /// or the snapshot belongs to another history. `None` if the digests agree in the end, or differ for a harmless reason.
     ///
-    /// Says nothing about a snapshot from a SNAP sync that was interrupted ([`crate::store::is_incomplete`]).
+    /// Says nothing about a snapshot from a SNAP sync that was interrupted ([`crate::disk::is_incomplete`]).
     pub(crate) fn diverged_at(&self) -> Option<Zxid> {
         self.divergence.since()
     }

@@ -1,7 +1,7 @@
 //! Interned access lists: each distinct list is stored once and counted. An id is not used again before all others had their
 //! turn, so a snapshot in progress can name them while the tree changes.
 
-use crate::policy::auth::IndexedAcl;
+use crate::security::auth::IndexedAcl;
 use crate::wire::proto::acl::{Acl, READ};
 use hashbrown::HashMap;
 use std::sync::Arc;

@@ -27,7 +27,7 @@ pub use restore::RestoreError;
 pub(crate) use sequences::{SEQUENCE_RESERVE, is_sequence_exhausted};
 pub use walk::{SnapshotWalk, Walk};
 
-use crate::policy::auth::IndexedAcl;
+use crate::security::auth::IndexedAcl;
 use crate::wire::proto::records::{Stat, StatPersisted};
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{Zxid, path};

@@ -3,7 +3,7 @@
 
 use super::acl::{AclId, AclTable};
 use super::{ChangeKind, Tree};
-use crate::policy::auth::IndexedAcl;
+use crate::security::auth::IndexedAcl;
 use crate::wire::proto::Zxid;
 use hashbrown::HashMap;
 

@@ -70,7 +70,7 @@ pub(super) fn host_and_port(address: SocketAddr) -> String {
 
 /// `InetSocketAddress.toString` of an address that was never looked up.
 pub(super) fn socket_address(address: SocketAddr) -> String {
-    let host = crate::policy::auth::ip_identity(address.ip()).id;
+    let host = crate::security::auth::ip_identity(address.ip()).id;
     match address.ip().to_canonical() {
         IpAddr::V4(_) => format!("/{host}:{}", address.port()),
         IpAddr::V6(_) => format!("/[{host}]:{}", address.port()),

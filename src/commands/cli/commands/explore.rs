@@ -1,6 +1,7 @@
 //! What zkCli.sh lacks, for looking around: tree, find, watch.
 
 use super::{Context, number};
+use crate::client::{Client, Error, WatchMode};
 use crate::commands::cli::datum::Datum;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::kind::Kinds;
@@ -8,7 +9,6 @@ use crate::commands::cli::options::{Options, Parsed, flag, valued};
 use crate::commands::cli::session::Notice;
 use crate::commands::cli::walk::{AHEAD, Answer, Known, Order, known, walk};
 use crate::commands::cli::watches::Removal;
-use crate::commands::client::{Client, Error, WatchMode};
 use crate::os::clock::Clock;
 use crate::wire::proto::ErrorCode;
 use std::time::Duration;

@@ -2,13 +2,13 @@
 //! `/zookeeper/quota` (`SetQuotaCommand`, `ListQuotaCommand`, `DelQuotaCommand`).
 
 use super::Context;
+use crate::client::CreateMode;
 use crate::commands::cli::datum::Datum;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, Together, flag, valued};
 use crate::commands::cli::path::check;
 use crate::commands::cli::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD, Limits};
 use crate::commands::cli::walk::{AHEAD, Order, children, walk};
-use crate::commands::client::CreateMode;
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::path::{QUOTA, QUOTA_LIMITS, QUOTA_STATS, ZOOKEEPER};

@@ -6,6 +6,7 @@
 use super::Context;
 use super::explore::UNTOLD;
 use super::nodes::create_parents;
+use crate::client::{Client, Error};
 use crate::commands::cli::datum::Datum;
 use crate::commands::cli::document::{Document, Entry, FORMAT, VERSION, entry_text};
 use crate::commands::cli::error::Failure;
@@ -15,7 +16,6 @@ use crate::commands::cli::options::{Options, Parsed, flag, valued};
 use crate::commands::cli::path::check;
 use crate::commands::cli::session::failure;
 use crate::commands::cli::walk::{AHEAD, Answer, Order, sort, walk};
-use crate::commands::client::{Client, Error};
 use crate::commands::subtree::{self, Failed, Step, is_redacted};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::Acl;

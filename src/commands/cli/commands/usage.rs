@@ -2,13 +2,13 @@
 //! print. Must not depend on the server.
 
 use super::{Context, number};
+use crate::client::{Client, Error};
 use crate::commands::cli::console::Format;
 use crate::commands::cli::datum::{Datum, Usage};
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
 use crate::commands::cli::path::check;
 use crate::commands::cli::walk::{AHEAD, Answer, Order, walk};
-use crate::commands::client::{Client, Error};
 use crate::wire::proto::ErrorCode;
 
 pub(super) const OPTIONS: Options = Options::any(&[

@@ -1,10 +1,10 @@
 //! Watches that stay: addWatch, removewatches.
 
 use super::Context;
+use crate::client::WatchMode;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
 use crate::commands::cli::watches::Removal;
-use crate::commands::client::WatchMode;
 
 pub(super) const ADD: Options = Options::any(&[valued("m", "")]);
 pub(super) const ADD_USAGE: &str = "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - \

@@ -13,8 +13,8 @@ use super::live_end::{committed_by, end_of};
 use super::manifest::{Manifest, dirs_of};
 use crate::commands::tools::output::{Failure, Output, complain, rfc3339};
 use crate::commands::tools::{folders, live, parse_zxid, refuse_without_log};
-use crate::store::disk::FileStream;
-use crate::store::{
+use crate::disk::disk::FileStream;
+use crate::disk::{
     Decompress, Dirs, Disk, EpochFile, FolderLock, NodeRefused, RealDisk, Restore, SnapshotName, SnapshotNode,
     StoreError, base_snapshot, looks_whole, read_epoch, read_snapshot, replace_small,
 };

@@ -10,13 +10,13 @@ use indicatif::ProgressBar;
 
 use super::OWNERS;
 use crate::commands::tools::output::{Failure, bar};
-use crate::state::engine::Replay;
-use crate::state::tree::Tree;
-use crate::store::disk::FileStream;
-use crate::store::{
+use crate::disk::disk::FileStream;
+use crate::disk::{
     ACCEPT_DAMAGE, Decompress, Dirs, Disk, LogOptions, LogReader, LogWriter, ReadOptions, RealDisk, RecoverOptions,
     Restore, SnapshotName, StoreError, examine, read_snapshot,
 };
+use crate::state::engine::Replay;
+use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 
 /// Bytes gathered before they are written and synced.
@@ -303,7 +303,7 @@ impl Restore for Remember {
     fn acl(&mut self, key: i64, acl: Vec<crate::wire::proto::acl::Acl>) {
         self.replay.acl(key, acl);
     }
-    fn node(&mut self, node: crate::store::SnapshotNode<'_>) -> Result<(), crate::store::NodeRefused> {
+    fn node(&mut self, node: crate::disk::SnapshotNode<'_>) -> Result<(), crate::disk::NodeRefused> {
         self.replay.node(node)
     }
     fn snapshot_done(

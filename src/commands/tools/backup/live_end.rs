@@ -6,7 +6,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use crate::commands::tools::output::Failure;
-use crate::store::{Dirs, HeaderFound, LOG_LENGTH_MIN, LogScan, RealDisk, Verdict, WATERMARK, Watermark, Writer};
+use crate::disk::{Dirs, HeaderFound, LOG_LENGTH_MIN, LogScan, RealDisk, Verdict, WATERMARK, Watermark, Writer};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnHeader;
 

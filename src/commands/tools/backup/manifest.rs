@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::tools::output::Failure;
-use crate::store::disk::{read_small, replace_small};
-use crate::store::{Dirs, RealDisk};
+use crate::disk::disk::{read_small, replace_small};
+use crate::disk::{Dirs, RealDisk};
 use crate::wire::proto::Zxid;
 
 /// The form of the file.

@@ -12,9 +12,9 @@ use super::live_end::end_of;
 use super::manifest::Manifest;
 use crate::commands::tools::output::{Failure, Output, complain, parse_time, rfc3339};
 use crate::commands::tools::{folders, named_folders, parse_zxid, refuse_without_log};
-use crate::store::disk::FileStream;
-use crate::store::markers::MARKERS;
-use crate::store::{
+use crate::disk::disk::FileStream;
+use crate::disk::markers::MARKERS;
+use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, FolderLock, LogReader, ReadOptions, RealDisk,
     SnapshotName, StoreError, WATERMARK, folder_of, read_epoch, read_snapshot, write_epoch,
 };
@@ -193,7 +193,7 @@ fn make(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<Copied, Failur
     if args.new_ensemble {
         // The data may hold the membership of the old ensemble, which the new server list is to replace.
         let reset = to.snapshots.join(crate::consensus::membership::startup::RESET_FILE);
-        crate::store::replace_small(&RealDisk, &reset, b"").map_err(StoreError::io(&reset, "create the file"))?;
+        crate::disk::replace_small(&RealDisk, &reset, b"").map_err(StoreError::io(&reset, "create the file"))?;
     }
     Ok(copied)
 }

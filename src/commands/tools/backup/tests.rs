@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::super::testing::{cases, contents, golden, text};
 
 fn expected(case: &str) -> Value {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/store/testdata/golden/{case}.json.gz"));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/disk/testdata/golden/{case}.json.gz"));
     let mut bytes = Vec::new();
     flate2::read::GzDecoder::new(std::fs::File::open(path).unwrap()).read_to_end(&mut bytes).unwrap();
     serde_json::from_slice(&bytes).unwrap()
@@ -483,8 +483,8 @@ fn a_single_snapshot_can_begin_a_new_ensemble() {
 /// A server refuses each of these, so no tool may call it healthy.
 #[test]
 fn all_tools_refuse_what_a_start_refuses() {
+    use crate::disk::{Dirs, RealDisk, RecoverOptions, recover};
     use crate::state::engine::Replay;
-    use crate::store::{Dirs, RealDisk, RecoverOptions, recover};
     type Damage = fn(&mut Vec<u8>);
     let damages: [Damage; 3] = [|log| log[1024..].fill(0), |log| log[512..1024].fill(0), |log| log.truncate(1130)];
     for (at, damage) in damages.into_iter().enumerate() {
@@ -516,7 +516,7 @@ fn all_tools_refuse_what_a_start_refuses() {
 /// Zxids do not show this gap, and the files of a Java server have no watermark.
 #[test]
 fn a_gap_at_the_end_of_an_epoch_is_found_by_the_digests() {
-    use crate::store::{Dirs, LogScan, RealDisk};
+    use crate::disk::{Dirs, LogScan, RealDisk};
     let folder = golden("quorum-s3");
     let dirs = Dirs::new(&folder.path().join("data"), None);
     for snapshot in dirs.list_snapshots(&RealDisk).unwrap().iter().rev().skip(1) {

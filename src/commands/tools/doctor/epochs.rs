@@ -3,8 +3,8 @@
 use super::{Finding, Level, Report};
 use crate::commands::tools::output::Failure;
 use crate::commands::tools::recover::{UNDO, data_set_aside, is_interrupted};
-use crate::store::markers::{self, Markers};
-use crate::store::{Dirs, EpochFile, MEMBER_REMEDY, RealDisk, examine_epochs, folder_of, read_epoch};
+use crate::disk::markers::{self, Markers};
+use crate::disk::{Dirs, EpochFile, MEMBER_REMEDY, RealDisk, examine_epochs, folder_of, read_epoch};
 use crate::wire::proto::Zxid;
 
 /// Looks at them. A standalone server has none, and none of this concerns it.

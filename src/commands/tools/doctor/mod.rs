@@ -14,12 +14,12 @@ use clap::Args;
 use super::check::{self, Finding, Level, LogReport, Sort, TORN_TAIL};
 use super::output::{Failure, Output};
 use super::{is_there, live, unreadable};
-use crate::state::engine::Replay;
-use crate::state::tree::{OwnerRules, Tree};
-use crate::store::{
+use crate::disk::{
     Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, Watermark,
     examine, is_incomplete,
 };
+use crate::state::engine::Replay;
+use crate::state::tree::{OwnerRules, Tree};
 use crate::wire::proto::Zxid;
 use report::Report;
 
@@ -81,7 +81,7 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
 pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
     let mut report = Report::new(dirs, live::holder(dirs));
     // The files that are in place say nothing about what a start would load.
-    crate::store::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
+    crate::disk::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
     report.findings.extend(names(dirs)?);
     if !dirs.snapshots.is_dir() && !dirs.logs.is_dir() {
         report.findings.push(empty(dirs));

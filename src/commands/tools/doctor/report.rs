@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::snapshots::Checked;
 use super::{Finding, Level, LogReport, Sort};
 use crate::commands::tools::output::{Failure, Output, rfc3339};
-use crate::store::Dirs;
+use crate::disk::Dirs;
 use crate::wire::proto::Zxid;
 
 /// What a server would serve.

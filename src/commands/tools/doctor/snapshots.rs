@@ -1,8 +1,8 @@
 //! Every snapshot of a folder, read to its end: whether it is whole, and up to which transaction it has seen changes.
 
 use crate::commands::tools::output::{Failure, Watched, bar};
-use crate::store::disk::FileStream;
-use crate::store::{
+use crate::disk::disk::FileStream;
+use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, NodeRefused, RealDisk, Restore, SnapshotNode, read_snapshot,
 };
 use crate::wire::proto::Zxid;

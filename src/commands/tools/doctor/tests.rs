@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::super::testing::{cases, contents, golden, text};
-use crate::store::{Dirs, FolderLock, LogOptions, LogWriter, RealDisk};
+use crate::disk::{Dirs, FolderLock, LogOptions, LogWriter, RealDisk};
 use crate::wire::proto::txn::TxnRecord;
 
 /// Exit code, cases, a word of the finding (empty for none), and why.

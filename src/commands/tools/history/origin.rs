@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use super::past::load_base;
 use super::scan::{operations, scan};
-use crate::commands::client::{Client, Error};
+use crate::client::{Client, Error};
 use crate::commands::tools::output::{Failure, rfc3339};
 use crate::config::{Ensemble, MemberAddress};
-use crate::store::{Dirs, NodeRefused, Restore, SnapshotNode};
+use crate::disk::{Dirs, NodeRefused, Restore, SnapshotNode};
 use crate::wire::printable::escape;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{Txn, TxnDigest, TxnRecord};

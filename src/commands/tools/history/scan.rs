@@ -8,7 +8,7 @@ use clap::Args;
 use crate::commands::tools::backup::{Copies, end_of};
 use crate::commands::tools::output::{Failure, bar, parse_time};
 use crate::commands::tools::{folders, is_there, refuse_without_log};
-use crate::store::{Dirs, LogReader, ReadOptions, RealDisk, StoreError};
+use crate::disk::{Dirs, LogReader, ReadOptions, RealDisk, StoreError};
 use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{OpCode, Zxid, path};
 

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::names_in;
 use crate::commands::tools::output::Failure;
-use crate::store::markers::RECOVERY_JOURNAL;
-use crate::store::{Dirs, Disk, LogName, RealDisk, SnapshotName, StoreError, folder_of, replace_small};
+use crate::disk::markers::RECOVERY_JOURNAL;
+use crate::disk::{Dirs, Disk, LogName, RealDisk, SnapshotName, StoreError, folder_of, replace_small};
 
 /// The subdirectory for the new files.
 const STAGING: &str = "unfinished-recovery";

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use crate::commands::tools::doctor::OWNERS;
 use crate::commands::tools::output::{Failure, Watched, bar};
-use crate::state::engine::Replay;
-use crate::state::tree::{Tree, Walk};
-use crate::store::disk::FileStream;
-use crate::store::markers::Markers;
-use crate::store::{
+use crate::disk::disk::FileStream;
+use crate::disk::markers::Markers;
+use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, ReadOptions,
     RealDisk, Restore, SUPERSEDED, SnapshotName, Verdict, Watermark, Writer, is_incomplete, read_snapshot,
 };
+use crate::state::engine::Replay;
+use crate::state::tree::{Tree, Walk};
 use crate::wire::proto::txn::{TxnHeader, TxnRecord};
 use crate::wire::proto::{Zxid, path};
 

@@ -9,11 +9,11 @@ use crate::commands::tools::doctor::OWNERS;
 use crate::commands::tools::output::Failure;
 use crate::config::{Config, Ensemble};
 use crate::consensus::membership::startup::{self, RESET_FILE, STATE_FILES};
+use crate::disk::markers::{self, FORCE_ELECTION, MARKERS, MemberState};
+use crate::disk::procedures::Storage;
+use crate::disk::{self, Dirs, EpochFile, RealDisk, RecoverOptions, StoreError, folder_of};
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
-use crate::storage::Storage;
-use crate::store::markers::{self, FORCE_ELECTION, MARKERS, MemberState};
-use crate::store::{self, Dirs, EpochFile, RealDisk, RecoverOptions, StoreError, folder_of};
 use crate::wire::proto::Zxid;
 
 /// What a run does.
@@ -247,8 +247,8 @@ impl<'a> Plan<'a> {
             if choice.rewrites() {
                 write_snapshot(choice.history, start.zxid, staging)?;
             }
-            store::write_epoch(&RealDisk, staging, EpochFile::Accepted, choice.accepted_epoch)?;
-            store::write_epoch(&RealDisk, staging, EpochFile::Current, choice.current_epoch)?;
+            disk::write_epoch(&RealDisk, staging, EpochFile::Accepted, choice.accepted_epoch)?;
+            disk::write_epoch(&RealDisk, staging, EpochFile::Current, choice.current_epoch)?;
             // It makes the override expire if another server uses the directory first.
             markers::write_member_state(&RealDisk, staging, &MemberState::new(choice.accepted_epoch))?;
             // If the operator has chosen a lagging member too, this one must not give up its writes for it.
@@ -342,7 +342,7 @@ fn create_dirs(dirs: &Dirs) -> Result<(), Failure> {
 }
 
 fn touch(path: &Path) -> Result<(), Failure> {
-    store::replace_small(&RealDisk, path, b"").map_err(StoreError::io(path, "create the file"))?;
+    disk::replace_small(&RealDisk, path, b"").map_err(StoreError::io(path, "create the file"))?;
     change::give_owner(path, &folder_of(path));
     Ok(())
 }
@@ -358,7 +358,7 @@ fn write_snapshot(history: &History, zxid: Zxid, to: &Dirs) -> Result<(), Failur
     Storage::new(RealDisk, &config, || 0).in_dirs(to.clone()).write_snapshot(&tree, false)?;
     drop(tree);
     let mut replay = Replay::new(Tree::new(OWNERS, true));
-    let found = store::examine(&RealDisk, to, &RecoverOptions::default(), &mut replay)?;
+    let found = disk::examine(&RealDisk, to, &RecoverOptions::default(), &mut replay)?;
     if (found.last_zxid, replay.tree.digest()) != (zxid, history.digest) {
         return Err(Failure::new(format!("{to}: the new snapshot reads back differently: check the disk")));
     }

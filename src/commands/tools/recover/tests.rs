@@ -9,10 +9,10 @@ use tempfile::TempDir;
 use super::super::testing::{cases, contents, golden, text};
 use super::*;
 use crate::commands::tools::doctor::OWNERS;
+use crate::disk::markers::{Committed, DATA_LOST, MARKERS, MemberState};
+use crate::disk::procedures::Storage;
+use crate::disk::{self, LogOptions, LogWriter, ReadOptions};
 use crate::state::tree::Tree;
-use crate::storage::Storage;
-use crate::store::markers::{Committed, DATA_LOST, MARKERS, MemberState};
-use crate::store::{self, LogOptions, LogWriter, ReadOptions};
 use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use crate::wire::proto::{OpCode, Zxid};
 
@@ -82,7 +82,7 @@ impl Made {
     /// The zxid with which a server starts, and its epochs.
     fn start(&self) -> (i64, i64, i64) {
         let zxid = self.storage().load().unwrap().tree.zxid();
-        let epochs = store::examine_epochs(&RealDisk, &self.dirs, zxid).unwrap();
+        let epochs = disk::examine_epochs(&RealDisk, &self.dirs, zxid).unwrap();
         (zxid.0, epochs.accepted, epochs.current)
     }
 }
@@ -261,14 +261,14 @@ fn superseded_files_are_restored_on_request() {
     let digest = made.tree.digest();
     made.tree = Made::new(2).log(2, 1..=1, 1).tree;
     made.snapshot();
-    store::supersede(&RealDisk, &made.dirs, made.tree.zxid()).unwrap();
+    disk::supersede(&RealDisk, &made.dirs, made.tree.zxid()).unwrap();
     assert_eq!(recover(&[made.name()])["zxid"], "0x200000001");
     assert_eq!(recover(&[made.name(), "--superseded", "--yes"])["zxid"], "0x100000005");
     assert_eq!((made.start(), made.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
     assert_refused(&[made.name(), "--superseded"], "no superseded-* files");
 
     let made = Made::new(1).log(1, 1..=4, 0).log(1, 5..=6, 0);
-    store::truncate(&RealDisk, &made.dirs, Zxid::new(1, 2), ReadOptions::default()).unwrap();
+    disk::truncate(&RealDisk, &made.dirs, Zxid::new(1, 2), ReadOptions::default()).unwrap();
     let made = made.log(1, 3..=3, 1);
     assert_eq!(recover(&[made.name(), "--superseded", "--yes"])["zxid"], "0x100000006");
 }

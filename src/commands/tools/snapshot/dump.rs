@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::{Dump, bad, load, zxid_of};
 use crate::commands::tools::output::{Failure, Output, rfc3339};
+use crate::disk::{NodeRefused, Restore, SnapshotNode};
 use crate::state::tree::{Owner, OwnerRules};
-use crate::store::{NodeRefused, Restore, SnapshotNode};
 use crate::telemetry::admin::java_text::date;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;

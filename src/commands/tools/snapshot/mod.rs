@@ -11,8 +11,8 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 
 use super::output::{Failure, Output, Watched, bar};
-use crate::store::disk::FileStream;
-use crate::store::{
+use crate::disk::disk::FileStream;
+use crate::disk::{
     BadSnapshot, Compression, Decompress, Disk, DiskFile, RealDisk, Restore, SnapshotName, SnapshotSummary,
     read_snapshot,
 };

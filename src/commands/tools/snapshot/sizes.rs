@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{bad, load};
 use crate::commands::tools::output::{Failure, Output};
-use crate::store::{NodeRefused, Restore, SnapshotNode};
+use crate::disk::{NodeRefused, Restore, SnapshotNode};
 use crate::wire::proto::path;
 use crate::wire::proto::{Zxid, acl::Acl, txn::TxnDigest, txn::TxnRecord};
 

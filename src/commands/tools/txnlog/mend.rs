@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{bad_length, dirs_around, head_line, line, name, no_mark, open, parse_zxid, unreadable, zxid_of};
 use crate::commands::tools::live;
 use crate::commands::tools::output::{Failure, Output, complain};
-use crate::store::{
+use crate::disk::{
     Behind, Frame, LogHeader, LogName, LogScan, ReadOptions, RealDisk, ScanEnd, WATERMARK, lower_watermark,
 };
 use crate::wire::proto::Zxid;

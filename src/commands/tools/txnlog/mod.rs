@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 
 use super::output::{Failure, Output, bar, complain};
 use super::parse_zxid;
-use crate::store::{Dirs, Frame, HeaderFound, LogHeader, LogScan, RealDisk, ScanEnd, folder_of};
+use crate::disk::{Dirs, Frame, HeaderFound, LogHeader, LogScan, RealDisk, ScanEnd, folder_of};
 use crate::wire::jute::DecodeError;
 use crate::wire::proto::Zxid;
 

@@ -4,8 +4,8 @@
 use super::{Leader, Pending, Phase, Step};
 use crate::consensus::zab::packet::greeting;
 use crate::consensus::zab::{LinkId, Output, PROTOCOL, Packet, ServerId, Violation, kind};
+use crate::disk::EpochFile;
 use crate::mutant::{self, Mutant};
-use crate::store::EpochFile;
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::Zxid;
 use std::collections::BTreeMap;

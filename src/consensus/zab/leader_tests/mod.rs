@@ -3,7 +3,7 @@ mod doubts;
 mod oracle;
 
 use super::*;
-use crate::store::Epochs;
+use crate::disk::Epochs;
 use crate::wire::jute::Encode;
 
 const TIMES: Times = Times { tick_ms: 100, init_ms: 1000, sync_ms: 500 };

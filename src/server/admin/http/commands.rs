@@ -4,7 +4,7 @@
 use super::super::words::Viewer;
 use super::routes::{ASTRAY, Peer, body, is_led_astray, text};
 use super::{Running, Shared, log_level, move_leader, query, restore, shed, snapshot};
-use crate::policy::auth::{self, AuthOutcome};
+use crate::security::auth::{self, AuthOutcome};
 use crate::telemetry::admin::commands::{COMMANDS, named};
 use crate::telemetry::admin::json::{self, Fields};
 use crate::telemetry::admin::{Command, View, Work, jackson};

@@ -4,7 +4,7 @@
 use super::routes::Peer;
 use crate::server::net::limits::{Callers, Connections};
 use crate::server::net::named_port::NamedPort;
-use crate::server::security::tls::{Https, Stream};
+use crate::server::tls::{Https, Stream};
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use axum::{Router, response::IntoResponse};

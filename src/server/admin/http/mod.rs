@@ -30,14 +30,14 @@ use super::HttpEndpoint;
 use super::monitor::Monitor;
 use super::words::Words;
 use crate::config::Config;
-use crate::policy::auth::Policy;
-use crate::server::disk::measures::Measures;
-use crate::server::disk::snapshots::Snapshotter;
+use crate::security::auth::Policy;
+use crate::server::disk_threads::measures::Measures;
+use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::driver::Driver;
 use crate::server::net::endpoint::Endpoint;
 use crate::server::net::limits::Connections;
 use crate::server::net::named_port::NamedPort;
-use crate::server::security::tls::Https;
+use crate::server::tls::Https;
 use crate::server::{ServerError, thread};
 use crate::state::tree::OwnerRules;
 use crate::survey::{AdminEndpoint, Prober, RESPONSE_TIMEOUT};
@@ -294,9 +294,9 @@ impl Settings {
 }
 
 /// A member without a plaintext client port expects none on the other members, and asks them with its own certificate.
-fn peer_dialler(config: &Config) -> Option<crate::os::tls::Dialler> {
+fn peer_dialler(config: &Config) -> Option<crate::security::tls::Dialler> {
     let needs_tls = config.is_quorum() && config.client_port.is_none() && config.secure_client_port.is_some();
-    needs_tls.then(|| crate::os::tls::Dialler::new(config).ok()).flatten()
+    needs_tls.then(|| crate::security::tls::Dialler::new(config).ok()).flatten()
 }
 
 /// The listener of the admin server, which holds the port before the thread runs.

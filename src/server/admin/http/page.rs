@@ -5,7 +5,7 @@ use super::super::words::Viewer;
 use super::commands::{proven, viewer};
 use super::routes::{ASTRAY, body, is_led_astray, text};
 use super::{Running, Shared, insights, query};
-use crate::policy::auth;
+use crate::security::auth;
 use crate::server::admin::health::HealthView;
 use crate::state::tree::{AclList, Node, Owner, Tree};
 use crate::survey::DiskSpace;

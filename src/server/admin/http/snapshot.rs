@@ -2,8 +2,8 @@
 
 use super::commands::document;
 use super::{Running, Shared};
-use crate::storage::Snapshot;
-use crate::store::StoreError;
+use crate::disk::StoreError;
+use crate::disk::procedures::Snapshot;
 use crate::telemetry::admin::{Command, View};
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;

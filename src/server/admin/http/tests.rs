@@ -2,12 +2,12 @@
 
 use super::super::words::Viewer;
 use super::{AdminServer, upload};
-use crate::commands::client::{Client, CreateMode, Options};
+use crate::client::{Client, CreateMode, Options};
 use crate::config::{Config, SystemProperties};
-use crate::policy::auth::Policy;
+use crate::disk::{Compression, Dirs, RealDisk, SnapshotWriter};
+use crate::security::auth::Policy;
 use crate::server::{Server, ServerError};
 use crate::state::tree::OwnerRules;
-use crate::store::{Compression, Dirs, RealDisk, SnapshotWriter};
 use crate::telemetry::admin::commands::named;
 use crate::telemetry::admin::{Part, View};
 use crate::wire::proto::Zxid;
@@ -163,7 +163,7 @@ fn unchunked(mut bytes: &[u8]) -> Vec<u8> {
 const SUPER: &str = "digest super:secret";
 /// The super user of these tests, by the hash of its password.
 fn super_digest() -> String {
-    let id = crate::policy::auth::Algorithm::parse("SHA1").unwrap().identity("super:secret");
+    let id = crate::security::auth::Algorithm::parse("SHA1").unwrap().identity("super:secret");
     format!("DigestAuthenticationProvider.superDigest={id}")
 }
 
@@ -284,7 +284,7 @@ fn snapshot_and_restore_ask_who_it_is() {
     assert_eq!(ask(&[("Authorization", "digest any:body")]), (200, None));
     assert_eq!(ask(&[("Authorization", "ip")]), (200, None));
     // Each permission counts.
-    let own = crate::policy::auth::Algorithm::parse("SHA1").unwrap().identity("me:pw");
+    let own = crate::security::auth::Algorithm::parse("SHA1").unwrap().identity("me:pw");
     let list = [Acl::new(1, "world", "anyone"), Acl::new(31, "digest", &own), Acl::new(31, "ip", "10.9.8.7")];
     fixture.client(async |client| client.set_acl("/", &list, -1).await.unwrap());
     let not_authorized = (403, Some("Not authorized".to_owned()));

@@ -3,9 +3,9 @@
 //! Neither the size of the body nor the lengths and counts in it are trusted. Everything that the decompressor, the
 //! parser and the tree allocate is charged against the limit by an upper estimate while the stream is read.
 
+use crate::disk::{BadSnapshot, Compression, Decompress, NodeRefused, Restore, SnapshotNode, read_snapshot};
 use crate::state::engine::Replay;
 use crate::state::tree::{OwnerRules, Tree};
-use crate::store::{BadSnapshot, Compression, Decompress, NodeRefused, Restore, SnapshotNode, read_snapshot};
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 use crate::wire::proto::{Zxid, path};
@@ -198,7 +198,7 @@ impl Restore for Upload<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::encode_node;
+    use crate::disk::encode_node;
     use crate::wire::proto::records::StatPersisted;
     use std::io::Write;
 

@@ -1,7 +1,7 @@
 //! Decides which names the caller of `top` may see. Path prefixes and user names come from other clients' requests, so they
 //! follow the ACLs. A hidden name is replaced; its rates stay visible.
 
-use crate::policy::auth::Policy;
+use crate::security::auth::Policy;
 use crate::server::tree_lock::TreeLock;
 use crate::state::tree::AclList;
 use crate::telemetry::talkers::Summary;

@@ -3,7 +3,7 @@
 
 use crate::reactor::{Connection, Number, Reactor, Turn};
 use crate::server::driver::Driver;
-use crate::server::security::tls::Secured;
+use crate::server::tls::Secured;
 use crate::telemetry::metrics;
 use hashbrown::HashMap;
 use socket2::SockRef;

@@ -2,7 +2,7 @@
 //! (`QuorumCnxManager.initiateConnection`). Must not depend on the election algorithm.
 
 use super::{HostPort, Shared, bracketed, millis};
-use crate::consensus::quorum::Greeting;
+use crate::consensus::election::Greeting;
 use crate::consensus::zab::ServerId;
 use crate::server::net::addresses::{connect_to_any, look_up};
 use crate::server::net::names;

@@ -2,8 +2,8 @@
 //! (`QuorumCnxManager.Listener`), and reads the greeting of a new connection. Must not depend on the election algorithm.
 
 use super::{HostPort, Shared, bracketed, invalid};
-use crate::consensus::quorum::Greeting;
-use crate::os::tls::HANDSHAKE;
+use crate::consensus::election::Greeting;
+use crate::security::tls::HANDSHAKE;
 use crate::server::net::addresses::bind;
 use crate::server::net::log_limit::LogLimit;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};

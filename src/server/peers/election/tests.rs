@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::{Config, Ensemble, SystemProperties};
-use crate::consensus::quorum::{Greeting, PeerState, Vote};
+use crate::consensus::election::{Greeting, PeerState, Vote};
 use crate::consensus::zab::{LinkId, Packet};
 use crate::member::{Disconnect, Transfer};
 use crate::server::peers::{Host, Link};

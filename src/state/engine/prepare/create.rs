@@ -3,7 +3,7 @@
 
 use super::fatal::is_fatal_to_create;
 use super::{AclOf, Engine, NodeView, Refusal, Request, Txnal, Undecodable, new_stat, validate_quota_text};
-use crate::policy::auth::IndexedAcl;
+use crate::security::auth::IndexedAcl;
 use crate::state::tree::{CONTAINER_OWNER, Owner, TTL_MAX_MS, TTL_OWNER, is_sequence_exhausted};
 use crate::wire::jute::{Buffer, Decode, List, Reader, Text};
 use crate::wire::proto::acl::{self, AclEntry};

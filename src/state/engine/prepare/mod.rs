@@ -16,7 +16,7 @@ pub use reconfig::Configurations;
 
 use super::outstanding::{AclOf, NodeView};
 use super::{Engine, Standing};
-use crate::policy::auth::Verdicts;
+use crate::security::auth::Verdicts;
 use crate::state::tree::{Exceeded, Tree, digest};
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader};
 use crate::wire::proto::acl::Id;

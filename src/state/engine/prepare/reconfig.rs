@@ -3,7 +3,7 @@
 
 use super::{Engine, Refusal, Txnal};
 use crate::config::{Ensemble, Flaw, PeerType};
-use crate::consensus::quorum::Voters;
+use crate::consensus::election::Voters;
 use crate::consensus::zab::ServerId;
 use crate::wire::proto::records::ReconfigRequest;
 use crate::wire::proto::txn::Txn;

@@ -3,7 +3,7 @@
 
 use super::{Configurations, Prepared, Request};
 use crate::config::Ensemble;
-use crate::policy::auth::Policy;
+use crate::security::auth::Policy;
 use crate::state::engine::{Engine, Rules, SessionTable};
 use crate::state::tree::{OwnerRules, Tree};
 use crate::wire::jute::{Encode, Text};

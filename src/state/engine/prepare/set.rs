@@ -2,7 +2,7 @@
 
 use super::fatal::is_fatal_to_set;
 use super::{AclOf, Engine, NodeView, Refusal, Txnal, next_version, validate_quota_text};
-use crate::policy::auth::IndexedAcl;
+use crate::security::auth::IndexedAcl;
 use crate::wire::proto::records::{PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::proto::txn::Txn;
 use crate::wire::proto::{ErrorCode, OpCode, acl, path};

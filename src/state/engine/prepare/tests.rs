@@ -1,7 +1,7 @@
 //! Transactions that are longer than what was asked for: nobody reads records of any length, neither other members nor the next start.
 
 use super::{Prepared, Request, unfit};
-use crate::policy::auth::Policy;
+use crate::security::auth::Policy;
 use crate::state::engine::{Engine, Rules, SessionTable};
 use crate::state::tree::{OwnerRules, Tree};
 use crate::wire::jute::Encode;

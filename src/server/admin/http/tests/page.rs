@@ -4,7 +4,7 @@ use super::super::Visitors;
 use super::super::page::CONNECTIONS_MAX;
 use super::super::routes::Peer;
 use super::*;
-use crate::server::security::tls::tests as tls;
+use crate::server::tls::tests as tls;
 
 #[test]
 fn the_page_is_whole_and_loads_nothing_from_elsewhere() {
@@ -88,7 +88,7 @@ fn connections_are_filtered_sorted_and_cut() {
 #[test]
 fn the_tree_obeys_access_lists() {
     let fixture = Fixture::start(&super_digest());
-    let own = crate::policy::auth::Algorithm::parse("SHA1").unwrap().identity("me:pw");
+    let own = crate::security::auth::Algorithm::parse("SHA1").unwrap().identity("me:pw");
     fixture.client(async |client| {
         let mine = [Acl::new(31, "digest", &own)];
         client.create("/mine", Some(b"secret"), &mine, CreateMode::Persistent).await.unwrap();

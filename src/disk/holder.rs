@@ -1,0 +1,220 @@
+//! Who else writes to data folders: processes of this machine, as far as this user may look at them. Apache's server takes
+//! no lock; its command line, its configuration and its open files tell which folders are its own.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::dirs::Dirs;
+use crate::config::Properties;
+
+/// Longer command lines and configurations are not read.
+const TEXT_MAX: u64 = 1 << 20;
+
+/// A running server of Apache's whose configuration names one of the folders.
+pub fn apache_server(dirs: &Dirs) -> Option<String> {
+    let held = Held::new(dirs);
+    // The init process of a container, or sudo, has the whole command of this one in its own.
+    let own: Vec<_> = lineage(std::process::id()).collect();
+    processes().filter(|pid| !own.contains(pid)).find_map(|pid| {
+        let config = held.configured_for(pid)?;
+        Some(format!("process {pid} runs Apache's server with {config}, which names it"))
+    })
+}
+
+/// A process that has a file of the folders open to write. Reading alone is what tools do, too.
+pub fn writer(dirs: &Dirs) -> Option<String> {
+    let held = Held::new(dirs);
+    processes().find_map(|pid| Some(format!("process {pid} has {} open", held.open_file(pid)?.display())))
+}
+
+/// Whether a process runs a server, Apache's or this one.
+pub fn is_server(pid: u32) -> bool {
+    command_line(pid).is_some_and(|words| words.iter().any(|word| is_server_class(word) || word.contains("oxkeeper")))
+}
+
+/// The id and the command line of the Apache ZooKeeper server that is configured for these directories.
+pub(crate) fn apache_process(dirs: &Dirs) -> Option<(u32, Vec<String>)> {
+    let (held, own) = (Held::new(dirs), lineage(std::process::id()).collect::<Vec<_>>());
+    command_lines().find(|(pid, _)| !own.contains(pid) && held.configured_for(*pid).is_some())
+}
+
+/// The id and the command line of every other process.
+pub(crate) fn command_lines() -> impl Iterator<Item = (u32, Vec<String>)> {
+    processes().filter_map(|pid| Some((pid, command_line(pid)?)))
+}
+
+/// The process that listens on a TCP port, if this user may look at it.
+pub(crate) fn listener(port: u16) -> Option<u32> {
+    const LISTEN: &str = "0A";
+    let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default());
+    let sockets = tables.iter().flat_map(|table| table.lines()).filter_map(|line| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        let listens = fields.get(1)?.ends_with(&format!(":{port:04X}")) && *fields.get(3)? == LISTEN;
+        fields.get(9).filter(|_| listens).map(|inode| PathBuf::from(format!("socket:[{inode}]")))
+    });
+    let sockets: Vec<_> = sockets.collect();
+    processes().find(|pid| {
+        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|target| sockets.contains(&target)))
+    })
+}
+
+/// All but this one.
+fn processes() -> impl Iterator<Item = u32> {
+    let names = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.filter_map(|name| name.to_str()?.parse().ok()).filter(|pid| *pid != std::process::id())
+}
+
+/// A process, its parent, and so on.
+fn lineage(pid: u32) -> impl Iterator<Item = u32> {
+    let parent = |pid: &u32| {
+        let status = small_file(Path::new(&format!("/proc/{pid}/status")))?;
+        let status = String::from_utf8_lossy(&status);
+        status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok().filter(|parent| *parent > 0)
+    };
+    std::iter::successors(Some(pid), parent)
+}
+
+/// A file or folder, whatever it is called where a process lives: in a container, the same path is another folder.
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+}
+
+struct Held<'a> {
+    folders: [&'a Path; 2],
+}
+
+impl<'a> Held<'a> {
+    fn new(dirs: &'a Dirs) -> Self {
+        Held { folders: [&dirs.snapshots, &dirs.logs] }
+    }
+
+    fn open_file(&self, pid: u32) -> Option<PathBuf> {
+        for entry in fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten() {
+            let Ok(target) = fs::read_link(entry.path()) else { continue };
+            let (Some(name), true) = (target.file_name(), target.is_absolute()) else { continue };
+            let ours = self.folders.iter().filter_map(|folder| identity(&folder.join(name)));
+            if ours.into_iter().any(|file| Some(file) == identity(&entry.path()))
+                && writes(pid, &entry.file_name().to_string_lossy())
+            {
+                return Some(target);
+            }
+        }
+        None
+    }
+
+    fn configured_for(&self, pid: u32) -> Option<String> {
+        let command = command_line(pid)?;
+        let class = command.iter().position(|word| is_server_class(word))?;
+        let arguments = &command[class + 1..];
+        // As the process sees it.
+        let seen = |path: &str| match path.strip_prefix('/') {
+            Some(path) => Path::new(&format!("/proc/{pid}/root")).join(path),
+            None => Path::new(&format!("/proc/{pid}/cwd")).join(path),
+        };
+        let names = |dir: &str| {
+            let named = identity(&seen(dir).join("version-2"));
+            named.is_some() && self.folders.iter().any(|folder| identity(folder) == named)
+        };
+        // `port dataDir` is the short form.
+        if let Some(dir) = arguments.get(1).filter(|dir| names(dir)) {
+            return Some(format!("the data directory {dir}"));
+        }
+        let file = arguments.first()?;
+        let config = Properties::parse(&small_file(&seen(file))?).ok()?;
+        let mut dirs = ["dataDir", "dataLogDir"].into_iter().filter_map(|key| config.get(key));
+        dirs.any(|dir| names(&dir.value)).then(|| file.clone())
+    }
+}
+
+fn writes(pid: u32, descriptor: &str) -> bool {
+    let info = small_file(Path::new(&format!("/proc/{pid}/fdinfo/{descriptor}"))).unwrap_or_default();
+    let info = String::from_utf8_lossy(&info);
+    let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+    // Octal; the lowest two bits are the way of access, 0 for reading. Unknown counts as writing.
+    flags.and_then(|flags| u32::from_str_radix(flags.trim(), 8).ok()).is_none_or(|flags| flags & 3 != 0)
+}
+
+fn is_server_class(word: &str) -> bool {
+    matches!(word.rsplit('.').next(), Some("QuorumPeerMain" | "ZooKeeperServerMain"))
+}
+
+fn command_line(pid: u32) -> Option<Vec<String>> {
+    let text = small_file(Path::new(&format!("/proc/{pid}/cmdline")))?;
+    Some(String::from_utf8_lossy(&text).split('\0').filter(|word| !word.is_empty()).map(str::to_owned).collect())
+}
+
+fn small_file(path: &Path) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path).ok()?.take(TEXT_MAX).read_to_end(&mut bytes).ok()?;
+    Some(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::FolderLock;
+    use std::io::BufRead;
+    use std::process::{Command, Stdio};
+
+    /// A process that looks like Apache's server, and lives until its input ends.
+    fn pretend(folder: &Path, arguments: &[&str]) -> std::process::Child {
+        let mut server = Command::new("sh")
+            .args(["-c", "echo ready; read -r _", "org.apache.zookeeper.server.quorum.QuorumPeerMain"])
+            .args(arguments)
+            .current_dir(folder)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        std::io::BufReader::new(server.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+        server
+    }
+
+    /// `docker run --init IMAGE java … QuorumPeerMain /conf/zoo.cfg` refused itself.
+    #[test]
+    fn who_started_this_process_is_known() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut server = pretend(folder.path(), &["zoo.cfg"]);
+        let found: Vec<_> = lineage(server.id()).collect();
+        drop(server.stdin.take());
+        server.wait().unwrap();
+        assert_eq!(found[..3], [server.id(), std::process::id(), std::os::unix::process::parent_id()]);
+    }
+
+    #[test]
+    fn a_folder_that_a_server_of_apaches_is_configured_for_is_not_taken() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        fs::create_dir_all(data.join("version-2")).unwrap();
+        fs::create_dir_all(folder.path().join("other/version-2")).unwrap();
+        let dirs = Dirs::new(&data, None);
+        fs::write(folder.path().join("near.cfg"), "tickTime=2000\ndataDir = ./data\n").unwrap();
+        fs::write(folder.path().join("far.cfg"), format!("dataDir=/x\ndataLogDir={}\n", data.display())).unwrap();
+        fs::write(folder.path().join("other.cfg"), "dataDir=other\n").unwrap();
+        // Where a server was started is no data folder of its own.
+        std::os::unix::fs::symlink(data.join("version-2"), folder.path().join("version-2")).unwrap();
+        for (arguments, held) in [
+            (vec!["near.cfg"], true),
+            (vec!["far.cfg"], true),
+            (vec!["2181", "data"], true),
+            (vec!["other.cfg"], false),
+            (vec!["2181", "other"], false),
+            (vec!["data/version-2/zoo.cfg"], false),
+            (vec!["missing.cfg"], false),
+        ] {
+            let mut server = pretend(folder.path(), &arguments);
+            let taken = FolderLock::take(&dirs).map_err(|error| error.to_string());
+            drop(server.stdin.take());
+            server.wait().unwrap();
+            let sign = format!("process {} runs Apache's server", server.id());
+            match taken {
+                Ok(_) => assert!(!held, "{arguments:?}"),
+                Err(complaint) => assert!(held && complaint.contains(&sign), "{arguments:?}: {complaint}"),
+            }
+        }
+        FolderLock::take(&dirs).unwrap();
+    }
+}

@@ -1,0 +1,223 @@
+//! The transaction log of a running server: group commit, rolling, and when a snapshot is due (`SyncRequestProcessor`).
+//! Must not depend on a thread or a queue: the driver collects entries while a write is in progress.
+
+use super::Storage;
+use crate::disk::{Disk, LogOptions, LogStats, LogWriter, SnapshotPolicy, StoreError};
+use crate::mutant::{self, Mutant};
+use crate::wire::proto::Zxid;
+use bytes::Bytes;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use std::time::Duration;
+
+/// Limits of what is synced and acknowledged at once: a slow disk that makes progress must not look as if it hung.
+const GROUP_BYTES_MAX: usize = 4 << 20;
+const GROUP_ENTRIES_MAX: usize = 10_000;
+
+/// The default of `snapCount`. Unless it is set, it grows by one for each [`SNAPSHOT_BYTES_PER_TRANSACTION`] of the newest
+/// snapshot, so that the disk writes for each transaction do not grow with the tree.
+const SNAP_COUNT: u64 = 100_000;
+const SNAPSHOT_BYTES_PER_TRANSACTION: u64 = 500;
+/// Bounds the replay at a start.
+const SNAP_COUNT_MAX: u64 = 4_000_000;
+
+/// A transaction that waits for the log.
+#[derive(Debug, Clone)]
+pub(crate) struct LogEntry {
+    pub(crate) zxid: Zxid,
+    pub(crate) record: Bytes,
+    /// When its request arrived, on the clock of [`Storage::new`]. Only for metrics.
+    pub(crate) since_us: i64,
+}
+
+/// Entries that have become durable together.
+#[derive(Debug)]
+pub(crate) struct Group<'a> {
+    /// At least one.
+    pub(crate) entries: &'a [LogEntry],
+    /// The log is durable up to here.
+    pub(crate) last: Zxid,
+    /// When the group was begun, appended and flushed.
+    pub(crate) times_us: [i64; 3],
+    /// How long its fsync took, if there was one.
+    pub(crate) sync_time: Option<Duration>,
+    pub(crate) stats: LogStats,
+    /// The size of the open file; 0 if this group has filled and closed it.
+    pub(crate) open_bytes: u64,
+}
+
+/// The writing end of the log. After any error nothing more may be acknowledged, and the server must stop.
+pub(crate) struct TxnLog<D: Disk> {
+    storage: Storage<D>,
+    writer: LogWriter<D>,
+    policy: SnapshotPolicy,
+    random: StdRng,
+    /// Transactions since the last snapshot began.
+    transactions: u64,
+    /// [`LogStats::bytes`] when it began.
+    bytes_at_snapshot: u64,
+}
+
+impl<D: Disk> Storage<D> {
+    /// The log options of the configuration.
+    pub(crate) fn log_options(&self) -> LogOptions {
+        let config = &self.config;
+        let bytes = |kb: i64| u64::try_from(kb).ok().filter(|kb| *kb > 0).map(|kb| kb.saturating_mul(1024));
+        LogOptions {
+            preallocate: bytes(config.prealloc_size_kb).unwrap_or(0),
+            size_limit: bytes(config.txn_log_size_limit_kb),
+            force_sync: config.force_sync,
+            sync_warning: Duration::from_millis(u64::try_from(config.fsync_warning_threshold_ms).unwrap_or(0)),
+            ..LogOptions::default()
+        }
+    }
+
+    /// A log whose first entry begins a new file. `seed` spreads the snapshots of an ensemble's members over time.
+    /// `unsaved` transactions count towards the next snapshot already: see [`Storage::finish_start`].
+    pub(crate) fn open_log(&self, options: LogOptions, seed: u64, unsaved: u64) -> TxnLog<D> {
+        let mut random = StdRng::seed_from_u64(seed);
+        TxnLog {
+            storage: self.clone(),
+            writer: LogWriter::new(&self.disk, &self.dirs, options),
+            policy: self.snapshot_policy(random.random()),
+            random,
+            transactions: unsaved,
+            bytes_at_snapshot: 0,
+        }
+    }
+
+    /// The effective `snapCount`.
+    pub(super) fn snap_count(&self) -> u64 {
+        match u64::try_from(self.config.snap_count).unwrap_or(2) {
+            SNAP_COUNT if !self.config.has_valid_value("snapCount") => {
+                (self.newest_snapshot_bytes() / SNAPSHOT_BYTES_PER_TRANSACTION).clamp(SNAP_COUNT, SNAP_COUNT_MAX)
+            }
+            count => count,
+        }
+    }
+
+    /// When the next snapshot is due.
+    fn snapshot_policy(&self, random: (u64, u64)) -> SnapshotPolicy {
+        SnapshotPolicy::new(self.snap_count(), self.config.snap_size_limit_kb, random)
+    }
+}
+
+impl<D: Disk> TxnLog<D> {
+    /// Writes `entries` in groups, and calls `durable` for each group after its fsync (DURABLE).
+    pub(crate) fn write(&mut self, entries: &[LogEntry], durable: impl FnMut(&Group<'_>)) -> Result<(), StoreError> {
+        self.write_groups(entries, LogWriter::commit, durable)
+    }
+
+    /// Ends a role, or the process: writes all entries that are still `queued` and closes the file. They are never
+    /// dropped or left for later, because the vote must describe the disk, and the next role may truncate the log.
+    pub(crate) fn flush(&mut self, queued: &[LogEntry], durable: impl FnMut(&Group<'_>)) -> Result<(), StoreError> {
+        if mutant::is(Mutant::StaleLogWriter) && !queued.is_empty() {
+            self.writer.roll()?;
+            return self.write_groups(queued, |_| Ok(()), durable);
+        }
+        self.write(queued, durable)?;
+        self.writer.roll()
+    }
+
+    /// To be called after [`TxnLog::write`]. If a snapshot is due, closes the file and returns true: the caller begins
+    /// a snapshot, unless the previous one is still being written.
+    ///
+    /// `is_synced` is false while the member is looking or synchronizing. Its tree may then hold transactions that are
+    /// never committed, so the snapshot waits.
+    pub(crate) fn roll_for_snapshot(&mut self, is_synced: impl FnOnce() -> bool) -> Result<bool, StoreError> {
+        if !(self.is_snapshot_due(0) && is_synced()) {
+            return Ok(false);
+        }
+        self.writer.roll()?;
+        (self.transactions, self.bytes_at_snapshot) = (0, self.writer.stats().bytes);
+        self.policy = self.storage.snapshot_policy(self.random.random());
+        Ok(true)
+    }
+
+    /// Whether a thread that serves connections may write the next entry itself: no file has to be created, no snapshot
+    /// becomes due, and the last fsync took less than `sync_max`.
+    pub(crate) fn is_quick(&self, sync_max: Duration) -> bool {
+        self.writer.current_bytes() > 0 && self.writer.stats().sync_time_last < sync_max && !self.is_snapshot_due(1)
+    }
+
+    fn is_snapshot_due(&self, more: u64) -> bool {
+        self.policy.is_due(self.transactions + more, self.writer.stats().bytes - self.bytes_at_snapshot)
+    }
+
+    fn write_groups(
+        &mut self,
+        mut rest: &[LogEntry],
+        commit: impl Fn(&mut LogWriter<D>) -> Result<(), StoreError>,
+        mut durable: impl FnMut(&Group<'_>),
+    ) -> Result<(), StoreError> {
+        while let (entries @ [.., last], later) = rest.split_at(group_length(rest)) {
+            let (begun_us, syncs) = ((self.storage.now_us)(), self.writer.stats().syncs);
+            entries.iter().for_each(|entry| self.writer.append(entry.zxid, &entry.record));
+            let appended_us = (self.storage.now_us)();
+            commit(&mut self.writer)?;
+            self.transactions += entries.len() as u64;
+            let stats = self.writer.stats();
+            durable(&Group {
+                entries,
+                last: last.zxid,
+                times_us: [begun_us, appended_us, (self.storage.now_us)()],
+                sync_time: (stats.syncs > syncs).then_some(stats.sync_time_last),
+                stats,
+                open_bytes: self.writer.current_bytes(),
+            });
+            rest = later;
+        }
+        Ok(())
+    }
+}
+
+/// How many entries form the next group: at least one, if there is any.
+fn group_length(entries: &[LogEntry]) -> usize {
+    let mut bytes = 0;
+    let fits = |entry: &&LogEntry| {
+        let fits = bytes < GROUP_BYTES_MAX;
+        bytes += entry.record.len();
+        fits
+    };
+    entries.iter().take(GROUP_ENTRIES_MAX).take_while(fits).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::disk::RealDisk;
+
+    #[test]
+    fn a_large_batch_is_acknowledged_in_groups() {
+        let entry = |bytes| LogEntry { zxid: Zxid(1), record: Bytes::from(vec![0; bytes]), since_us: 0 };
+        let length = |count: usize, bytes: usize| group_length(&vec![entry(bytes); count]);
+        assert_eq!(length(3, 100), 3);
+        assert_eq!(length(20_000, 1), GROUP_ENTRIES_MAX);
+        assert_eq!(length(10, GROUP_BYTES_MAX), 1);
+        assert_eq!(length(10, GROUP_BYTES_MAX / 2), 2);
+    }
+
+    #[test]
+    fn the_interval_grows_with_the_snapshot_unless_snap_count_is_set() {
+        for (line, snapshot_bytes, count) in [
+            ("", 1_000, 100_000),
+            ("", 500_000_000, 1_000_000),
+            ("", 20_000_000_000, 4_000_000),
+            ("snapCount=", 500_000_000, 1_000_000),
+            ("snapCount=100000", 2_000_000_000, 100_000),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let text = format!("dataDir={}\nclientPort=2181\n{line}", directory.path().display());
+            let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &Default::default()).unwrap();
+            let storage = Storage::new(RealDisk, &config, || 0);
+            storage.open(|_| Ok(())).unwrap();
+            std::fs::File::create(storage.dirs.snapshots.join("snapshot.1")).unwrap().set_len(snapshot_bytes).unwrap();
+            assert_eq!(
+                storage.snapshot_policy((0, 0)),
+                SnapshotPolicy::new(count, 4 << 20, (0, 0)),
+                "{snapshot_bytes}"
+            );
+        }
+    }
+}

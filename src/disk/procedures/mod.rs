@@ -1,0 +1,117 @@
+//! The file procedures of a server: start-up, TRUNC and SNAP sync, snapshots, DIFF from the log files, purging, epochs
+//! and the transaction log. They are generic over [`Disk`], so the simulator runs the same code as the server.
+//!
+//! This layer must not depend on `server`, `simulation` or `member`. It has no socket or clock of its own, and no
+//! thread that outlives a procedure: the driver decides when one runs. [`crate::disk`] has the file formats and the
+//! single steps.
+
+mod builder;
+mod load;
+mod log;
+mod pace;
+mod purge;
+mod repair;
+mod rescue;
+mod scrub;
+mod snapshot;
+mod sync;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use load::{LoadTimes, Loaded, Started};
+pub(crate) use log::{Group, LogEntry, TxnLog};
+#[cfg(any(test, feature = "simulation"))]
+pub(crate) use purge::PurgeJob;
+pub(crate) use rescue::{Journal, RescueState};
+pub(crate) use scrub::{Damage, Findings};
+#[cfg(any(test, feature = "simulation"))]
+pub(crate) use snapshot::SnapshotJob;
+pub(crate) use snapshot::{NODES_PER_STEP, ReadTree, Snapshot, SnapshotStream};
+pub(crate) use sync::Receive;
+
+use crate::config::Config;
+use crate::disk::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
+use crate::state::tree::{OwnerRules, Tree};
+use crate::wire::proto::Zxid;
+use std::path::Path;
+use std::sync::Arc;
+
+/// With less free space than this, plus the size of the newest snapshot, space is short.
+const FREE_BYTES_MIN: u64 = 64 << 20;
+
+/// The data directories of one server. Cheap to clone; it holds no state beside the files.
+///
+/// The driver runs at most one of these at a time: a snapshot, a purge step, a truncation or a snapshot installation.
+#[derive(Clone)]
+pub(crate) struct Storage<D> {
+    disk: D,
+    dirs: Dirs,
+    config: Arc<Config>,
+    now_us: Arc<dyn Fn() -> i64 + Send + Sync>,
+}
+
+impl<D: Disk> Storage<D> {
+    /// Touches no file. `now_us` only measures durations for metrics and log lines; no decision depends on it.
+    pub(crate) fn new(disk: D, config: &Config, now_us: impl Fn() -> i64 + Send + Sync + 'static) -> Self {
+        let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
+        Storage { disk, dirs, config: Arc::new(config.clone()), now_us: Arc::new(now_us) }
+    }
+
+    /// The same settings for other directories.
+    pub(crate) fn in_dirs(&self, dirs: Dirs) -> Self {
+        Storage { dirs, ..self.clone() }
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    pub(crate) fn dirs(&self) -> &Dirs {
+        &self.dirs
+    }
+
+    /// How this server interprets `ephemeralOwner`.
+    pub(crate) fn owner_rules(&self) -> OwnerRules {
+        let config = &self.config;
+        OwnerRules { extended_types: config.extended_types_enabled, emulate_353: config.emulate_353_ttl_nodes }
+    }
+
+    fn empty_tree(&self) -> Tree {
+        Tree::new(self.owner_rules(), self.config.digest_enabled)
+    }
+
+    /// Reads both epochs, and repairs the files if they lag behind the log, which ends at `last`. A member calls this
+    /// before each election.
+    pub(crate) fn epochs(&self, last: Zxid) -> Result<Epochs, StoreError> {
+        disk::settle_epochs(&self.disk, &self.dirs, last)
+    }
+
+    /// Replaces an epoch file durably. After an error the member must stop.
+    pub(crate) fn write_epoch(&self, which: EpochFile, epoch: i64) -> Result<(), StoreError> {
+        disk::write_epoch(&self.disk, &self.dirs, which, epoch)
+    }
+
+    /// Whether the next snapshot or the logs are about to fill a disk.
+    pub(crate) fn is_space_short(&self) -> bool {
+        let wanted = FREE_BYTES_MIN + self.newest_snapshot_bytes();
+        let is_short = |dir: &Path| self.disk.free_space(dir).is_ok_and(|free| free < wanted);
+        is_short(&self.dirs.snapshots) || is_short(&self.dirs.logs)
+    }
+
+    /// Whether a snapshot of `zxid` or later may be on disk. If so, a failed restore cannot be rolled back: the next
+    /// start would load its snapshot and ignore what is logged from now on.
+    pub(crate) fn may_have_snapshot_since(&self, zxid: Zxid) -> bool {
+        let newest = self.dirs.list_snapshots(&self.disk).ok().and_then(|snapshots| snapshots.into_iter().next());
+        newest.is_none_or(|newest| newest.zxid >= zxid)
+    }
+
+    fn newest_snapshot_bytes(&self) -> u64 {
+        let newest = self.dirs.list_snapshots(&self.disk).ok().and_then(|snapshots| snapshots.into_iter().next());
+        newest.map_or(0, |snapshot| self.file_bytes(&self.dirs.snapshots.join(snapshot.name)))
+    }
+
+    /// 0 if the file cannot be opened.
+    fn file_bytes(&self, path: &Path) -> u64 {
+        self.disk.open(path).and_then(|file| disk::DiskFile::len(&file)).unwrap_or(0)
+    }
+}

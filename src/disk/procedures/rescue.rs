@@ -1,0 +1,264 @@
+//! Saves a stopped server's state from memory after its data files were removed or replaced. Must not depend on how the
+//! loss was noticed.
+//!
+//! The new files are written to a staging directory. A journal there makes their installation atomic: a start finishes
+//! it after a crash, and so never reads the files of two histories together.
+
+use super::{ReadTree, Storage};
+use crate::consensus::membership::startup::STATE_FILES;
+use crate::disk::markers::{self, Markers, MemberState, RESCUE_JOURNAL, RESCUE_STAGING};
+use crate::disk::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+const JOURNAL_BYTES_MAX: usize = 64 << 20;
+
+/// What a server saves beside its tree.
+#[derive(Default)]
+pub(crate) struct RescueState {
+    /// Set if the file `myid` is missing or wrong.
+    pub(crate) my_id: Option<i64>,
+    /// The tree comes from a SNAP sync that is not complete.
+    pub(crate) is_partial: bool,
+    /// `None` unless the directory is a member's.
+    pub(crate) member: Option<(Epochs, Markers)>,
+    /// The content of the membership's [`STATE_FILES`].
+    pub(crate) membership: [Option<Vec<u8>>; STATE_FILES.len()],
+}
+
+/// An installation whose files are all durable.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Journal {
+    /// The wall clock, which names the subdirectory for the files that are replaced.
+    time_ms: i64,
+    staged: BTreeSet<String>,
+    replaced: BTreeSet<String>,
+}
+
+impl<D: Disk> Storage<D> {
+    pub(crate) fn rescue_staging(&self) -> PathBuf {
+        self.dirs.snapshots.join(RESCUE_STAGING)
+    }
+
+    /// Whether all staged files still exist, and no other program has added a file.
+    pub(crate) fn can_install_rescue(&self, Journal { staged, replaced, .. }: &Journal) -> bool {
+        let (Ok(present), Ok(waiting)) = (self.data_file_names(), self.names_in(&self.rescue_staging())) else {
+            return false;
+        };
+        waiting.contains(RESCUE_JOURNAL)
+            && present.is_subset(&(staged | replaced))
+            && staged.is_subset(&(&present | &waiting))
+    }
+
+    /// Writes the new files and their journal. Returns the path that the snapshot will have.
+    pub(crate) fn stage_rescue(
+        &self,
+        tree: &impl ReadTree,
+        state: &RescueState,
+        time_ms: i64,
+    ) -> Result<(PathBuf, Journal), StoreError> {
+        let (disk, dir) = (&self.disk, self.rescue_staging());
+        let staging = Dirs { snapshots: dir.clone(), logs: dir.clone() };
+        let write = |name: &str, content: &[u8]| {
+            let path = dir.join(name);
+            disk::replace_small(disk, &path, content).map_err(StoreError::io(&path, "write the file"))
+        };
+        staging.open(disk, true)?;
+        self.discard_rescue()?;
+        let snapshot = self.in_dirs(staging.clone()).write_snapshot(tree, state.is_partial)?;
+        if state.is_partial {
+            disk::begin_copy(disk, &staging, snapshot.zxid)?;
+        }
+        if let Some((epochs, markers)) = &state.member {
+            let current = epochs.current.max(snapshot.zxid.epoch().into());
+            let accepted = epochs.accepted.max(current);
+            disk::write_epoch(disk, &staging, EpochFile::Accepted, accepted)?;
+            disk::write_epoch(disk, &staging, EpochFile::Current, current)?;
+            if let Some(state) = markers.state.clone() {
+                markers::write_member_state(disk, &staging, &MemberState { accepted: accepted..=accepted, ..state })?;
+                markers::write_committed(disk, &staging, &markers.committed)?;
+            }
+            if markers.forces_election {
+                write(markers::FORCE_ELECTION, b"")?;
+            }
+        }
+        for (name, content) in STATE_FILES.iter().zip(&state.membership) {
+            content.iter().try_for_each(|content| write(name, content))?;
+        }
+        // Not staged: a member needs it to reach the point at which it reads the journal.
+        if let Some(id) = state.my_id {
+            let path = disk::folder_of(&self.dirs.snapshots).join("myid");
+            let written = disk::replace_small(disk, &path, format!("{id}\n").as_bytes());
+            written.map_err(StoreError::io(&path, "write the file"))?;
+        }
+        let journal = Journal { time_ms, staged: self.names_in(&dir)?, replaced: self.data_file_names()? };
+        write(RESCUE_JOURNAL, &serde_json::to_vec(&journal).expect("a journal holds numbers and strings"))?;
+        Ok((self.dirs.snapshots.join(snapshot.path.file_name().unwrap_or_default()), journal))
+    }
+
+    /// Moves the staged files into the snapshot directory, and all other files into a subdirectory, where no server reads
+    /// or purges them: they may have a gap, or belong to another history. Returns those subdirectories.
+    pub(crate) fn install_rescue(&self, journal: &Journal) -> Result<BTreeSet<PathBuf>, StoreError> {
+        let (Storage { disk, dirs, .. }, staging) = (self, self.rescue_staging());
+        let time = jiff::Timestamp::from_millisecond(journal.time_ms).unwrap_or_default();
+        let aside = |dir: &Path| dir.join(format!("displaced-{}", time.strftime("%Y%m%dT%H%M%S%.3fZ")));
+        let waiting = &self.names_in(&staging)? & &journal.staged;
+        // The new files come first, so that a Java server never takes the directory for a new one.
+        self.move_files(&(&self.names_in(&dirs.snapshots)? & &waiting), &dirs.snapshots, &aside(&dirs.snapshots))?;
+        self.move_files(&waiting, &staging, &dirs.snapshots)?;
+        for dir in [&dirs.snapshots, &dirs.logs] {
+            self.move_files(&(&self.names_in(dir)? - &journal.staged), dir, &aside(dir))?;
+        }
+        self.discard_rescue()?;
+        Ok([aside(&dirs.snapshots), aside(&dirs.logs)].into_iter().filter(|dir| disk.is_dir(dir)).collect())
+    }
+
+    /// At a start: finishes an interrupted installation, unless another program has used the directories since.
+    pub(super) fn resume_rescue(&self) -> Result<(), StoreError> {
+        let staging = self.rescue_staging();
+        let path = staging.join(RESCUE_JOURNAL);
+        if !self.disk.is_file(&path) {
+            return Ok(());
+        }
+        let bytes = disk::read_small(&self.disk, &path, JOURNAL_BYTES_MAX);
+        let bytes = bytes.map_err(StoreError::io(&path, "read the file"))?;
+        let Some(journal) = serde_json::from_slice(&bytes).ok().filter(|journal| self.can_install_rescue(journal))
+        else {
+            let why = "the server was interrupted while it saved its state from memory, and files have been changed or \
+                       damaged since. A snapshot in this directory may be the only copy of the newest data: move this directory \
+                       away, keep it, and follow \"Data files were removed under a running server\" in docs/troubleshooting.md \
+                       before you start the server";
+            return Err(StoreError::Folder { path: staging, why: why.into() });
+        };
+        let displaced = self.install_rescue(&journal)?;
+        tracing::warn!(?displaced, "finished an interrupted save of the state from memory");
+        Ok(())
+    }
+
+    /// Empties the staging directory, beginning with the journal.
+    pub(crate) fn discard_rescue(&self) -> Result<(), StoreError> {
+        let staging = self.rescue_staging();
+        let mut names = self.names_in(&staging)?;
+        for path in names.take(RESCUE_JOURNAL).into_iter().chain(names).map(|name| staging.join(name)) {
+            self.disk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
+            self.sync_dir(&staging)?;
+        }
+        Ok(())
+    }
+
+    /// Also makes the moves of an earlier process durable.
+    fn move_files(&self, names: &BTreeSet<String>, from: &Path, to: &Path) -> Result<(), StoreError> {
+        if !self.disk.is_dir(to) {
+            if names.is_empty() {
+                return Ok(());
+            }
+            self.disk.create_dir(to).map_err(StoreError::io(to, "create the directory"))?;
+        }
+        self.sync_dir(from)?;
+        for name in names {
+            let path = from.join(name);
+            self.disk.rename(&path, &to.join(name)).map_err(StoreError::io(&path, "move the file"))?;
+        }
+        self.sync_dir(to).and_then(|()| self.sync_dir(from))
+    }
+
+    fn data_file_names(&self) -> Result<BTreeSet<String>, StoreError> {
+        Ok(&self.names_in(&self.dirs.snapshots)? | &self.names_in(&self.dirs.logs)?)
+    }
+
+    fn names_in(&self, dir: &Path) -> Result<BTreeSet<String>, StoreError> {
+        self.disk.list(dir).map(BTreeSet::from_iter).map_err(StoreError::io(dir, "list the directory"))
+    }
+
+    fn sync_dir(&self, dir: &Path) -> Result<(), StoreError> {
+        self.disk.sync_dir(dir).map_err(StoreError::io(dir, "fsync the directory"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::SimDisk;
+    use crate::disk::markers::Committed;
+    use crate::disk::procedures::tests::member;
+    use crate::wire::proto::Zxid;
+
+    const OWN: Zxid = Zxid(0x1_0000_0001);
+    const FOREIGN: Zxid = Zxid(0x2_0000_0001);
+
+    /// A directory with a later history than the one in memory.
+    fn replaced_directory(seed: u64) -> Storage<SimDisk> {
+        let (storage, tree) = member(seed, &[FOREIGN]);
+        storage.write_snapshot(&tree, false).unwrap();
+        storage.epochs(FOREIGN).unwrap();
+        storage
+    }
+
+    fn stage(storage: &Storage<SimDisk>) -> Result<Journal, StoreError> {
+        let markers = Markers {
+            state: Some(MemberState { standalone_after: Some(1), ..MemberState::new(3) }),
+            committed: Committed { zxid: OWN.0, ..Committed::default() },
+            forces_election: true,
+        };
+        let epochs = Epochs { accepted: 4, current: 3 };
+        let state = RescueState { my_id: Some(7), member: Some((epochs, markers)), ..Default::default() };
+        Ok(storage.stage_rescue(&member(0, &[OWN]).1, &state, 0)?.1)
+    }
+
+    #[test]
+    fn a_crash_at_any_point_leaves_one_history_with_its_own_epochs_and_markers() {
+        for seed in 0..16 {
+            for calls in 0.. {
+                let storage = replaced_directory(seed * 1_000 + calls);
+                let Storage { disk, dirs, .. } = &storage;
+                disk.burn_fuse(calls);
+                let staged = stage(&storage);
+                let is_installed = staged.as_ref().is_ok_and(|journal| storage.install_rescue(journal).is_ok());
+                if seed % 2 == 0 {
+                    disk.power_cut()
+                } else {
+                    disk.orphan_files()
+                }
+                // The next start loses power too.
+                disk.burn_fuse(seed * 2);
+                let _ = storage.open(|_| Ok(()));
+                disk.power_cut();
+
+                storage.open(|_| Ok(())).unwrap();
+                let last = storage.load().unwrap().tree.zxid();
+                let (epochs, Markers { state, committed, forces_election }) =
+                    (storage.epochs(last).unwrap(), storage.markers());
+                let standalone_after = state.and_then(|state| state.standalone_after);
+                let found = (last, epochs.accepted, epochs.current, standalone_after, committed.zxid, forces_election);
+                if staged.is_ok() || last == OWN {
+                    assert_eq!(found, (OWN, 4, 3, Some(1), OWN.0, true), "seed {seed}, call {calls}");
+                    assert_eq!(disk.content(Path::new("/data/myid")).unwrap(), b"7\n");
+                    assert!(disk.is_file(&dirs.logs.join("displaced-19700101T000000.000Z/log.200000001")));
+                } else {
+                    assert_eq!(found, (FOREIGN, 9, 2, None, 0, false), "seed {seed}, call {calls}");
+                }
+                if is_installed {
+                    break;
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_start_refuses_an_outdated_or_damaged_journal_and_moves_nothing() {
+        let changes: [fn(&SimDisk, &Path); 3] = [
+            |disk, staging| disk.install(&staging.with_file_name("log.300000001"), Vec::new()),
+            |disk, staging| disk.install(&staging.join(RESCUE_JOURNAL), b"{".into()),
+            |disk, staging| disk.remove(&staging.join("snapshot.100000001")).unwrap(),
+        ];
+        for change in changes {
+            let storage = replaced_directory(0);
+            stage(&storage).unwrap();
+            change(&storage.disk, &storage.rescue_staging());
+            let before = storage.data_file_names().unwrap();
+            assert!(storage.open(|_| Ok(())).unwrap_err().to_string().contains("move this directory away"));
+            assert_eq!(storage.data_file_names().unwrap(), before);
+        }
+    }
+}

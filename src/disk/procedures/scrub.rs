@@ -1,0 +1,360 @@
+//! Scrubbing: verifies the files that a restart would read, in steps and in constant memory, and takes damaged ones out
+//! of use. It checks checksums and the order of zxids, and builds no tree. Must not depend on a clock: the driver
+//! paces the steps, and discards a pass during which the server has replaced files.
+
+use super::Storage;
+use crate::disk::{
+    Decompress, Disk, DiskFile, EpochFile, LogName, SUPERSEDED, SnapshotName, StoreError, Watermark, folder_of,
+};
+use crate::wire::proto::Zxid;
+use simd_adler32::Adler32;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+/// Bytes of one read from the disk, and about the work of one step.
+const STEP_BYTES: usize = 128 << 10;
+/// Uncached reads begin and end at multiples of this, in the file and in memory.
+const ALIGNMENT: usize = 4096;
+/// What ends a snapshot: the Adler-32 of all bytes before it as a long, and the string `/`.
+const SEAL_BYTES: usize = 13;
+/// Session, cxid and zxid: the beginning of each transaction.
+const ZXID_END: usize = 20;
+/// The size of the sync mark that a killed server leaves in the padding of its log.
+const SYNC_MARK_BYTES: usize = 16;
+
+/// A file that a restart needs and cannot use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Damage {
+    pub(crate) path: PathBuf,
+    pub(crate) what: String,
+}
+
+/// What a pass has found: at most one damaged snapshot, and the first damage in the logs.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Findings {
+    pub(crate) snapshot: Option<Damage>,
+    pub(crate) log: Option<Damage>,
+}
+
+/// One pass over the newest snapshot and the logs after it.
+pub(crate) struct Scrub<D: Disk> {
+    storage: Storage<D>,
+    watermark: Watermark,
+    /// The files that have not been opened; the next log is the last.
+    snapshot: Option<SnapshotName>,
+    logs: Vec<LogName>,
+    open: Option<(PathBuf, Check<D::File>)>,
+    /// Everything up to here is in the snapshot or has been found in the logs.
+    covered: Zxid,
+    /// The last record that was read, which may be older than the snapshot.
+    last_read: Option<Zxid>,
+    durable: Zxid,
+    findings: Findings,
+}
+
+enum Check<F> {
+    Snapshot(Seal<F>),
+    Records(Blocks<F>),
+    /// After the last record, with the number of bytes that were not zero.
+    Padding(Blocks<F>, usize),
+}
+
+impl<D: Disk> Storage<D> {
+    /// Lists the files of a pass. The logs must hold every transaction up to `durable`; later ones are not looked at.
+    pub(crate) fn begin_scrub(&self, durable: Zxid) -> Result<Scrub<D>, StoreError> {
+        let snapshot = self.dirs.list_snapshots(&self.disk)?.into_iter().next();
+        let covered = snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+        let mut logs = self.dirs.list_logs(&self.disk)?;
+        logs.retain(|log| log.zxid <= durable);
+        // A Java server also reads the log that ends with the snapshot's transaction.
+        logs.drain(..logs.iter().rposition(|log| log.zxid <= covered).unwrap_or(0));
+        logs.reverse();
+        let missing = || Damage { path: self.dirs.snapshots.clone(), what: "there is no snapshot".into() };
+        Ok(Scrub {
+            storage: self.clone(),
+            watermark: Watermark::read(&self.disk, &self.dirs),
+            findings: Findings { snapshot: snapshot.is_none().then(missing), log: None },
+            snapshot,
+            logs,
+            open: None,
+            covered,
+            last_read: None,
+            durable,
+        })
+    }
+
+    /// The epoch files that do not say `epoch`, as both must while a member serves in it.
+    pub(crate) fn scrub_epochs(&self, epoch: i64) -> Vec<(EpochFile, Damage)> {
+        let check = |(which, name): (EpochFile, &str)| {
+            let (path, mut bytes) = (self.dirs.snapshots.join(name), Vec::new());
+            let read = Blocks::open(&self.disk, &path).and_then(|file| file.take(64).read_to_end(&mut bytes));
+            let text = String::from_utf8_lossy(&bytes);
+            let what = match read {
+                Ok(_) if text.lines().next().is_some_and(|line| line.parse() == Ok(epoch)) => return None,
+                Ok(_) => format!("it holds {text:?}, but the epoch is {epoch}"),
+                Err(error) => describe(&error),
+            };
+            Some((which, Damage { path, what }))
+        };
+        let files = [(EpochFile::Accepted, "acceptedEpoch"), (EpochFile::Current, "currentEpoch")];
+        files.into_iter().filter_map(check).collect()
+    }
+
+    /// Renames to `superseded-*` what a restart must not read any more, now that the snapshot `fresh` is durable. It
+    /// must cover all logs that begin at `closed` or before.
+    ///
+    /// A start reads the log in front of a snapshot too, so a damaged log cannot stay. The older files go with it: a
+    /// gap in the logs could reach a learner in a DIFF.
+    pub(crate) fn retire_damaged(&self, findings: &Findings, fresh: &Path, closed: Zxid) -> Result<(), StoreError> {
+        let Storage { disk, dirs, .. } = self;
+        let is_damaged = |path: &PathBuf| findings.snapshot.as_ref().is_some_and(|damage| damage.path == *path);
+        let snapshots = dirs.list_snapshots(disk)?.into_iter().rev().map(|file| dirs.snapshots.join(file.name));
+        let mut files =
+            Vec::from_iter(snapshots.filter(|path| path != fresh && (findings.log.is_some() || is_damaged(path))));
+        if findings.log.is_some() {
+            let logs = dirs.list_logs(disk)?.into_iter().filter(|log| log.zxid <= closed);
+            files.extend(logs.map(|log| dirs.logs.join(log.name)));
+        }
+        // The oldest first, each durably before the next: what is left never has a gap.
+        for path in files {
+            let name = format!("{SUPERSEDED}{}", path.file_name().unwrap_or_default().display());
+            let renamed = disk.rename(&path, &path.with_file_name(name));
+            renamed
+                .and_then(|()| disk.sync_dir(&folder_of(&path)))
+                .map_err(StoreError::io(&path, "rename the file"))?;
+        }
+        Ok(())
+    }
+}
+
+impl<D: Disk> Scrub<D> {
+    /// Verifies the next part. Returns its size in bytes, or `None` if the pass is over.
+    pub(crate) fn step(&mut self) -> Option<u64> {
+        let Some((path, check)) = self.open.take() else { return self.open_next().then_some(0) };
+        let (is_snapshot, mut bytes) = (matches!(check, Check::Snapshot(_)), 0);
+        let next = match check {
+            Check::Snapshot(mut seal) => seal.step(&mut bytes).map(|more| more.then_some(Check::Snapshot(seal))),
+            Check::Records(file) => self.records(file, &mut bytes),
+            Check::Padding(file, stray) => padding(file, stray, &mut bytes),
+        };
+        self.proceed(path, is_snapshot, next);
+        Some(bytes)
+    }
+
+    pub(crate) fn into_findings(self) -> Findings {
+        self.findings
+    }
+
+    fn proceed(&mut self, path: PathBuf, is_snapshot: bool, next: io::Result<Option<Check<D::File>>>) {
+        // After a crash, a server continues in a new log right after the last valid record.
+        let was_torn = self.logs.last().is_some_and(|next| Some(next.zxid) == self.last_read.map(Zxid::next));
+        match next {
+            Ok(next) => self.open = next.map(|check| (path, check)),
+            Err(error) if is_snapshot => self.findings.snapshot = Some(Damage { path, what: describe(&error) }),
+            Err(error) if was_torn && is_content(&error) => {}
+            Err(error) => self.findings.log = Some(Damage { path, what: describe(&error) }),
+        }
+    }
+
+    /// Returns false after the last file.
+    fn open_next(&mut self) -> bool {
+        let Storage { disk, dirs, .. } = &self.storage;
+        if let Some(SnapshotName { name, compression, .. }) = self.snapshot.take() {
+            let path = dirs.snapshots.join(name);
+            let seal = Blocks::open(disk, &path).map(|file| Seal::new(Decompress::new(file, compression)));
+            self.proceed(path, true, seal.map(|seal| Some(Check::Snapshot(seal))));
+            return true;
+        }
+        if self.findings.log.is_some() {
+            return false;
+        }
+        let Some(log) = self.logs.pop() else {
+            // The start of an epoch is not a transaction.
+            if self.covered < self.durable && self.durable.counter() > 0 {
+                let what = format!("the logs end with transaction {}, before {}", self.covered, self.durable);
+                self.findings.log = Some(Damage { path: dirs.logs.clone(), what });
+            }
+            return false;
+        };
+        let path = dirs.logs.join(log.name);
+        let opened = Blocks::open(disk, &path).and_then(|mut file| match read_array::<16>(&mut file)? {
+            header if header.starts_with(b"ZKLG") => Ok(Some(Check::Records(file))),
+            _ => Err(invalid("it does not begin as a transaction log")),
+        });
+        self.last_read = None;
+        self.proceed(path, false, opened);
+        true
+    }
+
+    fn records(&mut self, mut file: Blocks<D::File>, bytes: &mut u64) -> io::Result<Option<Check<D::File>>> {
+        let start = file.position();
+        while *bytes < STEP_BYTES as u64 {
+            let offset = file.position();
+            let record = read_record(&mut file);
+            *bytes = file.position() - start;
+            let at_offset = |error: io::Error| io::Error::new(error.kind(), format!("offset {offset}: {error}"));
+            let Some(zxid) = record.map_err(at_offset)? else { return Ok(Some(Check::Padding(file, 0))) };
+            if zxid > self.covered && !self.watermark.follows(self.covered, zxid) {
+                let what = format!("offset {offset}: transactions between {} and {zxid} are missing", self.covered);
+                return Err(io::Error::other(what));
+            }
+            (self.covered, self.last_read) = (self.covered.max(zxid), Some(zxid));
+            if zxid >= self.durable {
+                // What follows may be in the middle of a write.
+                return Ok(None);
+            }
+        }
+        Ok(Some(Check::Records(file)))
+    }
+}
+
+/// Verifies one record and returns its zxid. `None` at the end of the file or of its records.
+fn read_record<F: DiskFile>(file: &mut Blocks<F>) -> io::Result<Option<Zxid>> {
+    let (mut head, mut count) = ([0; 12], 0);
+    while count < head.len()
+        && let more @ 1.. = file.read(&mut head[count..])?
+    {
+        count += more;
+    }
+    if head == [0; 12] {
+        return Ok(None);
+    }
+    let [stored @ .., a, b, c, d] = head;
+    let length = usize::try_from(i32::from_be_bytes([a, b, c, d])).ok().filter(|_| count == head.len());
+    let rest = length.and_then(|length| length.checked_sub(ZXID_END));
+    let mut rest = rest.ok_or_else(|| invalid("a record has an impossible length"))?;
+    let (start, mut checksum) = (read_array::<ZXID_END>(file)?, Adler32::new());
+    checksum.write(&start);
+    while rest > 0 {
+        let piece = file.take_up_to(rest)?;
+        if piece.is_empty() {
+            return Err(invalid("the file ends inside a record"));
+        }
+        checksum.write(piece);
+        rest -= piece.len();
+    }
+    if i64::from(checksum.finish()) != i64::from_be_bytes(stored) || read_array(file)? != *b"B" {
+        return Err(invalid("a record does not match its checksum or lacks its end marker"));
+    }
+    Ok(start.last_chunk().map(|zxid| Zxid(i64::from_be_bytes(*zxid))))
+}
+
+/// A zeroed sector looks like the end of a log, except that records follow it.
+fn padding<F: DiskFile>(mut file: Blocks<F>, stray: usize, bytes: &mut u64) -> io::Result<Option<Check<F>>> {
+    let piece = file.take_up_to(STEP_BYTES)?;
+    *bytes = piece.len() as u64;
+    let stray = stray + piece.iter().filter(|byte| **byte != 0).count();
+    if stray > SYNC_MARK_BYTES {
+        return Err(invalid("a stretch of zeros interrupts the records"));
+    }
+    Ok((*bytes > 0).then_some(Check::Padding(file, stray)))
+}
+
+/// Verifies the last seal of a snapshot, which covers all bytes before it.
+struct Seal<F> {
+    source: Decompress<Blocks<F>>,
+    checksum: Adler32,
+    /// Read, but not summed: it may be the seal.
+    pending: Vec<u8>,
+}
+
+impl<F: DiskFile> Seal<F> {
+    fn new(source: Decompress<Blocks<F>>) -> Self {
+        Seal { source, checksum: Adler32::new(), pending: Vec::new() }
+    }
+
+    /// Returns false at the end of a valid snapshot.
+    fn step(&mut self, bytes: &mut u64) -> io::Result<bool> {
+        *bytes = self.source.by_ref().take(STEP_BYTES as u64).read_to_end(&mut self.pending)? as u64;
+        let summed = self.pending.len().saturating_sub(SEAL_BYTES);
+        self.checksum.write(&self.pending[..summed]);
+        self.pending.drain(..summed);
+        let seal = [&u64::from(self.checksum.finish()).to_be_bytes()[..], b"\0\0\0\x01/"].concat();
+        if *bytes == 0 && self.pending != seal {
+            return Err(invalid("it is truncated or does not match its checksum"));
+        }
+        Ok(*bytes > 0)
+    }
+}
+
+/// A file as a stream that is read in aligned blocks, past the page cache where the file system allows it.
+struct Blocks<F> {
+    file: F,
+    buffer: Vec<u8>,
+    /// The part of `buffer` that has not been taken.
+    unread: std::ops::Range<usize>,
+    /// Bytes that were read from the file.
+    offset: u64,
+}
+
+impl<F: DiskFile> Blocks<F> {
+    fn open(disk: &impl Disk<File = F>, path: &Path) -> io::Result<Self> {
+        let blocks = |file| Blocks { file, buffer: vec![0; STEP_BYTES + ALIGNMENT], unread: 0..0, offset: 0 };
+        // Some file systems refuse uncached access only at the first read.
+        let uncached = disk.open_uncached(path).map(blocks).and_then(|mut file| file.fill().map(|()| file));
+        match uncached {
+            Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
+                disk.open(path).map(blocks)
+            }
+            opened => opened,
+        }
+    }
+
+    fn position(&self) -> u64 {
+        self.offset - self.unread.len() as u64
+    }
+
+    fn fill(&mut self) -> io::Result<()> {
+        // After a short read, the next one begins at the same page again.
+        let again = (self.offset % ALIGNMENT as u64) as usize;
+        let start = self.buffer.as_ptr().addr().wrapping_neg() % ALIGNMENT;
+        let block = &mut self.buffer[start..][..STEP_BYTES];
+        let count = self.file.read_at(block, self.offset - again as u64)?.max(again);
+        self.unread = start + again..start + count;
+        self.offset += self.unread.len() as u64;
+        Ok(())
+    }
+
+    /// The next bytes; none at the end of the file.
+    fn take_up_to(&mut self, count: usize) -> io::Result<&[u8]> {
+        if self.unread.is_empty() {
+            self.fill()?;
+        }
+        let start = self.unread.start;
+        self.unread.start += count.min(self.unread.len());
+        Ok(&self.buffer[start..self.unread.start])
+    }
+}
+
+impl<F: DiskFile> Read for Blocks<F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let piece = self.take_up_to(buffer.len())?;
+        buffer[..piece.len()].copy_from_slice(piece);
+        Ok(piece.len())
+    }
+}
+
+fn read_array<const N: usize>(source: &mut impl Read) -> io::Result<[u8; N]> {
+    let mut array = [0; N];
+    source.read_exact(&mut array).map(|()| array)
+}
+
+fn invalid(what: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}
+
+/// Whether the bytes were read, and are wrong.
+fn is_content(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+}
+
+fn describe(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::NotFound => "it is missing".into(),
+        io::ErrorKind::UnexpectedEof => "it is truncated".into(),
+        _ => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

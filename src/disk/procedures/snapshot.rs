@@ -1,0 +1,224 @@
+//! Fuzzy snapshots as step machines, to a file or to a learner. Each step reads a bounded number of nodes, and
+//! transactions may be applied between steps. No step writes while it has the tree. Must not depend on a lock.
+
+use super::Storage;
+use super::pace::Pace;
+use crate::config::SnapshotCompression;
+use crate::disk::{self, Compression, Disk, STREAM_END, SnapshotWriter, StoreError, encode_node, encode_tables};
+use crate::mutant::{self, Mutant};
+use crate::state::tree::{SnapshotWalk, Tree};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Nodes that the server encodes in one step. A transaction waits that long to be applied.
+pub(crate) const NODES_PER_STEP: usize = 32;
+
+/// The pause of a snapshot that waits for the log.
+const LOG_WAIT: Duration = Duration::from_millis(5);
+
+/// Lends the tree for a short read: the server's lock, or the tree itself.
+pub(crate) trait ReadTree {
+    fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R;
+}
+
+impl ReadTree for Tree {
+    fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R {
+        visit(self)
+    }
+}
+
+/// A snapshot that is durable under its final name.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    /// It contains every transaction up to this one, and perhaps parts of later ones.
+    pub(crate) zxid: Zxid,
+    pub(crate) path: PathBuf,
+    pub(crate) bytes: u64,
+    pub(crate) took_ms: i64,
+}
+
+/// Starts a walk. Returns it with the sessions, sorted, and the last transaction that both contain.
+fn begin_walk(tree: &impl ReadTree) -> (SnapshotWalk, Vec<(i64, i32)>, Zxid) {
+    let (walk, mut sessions, zxid) = tree.read(|tree| {
+        let sessions: Vec<_> = tree.sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)).collect();
+        (SnapshotWalk::begin(tree), sessions, tree.last_transaction())
+    });
+    sessions.sort_unstable();
+    (walk, sessions, zxid)
+}
+
+/// Encodes up to `count` nodes. Returns how many, and whether the walk has more.
+fn encode_nodes(walk: &mut SnapshotWalk, tree: &impl ReadTree, count: usize, out: &mut Vec<u8>) -> (u64, bool) {
+    let mut nodes = 0;
+    let more = tree.read(|tree| {
+        walk.chunk(tree, count, |path, node, acl_key| {
+            nodes += 1;
+            encode_node(out, path, node.data(), acl_key, &node.stat);
+        })
+    });
+    (nodes, more)
+}
+
+/// The snapshot that follows a SNAP packet.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotStream {
+    walk: Option<SnapshotWalk>,
+}
+
+impl SnapshotStream {
+    /// Appends the next part, with up to `nodes` nodes, to `out`. Returns false when that was the last part.
+    pub(crate) fn step(&mut self, tree: &impl ReadTree, nodes: usize, out: &mut Vec<u8>) -> bool {
+        let walk = self.walk.get_or_insert_with(|| {
+            let (walk, sessions, _) = begin_walk(tree);
+            encode_tables(out, &sessions, walk.acls().iter().map(|(key, list)| (*key, &**list)));
+            walk
+        });
+        let (_, more) = encode_nodes(walk, tree, nodes, out);
+        if !more {
+            out.extend_from_slice(&STREAM_END);
+        }
+        more
+    }
+}
+
+/// A snapshot file being written. If it is dropped early, the next start or purge removes its temporary file.
+pub(crate) struct SnapshotJob<D: Disk> {
+    storage: Storage<D>,
+    is_partial: bool,
+    has_purged: bool,
+    waits_for_log: bool,
+    attempt: Option<Attempt<D>>,
+}
+
+struct Attempt<D: Disk> {
+    writer: SnapshotWriter<D>,
+    walk: SnapshotWalk,
+    zxid: Zxid,
+    nodes: u64,
+    started_us: i64,
+    /// The last transaction and the digest when the walk ended.
+    end: Option<(Zxid, i64)>,
+}
+
+impl<D: Disk> Storage<D> {
+    /// Prepares a snapshot; its first step creates the file.
+    ///
+    /// `is_partial` says that the tree came from a SNAP sync and holds parts of transactions that have not arrived yet.
+    /// Such a snapshot has no digest, which would not match when those transactions are replayed.
+    pub(crate) fn begin_snapshot(&self, is_partial: bool) -> SnapshotJob<D> {
+        SnapshotJob { storage: self.clone(), is_partial, has_purged: false, waits_for_log: true, attempt: None }
+    }
+
+    /// Runs all steps of a snapshot of a tree that does not change meanwhile.
+    pub(crate) fn write_snapshot(&self, tree: &impl ReadTree, is_partial: bool) -> Result<Snapshot, StoreError> {
+        let mut job = SnapshotJob { waits_for_log: false, ..self.begin_snapshot(is_partial) };
+        loop {
+            if let Some(snapshot) = job.step(tree, NODES_PER_STEP)? {
+                return Ok(snapshot);
+            }
+        }
+    }
+
+    /// Writes a snapshot beside the clients' load, and calls `pause` for the pauses that [`Pace`] asks for. Returns
+    /// `None` as soon as it `is_cancelled`.
+    pub(crate) fn write_paced_snapshot(
+        &self,
+        tree: &impl ReadTree,
+        mut pause: impl FnMut(Duration),
+        is_cancelled: impl Fn() -> bool,
+    ) -> Result<Option<Snapshot>, StoreError> {
+        let (zxid, nodes) = tree.read(|tree| (tree.zxid(), tree.node_count() as u64));
+        let mut pace = Pace::new(zxid, nodes, self.snap_count(), (self.now_us)());
+        let mut job = self.begin_snapshot(false);
+        while !is_cancelled() {
+            if let Some(snapshot) = job.step(tree, NODES_PER_STEP)? {
+                return Ok(Some(snapshot));
+            }
+            let written = job.attempt.as_ref().map_or(0, |attempt| attempt.nodes);
+            if job.attempt.as_ref().is_some_and(|attempt| attempt.end.is_some()) {
+                std::thread::sleep(LOG_WAIT);
+            } else if let Some(length) = pace.pause(written, (self.now_us)(), || tree.read(Tree::zxid)) {
+                pause(length);
+                pace.resume((self.now_us)());
+            }
+        }
+        Ok(None)
+    }
+
+    fn compression(&self) -> Compression {
+        match self.config.snapshot_compression {
+            SnapshotCompression::None => Compression::None,
+            SnapshotCompression::Gz => Compression::Gz,
+            SnapshotCompression::Snappy => Compression::Snappy,
+        }
+    }
+}
+
+impl<D: Disk> SnapshotJob<D> {
+    /// Writes up to `nodes` more nodes, and returns the snapshot once it is durable. If the disk is full and autopurge
+    /// frees space, the job starts over, once. An error ends the job; the logs still hold all data.
+    pub(crate) fn step(&mut self, tree: &impl ReadTree, nodes: usize) -> Result<Option<Snapshot>, StoreError> {
+        match self.advance(tree, nodes) {
+            Err(StoreError::DiskFull { .. }) if !self.has_purged && self.storage.purge() => {
+                self.has_purged = true;
+                Ok(None)
+            }
+            stepped => stepped,
+        }
+    }
+
+    fn advance(&mut self, tree: &impl ReadTree, count: usize) -> Result<Option<Snapshot>, StoreError> {
+        let mut attempt = self.attempt.take().map_or_else(|| self.begin(tree), Ok)?;
+        if attempt.end.is_none() {
+            let (nodes, more) = attempt.writer.nodes(|out| encode_nodes(&mut attempt.walk, tree, count, out))?;
+            attempt.nodes += nodes;
+            attempt.end = (!more).then(|| tree.read(|tree| (tree.last_transaction(), tree.digest() as i64)));
+        }
+        // A start completes a fuzzy snapshot from the log, so the log must have every transaction of which it shows a part.
+        let waits = self.waits_for_log && !mutant::is(Mutant::SnapshotAheadOfLog);
+        let Some(end) = attempt.end.filter(|(last, _)| !waits || tree.read(|tree| tree.is_logged(*last))) else {
+            self.attempt = Some(attempt);
+            return Ok(None);
+        };
+        let snapshot = self.finish(attempt, end)?;
+        if !self.is_partial {
+            match disk::forget_outdated(&self.storage.disk, &self.storage.dirs) {
+                Ok(files) if files.is_empty() => {}
+                Ok(files) => tracing::info!(?files, "removed outdated files that a SNAP or TRUNC sync had superseded"),
+                Err(error) => tracing::warn!(%error, "cannot remove the files that a SNAP or TRUNC sync superseded"),
+            }
+        }
+        Ok(Some(snapshot))
+    }
+
+    /// The name is that of a transaction, not of an epoch that has just begun: a snapshot named after the start of an
+    /// epoch means that a SNAP sync installed it, and that older logs do not lead up to it (`disk::between`).
+    fn begin(&self, tree: &impl ReadTree) -> Result<Attempt<D>, StoreError> {
+        let Storage { disk, dirs, now_us, .. } = &self.storage;
+        let started_us = now_us();
+        let (walk, sessions, zxid) = begin_walk(tree);
+        let acls = walk.acls().iter().map(|(key, list)| (*key, &**list));
+        let writer = SnapshotWriter::begin(disk, dirs, zxid, self.storage.compression(), &sessions, acls)?;
+        Ok(Attempt { writer, walk, zxid, nodes: 0, started_us, end: None })
+    }
+
+    fn finish(&self, attempt: Attempt<D>, (last, digest): (Zxid, i64)) -> Result<Snapshot, StoreError> {
+        let Storage { disk, dirs, config, now_us } = &self.storage;
+        let Attempt { writer, zxid, nodes, started_us, .. } = attempt;
+        let digest = TxnDigest { version: DIGEST_VERSION, tree_digest: if last == Zxid::ZERO { 0 } else { digest } };
+        // Without a digest section, a reader would take the last zxid for one, so a partial snapshot has neither.
+        let written = writer.finish(
+            (config.digest_enabled && !self.is_partial).then_some((last, digest)),
+            (config.serialize_last_processed_zxid_enabled && !self.is_partial).then_some(last),
+        )?;
+        if mutant::is(Mutant::SnapshotNamedLate) {
+            let late = dirs.snapshot_path(last, self.storage.compression());
+            disk.rename(&written.path, &late).map_err(StoreError::io(&late, "rename the snapshot"))?;
+        }
+        let took_ms = (now_us() - started_us) / 1000;
+        tracing::info!(%zxid, nodes, bytes = written.bytes, ms = took_ms, "snapshot written");
+        Ok(Snapshot { zxid, path: written.path, bytes: written.bytes, took_ms })
+    }
+}

@@ -1,0 +1,160 @@
+//! The file side of synchronizing a learner: DIFF from the leader's log files, TRUNC and SNAP. Zab decides which one
+//! happens. Must not depend on a connection: bytes come from a reader, and packets go to a callback.
+
+use super::builder::build;
+use super::{Loaded, ReadTree, Snapshot, Storage};
+use crate::consensus::zab::{Packet, ServerId};
+use crate::disk::{self, BadSnapshot, Disk, ReadOptions, StoreError};
+use crate::mutant::{self, Mutant};
+use crate::state::engine::Replay;
+use crate::state::tree::Tree;
+use crate::wire::proto::Zxid;
+use bytes::Bytes;
+use std::io;
+
+/// The result of [`Storage::receive_snapshot`]. In both cases the caller puts the tree in place.
+#[derive(Debug)]
+pub(crate) enum Receive {
+    /// The tree is partial until [`Storage::complete_sync`]. `unread` is the beginning of the next packets.
+    Done { tree: Box<Tree>, unread: Vec<u8> },
+    /// The stream ended early or was invalid. The files are unchanged and were loaded again; the connection must end.
+    Interrupted { reloaded: Box<Loaded>, why: BadSnapshot },
+}
+
+impl<D: Disk> Storage<D> {
+    /// TRUNC sync: makes `zxid` the last transaction on disk and loads the files again. The log must be flushed.
+    ///
+    /// `swap_tree` puts an empty tree in the place of the current one and returns that, because two may not fit in
+    /// memory. After [`StoreError::CannotTruncate`] files and tree are unchanged, and the learner needs a SNAP sync.
+    /// After any other error the member must stop. `has_served` is that of `Job::Truncate`.
+    pub(crate) fn truncate(
+        &self,
+        zxid: Zxid,
+        has_served: bool,
+        swap_tree: impl FnOnce(Tree) -> Tree,
+    ) -> Result<Loaded, StoreError> {
+        tracing::warn!(%zxid, "TRUNC sync: truncating the transaction log to this zxid; later transactions were never committed");
+        // Otherwise this server may have written a snapshot without its last transaction since.
+        let has_served = has_served && self.config.serialize_last_processed_zxid_enabled;
+        disk::truncate_served(&self.disk, &self.dirs, zxid, self.sync_read_options(), has_served)?;
+        let kept = mutant::is(Mutant::UncommittedTreeKept).then_some(swap_tree(self.empty_tree()));
+        let mut loaded = self.load()?;
+        if loaded.tree.zxid() != zxid && loaded.loss.is_none() {
+            let why = format!("the data ends at {} after TRUNC to {zxid}", loaded.tree.zxid());
+            return Err(StoreError::Folder { path: self.dirs.logs.clone(), why });
+        }
+        if let Some(kept) = kept {
+            loaded.tree = kept;
+            loaded.tree.set_zxid(zxid);
+        }
+        Ok(loaded)
+    }
+
+    /// The first half of a SNAP sync: reads the leader's snapshot of `zxid` from `source` into a new tree. The log must
+    /// be flushed. `swap_tree` is as for [`Storage::truncate`]. After an error the member must stop.
+    pub(crate) fn receive_snapshot(
+        &self,
+        zxid: Zxid,
+        source: impl io::Read,
+        swap_tree: impl FnOnce(Tree) -> Tree,
+    ) -> Result<Receive, StoreError> {
+        tracing::info!(%zxid, "SNAP sync: receiving a snapshot from the leader");
+        drop(swap_tree(self.empty_tree()));
+        let mut replay = Replay::new(self.empty_tree());
+        let unread = match build(&mut replay, |builder| disk::read_stream(source, zxid, builder)) {
+            Ok(unread) => unread,
+            Err(why) => {
+                let kept = mutant::is(Mutant::PartialCopyKept).then_some(replay.tree);
+                let mut reloaded = Box::new(self.load()?);
+                if let Some(mut kept) = kept {
+                    kept.set_zxid(reloaded.tree.zxid());
+                    reloaded.tree = kept;
+                }
+                return Ok(Receive::Interrupted { reloaded, why });
+            }
+        };
+        let mut tree = Box::new(replay.tree);
+        for path in tree.restore_done() {
+            tracing::warn!(path, "the snapshot lacks the ACL of this node; a later transaction should set it");
+        }
+        Ok(Receive::Done { tree, unread })
+    }
+
+    /// The second half: makes the received tree this server's only history. The ensemble configuration that the tree
+    /// contains must have been saved. After an error the member must stop.
+    pub(crate) fn install_snapshot(&self, zxid: Zxid, tree: &impl ReadTree) -> Result<Snapshot, StoreError> {
+        // What a much earlier sync has superseded.
+        disk::forget_outdated(&self.disk, &self.dirs)?;
+        disk::begin_copy(&self.disk, &self.dirs, zxid)?;
+        let snapshot = self.write_snapshot(tree, true)?;
+        // The Java server refuses to start on data that is newer than its epoch, and NEWLEADER may come much later.
+        self.epochs(zxid)?;
+        // What the leader's history does not contain was never committed.
+        disk::supersede(&self.disk, &self.dirs, zxid)?;
+        disk::markers::end_data_loss(&self.disk, &self.dirs)?;
+        Ok(snapshot)
+    }
+
+    /// Records that the log has every transaction of which an installed snapshot holds parts. A member calls this
+    /// whenever it begins to serve.
+    pub(crate) fn complete_sync(&self) {
+        if let Err(error) = disk::markers::end_forced_election(&self.disk, &self.dirs) {
+            tracing::error!(%error, "cannot remove the marker of `oxkeeper recover`; remove it before the next start");
+        }
+        if self.heals()
+            && let Err(error) = disk::markers::create_committed(&self.disk, &self.dirs)
+        {
+            tracing::debug!(%error, "cannot create the file for the last committed transaction");
+        }
+        if let Err(error) = disk::end_copy(&self.disk, &self.dirs) {
+            tracing::warn!(%error, "cannot record that the SNAP sync is complete; after a restart this server serves no clients until \
+                 it has synchronized with a leader");
+        }
+    }
+
+    /// DIFF sync: passes `head` and the transactions after `from` up to `to` to `send`, as encoded packets for `member`.
+    ///
+    /// With a `head` the learner can still get a snapshot instead: returns false, having sent nothing, if the log files
+    /// lack a transaction or are too large (`snapshotSizeFactor`). After an error the connection must end.
+    pub(crate) fn send_diff(
+        &self,
+        member: ServerId,
+        head: Option<Bytes>,
+        (from, to): (Zxid, Zxid),
+        mut send: impl FnMut(Bytes) -> io::Result<()>,
+    ) -> io::Result<bool> {
+        let (disk, dirs, options) = (&self.disk, &self.dirs, self.sync_read_options());
+        let is_complete = || disk::between(disk, dirs, options, from, to, |_, _| Ok(())).is_ok();
+        if head.is_some() && !(self.is_diff_small(from) && is_complete()) {
+            return Ok(false);
+        }
+        tracing::info!(member, %from, %to, "DIFF sync: sending transactions from the transaction log");
+        head.into_iter().try_for_each(&mut send)?;
+        disk::between(disk, dirs, options, from, to, |zxid, record| {
+            Packet::history(zxid, record.to_vec()).into_iter().try_for_each(|packet| send(packet.encode()))
+        })?;
+        Ok(true)
+    }
+
+    /// Whether the logs after `from` are within `snapshotSizeFactor`. As in the Java server, the first does not count.
+    fn is_diff_small(&self, from: Zxid) -> bool {
+        let factor = self.config.snapshot_size_factor;
+        if factor <= 0.0 {
+            return factor == 0.0;
+        }
+        let Ok(logs) = self.dirs.list_logs(&self.disk) else { return false };
+        let first = logs.iter().rposition(|log| log.zxid <= from).unwrap_or(0);
+        let bytes: u64 = logs.iter().skip(first + 1).map(|log| self.file_bytes(&self.dirs.logs.join(&log.name))).sum();
+        bytes as f64 <= factor * self.newest_snapshot_bytes() as f64
+    }
+
+    /// The longest quorum packet: a transaction carries the data of its request, and a little more.
+    pub(crate) fn packet_max(&self) -> usize {
+        let frame_max = usize::try_from(self.config.jute_max_buffer).unwrap_or(0);
+        self.field_max().saturating_add(frame_max).saturating_add(1 << 20)
+    }
+
+    fn sync_read_options(&self) -> ReadOptions {
+        ReadOptions { body_max: self.packet_max(), accept_damage: false }
+    }
+}

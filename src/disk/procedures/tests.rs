@@ -1,0 +1,248 @@
+use super::*;
+use crate::config::Ensemble;
+use crate::disk::{FolderLock, LogOptions, LogWriter, RealDisk, SimDisk};
+use crate::wire::proto::OpCode;
+use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
+
+fn storage_of(config: &Config, dirs: &Dirs) -> Storage<RealDisk> {
+    Storage::new(RealDisk, config, || 0).in_dirs(dirs.clone())
+}
+
+/// A new member whose log has opened one session for each of `zxids`, and its tree.
+pub(super) fn member(seed: u64, zxids: &[Zxid]) -> (Storage<SimDisk>, Tree) {
+    let mut config = Config { data_dir: "/data".into(), data_log_dir: "/data".into(), ..Config::default() };
+    config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
+    let storage = Storage::new(SimDisk::new(seed), &config, || 0);
+    storage.open(|_| Ok(())).unwrap();
+    storage.finish_start(&mut storage.load().unwrap()).unwrap();
+    storage.write_epoch(EpochFile::Accepted, 9).unwrap();
+    let entry = |zxid: &Zxid| {
+        let header = TxnHeader { client_id: zxid.0, cxid: 0, zxid: zxid.0, time_ms: 0, op: OpCode::CREATE_SESSION.0 };
+        let mut record = Vec::new();
+        TxnRecord { header, txn: Txn::CreateSession { timeout_ms: 5000 }, digest: None }.encode(&mut record);
+        LogEntry { zxid: *zxid, record: record.into(), since_us: 0 }
+    };
+    let mut log = storage.open_log(LogOptions { preallocate: 0, ..LogOptions::default() }, seed, 0);
+    log.flush(&Vec::from_iter(zxids.iter().map(entry)), |_| {}).unwrap();
+    let tree = storage.load().unwrap().tree;
+    (storage, tree)
+}
+
+#[test]
+fn a_member_starts_without_data_whichever_small_files_are_damaged() {
+    for names in [&["memberState"][..], &["membership"], &["acceptedEpoch", "currentEpoch", "acceptedEpoch"]] {
+        let (storage, _) = member(0, &[Zxid::new(1, 1)]);
+        for name in names {
+            storage.disk.install(&storage.dirs.snapshots.join(name), vec![0; 4]);
+            assert!(storage.load().unwrap().loss.is_some(), "{name}");
+            assert_eq!(storage.epochs(Zxid(-1)).unwrap().current, 0, "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_member_without_usable_data_names_an_interrupted_recovery() {
+    let (storage, _) = member(0, &[]);
+    disk::markers::mark_data_lost(&storage.disk, &storage.dirs, "a damaged log").unwrap();
+    storage.disk.install(&storage.dirs.snapshots.join(disk::markers::RECOVERY_JOURNAL), Vec::new());
+    assert!(storage.load().unwrap().loss.unwrap().contains("was interrupted"));
+}
+
+#[test]
+fn the_committed_marker_exists_before_a_member_serves_and_is_never_reset() {
+    let (storage, _) = member(0, &[]);
+    storage.save_member_state(&disk::markers::MemberState::new(9)).unwrap();
+    storage.complete_sync();
+    assert!(storage.disk.is_file(&storage.dirs.snapshots.join("committedZxid")));
+    storage.save_committed(&disk::markers::Committed { zxid: 7, ..Default::default() });
+    storage.complete_sync();
+    assert_eq!(storage.markers().committed.zxid, 7);
+}
+
+#[test]
+fn a_member_in_its_first_epoch_notices_a_missing_epoch_file() {
+    let (storage, _) = member(0, &[Zxid::new(1, 1)]);
+    storage
+        .save_member_state(&disk::markers::MemberState { accepted: 0..=9, ..disk::markers::MemberState::new(0) })
+        .unwrap();
+    assert!(storage.load().unwrap().loss.is_some());
+}
+
+#[test]
+fn a_damaged_member_that_loses_its_epoch_file_does_not_pass_for_a_new_one() {
+    let (storage, _) = member(0, &[]);
+    let Storage { disk, dirs, .. } = &storage;
+    storage.save_member_state(&disk::markers::MemberState::new(9)).unwrap();
+    let path = dirs.snapshots.join("snapshot.0");
+    let mut bytes = disk.content(&path).unwrap();
+    bytes[115] ^= 1;
+    disk.install(&path, bytes);
+    assert!(storage.load().unwrap().loss.is_some());
+    storage.epochs(Zxid(-1)).unwrap();
+    disk.remove(&path).unwrap();
+    assert!(storage.load().unwrap().loss.is_some());
+}
+
+#[test]
+fn an_interrupted_snap_sync_does_not_hide_a_lost_log() {
+    let (storage, _) = member(0, &[Zxid::new(1, 1)]);
+    let Storage { disk, dirs, .. } = &storage;
+    disk.remove(&dirs.log_path(Zxid::new(1, 1))).unwrap();
+    disk::begin_copy(disk, dirs, Zxid::new(2, 1)).unwrap();
+    assert!(storage.load().unwrap().loss.is_some());
+}
+
+fn stream_of(tree: &Tree) -> Vec<u8> {
+    let (mut stream, mut bytes) = (SnapshotStream::default(), Vec::new());
+    while stream.step(tree, 1, &mut bytes) {}
+    bytes
+}
+
+const OLD: [Zxid; 2] = [Zxid((1 << 32) + 1), Zxid((1 << 32) + 2)];
+const NEW: Zxid = Zxid((2 << 32) + 1);
+
+#[test]
+fn a_snapshot_is_not_named_after_an_epoch_that_has_just_begun() {
+    let (storage, mut tree) = member(0, &OLD);
+    tree.set_zxid(Zxid::new(2, 0));
+    assert_eq!(storage.write_snapshot(&tree, false).unwrap().zxid, OLD[1]);
+    let (_, summary) = storage.load().unwrap().recovered.snapshot.unwrap();
+    assert_eq!((summary.digest.map(|(zxid, _)| zxid), summary.last_zxid), (Some(OLD[1]), Some(OLD[1])));
+}
+
+#[test]
+fn an_installed_snapshot_has_no_digest_and_is_partial_until_the_sync_is_complete() {
+    let ((storage, _), start) = (member(0, &OLD), Zxid::new(3, 0));
+    let bytes = [stream_of(&member(1, &[OLD[0], NEW]).1), b"next".to_vec()].concat();
+    let received = storage.receive_snapshot(start, &bytes[..], |empty| empty).unwrap();
+    let Receive::Done { tree, unread } = received else { panic!("{received:?}") };
+    let snapshot = storage.install_snapshot(start, &*tree).unwrap();
+    assert_eq!((tree.zxid(), snapshot.zxid, &unread[..]), (start, start, &b"next"[..]));
+    let loaded = storage.load().unwrap();
+    assert!(loaded.is_partial && loaded.recovered.snapshot.unwrap().1.digest.is_none());
+    storage.complete_sync();
+    assert!(!storage.load().unwrap().is_partial);
+}
+
+#[test]
+fn an_interrupted_stream_leaves_the_old_data() {
+    let (storage, old) = member(0, &OLD);
+    let bytes = stream_of(&member(1, &[OLD[0], NEW]).1);
+    for length in [0, bytes.len() / 2, bytes.len() - 1] {
+        let received = storage.receive_snapshot(NEW, &bytes[..length], |empty| empty);
+        let Ok(Receive::Interrupted { reloaded, .. }) = received else { panic!("{received:?}") };
+        assert_eq!((reloaded.tree.zxid(), reloaded.tree.sessions()), (OLD[1], old.sessions()));
+    }
+}
+
+#[test]
+fn a_power_cut_during_a_snap_sync_leaves_one_history_or_the_other() {
+    let new = member(1, &[OLD[0], NEW]).1;
+    let mut finished = 0;
+    for seed in 0..320 {
+        let (storage, old) = member(seed, &OLD);
+        storage.disk.burn_fuse(seed % 80);
+        let is_done = storage.install_snapshot(NEW, &new).is_ok();
+        finished += u64::from(is_done);
+        storage.disk.power_cut();
+        storage.disk.burn_fuse(u64::MAX);
+        storage.open(|_| Ok(())).unwrap();
+        let loaded = storage.load().unwrap();
+        let expected = if is_done || loaded.is_partial { &new } else { &old };
+        assert_eq!((loaded.tree.zxid(), loaded.tree.sessions()), (expected.zxid(), expected.sessions()), "seed {seed}");
+        storage.epochs(loaded.tree.zxid()).unwrap();
+    }
+    assert!((1..320).contains(&finished), "the cuts must cover the whole procedure: {finished} finished");
+}
+
+#[test]
+fn a_truncation_that_is_refused_keeps_the_tree() {
+    let (storage, _) = member(0, &OLD);
+    let refused = storage.truncate(NEW, false, |_| panic!("the tree must stay"));
+    assert!(matches!(refused, Err(StoreError::CannotTruncate { .. })), "{refused:?}");
+    let tree = storage.truncate(OLD[0], false, |empty| empty).unwrap().tree;
+    assert_eq!((tree.zxid(), tree.sessions().len()), (OLD[0], 1));
+}
+
+/// dataLogDir was new in zoo.cfg, and the logs were still in dataDir. Apache's server did not start there any more.
+#[test]
+fn a_member_that_is_refused_keeps_its_epoch() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut config =
+        Config { data_dir: folder.path().join("data"), data_log_dir: folder.path().join("logs"), ..Config::default() };
+    config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
+    let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
+    Dirs::new(&config.data_dir, None).open(&RealDisk, true).unwrap();
+    for (name, text) in [("snapshot.400000007", ""), ("log.500000001", ""), ("currentEpoch", "5")] {
+        std::fs::write(dirs.snapshots.join(name), text).unwrap();
+    }
+    let epoch = || disk::read_epoch(&RealDisk, &dirs, EpochFile::Current).unwrap();
+    assert!(storage_of(&config, &dirs).open(FolderLock::take).unwrap_err().to_string().contains("swapped"));
+    assert_eq!((epoch(), dirs.logs.exists()), (Some(5), false));
+    std::fs::remove_file(dirs.snapshots.join("log.500000001")).unwrap();
+    config.datadir_autocreate = false;
+    assert!(storage_of(&config, &dirs).open(FolderLock::take).unwrap_err().to_string().contains("datadir.autocreate"));
+    assert_eq!(epoch(), Some(5));
+    config.datadir_autocreate = true;
+    storage_of(&config, &dirs).open(FolderLock::take).unwrap();
+    assert_eq!(epoch(), Some(0), "the logs are lost, so the member must not vote with this epoch");
+}
+
+#[test]
+fn a_digest_mismatch_is_refused_until_it_is_accepted() {
+    let directory = tempfile::tempdir().unwrap();
+    let dirs = Dirs::new(directory.path(), None);
+    dirs.open(&RealDisk, true).unwrap();
+    let header = TxnHeader { client_id: 7, cxid: 0, zxid: 1, time_ms: 0, op: OpCode::CREATE_SESSION.0 };
+    let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 5 });
+    let mut body = Vec::new();
+    TxnRecord { header, txn: Txn::CreateSession { timeout_ms: 5000 }, digest }.encode(&mut body);
+    let mut log = LogWriter::new(&RealDisk, &dirs, LogOptions::default());
+    log.append(Zxid(1), &body);
+    log.roll().unwrap();
+    let mut config = Config { snapshot_trust_empty: true, ..Config::default() };
+    config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
+    let loads = |config: &Config| storage_of(config, &dirs).load_files().map(drop);
+    assert!(storage_of(&config, &dirs).load().unwrap().loss.unwrap().contains("digest mismatch"));
+    let error = loads(&config).unwrap_err().to_string();
+    assert!(error.contains("log.1: offset 16: digest mismatch") && error.contains(disk::ACCEPT_DAMAGE), "{error}");
+    loads(&Config { accept_damage: true, ..config.clone() }).unwrap();
+    loads(&Config { digest_enabled: false, ..config }).unwrap();
+}
+
+#[test]
+fn logs_that_end_inside_the_snapshot_are_refused_until_that_is_accepted() {
+    let directory = tempfile::tempdir().unwrap();
+    let dirs = Dirs::new(directory.path(), None);
+    dirs.open(&RealDisk, true).unwrap();
+    let none = disk::Compression::None;
+    let mut snapshot = disk::SnapshotWriter::begin(&RealDisk, &dirs, Zxid(5), none, &[], [].into_iter()).unwrap();
+    snapshot.node("", None, -1, &Default::default()).unwrap();
+    snapshot.finish(Some((Zxid(9), TxnDigest { version: DIGEST_VERSION, tree_digest: 1 })), None).unwrap();
+    let loads = |config: Config| storage_of(&config, &dirs).load().map(drop);
+    let error = loads(Config::default()).unwrap_err().to_string();
+    assert!(error.contains("(0x5 and 0x9)") && error.contains(disk::ACCEPT_DAMAGE), "{error}");
+    loads(Config { accept_damage: true, ..Config::default() }).unwrap();
+    loads(Config { force_sync: false, ..Config::default() }).unwrap();
+}
+
+/// It won the next election, and the others took its data.
+#[test]
+fn a_member_gives_up_nothing_that_its_log_has_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let dirs = Dirs::new(folder.path(), None);
+    dirs.open(&RealDisk, true).unwrap();
+    let mut log = LogWriter::new(&RealDisk, &dirs, LogOptions::default());
+    for zxid in [1, 5] {
+        let header = TxnHeader { client_id: 7, cxid: 0, zxid, time_ms: 0, op: OpCode::CREATE_SESSION.0 };
+        let mut body = Vec::new();
+        TxnRecord { header, txn: Txn::CreateSession { timeout_ms: 5000 }, digest: None }.encode(&mut body);
+        log.append(Zxid(zxid), &body);
+    }
+    log.commit().unwrap();
+    let mut config = Config { snapshot_trust_empty: true, accept_damage: true, ..Config::default() };
+    let loads = |config: &Config| storage_of(config, &dirs).load().is_ok_and(|loaded| loaded.loss.is_none());
+    assert!(loads(&config), "alone");
+    config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
+    assert!(config.is_quorum() && !loads(&config));
+}

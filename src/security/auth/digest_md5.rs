@@ -1,0 +1,266 @@
+//! SASL with DIGEST-MD5 (RFC 2831), both sides, as the original's Java library speaks it: without a security layer, each exchange
+//! anew. Knows no connection: nonces come in as values.
+
+use super::sasl::Refusal;
+use md5::{Digest as _, Md5};
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use subtle::ConstantTimeEq as _;
+
+/// Directives of a message at most, and bytes (RFC 2831, 2.1.1 and 2.1.2: 2048 and 4096).
+const MESSAGE_MAX: usize = 4096;
+
+/// What the two sides call their service: the protocol and the server's name, which is also the realm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Service {
+    /// In front of the slash of `digest-uri`.
+    pub protocol: &'static str,
+    /// Behind it, and the realm.
+    pub server: &'static str,
+}
+
+/// Clients and servers (`ZooKeeperSaslServer`).
+pub const CLIENTS: Service = Service { protocol: "zookeeper", server: "zk-sasl-md5" };
+/// Members among each other (`QuorumAuth`).
+pub const MEMBERS: Service = Service { protocol: "zookeeper-quorum", server: "zk-quorum-sasl-md5" };
+
+/// A server's first words; `nonce` must be fresh, and nobody may guess it.
+pub fn challenge(service: Service, nonce: &str) -> String {
+    format!("realm=\"{}\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess", service.server)
+}
+
+/// A client's answer to them, and what the server then has to say: only who knows the password can.
+pub fn answer(
+    service: Service,
+    challenge: &[u8],
+    user: &str,
+    password: &str,
+    cnonce: &str,
+) -> Result<(String, String), Refusal> {
+    let challenge = Message::parse(challenge)?;
+    let realm = challenge.get("realm").unwrap_or(service.server);
+    let nonce = challenge.get("nonce").ok_or(Refusal::Malformed)?;
+    let uri = format!("{}/{}", service.protocol, service.server);
+    let proof = Proof { user, realm, password, nonce, cnonce, authzid: Some(user), uri: &uri };
+    let (response, last) = (proof.response("AUTHENTICATE"), format!("rspauth={}", proof.response("")));
+    let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
+    let (user, realm) = (quoted(user), quoted(realm));
+    let said = format!(
+        "charset=utf-8,username=\"{user}\",realm=\"{realm}\",nonce=\"{nonce}\",nc=00000001,cnonce=\"{cnonce}\",\
+         digest-uri=\"{uri}\",maxbuf=65536,response={response},qop=auth,authzid=\"{user}\""
+    );
+    Ok((said, last))
+}
+
+/// A server judges that answer. Returns who it is, and the last words.
+pub fn judge<'p>(
+    service: Service,
+    nonce: &str,
+    answer: &[u8],
+    password_of: impl Fn(&str) -> Option<&'p str>,
+) -> Result<(String, String), Refusal> {
+    let message = Message::parse(answer)?;
+    let get = |name| message.get(name).ok_or(Refusal::Malformed);
+    let (user, cnonce, uri) = (get("username")?, get("cnonce")?, get("digest-uri")?);
+    let expected = format!("{}/{}", service.protocol, service.server);
+    let fits = message.get("realm") == Some(service.server)
+        && message.get("authzid") != Some("")
+        && uri.eq_ignore_ascii_case(&expected)
+        && get("nonce")? == nonce
+        && get("nc")? == "00000001"
+        && message.get("qop").is_none_or(|qop| qop == "auth");
+    if !fits {
+        return Err(Refusal::Malformed);
+    }
+    let password = password_of(user).ok_or(Refusal::Unproven)?;
+    let proof = Proof { user, realm: service.server, password, nonce, cnonce, authzid: message.get("authzid"), uri };
+    if !same(get("response")?.as_bytes(), proof.response("AUTHENTICATE").as_bytes()) {
+        return Err(Refusal::Unproven);
+    }
+    if proof.authzid.is_some_and(|id| id != user) {
+        return Err(Refusal::OTHER_IDENTITY);
+    }
+    Ok((user.to_owned(), format!("rspauth={}", proof.response(""))))
+}
+
+/// Compares without telling by its time where the difference is.
+pub(crate) fn same(one: &[u8], other: &[u8]) -> bool {
+    one.ct_eq(other).into()
+}
+
+/// Everything a proof is made of.
+struct Proof<'a> {
+    user: &'a str,
+    realm: &'a str,
+    password: &'a str,
+    nonce: &'a str,
+    cnonce: &'a str,
+    authzid: Option<&'a str>,
+    uri: &'a str,
+}
+
+impl Proof<'_> {
+    /// `response-value` of RFC 2831, 2.1.2.1; `method` is empty in the server's answer.
+    fn response(&self, method: &str) -> String {
+        let mut secret = Md5::new();
+        secret.update(latin_1(self.user));
+        secret.update(":");
+        secret.update(latin_1(self.realm));
+        secret.update(":");
+        secret.update(latin_1(self.password));
+        let mut a1 = secret.finalize().to_vec();
+        a1.extend_from_slice(format!(":{}:{}", self.nonce, self.cnonce).as_bytes());
+        if let Some(authzid) = self.authzid {
+            a1.extend_from_slice(format!(":{authzid}").as_bytes());
+        }
+        let a2 = format!("{method}:{}", self.uri);
+        hex(format!("{}:{}:00000001:{}:auth:{}", hex(a1), self.nonce, self.cnonce, hex(a2)))
+    }
+}
+
+fn hex(text: impl AsRef<[u8]>) -> String {
+    Md5::digest(text).iter().fold(String::with_capacity(32), |mut hex, byte| {
+        let _ = write!(hex, "{byte:02x}");
+        hex
+    })
+}
+
+/// Names and passwords are hashed as ISO 8859-1 where they can be said in it, also when UTF-8 was agreed on.
+fn latin_1(text: &str) -> Vec<u8> {
+    let bytes: Option<Vec<u8>> = text.chars().map(|letter| u8::try_from(u32::from(letter)).ok()).collect();
+    bytes.unwrap_or_else(|| text.as_bytes().to_vec())
+}
+
+/// `name=value` pairs with commas between, values with or without quotes.
+struct Message(HashMap<String, String>);
+
+impl Message {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Message, Refusal> {
+        let text = std::str::from_utf8(bytes).map_err(|_| Refusal::Malformed)?;
+        if text.len() > MESSAGE_MAX {
+            return Err(Refusal::Malformed);
+        }
+        let (mut found, mut rest) = (HashMap::new(), text.trim_start_matches([',', ' ']));
+        while !rest.is_empty() {
+            let (name, value) = rest.split_once('=').ok_or(Refusal::Malformed)?;
+            let (value, behind) = match value.strip_prefix('"') {
+                Some(quoted) => unquote(quoted).ok_or(Refusal::Malformed)?,
+                None => {
+                    let end = value.find(',').unwrap_or(value.len());
+                    (value[..end].trim().to_owned(), &value[end..])
+                }
+            };
+            // Said twice, nobody knows what is meant.
+            if found.insert(name.trim().to_ascii_lowercase(), value).is_some() {
+                return Err(Refusal::Malformed);
+            }
+            rest = behind.trim_start_matches([',', ' ']);
+        }
+        Ok(Message(found))
+    }
+}
+
+/// The text up to the closing quote, and what follows it.
+fn unquote(text: &str) -> Option<(String, &str)> {
+    let (mut value, mut letters) = (String::new(), text.char_indices());
+    while let Some((at, letter)) = letters.next() {
+        match letter {
+            '"' => return Some((value, &text[at + 1..])),
+            '\\' => value.push(letters.next()?.1),
+            letter => value.push(letter),
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Said by the original's client and server, and by its members.
+    const SAID: [(Service, &str, &str, &str, &str, &str, &str); 2] = [
+        (
+            CLIENTS,
+            "bob",
+            "bobpass",
+            "tkaCe6xT1m/xNbj22i7j4lzT+Y78Tc+fxDnK/aN3",
+            "SmyJUJ+l6EPrZq41rnEdpJHb2AmUjpd6FIVoQWBm",
+            "2cf5a59475f1f74513f5e975fb69ff64",
+            "rspauth=ca9b4cfcdfd4df21f5d567573aac094d",
+        ),
+        (
+            MEMBERS,
+            "zk",
+            "qpass",
+            "Jt6iiosCl4hTz3QGNkkBXBUyOvP8QIV08tM1oD/m",
+            "naIlbSu7nsGAAmg2/QRGehJS3NAG8QtpgZzdb608",
+            "02adb9aa2f15978410079f6199fab688",
+            "rspauth=3583075ff22ad727477608b9314435f4",
+        ),
+    ];
+
+    #[test]
+    fn both_sides_say_what_the_original_says() {
+        for (service, user, password, nonce, cnonce, response, last) in SAID {
+            let asked = challenge(service, nonce);
+            let (said, expected) = answer(service, asked.as_bytes(), user, password, cnonce).unwrap();
+            assert_eq!(expected, last);
+            let (protocol, server) = (service.protocol, service.server);
+            assert_eq!(
+                said,
+                format!(
+                    "charset=utf-8,username=\"{user}\",realm=\"{server}\",nonce=\"{nonce}\",nc=00000001,cnonce=\"{cnonce}\",\
+                     digest-uri=\"{protocol}/{server}\",maxbuf=65536,response={response},qop=auth,authzid=\"{user}\""
+                )
+            );
+            let judged = judge(service, nonce, said.as_bytes(), |name| (name == user).then_some(password));
+            assert_eq!(judged, Ok((user.to_owned(), last.to_owned())));
+            let wrong = judge(service, nonce, said.as_bytes(), |_| Some("guess"));
+            assert_eq!(wrong, Err(Refusal::Unproven));
+            assert_eq!(judge(service, nonce, said.as_bytes(), |_| None), Err(Refusal::Unproven));
+            let old = judge(service, "another nonce", said.as_bytes(), |_| Some(password));
+            assert_eq!(old, Err(Refusal::Malformed), "said before");
+        }
+    }
+
+    #[test]
+    fn names_with_quotes_and_beyond_latin_1_come_through() {
+        for (user, password) in [("a\"b\\c", "p,=\""), ("grün", "weiß"), ("日本", "пароль")] {
+            let (said, _) = answer(CLIENTS, challenge(CLIENTS, "n").as_bytes(), user, password, "c").unwrap();
+            assert_eq!(judge(CLIENTS, "n", said.as_bytes(), |_| Some(password)).unwrap().0, user);
+        }
+    }
+
+    #[test]
+    fn a_realm_must_be_said_and_an_empty_name_must_not() {
+        let (said, _) = answer(CLIENTS, challenge(CLIENTS, "n").as_bytes(), "bob", "p", "c").unwrap();
+        for (old, new) in [("realm=\"zk-sasl-md5\",", ""), ("authzid=\"bob\"", "authzid=\"\"")] {
+            let other = said.replace(old, new);
+            assert!(other != said && judge(CLIENTS, "n", other.as_bytes(), |_| Some("p")) == Err(Refusal::Malformed));
+        }
+    }
+
+    #[test]
+    fn a_user_cannot_ask_to_act_as_another() {
+        let (realm, uri, authzid) = (CLIENTS.server, "zookeeper/zk-sasl-md5", Some("super"));
+        let proof = Proof { user: "bob", realm, password: "p", nonce: "n", cnonce: "c", authzid, uri };
+        let response = proof.response("AUTHENTICATE");
+        let said = format!(
+            "username=bob,realm={realm},nonce=n,nc=00000001,cnonce=c,digest-uri={uri},response={response},authzid=super"
+        );
+        assert_eq!(judge(CLIENTS, "n", said.as_bytes(), |_| Some("p")), Err(Refusal::OTHER_IDENTITY));
+    }
+
+    #[test]
+    fn what_is_no_answer_is_refused() {
+        let long = format!("username=\"{}\"", "x".repeat(MESSAGE_MAX));
+        for text in ["", "username", "username=\"bob", "username=\"bob\\", "a=1,a=2", "=,=", &long, "username=bob"] {
+            assert_eq!(judge(CLIENTS, "n", text.as_bytes(), |_| Some("p")), Err(Refusal::Malformed), "{text}");
+        }
+        assert_eq!(judge(CLIENTS, "n", b"\xff", |_| Some("p")), Err(Refusal::Malformed));
+    }
+}

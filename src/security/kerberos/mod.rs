@@ -1,0 +1,72 @@
+//! The credentials that servers and clients read, and how they obtain Kerberos tickets: JAAS sections, krb5.conf, keytabs,
+//! ticket caches and KDCs. The messages and ciphers of Kerberos are in `security::auth`. Must not depend on the server or on
+//! the commands.
+
+mod dns;
+mod kdc;
+mod keytab;
+mod krb5_conf;
+pub mod protocol;
+pub(crate) mod service;
+mod ticket_cache;
+mod transport;
+
+pub(crate) use kdc::{Failure, Kdcs};
+pub(crate) use keytab::Keytab;
+#[cfg(test)]
+pub(crate) use keytab::tests::entry as keytab_entry;
+pub(crate) use krb5_conf::{Krb5Conf, Krb5Source};
+pub(crate) use ticket_cache::TicketCache;
+
+use crate::security::kerberos::protocol::{self as kerberos, ALL_ENCTYPES, Fresh, Request};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The time and the random values for one Kerberos message.
+pub(crate) fn fresh() -> Fresh {
+    Fresh { now_us: since_1970().as_micros() as i64, number: rand::random(), bytes: rand::random() }
+}
+
+/// Seconds since 1970.
+pub(crate) fn now_s() -> i64 {
+    since_1970().as_secs() as i64
+}
+
+fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// A nonce for DIGEST-MD5.
+pub(crate) fn nonce() -> String {
+    use base64::Engine as _;
+    base64::engine::general_purpose::STANDARD.encode(rand::random::<[u8; 30]>())
+}
+
+/// The realm of `name@REALM`.
+pub(crate) fn realm_of(principal: &str) -> &str {
+    principal.rsplit_once('@').map_or("", |(_, realm)| realm)
+}
+
+/// Removes the type `FILE:` or `WRFILE:` from the name of a keytab or a ticket cache.
+fn without_file_type(name: &str) -> &str {
+    let is_file = |kind: &str| ["FILE", "WRFILE"].iter().any(|file| kind.eq_ignore_ascii_case(file));
+    name.split_once(':').filter(|(kind, _)| is_file(kind)).map_or(name, |(_, path)| path)
+}
+
+/// For the fuzzer: parses the bytes as Kerberos messages, a keytab, a ticket cache, a krb5.conf and a JAAS file. Opens no file.
+pub fn fuzz_logins(bytes: &[u8]) {
+    kerberos::fuzz::messages(bytes);
+    if let Ok(keys) = keytab::keys_in(bytes, "zookeeper/h@A.COM", "keytab".as_ref()) {
+        let _ = Request::login_with("zookeeper/h@A.COM", &keys, ALL_ENCTYPES, Some(ALL_ENCTYPES), &fresh());
+    }
+    if let Some(ticket) = ticket_cache::granting_ticket(bytes).flatten() {
+        let _ = Request::for_service(&ticket, "zookeeper/h@A.COM", &fresh());
+    }
+    let text = crate::config::text::normalize(bytes);
+    let conf = Krb5Conf::parse(&text);
+    let _ = (conf.kdcs("A.COM"), conf.realm_of_host("h.a.com"), conf.clock_skew_s(), conf.kdc_timeout("A.COM"));
+    let _ = (conf.permitted_enctypes(), conf.udp_preference_limit("A.COM"), conf.looks_up_kdcs());
+    let modules = crate::config::jaas::parse(&text).unwrap_or_default().into_values().flatten();
+    for value in modules.flat_map(|module| module.options.into_values()) {
+        let _ = crate::config::jaas::expand(&value, |_| Some("x"));
+    }
+}

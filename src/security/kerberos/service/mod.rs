@@ -1,0 +1,174 @@
+//! What Kerberos needs of this machine: the keytab, the default realm, the clock, and which proofs have come before. A member
+//! that logs in to others also needs a KDC (`tickets`).
+
+mod tickets;
+
+pub use tickets::Tickets;
+
+use crate::config::{Config, LoginModule};
+use crate::security::auth::names::NameRules;
+use crate::security::auth::sasl::Mechanism;
+use crate::security::kerberos::protocol::{Key, Surroundings};
+use crate::security::kerberos::{Keytab, Krb5Conf, Krb5Source, now_s};
+use crate::server::ServerError;
+use crate::server::net::addresses::look_up;
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Hosts of which something is remembered: who greets may name any as its own.
+const HOSTS_MAX: usize = 512;
+
+fn refused(why: impl std::fmt::Display) -> ServerError {
+    ServerError::Unsupported(format!("Kerberos: {why}"))
+}
+
+/// The keytab that a `Krb5LoginModule` names, and krb5.conf.
+fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, Krb5Conf), ServerError> {
+    let (conf, file) = (Krb5Source::new(config).read(), &config.krb5_config_file);
+    for problem in &conf.problems {
+        tracing::warn!(problem, "problem in the Kerberos configuration");
+    }
+    if conf.default_realm().is_none() && config.require_kerberos_config {
+        return Err(refused(format!("{} has no default_realm, which requireKerberosConfig requires", file.display())));
+    }
+    // Without one, a ticket for any other service that has a key here would do. The login of Apache ZooKeeper fails.
+    let principal = module.options.get("principal").filter(|principal| *principal != "*");
+    let unnamed = || refused("the JAAS option principal must name the service, for example zookeeper/host@REALM");
+    let principal = conf.qualified(principal.ok_or_else(unnamed)?).map_err(refused)?;
+    let keytab = Keytab::of(module, &conf, principal).map_err(refused)?;
+    let permitted = conf.permitted_enctypes();
+    if !keytab.current().iter().any(|key| permitted.contains(&key.kind)) {
+        tracing::error!(
+            keytab = ?keytab.path,
+            principal = keytab.principal,
+            "no client can log in: the keytab has no key of a supported encryption type that krb5.conf permits; add AES keys, \
+             or set allow_weak_crypto = true for RC4"
+        );
+    }
+    Ok((keytab, conf))
+}
+
+/// The mechanism for clients that a `Krb5LoginModule` asks for.
+pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, ServerError> {
+    let (keytab, conf) = login(config, module)?;
+    let (removes_host, removes_realm) = (config.kerberos_remove_host, config.kerberos_remove_realm);
+    if conf.default_realm().is_none() && (removes_host || removes_realm) {
+        tracing::warn!(file = ?config.krb5_config_file, "krb5.conf has no default_realm, so the rule DEFAULT shortens no principal");
+    }
+    let realm = conf.default_realm().unwrap_or_default().to_owned();
+    let names = NameRules::new(&config.kerberos_auth_to_local, realm, removes_host, removes_realm)
+        .map_err(|rule| refused(format!("invalid rule in security.auth_to_local, starting at: {rule}")))?;
+    tracing::info!(keytab = %keytab.path.display(), keys = keytab.current().len(), "Kerberos authentication is enabled");
+    Ok(Mechanism::Kerberos { world: Arc::new(World::new(keytab, &conf)), names })
+}
+
+/// What the tickets of members are checked with.
+pub fn of_members(config: &Config, module: &LoginModule) -> Result<Box<dyn Surroundings>, ServerError> {
+    let (keytab, conf) = login(config, module)?;
+    Ok(Box::new(World::new(keytab, &conf)))
+}
+
+/// The name that the address of a host has, if that name has the address (`InetAddress.getCanonicalHostName`); else the host. One
+/// that was found stays, as in the original: members need not find a name server to find each other again.
+pub fn canonical(host: &str) -> String {
+    static FOUND: LazyLock<Mutex<HashMap<String, String>>> = LazyLock::new(Mutex::default);
+    let found = || FOUND.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(name) = found().get(host) {
+        return name.clone();
+    }
+    let name = look_up(host, 0).first().and_then(|address| {
+        dns_lookup::lookup_addr(&address.ip()).ok().filter(|name| look_up(name, 0).contains(address))
+    });
+    let Some(name) = name else { return host.to_owned() };
+    let mut found = found();
+    if found.len() < HOSTS_MAX {
+        found.insert(host.to_owned(), name.clone());
+    }
+    name
+}
+
+struct World {
+    keytab: Keytab,
+    skew_s: i64,
+    permitted: Vec<i64>,
+}
+
+impl World {
+    fn new(keytab: Keytab, conf: &Krb5Conf) -> Self {
+        World { keytab, skew_s: conf.clock_skew_s(), permitted: conf.permitted_enctypes() }
+    }
+}
+
+/// One for all ports: clients and members may come to the same principal, and what was overheard at one port must not count at another.
+static SEEN: LazyLock<Mutex<Seen>> = LazyLock::new(Mutex::default);
+
+/// Proofs of this period and of the one before; a period is as long as one may count. Not by the wall clock: set back, it would end none,
+/// and set forward, all of them.
+#[derive(Default)]
+struct Seen {
+    since: Option<Instant>,
+    now: HashSet<[u8; 32]>,
+    before: HashSet<[u8; 32]>,
+}
+
+impl Surroundings for World {
+    fn keys(&self) -> Arc<[Key]> {
+        self.keytab.current()
+    }
+
+    fn now_s(&self) -> i64 {
+        now_s()
+    }
+
+    fn is_new(&self, proof: [u8; 32]) -> bool {
+        SEEN.lock().unwrap_or_else(PoisonError::into_inner).is_new(proof, self.skew_s, Instant::now())
+    }
+
+    fn skew_s(&self) -> i64 {
+        self.skew_s
+    }
+
+    fn permits(&self, kind: i64) -> bool {
+        self.permitted.contains(&kind)
+    }
+}
+
+impl Seen {
+    fn is_new(&mut self, proof: [u8; 32], skew_s: i64, now: Instant) -> bool {
+        let period = Duration::from_secs(2 * skew_s.unsigned_abs());
+        if self.since.is_none_or(|since| now.duration_since(since) > period) {
+            (self.since, self.before) = (Some(now), std::mem::take(&mut self.now));
+        }
+        !self.before.contains(&proof) && self.now.insert(proof)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proof_counts_at_one_port_only() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, [&[5, 2][..], &crate::security::kerberos::keytab_entry(&["zk", "h"], 1, None)].concat())
+            .unwrap();
+        let config = Config::embedded(&crate::config::SystemProperties::default()).unwrap();
+        // As Java reads them.
+        let options = [("keyTab", format!("file:{}", file.path().display())), ("principal", "ZK/H@A.COM".into())];
+        let module =
+            LoginModule { class: String::new(), options: options.map(|(name, value)| (name.into(), value)).into() };
+        let Ok(Mechanism::Kerberos { world, .. }) = mechanism(&config, &module) else { panic!("no login") };
+        assert!(world.is_new([7; 32]));
+        assert!(!of_members(&config, &module).unwrap().is_new([7; 32]));
+    }
+
+    #[test]
+    fn a_proof_counts_once_as_long_as_it_could() {
+        let (mut seen, begin) = (Seen::default(), Instant::now());
+        assert!(seen.is_new([1; 32], 300, begin) && !seen.is_new([1; 32], 300, begin));
+        assert!(!seen.is_new([1; 32], 300, begin + Duration::from_secs(601)));
+        assert!(seen.is_new([2; 32], 300, begin + Duration::from_secs(1203)));
+        assert_eq!((seen.now.len(), seen.before.len()), (1, 0), "the first is forgotten");
+    }
+}

@@ -1,0 +1,180 @@
+//! The logins of SASL, from the JAAS file that the original reads them from (`java.security.auth.login.config`): passwords or
+//! Kerberos.
+
+use super::kerberos::service::{self as kerberos, Tickets};
+use crate::config::{Config, LoginModule};
+use crate::security::auth::sasl::{Logins, Mechanism};
+use crate::security::jaas::{self, USER};
+use crate::security::kerberos::protocol::Surroundings;
+use crate::server::ServerError;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// Names and passwords of a section, as `user_name="password"`.
+fn users(modules: Vec<LoginModule>) -> HashMap<String, String> {
+    let options = modules.into_iter().flat_map(|module| module.options);
+    options.filter_map(|(name, password)| Some((name.strip_prefix(USER)?.to_owned(), password))).collect()
+}
+
+/// Which members may come (`quorum.auth.server.saslLoginContext`).
+pub enum Admission {
+    /// Those with these names and passwords.
+    Passwords(HashMap<String, String>),
+    /// Those with a ticket for this server, whose names are of a host of the ensemble.
+    Tickets(Box<dyn Surroundings>),
+}
+
+/// Who this member is to others (`quorum.auth.learner.saslLoginContext`).
+pub enum Identity {
+    /// A name and its password.
+    Password(String, String),
+    /// A principal.
+    Tickets(Box<Tickets>),
+}
+
+/// The logins of members.
+pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), ServerError> {
+    let modules_of = |name: &String| {
+        section(config, name)?.ok_or_else(|| {
+            ServerError::Unsupported(format!(
+                "quorum.auth.enableSasl needs a section {name} in the JAAS file (-Djava.security.auth.login.config)"
+            ))
+        })
+    };
+    let modules = modules_of(&config.quorum_auth_server_login_context)?;
+    let admission = match jaas::kerberos(&modules) {
+        Some(module) => Admission::Tickets(kerberos::of_members(config, module)?),
+        None => Admission::Passwords(users(modules)),
+    };
+    let modules = modules_of(&config.quorum_auth_learner_login_context)?;
+    let identity = match jaas::kerberos(&modules) {
+        // It needs no KDC, then.
+        Some(_) if !config.quorum_auth_learner_require_sasl => None,
+        Some(module) => Some(Identity::Tickets(Tickets::new(config, module)?.into())),
+        None => jaas::password(&modules).map(|(user, password)| Identity::Password(user, password)),
+    };
+    if matches!(&admission, Admission::Passwords(users) if users.is_empty()) && config.quorum_auth_server_require_sasl {
+        let section = &config.quorum_auth_server_login_context;
+        tracing::error!(section, "no member can log in: the JAAS section has no {USER}NAME option");
+    }
+    if identity.is_none() && config.quorum_auth_learner_require_sasl {
+        let section = &config.quorum_auth_learner_login_context;
+        tracing::error!(section, "this member cannot log in: the JAAS section lacks the options username and password");
+    }
+    Ok((admission, identity))
+}
+
+fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, ServerError> {
+    jaas::section(config, name).map_err(ServerError::Unsupported)
+}
+
+/// Who may log in as a client; `None` when nobody has to.
+pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
+    let Some(modules) = section(config, &config.sasl_server_config)? else {
+        if let Some(file) = jaas::file(config) {
+            tracing::warn!(
+                ?file,
+                section = config.sasl_server_config,
+                "SASL authentication of clients is disabled: the JAAS file has no such section"
+            );
+        }
+        let enforces_sasl = config.enforce_auth_enabled && config.enforce_auth_schemes == ["sasl"];
+        if config.session_require_sasl || enforces_sasl {
+            tracing::error!(
+                section = config.sasl_server_config,
+                "no client can log in: SASL is required, but no JAAS file has this section; pass \
+                 -Djava.security.auth.login.config=FILE to this server, for example in SERVER_JVMFLAGS"
+            );
+        }
+        return Ok(None);
+    };
+    let tolerant = config.allow_sasl_failed_clients;
+    if let Some(module) = jaas::kerberos(&modules) {
+        return Ok(Some(Arc::new(Logins::new(kerberos::mechanism(config, module)?, tolerant))));
+    }
+    let mut users = users(modules);
+    // As in the original, who is no user of the section has no password to replace.
+    if let (Some(password), Some(own)) = (&config.sasl_super_password, users.get_mut("super")) {
+        password.expose().clone_into(own);
+    }
+    if users.is_empty() {
+        tracing::error!(
+            section = config.sasl_server_config,
+            "no client can log in: the JAAS section has no {USER}NAME option"
+        );
+    }
+    if config.fips_mode && config.is_said("fips-mode") {
+        tracing::warn!(
+            "DIGEST-MD5 is not approved by FIPS; unlike Apache ZooKeeper 3.9.7, this server offers it with fips-mode=true"
+        );
+    }
+    tracing::info!(users = users.len(), "SASL DIGEST-MD5 authentication is enabled");
+    Ok(Some(Arc::new(Logins::new(Mechanism::Passwords { users, seed: rand::random() }, tolerant))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::SystemProperties;
+    use crate::security::jaas::{DIGEST, KERBEROS};
+
+    fn logins(text: &str, more: &str) -> Result<Option<Arc<Logins>>, String> {
+        logins_at("", text, more)
+    }
+
+    fn logins_at(prefix: &str, text: &str, more: &str) -> Result<Option<Arc<Logins>>, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), text).unwrap();
+        let text = format!("dataDir=/d\nclientPort=1\n{more}");
+        let mut config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
+        config.jaas_config_file = Some(format!("{prefix}{}", file.path().display()).into());
+        of_clients(&config).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn users_are_those_of_the_section() {
+        let digest = format!("{DIGEST} required user_bob=\"b\" other=\"c\";");
+        let found = logins(&format!("Server {{ {digest} }};"), "").unwrap().unwrap();
+        assert!(format!("{found:?}").contains("users: Some(1)"));
+        let found = logins(&format!("Server {{ {digest} }};"), "SASLAuthenticationProvider.superPassword=s").unwrap();
+        assert!(format!("{found:?}").contains("users: Some(1)"), "a password makes no user");
+        let plain = logins("Server { org.example.PlainLoginModule required user_bob=\"b\"; };", "").unwrap();
+        assert!(format!("{plain:?}").contains("users: Some(1)"), "the class does not matter");
+        assert!(logins("", "").unwrap().is_none(), "no section, no SASL");
+        assert!(logins(&format!("Zk {{ {digest} }};"), "sasl.serverconfig=Zk").unwrap().is_some());
+    }
+
+    #[test]
+    fn a_password_may_be_a_system_property_and_is_never_its_name() {
+        let text = format!("Server {{ {DIGEST} required user_bob=\"${{bob.password}}\"; }};");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), text).unwrap();
+        let place = file.path().to_str().unwrap();
+        let users_with = |more: &[(&str, &str)]| {
+            let system = [("java.security.auth.login.config", place)].into_iter().chain(more.iter().copied());
+            let config = Config::embedded(&SystemProperties::of(system)).unwrap();
+            section(&config, "Server").map(|modules| users(modules.unwrap())["bob"].clone())
+        };
+        assert_eq!(users_with(&[("bob.password", "hush")]).unwrap(), "hush");
+        assert!(users_with(&[]).unwrap_err().to_string().contains("${bob.password}"));
+    }
+
+    #[test]
+    fn the_file_is_named_as_java_lets_it_be_named() {
+        let text = format!("Server {{ {DIGEST} required user_bob=\"b\"; }};");
+        for prefix in ["", "=", "file:", "file://", "=file:"] {
+            assert!(logins_at(prefix, &text, "").unwrap().is_some(), "{prefix}");
+        }
+    }
+
+    #[test]
+    fn what_would_let_nobody_in_is_refused_at_the_start() {
+        let kerberos = |more: &str| logins(&format!("Server {{ {KERBEROS} required keyTab=\"/none\" {more}; }};"), "");
+        assert!(kerberos("principal=\"zookeeper/h@A.COM\"").unwrap_err().contains("/none"));
+        for anybody in ["", "principal=\"*\""] {
+            assert!(kerberos(anybody).unwrap_err().contains("must name the service"));
+        }
+        assert!(logins("Server { com.acme.Login required; };", "").unwrap_err().contains("com.acme.Login"));
+        assert!(logins("Server {", "").unwrap_err().contains("line 1"));
+    }
+}

@@ -1,0 +1,9 @@
+//! Security: TLS, authentication and ACLs, SASL, Kerberos, and the files that hold credentials.
+//!
+//! Servers and clients share this layer. It must not depend on either.
+
+pub mod auth;
+pub(crate) mod jaas;
+pub(crate) mod kerberos;
+pub(crate) mod logins;
+pub mod tls;

@@ -1,0 +1,118 @@
+//! TLS of programs that ask servers, with the properties of Java's clients (`org.apache.zookeeper.common.ClientX509Util`).
+
+use super::{Flaw, Rules, Settings, check_peer, explain};
+use crate::config::{Config, SystemProperties};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use std::io;
+use std::net::{IpAddr, TcpStream};
+use std::sync::Arc;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// Locks connections to servers.
+#[derive(Debug, Clone)]
+pub struct Dialler {
+    config: Arc<ClientConfig>,
+    /// `ssl.hostnameVerification`
+    checks_names: bool,
+    /// Without `fips-mode`, the address that was reached may stand in the certificate for the name (`ZKTrustManager`).
+    fips_mode: bool,
+    /// `ssl.allowReverseDnsLookup`, which counts only without `fips-mode`.
+    reverse_dns: bool,
+    /// Whom the certificate has to name.
+    host: String,
+}
+
+impl Dialler {
+    /// By a client's system properties.
+    pub fn of(system: &SystemProperties) -> Result<Self, String> {
+        let config = Config::of_client(system).map_err(|error| error.to_string())?;
+        Self::new(&config).map_err(|flaw| flaw.to_string())
+    }
+
+    /// By `ssl.*` of a client's properties.
+    pub fn new(config: &Config) -> Result<Self, Flaw> {
+        let settings = Settings::of_servers(config);
+        let handshakes = settings.dialling(&settings.parts()?)?;
+        Ok(Dialler {
+            config: handshakes,
+            checks_names: config.ssl_hostname_verification,
+            fips_mode: config.fips_mode,
+            reverse_dns: config.ssl_allow_reverse_dns_lookup && !config.fips_mode,
+            host: String::new(),
+        })
+    }
+
+    /// For connections to this host.
+    pub fn to(&self, host: &str) -> Self {
+        Dialler { host: host.to_owned(), ..self.clone() }
+    }
+
+    /// For four-letter words: the original looks at names there only without `fips-mode` (`FourLetterWordMain`), and `localhost` is
+    /// seldom one of them.
+    pub fn for_words(self) -> Self {
+        Dialler { checks_names: self.checks_names && !self.fips_mode, ..self }
+    }
+
+    /// A new connection.
+    pub async fn lock(&self, socket: tokio::net::TcpStream) -> io::Result<TlsStream<tokio::net::TcpStream>> {
+        let address = socket.peer_addr()?.ip();
+        let connector = TlsConnector::from(self.config.clone());
+        // Names are checked below; this one only has to be one.
+        let stream = connector.connect(ServerName::IpAddress(address.into()), socket).await.map_err(explain)?;
+        self.check(stream.get_ref().1, address)?;
+        Ok(stream)
+    }
+
+    /// The same, for who waits.
+    pub fn lock_blocking(&self, mut socket: TcpStream) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
+        let address = socket.peer_addr()?.ip();
+        let connection = ClientConnection::new(self.config.clone(), ServerName::IpAddress(address.into()));
+        let mut connection = connection.map_err(io::Error::other)?;
+        while connection.is_handshaking() {
+            connection.complete_io(&mut socket).map_err(explain)?;
+        }
+        self.check(&connection, address)?;
+        Ok(StreamOwned::new(connection, socket))
+    }
+
+    fn check(&self, connection: &ClientConnection, address: IpAddr) -> io::Result<()> {
+        match self.checks_names {
+            true => {
+                let rules = if self.fips_mode { Rules::Https } else { Rules::Own };
+                let (hosts, reverse_dns) = (self.hosts(address), self.reverse_dns.then_some(address));
+                check_peer(connection.peer_certificates(), &hosts, reverse_dns, rules, "ssl.hostnameVerification")
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// Whom the certificate may name.
+    fn hosts(&self, address: IpAddr) -> Vec<String> {
+        let address = (!self.fips_mode).then(|| address.to_canonical().to_string());
+        [self.host.clone()].into_iter().chain(address).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_is_called_by_its_name_has_to_show_that_name() {
+        const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/tls/testdata/server.jks");
+        let dialler = |fips_mode| {
+            let system = SystemProperties::of([
+                ("zookeeper.ssl.trustStore.location", STORE),
+                ("zookeeper.ssl.trustStore.password", "password"),
+                ("zookeeper.fips-mode", fips_mode),
+            ]);
+            Dialler::of(&system).unwrap().to("zk1")
+        };
+        let (strict, lenient) = (dialler("true"), dialler("false"));
+        assert_eq!(strict.hosts([10, 0, 0, 1].into()), ["zk1"]);
+        assert_eq!(lenient.hosts([10, 0, 0, 1].into()), ["zk1", "10.0.0.1"]);
+        assert!(strict.checks_names && !strict.for_words().checks_names && lenient.for_words().checks_names);
+    }
+}

@@ -1,0 +1,72 @@
+//! Purges old snapshots and logs: every `autopurge.purgeInterval`, and earlier when disk space is short.
+
+use super::snapshots::Snapshotter;
+use crate::config::Config;
+use crate::disk::{self, Dirs, RealDisk};
+use crate::policy::guard::Budget;
+use crate::server::{ServerError, thread};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Time between two checks of the free space.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A pause is this many times as long as the step before it, up to [`CHECK_INTERVAL`].
+const PAUSE_FACTOR: u32 = 20;
+/// After this long, a purge removes the remaining files at once.
+const PACING_MAX: Duration = Duration::from_secs(600);
+
+/// Starts the purge thread if autopurge is on.
+pub(in crate::server) fn start(
+    config: &Config,
+    snapshotter: Arc<Snapshotter>,
+    budget: Arc<Budget>,
+) -> Result<(), ServerError> {
+    let storage = snapshotter.storage().clone();
+    if !storage.purges() {
+        return Ok(());
+    }
+    let interval = config.purge_interval();
+    thread("purge".into(), move || {
+        let is_short = || budget.lacks_disk() || storage.is_space_short();
+        while !snapshotter.is_closed() {
+            let (purged_at, written) = (Instant::now(), snapshotter.written());
+            purge_paced(&snapshotter, || purged_at.elapsed() < interval.min(PACING_MAX) && !is_short());
+            // Only a new snapshot makes more files obsolete.
+            let is_urgent = || snapshotter.written() > written && is_short();
+            while purged_at.elapsed() < interval && !is_urgent() && !snapshotter.is_closed() {
+                std::thread::sleep(CHECK_INTERVAL);
+            }
+        }
+    })
+    .map(drop)
+}
+
+/// Purges with pauses while it `has_time`. An fsync of the log can wait for the removal of a file, for example with online
+/// discard, so removing many files in a row stalls all writes.
+fn purge_paced(snapshotter: &Snapshotter, has_time: impl Fn() -> bool) {
+    let mut job = snapshotter.storage().begin_purge();
+    loop {
+        // Waiting for the lock would end the pauses of a running snapshot.
+        while snapshotter.is_busy() && has_time() {
+            std::thread::sleep(CHECK_INTERVAL / 10);
+        }
+        // No step runs during a TRUNC or SNAP sync.
+        let (lock, step_began) = (snapshotter.lock(), Instant::now());
+        if snapshotter.is_closed() || !job.step(has_time()) {
+            return;
+        }
+        drop(lock);
+        std::thread::sleep((step_began.elapsed() * PAUSE_FACTOR).min(CHECK_INTERVAL));
+    }
+}
+
+/// Frees space by removing the files that a SNAP or TRUNC sync has superseded.
+pub(in crate::server) fn forget_superseded(dirs: &Dirs) {
+    match disk::forget_superseded(&RealDisk, dirs) {
+        Ok(files) if files.is_empty() => {}
+        Ok(files) => {
+            tracing::warn!(?files, "disk space is short: removed the files that a SNAP or TRUNC sync had superseded")
+        }
+        Err(error) => tracing::error!(%error, "cannot remove the files that a SNAP or TRUNC sync superseded"),
+    }
+}

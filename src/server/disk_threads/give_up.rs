@@ -1,0 +1,145 @@
+//! The end of a process that cannot go on. After a full disk or lost data files it starts over; after any other failure it exits
+//! with the code that Apache ZooKeeper uses.
+
+use super::autopurge;
+use super::rescue::USE_LOST_FILE;
+use crate::config::Config;
+use crate::disk::procedures::Storage;
+use crate::disk::{self, Dirs, Disk, FolderLock, RealDisk, SPACE_TO_RESTART, StoreError, WRITE_SNAPSHOT};
+use crate::os::clock::Clock;
+use crate::server::ServerError;
+use crate::telemetry::log_output;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// Tells the program, in its environment, that it has ended because a disk was full, and what it could not do: it then waits for space.
+const DISK_WAS_FULL: &str = "OXKEEPER_DISK_WAS_FULL";
+/// After this time a start is tried with less space than was wanted: the tree may be smaller by now, or the volume small.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// No start is tried unless this many bytes can be written.
+const RETRY_BYTES_MIN: u64 = 1 << 20;
+/// The free space that a start waits for is at most the size of the volume divided by this.
+const VOLUME_PER_MARGIN: u64 = 16;
+
+/// After a full disk, or after lost files whose state is saved: executes this program again in the same process, which ends all
+/// connections and gives up what memory holds beyond the disk. Returns if there was another reason, or it cannot be started.
+pub fn start_over(error: &ServerError) {
+    use std::os::unix::process::CommandExt;
+    let Ok(program) = std::env::current_exe().map(still_there) else { return };
+    let mut words = std::env::args_os();
+    let mut command = std::process::Command::new(program);
+    command.arg0(words.next().unwrap_or_default()).args(words).env_remove(DISK_WAS_FULL);
+    match error {
+        ServerError::Store(StoreError::DiskFull { doing, .. }) => {
+            command.env(DISK_WAS_FULL, doing);
+            tracing::error!(
+                %error,
+                "the disk is full: disconnecting all clients; the server starts again by itself when there is free space"
+            );
+        }
+        ServerError::Store(StoreError::Io { doing: USE_LOST_FILE, .. }) => {
+            tracing::warn!(%error, "starting again from the saved state");
+        }
+        _ => return,
+    }
+    log_output::flush();
+    let error = command.exec();
+    tracing::error!(%error, "cannot restart the process");
+}
+
+/// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
+/// when a start is worth trying. The result of `while_waiting` is kept until then.
+pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl FnOnce() -> G) {
+    let storage = super::storage(config, Clock::default());
+    let dirs = storage.dirs();
+    let Some(doing) = std::env::var_os(DISK_WAS_FULL) else {
+        // The start reports directories that another server has taken.
+        if storage.purges()
+            && storage.is_space_short()
+            && let Ok(_lock) = FolderLock::take(dirs)
+        {
+            storage.purge();
+        }
+        return;
+    };
+    let _guard = while_waiting();
+    let margin = margin(dirs);
+    // A snapshot that did not fit has given its space back. That alone is too little: a member would ask its leader for a
+    // SNAP sync once a second.
+    let given_back = if doing == WRITE_SNAPSHOT { RealDisk.free_space(&dirs.snapshots).unwrap_or(0) } else { 0 };
+    loop {
+        let advice = if storage.purges() { "" } else { "; autopurge is off (autopurge.purgeInterval)" };
+        tracing::warn!(wanted_bytes = given_back + margin, "waiting for free space in {dirs}{advice}");
+        let has_purged = make_room(&storage);
+        // Whatever a purge has freed is worth using at once.
+        let retry_at = Instant::now() + if has_purged { Duration::ZERO } else { RETRY_PAUSE };
+        while Instant::now() < retry_at {
+            std::thread::sleep(Duration::from_secs(1));
+            if has_space(dirs, given_back, margin) {
+                return tracing::info!("there is enough free space; starting again");
+            }
+        }
+        if dirs.can_write(&RealDisk, RETRY_BYTES_MIN) {
+            return tracing::info!("starting again with little free space");
+        }
+    }
+}
+
+/// Free bytes that each directory should have before a start. A small volume may never have [`SPACE_TO_RESTART`].
+fn margin(dirs: &Dirs) -> u64 {
+    let sizes = [&dirs.snapshots, &dirs.logs].into_iter().filter_map(|dir| rustix::fs::statvfs(dir).ok());
+    let shares = sizes.map(|size| size.f_blocks.saturating_mul(size.f_frsize) / VOLUME_PER_MARGIN);
+    shares.fold(SPACE_TO_RESTART, u64::min).max(RETRY_BYTES_MIN)
+}
+
+/// A directory that cannot be measured ends the wait: the start creates it, or reports what is wrong with it.
+fn has_space(dirs: &Dirs, given_back: u64, margin: u64) -> bool {
+    let has = |dir, bytes| RealDisk.free_space(dir).ok().is_none_or(|free| free >= bytes);
+    has(&dirs.snapshots, given_back + margin) && has(&dirs.logs, margin) && dirs.can_write(&RealDisk, margin)
+}
+
+/// Removes the files that no server will read, unless another server has taken the directories. Returns whether autopurge
+/// removed any.
+fn make_room(storage: &Storage<RealDisk>) -> bool {
+    let dirs = storage.dirs();
+    let removed = FolderLock::take(dirs).and_then(|_lock| {
+        disk::remove_unfinished(&RealDisk, dirs)?;
+        autopurge::forget_superseded(dirs);
+        Ok(storage.purge())
+    });
+    removed.inspect_err(|error| tracing::warn!(%error, "cannot remove obsolete files")).unwrap_or(false)
+}
+
+/// An upgrade has replaced the program: its file has no name any more, and Linux still has it.
+fn still_there(program: PathBuf) -> PathBuf {
+    if program.exists() { program } else { Path::new("/proc/self/exe").into() }
+}
+
+/// For threads that nobody waits for.
+pub(in crate::server) fn give_up(error: &ServerError) -> ! {
+    start_over(error);
+    log_output::exit(error.exit_code())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_for_space_ends_when_the_directory_is_removed() {
+        let top = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(top.path(), None);
+        dirs.open(&RealDisk, true).unwrap();
+        assert!(!has_space(&dirs, u64::MAX / 2, RETRY_BYTES_MIN));
+        std::fs::remove_dir(&dirs.snapshots).unwrap();
+        assert!(has_space(&dirs, u64::MAX / 2, RETRY_BYTES_MIN));
+    }
+
+    #[test]
+    fn a_program_that_was_replaced_can_start_again() {
+        let program = std::env::current_exe().unwrap();
+        assert_eq!(still_there(program.clone()), program);
+        let replaced = PathBuf::from(format!("{} (deleted)", program.display()));
+        assert_eq!(still_there(replaced).canonicalize().unwrap(), program.canonicalize().unwrap());
+    }
+}

@@ -1,0 +1,180 @@
+//! The log thread: writes what was queued since the last fsync, while the next group gathers. A thread that serves
+//! connections may write a single entry itself, which saves two thread switches. Must not decide how entries are
+//! grouped or when a snapshot is due: [`TxnLog`] does.
+
+use super::measures::Measures;
+use super::snapshots::Snapshotter;
+use super::{Host, LogWork};
+use crate::disk::procedures::{Group, LogEntry, TxnLog};
+use crate::disk::{RealDisk, StoreError};
+use crate::member::{ms, record_age};
+use crate::os::clock::Clock;
+use crate::server::locked;
+use crate::telemetry::metrics::{self, PROPOSAL_ACK_CREATION_LATENCY as ACK_CREATION, Readings};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// The longest sleep of the idle thread.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Entries are written inline only if the last fsync was faster than this: a slow disk would delay other connections.
+const INLINE_SYNC_MAX: Duration = Duration::from_micros(500);
+
+/// The transaction log of a server.
+pub struct Log {
+    host: Arc<dyn Host>,
+    measures: Arc<Measures>,
+    snapshotter: Arc<Snapshotter>,
+    /// Set on a member of an ensemble, which measures the age of the proposals that it acknowledges.
+    member_clock: Option<Clock>,
+    /// Taken by the log thread for each batch, and by another thread only while that one sleeps.
+    held: Mutex<Held>,
+}
+
+/// What the thread that writes holds.
+pub struct Held {
+    log: TxnLog<RealDisk>,
+    /// An inline write failed: the log thread ends with this error.
+    failure: Option<StoreError>,
+}
+
+impl Log {
+    pub(in crate::server) fn new(
+        host: Arc<dyn Host>,
+        measures: Arc<Measures>,
+        snapshotter: Arc<Snapshotter>,
+        member_clock: Option<Clock>,
+        unsaved: u64,
+    ) -> Self {
+        let storage = snapshotter.storage();
+        let log = storage.open_log(storage.log_options(), rand::random(), unsaved);
+        let held = Mutex::new(Held { log, failure: None });
+        Log { host, measures, snapshotter, member_clock, held }
+    }
+
+    /// The log thread. Runs until the server is closed or the log fails; then nothing more is acknowledged.
+    pub fn run(&self) -> Result<(), StoreError> {
+        while let Some(work) = self.host.next_log_work(IDLE_TIMEOUT) {
+            self.perform(work)?;
+        }
+        self.flush(&mut *self.hold()?, &[])
+    }
+
+    /// The log, for an inline write while the log thread sleeps, if writing one entry is quick.
+    pub fn hold_if_quick(&self) -> Option<MutexGuard<'_, Held>> {
+        self.held.try_lock().ok().filter(|held| held.failure.is_none() && held.log.is_quick(INLINE_SYNC_MAX))
+    }
+
+    /// The inline write. After a failure it closes the server, which wakes the log thread.
+    pub(in crate::server) fn write_held(&self, mut held: MutexGuard<'_, Held>, entries: &[LogEntry]) {
+        if let Err(error) = held.log.write(entries, |group| self.acknowledge(group)) {
+            held.failure = Some(error);
+            self.host.close();
+        }
+    }
+
+    fn hold(&self) -> Result<MutexGuard<'_, Held>, StoreError> {
+        let mut held = locked(&self.held);
+        held.failure.take().map_or(Ok(held), Err)
+    }
+
+    pub(in crate::server) fn perform(&self, LogWork { entries, flushed }: LogWork) -> Result<(), StoreError> {
+        let mut held = self.hold()?;
+        if let Some(flushed) = flushed {
+            self.flush(&mut held, &entries)?;
+            // A caller that has stopped waiting asks again or ends the process.
+            let _ = flushed.send(());
+        } else if !entries.is_empty() {
+            held.log.write(&entries, |group| self.acknowledge(group))?;
+            if held.log.roll_for_snapshot(|| self.host.is_synced())? {
+                self.snapshotter.files.log_closed();
+                self.snapshotter.start();
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the open file between two writes; the next entry begins a new one. A failure closes the server.
+    pub(super) fn roll(&self) -> bool {
+        let mut held = locked(&self.held);
+        if held.failure.is_none()
+            && let Err(error) = self.flush(&mut held, &[])
+        {
+            held.failure = Some(error);
+            self.host.close();
+        }
+        held.failure.is_none()
+    }
+
+    pub(in crate::server) fn flush(&self, held: &mut Held, entries: &[LogEntry]) -> Result<(), StoreError> {
+        held.log.flush(entries, |group| self.acknowledge(group))?;
+        self.snapshotter.files.log_closed();
+        Ok(())
+    }
+
+    /// Reports a group that is durable.
+    fn acknowledge(&self, group: &Group<'_>) {
+        self.host.logged(group.last);
+        self.snapshotter.files.logged((group.entries[0].zxid, group.last), group.stats.files, group.open_bytes);
+        let wall_ms = self.member_clock.map(|clock| clock.wall_ms());
+        self.measures.with(|readings| {
+            count_group(readings, group.entries, group.times_us, group.sync_time);
+            if let Some(wall_ms) = wall_ms {
+                group.entries.iter().for_each(|entry| record_age(readings, ACK_CREATION, &entry.record, wall_ms));
+            }
+            readings.set_own(metrics::LOG_BYTES_TOTAL, "", group.stats.bytes as f64);
+        });
+        self.measures.set_syncs(&group.stats);
+    }
+}
+
+/// The metrics of `SyncRequestProcessor`: a group was taken, appended and flushed at these times, µs.
+fn count_group(
+    readings: &mut Readings,
+    group: &[LogEntry],
+    [taken_us, appended_us, flushed_us]: [i64; 3],
+    synced: Option<Duration>,
+) {
+    let count = group.len() as i64;
+    readings.turn(ms(flushed_us));
+    readings.add(metrics::SYNC_PROCESSOR_REQUEST_QUEUED, count);
+    readings.record(metrics::SYNC_PROCESSOR_QUEUE_SIZE, count);
+    readings.record(metrics::SYNC_PROCESSOR_BATCH_SIZE, count);
+    for LogEntry { since_us, .. } in group {
+        readings.record(metrics::SYNC_PROCESSOR_QUEUE_TIME_MS, ms(taken_us - since_us));
+        readings.record(metrics::SYNC_PROCESSOR_QUEUE_AND_FLUSH_TIME_MS, ms(flushed_us - since_us));
+    }
+    readings.record_shared(metrics::SYNC_PROCESS_TIME, ms(flushed_us - taken_us), group.len() as u32);
+    readings.record(metrics::SYNC_PROCESSOR_QUEUE_FLUSH_TIME_MS, ms(flushed_us - appended_us));
+    let us = u64::try_from(flushed_us - taken_us).unwrap_or(0);
+    readings.observe(metrics::FSYNC_SECONDS, "", us, 1);
+    if let Some(synced) = synced {
+        readings.record(metrics::FSYNCTIME, synced.as_millis() as i64);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::telemetry::metrics::{Provider, Summary};
+    use crate::wire::proto::Zxid;
+    use bytes::Bytes;
+
+    #[test]
+    fn a_group_is_counted_record_by_record() {
+        let mut readings = Readings::new(Provider::Prometheus);
+        let group =
+            [1_000, 2_000, 9_000].map(|since_us| LogEntry { zxid: Zxid(since_us), record: Bytes::new(), since_us });
+        count_group(&mut readings, &group, [10_000, 11_000, 20_000], Some(Duration::from_millis(7)));
+        let summed = |wanted: Summary| {
+            let (_, _, values) = readings.summaries().find(|(summary, ..)| *summary == wanted).unwrap();
+            (values.count(), values.sum())
+        };
+        assert_eq!(summed(metrics::SYNC_PROCESSOR_BATCH_SIZE), (1, 3));
+        assert_eq!(summed(metrics::SYNC_PROCESSOR_QUEUE_TIME_MS), (3, 9 + 8 + 1));
+        assert_eq!(summed(metrics::SYNC_PROCESSOR_QUEUE_AND_FLUSH_TIME_MS), (3, 19 + 18 + 11));
+        assert_eq!(summed(metrics::SYNC_PROCESS_TIME), (3, 10));
+        assert_eq!(summed(metrics::SYNC_PROCESSOR_QUEUE_FLUSH_TIME_MS), (1, 9));
+        assert_eq!(summed(metrics::FSYNCTIME), (1, 7));
+        assert_eq!(readings.histograms().map(|(.., histogram)| histogram.count()).sum::<u64>(), 1);
+    }
+}

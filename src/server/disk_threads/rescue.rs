@@ -1,0 +1,225 @@
+//! Reacts when another process removes or replaces data files under the running server.
+//!
+//! A lost snapshot or closed log is repaired by a new snapshot. A lost data directory or open log stops the server,
+//! which saves its state from memory to the configured directories and starts again from there.
+
+use super::Host;
+use super::snapshots::Snapshotter;
+use crate::config::{self, Config};
+use crate::consensus::membership::startup::STATE_FILES;
+use crate::disk::markers::Markers;
+use crate::disk::procedures::{Journal, RescueState};
+use crate::disk::{self, Dirs, EpochFile, Epochs, FolderLock, Loss, RealDisk, StoreError, folder_of};
+use crate::server::{ServerError, locked, thread};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+/// The `doing` of the error that ends a server whose state is saved. [`crate::server::start_over`] restarts after it.
+pub(in crate::server) const USE_LOST_FILE: &str = "use a file or directory that was removed, renamed or replaced";
+/// Time between two checks of the files.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Time between two snapshots that repair a lost closed file.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
+/// Time between two attempts to save the state.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Attempts of a member, or of a server that was told to stop. A standalone server has the only copy and keeps trying.
+const ATTEMPTS_MAX: u64 = 3;
+/// One in this many failed attempts is logged.
+const ATTEMPTS_PER_MESSAGE: u64 = 30;
+const EPOCH_FILES: [EpochFile; 2] = [EpochFile::Accepted, EpochFile::Current];
+
+/// Watches the data files of one server.
+pub(in crate::server) struct Rescue {
+    host: Arc<dyn Host>,
+    snapshotter: Arc<Snapshotter>,
+    dirs: Dirs,
+    /// Set on a member of an ensemble.
+    my_id: Option<i64>,
+    /// A member's [`EPOCH_FILES`] as last read.
+    epochs: Mutex<[i64; 2]>,
+    /// The membership's [`STATE_FILES`] as last read.
+    membership: Mutex<[Option<Vec<u8>>; STATE_FILES.len()]>,
+    /// The markers at the start. A standalone server on a member's directory has them too, and never changes them.
+    markers: Markers,
+    stop_requested: AtomicBool,
+}
+
+impl Rescue {
+    /// The data must be loaded, and no log may be open yet.
+    pub(in crate::server) fn new(
+        config: &Config,
+        host: Arc<dyn Host>,
+        snapshotter: Arc<Snapshotter>,
+    ) -> Result<Arc<Rescue>, ServerError> {
+        let dirs = snapshotter.storage().dirs().clone();
+        dirs.sync_parents();
+        snapshotter.files.expect_directories()?;
+        snapshotter.expect_files()?;
+        Ok(Arc::new(Rescue {
+            markers: snapshotter.storage().markers(),
+            host,
+            snapshotter,
+            dirs,
+            my_id: config.more.my_id.filter(|_| config.is_quorum()),
+            epochs: Mutex::default(),
+            membership: Mutex::default(),
+            stop_requested: AtomicBool::new(false),
+        }))
+    }
+
+    /// Starts the thread that checks the files.
+    pub(in crate::server) fn start(self: &Arc<Self>) -> Result<(), ServerError> {
+        let rescue = self.clone();
+        thread("data-files".into(), move || rescue.watch()).map(drop)
+    }
+
+    /// Stops the server at the operator's request.
+    pub(in crate::server) fn request_stop(&self) {
+        self.stop_requested.store(true, Ordering::Relaxed);
+        self.host.close();
+    }
+
+    fn watch(&self) {
+        let mut repaired: Option<Instant> = None;
+        while !self.host.is_closed() {
+            let may_repair = repaired.is_none_or(|at| at.elapsed() >= REPAIR_INTERVAL)
+                && !self.snapshotter.is_busy()
+                && self.host.is_synced();
+            match self.check() {
+                // `Server::wait` does the rest once the log thread has ended.
+                Some(Loss::Active(_)) => return self.host.close(),
+                Some(Loss::Closed(path)) if may_repair => {
+                    tracing::warn!(
+                        path = %path.display(),
+                        "a file that a restart needs was removed or truncated; writing a new snapshot. Remove old files \
+                         only with autopurge or zkCleanup.sh"
+                    );
+                    self.snapshotter.count_damaged(1);
+                    self.snapshotter.start();
+                    repaired = Some(Instant::now());
+                }
+                _ => {}
+            }
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+    }
+
+    /// Checks the files, and remembers the epochs and the membership while the directory is still its own.
+    fn check(&self) -> Option<Loss> {
+        let read = |which| disk::read_epoch(&RealDisk, &self.dirs, which).ok().flatten();
+        let found = (self.my_id.is_some() || self.markers.state.is_some()).then(|| EPOCH_FILES.map(read));
+        let membership = STATE_FILES.map(|name| fs::read(self.dirs.snapshots.join(name)).ok());
+        let loss = self.snapshotter.files.check();
+        let is_own = !matches!(loss, Some(Loss::Active(_)));
+        if let Some([accepted, current]) = found {
+            let mut epochs = locked(&self.epochs);
+            // A higher accepted epoch is safe wherever it comes from; a lower one would break a promise to a leader.
+            epochs[0] = epochs[0].max(accepted.unwrap_or(0));
+            epochs[1] = current.filter(|_| is_own).unwrap_or(epochs[1]);
+        }
+        for (kept, read) in locked(&self.membership).iter_mut().zip(membership) {
+            *kept = read.filter(|_| is_own).or(kept.take());
+        }
+        loss
+    }
+
+    /// Saves the state if files are lost. The log thread must have ended. Returns an error if the state could not be
+    /// saved, or if the loss is what stopped the server.
+    pub(in crate::server) fn save_if_lost(&self, lock: FolderLock) -> Result<(), StoreError> {
+        let Some(Loss::Active(path) | Loss::Closed(path)) = self.check() else { return Ok(()) };
+        tracing::error!(
+            path = %path.display(),
+            "a data directory or file was removed, renamed or replaced under the running server; disconnecting clients \
+             and saving the state from memory"
+        );
+        self.host.close();
+        self.host.apply_logged();
+        let _no_other_snapshot = self.snapshotter.lock();
+        drop(lock);
+        let outcome = match self.save_with_retries() {
+            Ok(_) if self.stop_requested.load(Ordering::Relaxed) => return Ok(()),
+            Ok(snapshot) => {
+                let source = io::Error::other(format!("the state is saved in {}", snapshot.display()));
+                return Err(StoreError::Io { path, doing: USE_LOST_FILE, source });
+            }
+            Err(why) if self.my_id.is_some() => format!("The state is not saved ({why}). {}", disk::MEMBER_REMEDY),
+            Err(why) => format!("The state is NOT saved ({why}); restore a backup before you start the server again"),
+        };
+        Err(StoreError::Folder { path, why: format!("removed, renamed or replaced while the server ran. {outcome}") })
+    }
+
+    fn save_with_retries(&self) -> Result<PathBuf, String> {
+        if !self.snapshotter.has_whole_tree() {
+            return Err("this member was not synchronized with a leader".into());
+        }
+        let (mut attempts, mut staged) = (0, None);
+        loop {
+            let error = match self.save(&mut staged) {
+                Ok(snapshot) => return Ok(snapshot),
+                Err(error) => error,
+            };
+            let may_give_up = self.my_id.is_some() || self.stop_requested.load(Ordering::Relaxed);
+            if attempts % ATTEMPTS_PER_MESSAGE == 0 {
+                tracing::error!(
+                    %error,
+                    "cannot save the state yet; retrying. Make {} writable before you stop this process",
+                    self.dirs
+                );
+            }
+            attempts += 1;
+            if may_give_up && attempts >= ATTEMPTS_MAX {
+                return Err(error.to_string());
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Makes the state in memory the only content of the data directories. Returns the snapshot. What an earlier attempt
+    /// has `staged` is used again if possible: it may be the only durable copy.
+    fn save(&self, staged: &mut Option<(PathBuf, Journal)>) -> Result<PathBuf, StoreError> {
+        let dirs = &self.dirs;
+        let created: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| !dir.is_dir()).collect();
+        dirs.open(&RealDisk, true)?;
+        if let Some(permissions) = self.snapshotter.files.directory_permissions() {
+            for dir in created {
+                fs::set_permissions(dir, permissions.clone()).map_err(StoreError::io(dir, "set the permissions"))?;
+            }
+        }
+        // Another server may have started on the new directories.
+        let _lock = FolderLock::take(dirs)?;
+        let (storage, now_ms) = (self.snapshotter.storage(), jiff::Timestamp::now().as_millisecond());
+        let usable = staged.take().filter(|(_, journal)| storage.can_install_rescue(journal));
+        let usable = usable.map_or_else(|| storage.stage_rescue(self.host.tree(), &self.state(), now_ms), Ok);
+        // The disk may be full.
+        let (snapshot, journal) = &*staged.insert(usable.inspect_err(|_| drop(storage.discard_rescue()))?);
+        dirs.sync_parents();
+        let displaced = storage.install_rescue(journal)?;
+        // An empty directory that stays does no harm.
+        let _ = fs::remove_dir(storage.rescue_staging());
+        // A recursive removal may still be running.
+        std::thread::sleep(CHECK_INTERVAL);
+        fs::metadata(snapshot).map_err(StoreError::io(snapshot, "find the saved snapshot"))?;
+        tracing::warn!(
+            snapshot = %snapshot.display(),
+            ?displaced,
+            "the state is saved; any other files of the data directories were moved to the displaced-* subdirectories"
+        );
+        Ok(snapshot.clone())
+    }
+
+    /// The core knows of epochs that have begun since the files were last read.
+    fn state(&self) -> RescueState {
+        let [accepted, current] = *locked(&self.epochs);
+        let inherited = || self.markers.state.is_some().then(|| (Epochs { accepted, current }, self.markers.clone()));
+        let member = self.host.persistent_state().or_else(inherited).map(|(known, markers)| {
+            (Epochs { accepted: known.accepted.max(accepted), current: known.current.max(current) }, markers)
+        });
+        // The directory may have been replaced by another member's.
+        let found = config::read_my_id(&folder_of(&self.dirs.snapshots)).ok().flatten();
+        let my_id = self.my_id.filter(|_| found != self.my_id);
+        RescueState { my_id, is_partial: self.host.is_partial(), member, membership: locked(&self.membership).clone() }
+    }
+}

@@ -1,0 +1,177 @@
+//! The scrubbing thread: verifies the files that a restart would need at a limited rate, and replaces damaged ones from
+//! memory. Must not decide what is damaged: [`crate::disk::procedures`] does.
+
+use super::Host;
+use super::log_thread::Log;
+use super::measures::Measures;
+use super::snapshots::{NICENESS, Snapshotter};
+use crate::disk::StoreError;
+use crate::disk::procedures::{Damage, Findings};
+use crate::server::{ServerError, thread};
+use crate::state::tree::Tree;
+use crate::telemetry::metrics;
+use crate::wire::proto::Zxid;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The longest sleep before the thread notices that the server has closed.
+const SLEEP_MAX: Duration = Duration::from_millis(250);
+/// The pause after a pass that found damage or was not completed, unless `scrub.interval` is shorter.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Time between two checks whether the transactions of a closed log have been applied.
+const APPLY_POLL: Duration = Duration::from_millis(5);
+
+struct Scrubber {
+    host: Arc<dyn Host>,
+    log: Arc<Log>,
+    snapshotter: Arc<Snapshotter>,
+    measures: Arc<Measures>,
+    passes: u64,
+    bytes: u64,
+}
+
+/// Starts the thread, unless `scrub.interval` is 0.
+pub(in crate::server) fn start(
+    host: Arc<dyn Host>,
+    log: Arc<Log>,
+    snapshotter: Arc<Snapshotter>,
+    measures: Arc<Measures>,
+) -> Result<(), ServerError> {
+    let interval = Duration::from_secs(snapshotter.storage().config().scrub_interval_seconds().unsigned_abs().into());
+    let mut scrubber = Scrubber { host, log, snapshotter, measures, passes: 0, bytes: 0 };
+    // An alert on a counter needs a sample from before its first increase.
+    scrubber.snapshotter.count_damaged(0);
+    scrubber.publish();
+    if interval.is_zero() {
+        return Ok(());
+    }
+    thread("scrub".into(), move || scrubber.run(interval)).map(drop)
+}
+
+impl Scrubber {
+    fn run(&mut self, interval: Duration) {
+        let _ = rustix::process::nice(NICENESS);
+        let mut pause = interval;
+        while self.sleep(pause) {
+            let is_clean = self.pass().unwrap_or_else(|error| {
+                tracing::error!(%error, "scrubbing failed; the next pass tries again");
+                false
+            });
+            pause = if is_clean { interval } else { interval.min(RETRY_INTERVAL) };
+        }
+    }
+
+    /// Returns false if the server has closed.
+    fn sleep(&self, time: Duration) -> bool {
+        let end = Instant::now() + time;
+        while !self.host.is_closed() {
+            let Some(left) = end.checked_duration_since(Instant::now()) else { return true };
+            std::thread::sleep(left.min(SLEEP_MAX));
+        }
+        false
+    }
+
+    /// Whether the tree holds committed transactions only, so that it may replace files.
+    fn is_serving(&self) -> bool {
+        let mut is_serving = !self.snapshotter.storage().config().is_quorum();
+        self.host.with_serving_epoch(&mut |_| is_serving = true);
+        is_serving && !self.host.is_closed()
+    }
+
+    /// Returns whether all files were verified and are intact.
+    fn pass(&mut self) -> Result<bool, StoreError> {
+        let snapshotter = self.snapshotter.clone();
+        let lock = snapshotter.lock();
+        if !self.is_serving() {
+            return Ok(false);
+        }
+        let durable = self.host.tree().read(Tree::last_logged);
+        let (generation, mut scrub) = (snapshotter.generation(), snapshotter.storage().begin_scrub(durable)?);
+        drop(lock);
+        let are_epochs_intact = self.check_epochs()?;
+        let rate = f64::from(snapshotter.storage().config().scrub_bytes_per_second());
+        while let Some(bytes) = scrub.step() {
+            self.bytes += bytes;
+            self.publish();
+            if !self.sleep(Duration::from_secs_f64(bytes as f64 / rate)) || snapshotter.generation() != generation {
+                return Ok(false);
+            }
+        }
+        let findings = scrub.into_findings();
+        let is_clean = findings == Findings::default();
+        if !is_clean {
+            // Files that a sync or a purge has changed are no evidence. A purge removes them only after new snapshots.
+            let _lock = snapshotter.lock();
+            if snapshotter.generation() != generation || !self.is_serving() {
+                return Ok(false);
+            }
+            self.repair(&findings)?;
+        }
+        self.passes += 1;
+        self.publish();
+        Ok(is_clean && are_epochs_intact)
+    }
+
+    fn publish(&self) {
+        self.measures.with(|readings| {
+            readings.set_own(metrics::SCRUB_PASSES_TOTAL, "", self.passes as f64);
+            readings.set_own(metrics::SCRUB_BYTES_TOTAL, "", self.bytes as f64);
+        });
+    }
+
+    fn report(&self, Damage { path, what }: &Damage, remedy: &str) {
+        tracing::error!(
+            path = %path.display(),
+            what,
+            "scrubbing found a damaged or missing file that a restart needs; {remedy}. Check the disk"
+        );
+        self.snapshotter.count_damaged(1);
+    }
+
+    /// Repairs a member's epoch files. Returns whether both were intact.
+    fn check_epochs(&self) -> Result<bool, StoreError> {
+        let (storage, mut result) = (self.snapshotter.storage(), Ok(true));
+        if storage.config().is_quorum() {
+            self.host.with_serving_epoch(&mut |epoch| {
+                let damaged = storage.scrub_epochs(epoch);
+                damaged.iter().for_each(|(_, damage)| self.report(damage, "writing it again"));
+                let written = damaged.iter().try_for_each(|(which, _)| storage.write_epoch(*which, epoch));
+                result = written.map(|()| damaged.is_empty());
+            });
+        }
+        result
+    }
+
+    /// Returns the current zxid of the tree once the log has reached it, or `None` if the server stops serving first.
+    fn wait_for_log(&self) -> Option<Zxid> {
+        let applied = self.host.tree().read(Tree::zxid);
+        while !self.host.tree().read(|tree| tree.is_logged(applied)) && self.is_serving() {
+            std::thread::sleep(APPLY_POLL);
+        }
+        self.is_serving().then_some(applied)
+    }
+
+    /// Writes a snapshot that makes the damaged files unnecessary. The caller holds the snapshot lock.
+    fn repair(&self, findings: &Findings) -> Result<(), StoreError> {
+        let damaged = findings.snapshot.iter().chain(&findings.log);
+        damaged.for_each(|damage| self.report(damage, "writing a new snapshot"));
+        let Some(applied) = self.wait_for_log() else { return Ok(()) };
+        if !self.log.roll() {
+            return Ok(());
+        }
+        let closed = self.snapshotter.files.closed_up_to().map_or(applied, |closed| closed.max(applied));
+        // The snapshot must cover the closed log, whose last transactions may still wait for their commit.
+        while self.host.tree().read(Tree::zxid) < closed && self.is_serving() {
+            std::thread::sleep(APPLY_POLL);
+        }
+        if !self.is_serving() {
+            return Ok(());
+        }
+        let count_error =
+            |_: &StoreError| self.measures.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
+        let fresh = self.snapshotter.take().inspect_err(count_error)?;
+        self.snapshotter.storage().retire_damaged(findings, &fresh.path, closed)?;
+        tracing::warn!(snapshot = %fresh.path.display(), "a restart no longer needs the damaged files");
+        Ok(())
+    }
+}

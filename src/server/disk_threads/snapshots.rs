@@ -1,0 +1,230 @@
+//! The snapshot thread, and the lock that lets only one snapshot, purge, TRUNC sync or SNAP sync change files at a time.
+//! Must not decide what is written: [`crate::disk::procedures`] does.
+
+use super::Host;
+use crate::disk::procedures::{Snapshot, Storage};
+use crate::disk::{LiveFiles, Loss, RealDisk, StoreError};
+use crate::server::disk_threads::measures::Measures;
+use crate::state::tree::Tree;
+use crate::telemetry::log_output;
+use crate::telemetry::metrics;
+use crate::wire::proto::Zxid;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The nice value of a thread that writes a snapshot: clients come first when cores are short.
+pub(super) const NICENESS: i32 = 10;
+
+/// Writes one snapshot at a time.
+pub struct Snapshotter {
+    host: Arc<dyn Host>,
+    storage: Storage<RealDisk>,
+    running: AtomicBool,
+    /// Somebody waits for the snapshot lock, so a background snapshot does not pause.
+    is_awaited: AtomicBool,
+    is_closed: AtomicBool,
+    measures: Arc<Measures>,
+    /// The files that a restart would read.
+    pub(super) files: LiveFiles,
+    written: AtomicU64,
+    /// TRUNC and SNAP syncs that have begun.
+    syncs: AtomicU64,
+    damaged_files: AtomicU64,
+    /// Files were lost during a TRUNC or SNAP sync, which may have left the tree empty.
+    sync_interrupted: AtomicBool,
+}
+
+/// Held while a snapshot is written, or while none may be.
+pub struct SnapshotLock<'a>(&'a AtomicBool);
+
+impl Drop for SnapshotLock<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Release);
+    }
+}
+
+/// Held during a TRUNC or SNAP sync, which replaces the tree and removes files.
+pub struct SyncLock<'a> {
+    snapshotter: &'a Snapshotter,
+    _lock: SnapshotLock<'a>,
+}
+
+impl Drop for SyncLock<'_> {
+    fn drop(&mut self) {
+        let snapshotter = self.snapshotter;
+        let expected = snapshotter.expect_files();
+        if matches!(snapshotter.files.check(), Some(Loss::Active(_))) {
+            snapshotter.sync_interrupted.store(true, Ordering::Relaxed);
+        } else if let Err(error) = expected {
+            tracing::warn!(%error, "cannot list the data files; their removal goes unnoticed until the next snapshot");
+        }
+    }
+}
+
+impl Snapshotter {
+    pub(in crate::server) fn new(
+        host: Arc<dyn Host>,
+        storage: Storage<RealDisk>,
+        measures: Arc<Measures>,
+    ) -> Arc<Self> {
+        Arc::new(Snapshotter {
+            files: LiveFiles::new(storage.dirs().clone()),
+            host,
+            storage,
+            running: AtomicBool::new(false),
+            is_awaited: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
+            measures,
+            written: AtomicU64::new(0),
+            syncs: AtomicU64::new(0),
+            damaged_files: AtomicU64::new(0),
+            sync_interrupted: AtomicBool::new(false),
+        })
+    }
+
+    pub(in crate::server) fn storage(&self) -> &Storage<RealDisk> {
+        &self.storage
+    }
+
+    /// Expects the files that are on disk now to stay. The tree must be at the end of the log.
+    pub(in crate::server) fn expect_files(&self) -> Result<(), StoreError> {
+        self.files.expect_files(self.host.tree().read(Tree::zxid))
+    }
+
+    /// Closes the server if a data directory or the open log is lost, and says so. `Server::wait` then saves the state.
+    pub(in crate::server) fn close_if_files_lost(&self) -> bool {
+        let is_lost = matches!(self.files.check(), Some(Loss::Active(_)));
+        if is_lost {
+            self.host.close();
+        }
+        is_lost
+    }
+
+    /// Whether the tree is a state worth saving.
+    pub(in crate::server) fn has_whole_tree(&self) -> bool {
+        !self.sync_interrupted.load(Ordering::Relaxed) && self.host.tree().read(Tree::zxid) >= Zxid::ZERO
+    }
+
+    /// Cancels the background snapshot and autopurge. Neither changes a file once the lock has been free.
+    pub(in crate::server) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+    }
+
+    pub(in crate::server) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    /// Whether the snapshot lock is taken.
+    pub(in crate::server) fn is_busy(&self) -> bool {
+        self.running.load(Ordering::Acquire)
+    }
+
+    /// Snapshots written since the start.
+    pub(in crate::server) fn written(&self) -> u64 {
+        self.written.load(Ordering::Relaxed)
+    }
+
+    /// Changes whenever the server replaces the files that a restart would read.
+    pub(super) fn generation(&self) -> u64 {
+        self.written() + self.syncs.load(Ordering::Relaxed)
+    }
+
+    /// Counts files that a restart needs and that were found damaged or missing.
+    pub(super) fn count_damaged(&self, files: u64) {
+        self.measures.with(|readings| {
+            let total = self.damaged_files.fetch_add(files, Ordering::Relaxed) + files;
+            readings.set_own(metrics::SCRUB_DAMAGED_FILES_TOTAL, "", total as f64);
+        });
+    }
+
+    /// Writes a snapshot in the background, unless one is being written.
+    pub fn start(self: &Arc<Self>) {
+        if self.running.swap(true, Ordering::AcqRel) {
+            tracing::warn!("skipping a snapshot: the previous snapshot or purge has not finished");
+            return;
+        }
+        let me = self.clone();
+        let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
+            // On Linux this is a property of the thread. Without it the snapshot is written all the same.
+            let _ = rustix::process::nice(NICENESS);
+            if let Err(error) = me.take_paced() {
+                me.measures.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
+                tracing::error!(%error, "the snapshot failed; the transaction logs still hold all data");
+            }
+            me.running.store(false, Ordering::Release);
+        });
+        if let Err(error) = spawned {
+            self.running.store(false, Ordering::Release);
+            tracing::error!(%error, "cannot start the snapshot thread; the transaction logs still hold all data");
+        }
+    }
+
+    /// Writes a snapshot on this thread, once no other is being written.
+    pub(in crate::server) fn take_in_turn(&self) -> Result<Snapshot, StoreError> {
+        let _ = rustix::process::nice(NICENESS);
+        let _lock = self.lock();
+        if self.is_closed() {
+            return Err(self.shutting_down());
+        }
+        self.take()
+    }
+
+    fn shutting_down(&self) -> StoreError {
+        StoreError::Folder { path: self.storage.dirs().snapshots.clone(), why: "the server is shutting down".into() }
+    }
+
+    /// Writes the tree that a restore has put in place; the caller holds the lock. After an error the files are unchanged.
+    pub fn write_restored(&self) -> Result<(), StoreError> {
+        self.take().map(drop).inspect_err(|error| {
+            if self.storage.may_have_snapshot_since(self.host.tree().read(Tree::zxid)) {
+                tracing::error!(%error, "the restore failed after its snapshot was renamed; exiting so that a restart loads what is on disk");
+                log_output::exit(1);
+            }
+        })
+    }
+
+    /// Waits until no snapshot is being written, and keeps others from it until what it returns is dropped.
+    pub fn lock(&self) -> SnapshotLock<'_> {
+        while self.running.swap(true, Ordering::AcqRel) {
+            self.is_awaited.store(true, Ordering::Relaxed);
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        self.is_awaited.store(false, Ordering::Relaxed);
+        SnapshotLock(&self.running)
+    }
+
+    /// Takes the snapshot lock for a TRUNC or SNAP sync. The log must be closed. Hold it until the new tree is in place.
+    pub fn lock_for_sync(&self) -> SyncLock<'_> {
+        let lock = self.lock();
+        self.syncs.fetch_add(1, Ordering::Relaxed);
+        self.files.forget_files();
+        SyncLock { snapshotter: self, _lock: lock }
+    }
+
+    /// Records a new snapshot for the metrics, for autopurge and for the check of lost files.
+    pub(in crate::server) fn record(&self, snapshot: &Snapshot) {
+        self.measures.with(|readings| readings.record(metrics::SNAPSHOTTIME, snapshot.took_ms));
+        self.files.snapshot_written(snapshot.path.clone(), snapshot.bytes, snapshot.zxid);
+        self.written.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn take_paced(&self) -> Result<(), StoreError> {
+        let pause = |length| {
+            if !self.is_awaited.load(Ordering::Relaxed) {
+                std::thread::sleep(length);
+            }
+        };
+        let snapshot = self.storage.write_paced_snapshot(self.host.tree(), pause, || self.is_closed())?;
+        snapshot.iter().for_each(|snapshot| self.record(snapshot));
+        Ok(())
+    }
+
+    /// Writes a snapshot on this thread; the caller holds the lock.
+    pub(super) fn take(&self) -> Result<Snapshot, StoreError> {
+        // The log of a server that stops may never catch up with the tree.
+        let is_cancelled =
+            || self.is_closed() && self.host.tree().read(|tree| !tree.is_logged(tree.last_transaction()));
+        let snapshot = self.storage.write_paced_snapshot(self.host.tree(), |_| {}, is_cancelled)?;
+        snapshot.ok_or_else(|| self.shutting_down()).inspect(|snapshot| self.record(snapshot))
+    }
+}

@@ -1,0 +1,338 @@
+//! What members prove to each other before they talk: TLS first, then SASL (`QuorumAuth`). Where neither is configured, a connection
+//! stays as it is.
+
+use crate::config::Config;
+use crate::security::auth::digest_md5::{self, MEMBERS};
+use crate::security::kerberos::protocol::{self as kerberos, Initiator, Surroundings};
+use crate::security::kerberos::service::{Tickets, canonical};
+use crate::security::kerberos::{fresh, nonce};
+use crate::security::logins::{self, Admission, Identity};
+use crate::server::ServerError;
+use crate::server::tls::Members;
+use std::collections::HashMap;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+/// What each message of the exchange begins with.
+const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_u64.to_be_bytes();
+/// Longest token: a ticket of Active Directory names every group of its owner.
+const TOKEN_MAX: i32 = 65_535;
+
+/// Who dials and logs in does so directly behind its greeting.
+const MOMENT: Duration = Duration::from_secs(1);
+
+/// How far an exchange is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Status {
+    InProgress = 0,
+    Success = 1,
+    Error = -1,
+}
+
+struct Sasl {
+    admission: Admission,
+    identity: Option<Identity>,
+    /// `kerberos.canonicalizeHostNames`.
+    canonicalizes: bool,
+    /// `quorum.auth.learnerRequireSasl`: who dials says who it is.
+    proves: bool,
+    /// `quorum.auth.serverRequireSasl`: who does not is sent away.
+    demands: bool,
+}
+
+/// The credentials of this server.
+#[derive(Default)]
+pub struct Credentials {
+    tls: Option<Members>,
+    sasl: Option<Sasl>,
+}
+
+fn refused(why: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
+}
+
+impl Credentials {
+    /// As the configuration says.
+    pub fn new(config: &Config) -> Result<Self, ServerError> {
+        let sasl = match config.quorum_auth_enable_sasl {
+            false => None,
+            true => {
+                let (admission, identity) = logins::of_members(config)?;
+                Some(Sasl {
+                    admission,
+                    identity,
+                    canonicalizes: config.kerberos_canonicalize_host_names,
+                    proves: config.quorum_auth_learner_require_sasl,
+                    demands: config.quorum_auth_server_require_sasl,
+                })
+            }
+        };
+        Ok(Credentials { tls: Members::new(config)?, sasl })
+    }
+
+    /// A connection to a member of these names, locked if members lock theirs. Its options have to be set before.
+    pub fn dialled(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
+        match &self.tls {
+            None => Ok(socket),
+            Some(tls) => tls.dialled(socket, names, patience),
+        }
+    }
+
+    /// The same, for one that has come from a member; `names` are those of all.
+    pub fn accepted(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
+        match &self.tls {
+            None => Ok(socket),
+            Some(tls) => tls.accepted(socket, names, patience),
+        }
+    }
+
+    fn tickets(&self) -> Option<(&Sasl, &Tickets)> {
+        let sasl = self.sasl.as_ref()?;
+        let Some(Identity::Tickets(tickets)) = &sasl.identity else { return None };
+        Some((sasl, tickets))
+    }
+
+    /// Whether this member needs a ticket for each one that it dials.
+    pub fn has_tickets(&self) -> bool {
+        self.tickets().is_some()
+    }
+
+    /// Sees to it that the ticket for the member at `host` is there when it is needed. May wait for a KDC.
+    pub fn renew(&self, host: &str) {
+        if let Some((sasl, tickets)) = self.tickets() {
+            tickets.renew(&tickets.service_at(&sasl.name_of(host)));
+        }
+    }
+
+    /// Before the member at `host` is dialled, which would not wait for a KDC.
+    pub fn get_ready(&self, host: &str) -> io::Result<()> {
+        let Some((sasl, tickets)) = self.tickets() else { return Ok(()) };
+        tickets.ticket(&tickets.service_at(&sasl.name_of(host))).map(drop).map_err(io::Error::other)
+    }
+
+    /// Who dials says who it is, and hears whether the member at `host` is who it should be (`SaslQuorumAuthLearner`).
+    pub fn prove(&self, socket: &TcpStream, host: &str, patience: Duration) -> io::Result<()> {
+        let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.proves) else { return Ok(()) };
+        within(socket, patience, || match &sasl.identity {
+            None => Err(refused("quorum SASL: the learner section of the JAAS file has no credentials")),
+            Some(Identity::Password(user, password)) => say_password(socket, user, password),
+            Some(Identity::Tickets(tickets)) => show_ticket(socket, tickets, &sasl.name_of(host)),
+        })
+    }
+
+    /// Who was dialled judges that (`SaslQuorumAuthServer`); `hosts` are those of all members.
+    pub fn judge(&self, socket: &TcpStream, hosts: &[String], patience: Duration) -> io::Result<()> {
+        let Some(sasl) = &self.sasl else { return Ok(()) };
+        // Who need not log in may have nothing to say before it is spoken to.
+        let first = if sasl.demands { patience } else { patience.min(MOMENT) };
+        match within(socket, first, || tries(socket, first)) {
+            Ok(true) => {}
+            Ok(false) if sasl.demands => {
+                return Err(refused("the peer did not authenticate, which quorum.auth.serverRequireSasl requires"));
+            }
+            Ok(false) => return Ok(()),
+            Err(error) if !sasl.demands && matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                return Ok(());
+            }
+            Err(error) => return Err(error),
+        }
+        let is_member = |host: &str| hosts.iter().any(|known| sasl.name_of(known).eq_ignore_ascii_case(host));
+        let judged = within(socket, patience, || match &sasl.admission {
+            Admission::Passwords(users) => ask_password(socket, users),
+            Admission::Tickets(world) => ask_ticket(socket, &**world, is_member),
+        });
+        match judged {
+            Ok(last) => say(socket, Status::Success, &last),
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                // It may be gone: the reason matters more.
+                let _ = say(socket, Status::Error, b"");
+                Err(refused(format!("the peer failed quorum SASL authentication: {error}")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Sasl {
+    /// What a host of the configuration is called in principals.
+    fn name_of(&self, host: &str) -> String {
+        if self.canonicalizes { canonical(host) } else { host.to_owned() }
+    }
+}
+
+fn say_password(socket: &TcpStream, user: &str, password: &str) -> io::Result<()> {
+    let (_, challenge) = ask(socket, b"")?;
+    let (answer, last) = digest_md5::answer(MEMBERS, &challenge, user, password, &nonce()).map_err(refused)?;
+    match ask(socket, answer.as_bytes())? {
+        (Status::Success, said) if said == last.as_bytes() => Ok(()),
+        (Status::Success, _) => Err(refused(
+            "quorum SASL: the peer could not prove that it knows this server's password; compare the JAAS files",
+        )),
+        _ => Err(refused(format!(
+            "quorum SASL: the peer rejected the user {user} or its password; compare the JAAS files"
+        ))),
+    }
+}
+
+/// Returns the last token.
+fn ask_password(socket: &TcpStream, users: &HashMap<String, String>) -> io::Result<Vec<u8>> {
+    hear(socket)?;
+    let nonce = nonce();
+    let (_, answer) = ask(socket, digest_md5::challenge(MEMBERS, &nonce).as_bytes())?;
+    let password_of = |user: &str| users.get(user).map(String::as_str);
+    let (_, last) = digest_md5::judge(MEMBERS, &nonce, &answer, password_of).map_err(refused)?;
+    Ok(last.into_bytes())
+}
+
+fn show_ticket(socket: &TcpStream, tickets: &Tickets, host: &str) -> io::Result<()> {
+    let (service, own) = (tickets.service_at(host), tickets.principal());
+    let ticket = tickets.ticket(&service).map_err(refused)?;
+    let (initiator, token) = Initiator::begin(&ticket, &fresh()).map_err(refused)?;
+    let (Status::InProgress, offer) = ask(socket, &token)? else {
+        tickets.refused(&service);
+        return Err(refused(format!("quorum SASL: the peer rejected the ticket for {service}; see the peer's log")));
+    };
+    let choice = initiator
+        .choose(&offer)
+        .map_err(|_| refused(format!("quorum SASL: the peer could not prove that it is {service}")))?;
+    match ask(socket, &choice)? {
+        (Status::Success, _) => Ok(()),
+        _ => Err(refused(format!(
+            "quorum SASL: the peer does not authorize {own}: its host must appear in one of the peer's server.N lines"
+        ))),
+    }
+}
+
+/// As in the original, any principal of a member's host will do (`SaslQuorumServerCallbackHandler`). The last token is empty.
+fn ask_ticket(socket: &TcpStream, world: &dyn Surroundings, is_member: impl Fn(&str) -> bool) -> io::Result<Vec<u8>> {
+    let (mut context, mut answer) = kerberos::accept(&hear(socket)?.1, world).map_err(refused)?;
+    while let Some(next) = context.receive(&ask(socket, &answer)?.1).map_err(refused)? {
+        answer = next;
+    }
+    match context.client.split(['/', '@']).collect::<Vec<_>>()[..] {
+        [_, host, _] if is_member(host) => Ok(Vec::new()),
+        _ => Err(refused(format!(
+            "the principal {} is not authorized: it must be name/host@REALM with the host of a server.N line",
+            context.client
+        ))),
+    }
+}
+
+/// With another patience for reading than before, and after.
+fn within<T>(socket: &TcpStream, patience: Duration, talk: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let before = socket.read_timeout()?;
+    socket.set_read_timeout(Some(patience))?;
+    let talked = talk();
+    socket.set_read_timeout(before)?;
+    talked
+}
+
+/// Whether the next message is one of the exchange.
+fn tries(socket: &TcpStream, patience: Duration) -> io::Result<bool> {
+    let deadline = Instant::now() + patience;
+    let mut head = [0; MAGIC.len()];
+    while Instant::now() < deadline {
+        let count = socket.peek(&mut head)?;
+        if count == 0 || head[..count] != MAGIC[..count] {
+            return Ok(false);
+        }
+        if count == head.len() {
+            return Ok(true);
+        }
+        // The rest is under way, or never comes: what is there hides even the end of the connection.
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Err(io::ErrorKind::TimedOut.into())
+}
+
+/// Says something that wants an answer.
+fn ask(socket: &TcpStream, token: &[u8]) -> io::Result<(Status, Vec<u8>)> {
+    say(socket, Status::InProgress, token)?;
+    hear(socket)
+}
+
+fn say(mut socket: &TcpStream, status: Status, token: &[u8]) -> io::Result<()> {
+    let head = [&MAGIC[..], &(status as i32).to_be_bytes(), &(token.len() as i32).to_be_bytes()].concat();
+    socket.write_all(&[&head, token].concat())
+}
+
+fn hear(mut socket: &TcpStream) -> io::Result<(Status, Vec<u8>)> {
+    let mut head = [0; 16];
+    socket.read_exact(&mut head)?;
+    let int = |at: usize| i32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
+    let status = match int(8) {
+        0 => Status::InProgress,
+        1 => Status::Success,
+        _ => Status::Error,
+    };
+    let length = int(12);
+    if head[..8] != MAGIC || length > TOKEN_MAX {
+        return Err(refused("the peer sent an invalid quorum SASL message"));
+    }
+    let mut token = vec![0; usize::try_from(length).unwrap_or(0)];
+    socket.read_exact(&mut token)?;
+    Ok((status, token))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    const PATIENCE: Duration = Duration::from_secs(10);
+
+    fn member(password: &str, proves: bool, demands: bool) -> Credentials {
+        let users = HashMap::from([("zk".to_owned(), password.to_owned())]);
+        let (admission, identity) =
+            (Admission::Passwords(users), Some(Identity::Password("zk".into(), password.into())));
+        Credentials { tls: None, sasl: Some(Sasl { admission, identity, canonicalizes: false, proves, demands }) }
+    }
+
+    /// What both sides come to; the one that dials says a word behind.
+    fn meet(dials: &Credentials, dialled: &Credentials) -> (bool, bool) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (far, _) = listener.accept().unwrap();
+        std::thread::scope(|scope| {
+            let judged = scope.spawn(move || dialled.judge(&far, &[], PATIENCE).is_ok());
+            let proven = dials.prove(&near, "h", PATIENCE).is_ok();
+            let _ = (&near).write_all(b"\0\0\0\x01votes");
+            drop(near);
+            (proven, judged.join().unwrap())
+        })
+    }
+
+    #[test]
+    fn members_with_one_password_meet_and_others_do_not() {
+        let (open, strict) = (member("a", false, false), member("a", true, true));
+        assert_eq!(meet(&strict, &strict), (true, true));
+        assert_eq!(meet(&member("b", true, true), &strict), (false, false));
+        // On the way to it: some say who they are already, and nobody has to.
+        assert_eq!(meet(&open, &member("a", true, false)), (true, true));
+        assert_eq!(meet(&open, &strict), (true, false));
+        assert_eq!(meet(&Credentials::default(), &open), (true, true));
+    }
+
+    /// An observer that asks to be dialled back has heard nothing, and is told nothing before it speaks.
+    #[test]
+    fn who_need_not_log_in_may_be_silent() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let _near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (far, _) = listener.accept().unwrap();
+        let patience = Duration::from_millis(50);
+        assert!(member("a", true, false).judge(&far, &[], patience).is_ok());
+        assert!(member("a", true, true).judge(&far, &[], patience).is_err());
+    }
+
+    /// A part of the first word hides that nothing follows.
+    #[test]
+    fn bounded_who_begins_a_login_and_leaves_is_not_waited_for_without_end() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (far, _) = listener.accept().unwrap();
+        near.write_all(&MAGIC[..1]).unwrap();
+        drop(near);
+        assert!(member("a", true, true).judge(&far, &[], Duration::from_millis(50)).is_err());
+    }
+}

@@ -1,0 +1,165 @@
+//! TLS on a client connection: the handshake, and encryption over a non-blocking socket. Must not depend on a listener
+//! or a reactor.
+
+use crate::security::tls::rfc2253;
+use rustls::pki_types::CertificateDer;
+use rustls::{ServerConfig, ServerConnection};
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use tokio::net::TcpStream;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer;
+
+/// The TLS state of a connection whose handshake is done.
+pub struct Secured {
+    connection: Box<ServerConnection>,
+    /// The name in the client's certificate.
+    pub name: Option<String>,
+}
+
+/// What a socket says and takes without waiting.
+struct Now<'a>(&'a TcpStream);
+
+impl Read for Now<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.try_read(buffer)
+    }
+}
+
+impl Write for Now<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.try_write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// How a record of TLS begins: its kind, a version, and its length.
+const RECORD_HEAD: usize = 5;
+
+/// A socket that is never read beyond the end of a record. The first request may stand right behind the handshake; a reactor waits
+/// for the socket to have something, and must find it there.
+struct Records<'a> {
+    stream: &'a TcpStream,
+    head: Vec<u8>,
+    /// Of the record behind the head.
+    left: usize,
+}
+
+impl Read for Records<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let in_head = self.left == 0;
+        let wanted = if in_head { RECORD_HEAD - self.head.len() } else { self.left }.min(buffer.len());
+        let count = self.stream.try_read(&mut buffer[..wanted])?;
+        if !in_head {
+            self.left -= count;
+            return Ok(count);
+        }
+        self.head.extend_from_slice(&buffer[..count]);
+        if let [_, _, _, high, low] = self.head[..] {
+            self.left = usize::from(high) << 8 | usize::from(low);
+            self.head.clear();
+        }
+        Ok(count)
+    }
+}
+
+impl Secured {
+    /// The chain that the client has presented.
+    pub fn certificates(&self) -> Option<&[CertificateDer<'static>]> {
+        self.connection.peer_certificates()
+    }
+
+    /// Encrypts as much of this as there is room for, and gives the socket what it takes. Returns how much was encrypted.
+    pub fn send(&mut self, stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+        let mut taken = 0;
+        loop {
+            taken += self.connection.writer().write(&bytes[taken..])?;
+            if !self.connection.wants_write() {
+                return Ok(taken);
+            }
+            match self.connection.write_tls(&mut Now(stream)) {
+                Ok(_) => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(taken),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Whether encrypted bytes wait for the socket.
+    pub fn is_blocked(&self) -> bool {
+        self.connection.wants_write()
+    }
+
+    /// What has come, decrypted; 0 at the end of the connection. A buffer takes several records, so that nothing decrypted is left
+    /// here, and the socket alone says when there is more.
+    pub fn receive(&mut self, stream: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.connection.reader().read(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                // Many clients just hang up.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
+                read => return read,
+            }
+            if self.connection.read_tls(&mut Now(stream))? == 0 {
+                return Ok(0);
+            }
+            if let Err(error) = self.connection.process_new_packets() {
+                // Tells the other side why.
+                let _ = self.connection.write_tls(&mut Now(stream));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+            }
+        }
+    }
+
+    /// The last word.
+    pub fn close(&mut self, stream: &TcpStream) {
+        self.connection.send_close_notify();
+        while self.connection.wants_write() && self.connection.write_tls(&mut Now(stream)).is_ok() {}
+    }
+}
+
+/// The handshake of one connection. If its verifier `may_block` on a download, that happens on another thread.
+pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>, may_block: bool) -> io::Result<Secured> {
+    let invalid = |error: rustls::Error| io::Error::new(io::ErrorKind::InvalidData, error);
+    let mut connection = Box::new(ServerConnection::new(context).map_err(invalid)?);
+    let mut records = Records { stream: socket, head: Vec::with_capacity(RECORD_HEAD), left: 0 };
+    loop {
+        // Also when the client has said all it has to: a client of TLS 1.2 waits for the server's last words.
+        while connection.wants_write() {
+            socket.writable().await?;
+            match connection.write_tls(&mut Now(socket)) {
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+                _ => {}
+            }
+        }
+        if !connection.is_handshaking() {
+            break;
+        }
+        socket.readable().await?;
+        match connection.read_tls(&mut records) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
+            Err(error) => return Err(error),
+        }
+        let process = move || (connection.process_new_packets(), connection);
+        let processed;
+        (processed, connection) = if may_block { tokio::task::spawn_blocking(process).await? } else { process() };
+        if let Err(error) = processed {
+            // Tells the other side why.
+            let _ = connection.write_tls(&mut Now(socket));
+            return Err(invalid(error));
+        }
+    }
+    let name = match connection.peer_certificates().and_then(<[_]>::first) {
+        None => None,
+        Some(certificate) => {
+            let (_, certificate) = X509Certificate::from_der(certificate).map_err(io::Error::other)?;
+            Some(rfc2253(certificate.subject()))
+        }
+    };
+    Ok(Secured { connection, name })
+}

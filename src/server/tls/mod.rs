@@ -1,0 +1,51 @@
+//! TLS at the server's sockets: for clients (`clients`) and between members (`members`). Handshakes take too long for a thread that
+//! serves others. Keys and trust are in `crate::security::tls`.
+
+mod clients;
+mod https;
+mod members;
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+/// How often the stores are looked at: those for clients always, those for members with `sslQuorumReloadCertFiles`.
+const RELOAD: Duration = Duration::from_secs(2);
+
+/// Has changed stores taken up for connections that come from then on. A store that is no good changes nothing.
+pub(in crate::server) async fn reload(
+    files: Vec<PathBuf>,
+    mut take_up: impl FnMut() -> Result<(), crate::server::ServerError>,
+) {
+    let times = || -> HashMap<&PathBuf, Option<SystemTime>> {
+        let changed = |file: &PathBuf| file.metadata().and_then(|file| file.modified()).ok();
+        files.iter().map(|file| (file, changed(file))).collect()
+    };
+    let (mut known, mut refused) = (times(), None);
+    loop {
+        tokio::time::sleep(RELOAD).await;
+        let now = times();
+        if now == known {
+            continue;
+        }
+        let is_news = refused.replace(now.clone()) != Some(now.clone());
+        match take_up() {
+            Ok(()) => {
+                tracing::info!("reloaded the key store and trust store; new connections use them");
+                known = now;
+            }
+            // Somebody may still write it: it is tried again.
+            Err(error) if is_news => {
+                tracing::warn!(%error, "cannot reload the changed key store or trust store; keeping the previous ones")
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+pub(in crate::server) mod tests;
+
+pub(in crate::server) use clients::{Secured, shake_hands};
+pub(in crate::server) use https::{Https, Stream};
+pub(in crate::server) use members::Members;

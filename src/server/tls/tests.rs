@@ -1,0 +1,207 @@
+//! Clients at both ports of one server: real sockets on loopback.
+
+use crate::client::{Client, Options};
+use crate::config::{Config, SystemProperties};
+use crate::security::tls::Dialler;
+use crate::security::tls::testing::{CA, config, request, stores};
+use crate::server::Server;
+use std::io::ErrorKind::{ConnectionReset, NotConnected, UnexpectedEof};
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// A key, and its certificate as a trusted one.
+pub const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/tls/testdata/server.jks");
+
+/// Lines for a server with a TLS port on loopback.
+pub fn settings(port: u16) -> String {
+    let store = |name| format!("ssl.{name}.location={STORE}\nssl.{name}.password=password");
+    let stores = [store("keyStore"), store("trustStore")].join("\n");
+    format!("secureClientPort={port}\nsecureClientPortAddress=127.0.0.1\n{stores}")
+}
+
+/// A client that has the key of [`STORE`], and trusts nobody else.
+fn dialler() -> Dialler {
+    let system = SystemProperties::of([
+        ("zookeeper.ssl.keyStore.location", STORE),
+        ("zookeeper.ssl.keyStore.password", "password"),
+        ("zookeeper.ssl.trustStore.location", STORE),
+        ("zookeeper.ssl.trustStore.password", "password"),
+        ("zookeeper.ssl.hostnameVerification", "false"),
+    ]);
+    Dialler::of(&system).unwrap()
+}
+
+/// What the TLS port answers to a four-letter word.
+fn ask_secured(port: u16, word: &str) -> String {
+    let dialler = dialler();
+    let mut stream = loop {
+        match dialler.lock_blocking(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap()) {
+            // The place of who asked before is not free yet.
+            Err(error) if matches!(error.kind(), ConnectionReset | NotConnected | UnexpectedEof) => {
+                std::thread::sleep(Duration::from_millis(10))
+            }
+            locked => break locked.unwrap(),
+        }
+    };
+    stream.write_all(word.as_bytes()).unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).unwrap();
+    answer
+}
+
+/// A server with a TLS port as in these lines.
+fn start(folder: &Path, settings: &str) -> Server {
+    let text = format!(
+        "tickTime=2000\ndataDir={}\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n\
+         maxClientCnxns=1\nnetty.server.outstandingHandshake.limit=0\n4lw.commands.whitelist=*\n{settings}",
+        folder.display()
+    );
+    Server::start(&Config::parse(text.as_bytes(), Path::new("zoo.cfg"), &SystemProperties::default()).unwrap()).unwrap()
+}
+
+fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+}
+
+#[test]
+fn a_key_store_that_is_renewed_in_place_is_taken_up() {
+    let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+    let store = folder.path().join("key.jks");
+    std::fs::copy(Path::new(STORE).with_file_name("roles.jks"), &store).unwrap();
+    let server = start(folder.path(), &settings(port).replacen(STORE, store.to_str().unwrap(), 1));
+    let is_trusted = || dialler().lock_blocking(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap()).is_ok();
+    assert!(!is_trusted());
+    std::fs::copy(STORE, &store).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !is_trusted() {
+        assert!(Instant::now() < deadline, "the old key is still shown");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    server.stop().unwrap();
+}
+
+#[test]
+fn each_port_has_places_of_its_own_and_shows_its_own_clients() {
+    let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+    let server = start(folder.path(), &settings(port));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let plain = runtime.block_on(Client::connect(&[server.address()], &Options::default())).unwrap();
+    assert_eq!(ask_secured(port, "ruok"), "imok");
+    assert_eq!(ask_secured(port, "cons").trim().lines().count(), 1, "who asks, and no plain client");
+    let told = ask_secured(port, "mntr");
+    assert!(told.contains("zk_non_mtls_local_conn_count\t1\n"), "who still speaks plainly is counted: {told}");
+    drop(plain);
+    server.stop().unwrap();
+}
+
+/// The original counts these as failed authentications, and nothing else.
+#[test]
+fn a_failed_handshake_is_a_failed_authentication() {
+    let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+    let server = start(folder.path(), &settings(port));
+    let mut stranger = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    stranger.write_all(b"this is no TLS").unwrap();
+    let _ = stranger.read_to_end(&mut Vec::new());
+    let told = ask_secured(port, "mntr");
+    for line in ["zk_auth_failed_count\t1\n", "zk_unsuccessful_handshake\t1\n"] {
+        assert!(told.contains(line), "{line} in {told}");
+    }
+    server.stop().unwrap();
+}
+
+/// Stores under this prefix for a server, and a client of the same CA whose certificate has these extensions.
+fn generated(directory: &Path, prefix: &str, extensions: &str) -> (String, Dialler) {
+    let root = request("root", CA).self_signed();
+    let client = stores(
+        &tempfile::tempdir_in(directory).unwrap().keep(),
+        "ssl.",
+        &request("client", extensions).by(&root),
+        &[&root],
+    );
+    let dialler = Dialler::new(&config(&(client + "ssl.hostnameVerification=false"))).unwrap();
+    (stores(directory, prefix, &request("server", "").by(&root), &[&root]), dialler)
+}
+
+/// The response to a request on this port; empty if the connection fails.
+fn exchange(port: u16, dialler: Option<&Dialler>, request: &str) -> String {
+    fn talk(mut stream: impl Read + Write, request: &str) -> String {
+        let mut response = Vec::new();
+        let _ = stream.write_all(request.as_bytes()).and_then(|()| stream.read_to_end(&mut response));
+        String::from_utf8_lossy(&response).into_owned()
+    }
+    match (TcpStream::connect((Ipv4Addr::LOCALHOST, port)), dialler) {
+        (Ok(socket), None) => talk(socket, request),
+        (Ok(socket), Some(dialler)) => {
+            dialler.lock_blocking(socket).map(|stream| talk(stream, request)).unwrap_or_default()
+        }
+        (Err(_), _) => String::new(),
+    }
+}
+
+#[test]
+fn the_admin_server_serves_https_alone_or_beside_http() {
+    for (setting, serves_http) in [("admin.forceHttps", false), ("admin.portUnification", true)] {
+        let directory = tempfile::tempdir().unwrap();
+        let (lines, client) = generated(directory.path(), "ssl.quorum.", "");
+        let admin =
+            "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0\nadmin.needClientAuth=true";
+        let server = start(directory.path(), &format!("{lines}{admin}\n{setting}=true"));
+        let get = |dialler| exchange(server.admin_address().unwrap().port(), dialler, "GET /livez HTTP/1.0\r\n\r\n");
+        assert!(get(Some(&client)).contains("strict-transport-security"));
+        assert_eq!(get(None).contains("200 OK"), serves_http);
+        let anonymous =
+            format!("{}\nssl.hostnameVerification=false", lines.lines().last().unwrap().replacen("quorum.", "", 1));
+        assert_eq!(get(Some(&Dialler::new(&config(&anonymous)).unwrap())), "");
+        server.stop().unwrap();
+    }
+}
+
+#[test]
+fn metrics_are_served_over_https_with_the_expiry_of_the_certificate() {
+    let directory = tempfile::tempdir().unwrap();
+    let (lines, client) = generated(directory.path(), "metricsProvider.ssl.", "");
+    let metrics = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
+                   metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpsPort=0";
+    let server = start(directory.path(), &(lines + metrics));
+    let get = |dialler| exchange(server.metrics_address().unwrap().port(), dialler, "GET /metrics HTTP/1.0\r\n\r\n");
+    assert!(
+        get(Some(&client))
+            .contains("oxkeeper_certificate_expiry_timestamp_seconds{store=\"metricsProvider.ssl.keyStore\"")
+    );
+    assert!(!get(None).contains("200 OK"));
+    server.stop().unwrap();
+}
+
+#[test]
+fn a_client_certificate_must_name_its_address_if_that_is_verified() {
+    for (name, expected) in [("IP:127.0.0.1", "imok"), ("IP:127.0.0.2", "")] {
+        let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
+        let (lines, client) = generated(directory.path(), "ssl.", &format!("subjectAltName={name}"));
+        let settings = format!(
+            "{lines}secureClientPort={port}\nsecureClientPortAddress=127.0.0.1\nssl.clientHostnameVerification=true"
+        );
+        let server = start(directory.path(), &settings);
+        assert_eq!(exchange(port, Some(&client), "ruok"), expected);
+        server.stop().unwrap();
+    }
+}
+
+#[test]
+fn a_silent_crl_server_delays_only_the_client_that_needs_it() {
+    let (directory, port, silent) =
+        (tempfile::tempdir().unwrap(), free_port(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let point = format!("crlDistributionPoints=URI:http://{}/", silent.local_addr().unwrap());
+    let (lines, client) = generated(directory.path(), "ssl.", &point);
+    let settings = "secureClientPortAddress=127.0.0.1\nssl.crl=true\nssl.clientAuth=want\nmaxClientCnxns=0";
+    let server = start(directory.path(), &format!("{lines}secureClientPort={port}\n{settings}"));
+    let anonymous =
+        Dialler::new(&config(&format!("{}\nssl.hostnameVerification=false", lines.lines().last().unwrap()))).unwrap();
+    let waiting = std::thread::spawn(move || exchange(port, Some(&client), "ruok"));
+    let download = silent.accept().unwrap();
+    assert_eq!(exchange(port, Some(&anonymous), "ruok"), "imok");
+    assert_eq!(waiting.join().unwrap(), "", "the download times out");
+    drop(download);
+    server.stop().unwrap();
+}

@@ -1,0 +1,3 @@
+//! The released paths of the items of `disk`.
+
+pub use crate::disk::*;
