@@ -2,9 +2,9 @@
 //! outputs.
 
 use super::dial::is_dialled;
-use super::moves::moved_session;
 use super::pending::Pending;
 use super::role::{Leading, Phase, Role, Stage};
+use super::sessions::moved_session;
 use super::{Disconnect, Fatal, Member, Output, Process, SharedTree, Step};
 use crate::consensus::extension::{self, Field};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, ServerId, kind};
@@ -121,7 +121,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
         if let Role::Leading(leading) = &mut self.member.role {
             leading
-                .heard
+                .contacts_ms
                 .extend(leading.leader.member(link).filter(|_| leading.leader.votes(link)).map(|id| (id, arrival_ms)));
             // A reply to a ping may have confirmed a sync, or the leases.
             self.apply_due();
@@ -143,7 +143,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn packets_from_leader(&mut self, packets: Vec<Packet>) {
         let mut out = Vec::new();
-        self.member.role.as_learner().heard_ms = self.arrival_ms();
+        self.member.role.as_learner().contact_ms = self.arrival_ms();
         let silence_ms = self.member.silence_ms(self.now.ms());
         self.member.role.as_learner().silence.ended(silence_ms, self.now.ms(), self.member.settings.health);
         for packet in packets {
@@ -291,7 +291,7 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Revalidate { link, data, .. } => self.relay_revalidation(link, data),
             zab::Output::Refuse { client, expired } => self.refuse_session(client, expired),
             zab::Output::Touched(data) => self.sessions_touched(&data),
-            zab::Output::SyncOf(link) => self.relay_sync(link),
+            zab::Output::SyncOf(link) => self.member.role.as_learner().forwarding.sync_relayed(link),
             zab::Output::Outrun { link, member, accepted } => self.voter_has_later_epoch(link, member, accepted),
             zab::Output::Pong(zxid) => self.report_sessions(zxid),
             zab::Output::Synced => self.sync_answered(),

@@ -90,7 +90,7 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         let now_ms = self.now.ms();
-        self.voter_heard(from, notification);
+        self.voter_seen(from, notification);
         let quorum = self.member.quorum();
         if quorum.failover.ignores(notification) {
             return;

@@ -49,7 +49,7 @@ pub(super) struct Healing {
     /// this member last began to serve.
     newcomers: BTreeSet<ServerId>,
     /// The voters that have sent a notification to this process.
-    heard: BTreeSet<ServerId>,
+    seen: BTreeSet<ServerId>,
     /// When each voter last voted for the leader from which this member has diverged.
     supporters: BTreeMap<ServerId, i64>,
     /// The operator has declared this member's data the start of the ensemble.
@@ -87,7 +87,7 @@ impl Healing {
             saved: markers.state.clone(),
             synced_epoch: 0,
             newcomers,
-            heard: BTreeSet::new(),
+            seen: BTreeSet::new(),
             supporters: BTreeMap::new(),
             is_forced: markers.forces_election,
             leaders_list: None,
@@ -114,7 +114,7 @@ impl Healing {
         let (Some(Distrust::Diverged { leader, .. }), PeerState::Looking) = (&self.distrust, notification.state) else {
             return false;
         };
-        if notification.vote.leader == *leader && self.heard.contains(&from) {
+        if notification.vote.leader == *leader && self.seen.contains(&from) {
             self.supporters.insert(from, now_ms);
         }
         notification.vote.leader == *leader || self.is_supporter(notification.vote.leader, now_ms)
@@ -278,13 +278,13 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// From now on, this voter may acknowledge transactions without this member's knowledge.
-    pub(super) fn voter_heard(&mut self, from: ServerId, notification: &Notification) {
+    pub(super) fn voter_seen(&mut self, from: ServerId, notification: &Notification) {
         let is_voter = self.member.quorum().election.membership().is_voter(from);
         let is_empty = matches!(&self.member.role, Role::Looking(leaderless, _) if leaderless.epochs.current == 0);
         let (serves, healing) = (self.member.status.epoch_start != Zxid::ZERO, self.healing());
         let has_data = notification.vote.leader == from && notification.vote.epoch > 0;
         if is_voter {
-            healing.heard.insert(from);
+            healing.seen.insert(from);
             // The ensemble exists, so this member must not found it again.
             healing.state.had_data |=
                 is_empty && notification.state != PeerState::Looking && notification.vote.epoch > 0;
@@ -306,7 +306,7 @@ impl<S: SharedTree> Step<'_, S> {
         {
             healing.newcomers = quorum.election.membership().voters();
             healing.state.never_seen =
-                Vec::from_iter(healing.newcomers.difference(&healing.heard).copied().filter(|id| *id != quorum.me));
+                Vec::from_iter(healing.newcomers.difference(&healing.seen).copied().filter(|id| *id != quorum.me));
         }
     }
 

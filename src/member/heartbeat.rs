@@ -148,7 +148,7 @@ impl<S: SharedTree> Step<'_, S> {
             Some(false) if has_swept || !claims.is_empty() => {
                 self.report_sessions(self.member.role.history().last());
                 let data = [PROBE_SESSION.to_bytes(), 0i32.to_bytes()].concat();
-                self.ask_leader(PROBE_SESSION, data.into(), Revalidator::Probe(self.now.ms()));
+                self.request_revalidation(PROBE_SESSION, data.into(), Revalidator::Probe(self.now.ms()));
             }
             Some(false) => {}
         }

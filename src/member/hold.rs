@@ -7,107 +7,35 @@
 //! A request that was sent in an earlier epoch and is not in the new history can never take effect. In the same epoch
 //! it may still be on its way, so its connection is closed, and its session too if that is local.
 
-use super::pending::{Pending, Requester, Work};
+mod clients;
+
+pub(super) use clients::{HeldClients, Request};
+
+use super::pending::Pending;
 use super::propose::THIS_SERVER;
 use super::role::Role;
 use super::{Member, Mode, Output, SharedTree, Step};
 use crate::consensus::zab::Voters;
 use crate::mutant::{self, Mutant};
-use crate::reactor::{Delivery, Item, Submission, Wanted};
-use crate::state::engine::{Connected, ConnectionKey};
+use crate::reactor::{Submission, Wanted};
+use crate::state::engine::ConnectionKey;
 use crate::state::tree::Tree;
+use crate::wire::proto::Zxid;
 use crate::wire::proto::session::SessionId;
-use crate::wire::proto::{OpCode, Zxid};
-use hashbrown::HashMap;
-use std::collections::VecDeque;
-
-/// The memory for replies and watch events that wait. Above it, all clients are disconnected.
-const DELIVERY_BYTES_MAX: usize = 32 << 20;
-/// The memory of one item of a delivery, beyond its path or reply.
-const ITEM_BYTES: usize = 160;
-
-/// The clients that wait for the next leader.
-pub(super) struct Hold {
-    /// The epoch in which their requests were sent.
-    epoch: i64,
-    /// They may have seen every transaction up to this one.
-    visible: Zxid,
-    /// No transaction up to this one answers a later request. An observer gets them only once they are committed.
-    made: Zxid,
-    /// When each is disconnected; the earliest is last.
-    connections: Vec<(i64, SessionId, ConnectionKey)>,
-    /// The requests without a transaction, for each session in their order.
-    requests: HashMap<SessionId, VecDeque<Request>>,
-    /// What the transactions since `visible` have produced, in their order.
-    results: Vec<Results>,
-    result_bytes: usize,
-}
-
-/// A request that has no reply yet.
-pub(super) struct Request {
-    /// Its transaction comes after this one. `None` if it was not sent, or is a sync.
-    pub after: Option<Zxid>,
-    pub requester: Requester,
-}
-
-/// The results of one transaction.
-struct Results {
-    zxid: Zxid,
-    session: SessionId,
-    /// One for each reactor.
-    deliveries: Vec<Delivery>,
-    /// The requests that it answers, in case it is truncated.
-    requests: Vec<Request>,
-}
-
-impl Hold {
-    pub fn deadline(&self) -> Option<i64> {
-        self.connections.last().map(|(at_ms, ..)| *at_ms)
-    }
-
-    pub fn connections(&self) -> usize {
-        self.connections.len()
-    }
-
-    /// Takes the request that a transaction answers, and the syncs before it. The transaction confirms those.
-    fn take_answered(&mut self, pending: &Pending) -> Vec<Request> {
-        let (Work::Txn { xid, op, .. }, Some(requests)) = (&pending.work, self.requests.get_mut(&pending.session))
-        else {
-            return Vec::new();
-        };
-        let first_write = requests.iter().position(|request| request.requester.op != OpCode::SYNC);
-        let matches = |at: &usize| {
-            let Request { after, requester } = &requests[*at];
-            after.is_some_and(|after| pending.zxid > after) && requester.is_answered_by(*xid, *op)
-        };
-        let found = first_write.filter(matches).filter(|_| !mutant::is(Mutant::HeldWriteRepeated));
-        found.map_or_else(Vec::new, |at| requests.drain(..=at).collect())
-    }
-}
-
-/// When a held connection is closed. `heard_ms` is when this member last heard from a leader.
-fn deadline_ms(heard_ms: i64, session: &Connected) -> i64 {
-    let timeout_ms = i64::from(session.timeout_ms);
-    if mutant::is(Mutant::HeldPastExpiry) {
-        return heard_ms + 4 * timeout_ms;
-    }
-    let may_expire_ms = session.reported_ms.unwrap_or(session.heard_ms) + timeout_ms;
-    // By then the client has given up on this connection, and what still arrives on it is out of date.
-    let gives_up_ms = session.heard_ms + timeout_ms * 2 / 3;
-    (heard_ms + timeout_ms / 3).min(may_expire_ms).min(gives_up_ms)
-}
+use clients::{Position, Release};
 
 impl Member {
-    /// When this member last heard from its leader, or as a leader from a quorum.
+    /// When this member last received a packet from its leader, or as a leader from a quorum.
     pub(super) fn last_contact_ms(&self, now_ms: i64) -> Option<i64> {
         let (leading, quorum) = match &self.role {
             Role::Leading(leading) => (leading, self.quorum.as_ref()?),
-            role => return role.learning().map(|learning| learning.heard_ms),
+            role => return role.learning().map(|learning| learning.contact_ms),
         };
         let voters = Voters::of(quorum.membership.active());
-        let has_heard = |id, since_ms: i64| id == quorum.me || leading.heard.get(&id).is_some_and(|ms| *ms >= since_ms);
-        let times = leading.heard.values().copied().chain([now_ms]);
-        times.filter(|since_ms| voters.is_quorum(|id| has_heard(id, *since_ms))).max()
+        let has_contact =
+            |id, since_ms: i64| id == quorum.me || leading.contacts_ms.get(&id).is_some_and(|ms| *ms >= since_ms);
+        let times = leading.contacts_ms.values().copied().chain([now_ms]);
+        times.filter(|since_ms| voters.is_quorum(|id| has_contact(id, *since_ms))).max()
     }
 }
 
@@ -126,12 +54,13 @@ impl<S: SharedTree> Step<'_, S> {
         let (member, now_ms) = (&mut *self.member, self.now.ms());
         // The next role begins with several fsyncs, so clients reach another member sooner than a sick disk does that.
         let may_hold = member.settings.holds_clients && member.is_in_epoch() && !member.quorum().disk.is_sick();
-        let Some(heard_ms) = member.last_contact_ms(self.now.read_until_ms).filter(|_| may_hold) else {
+        let Some(contact_ms) = member.last_contact_ms(self.now.read_until_ms).filter(|_| may_hold) else {
             return self.disconnect_all_clients();
         };
         let (mut requests, mut unfinished) = member.pending.take_requests();
         if let Role::Learning(learning) = &mut member.role {
             learning.forwarding.take_requests(&mut requests, &mut unfinished);
+            unfinished.extend(std::mem::take(&mut learning.sessions).into_resuming());
         }
         unfinished.extend(
             requests
@@ -148,19 +77,14 @@ impl<S: SharedTree> Step<'_, S> {
 
         let engine = &self.member.engine;
         let sessions = engine.sessions.connected(THIS_SERVER).chain(engine.local_sessions.connected(THIS_SERVER));
-        let until_ms =
-            |it: &Connected| if it.has_moved || !it.is_answered { now_ms } else { deadline_ms(heard_ms, it) };
-        let mut connections = Vec::from_iter(sessions.map(|it| (until_ms(&it), it.id, it.connection)));
-        connections.sort_unstable_by(|left, right| right.cmp(left));
         let (epoch, visible) = (self.member.status.epoch_start.0 >> 32, self.shared.read(Tree::last_transaction));
-        let made =
+        let proposed =
             self.member.role.learning().map_or(Zxid(epoch << 32).max(visible), |learning| learning.learner.last_made());
-        let mut hold =
-            Hold { epoch, visible, made, connections, requests: HashMap::new(), results: vec![], result_bytes: 0 };
+        let mut hold = HeldClients::new(Position { epoch, visible, proposed }, sessions, contact_ms, now_ms);
         requests.sort_unstable_by_key(|(_, request)| request.requester.order);
         for (session, request) in requests {
             if self.member.engine.table_of(session).connection(session) == Some(request.requester.connection) {
-                hold.requests.entry(session).or_default().push_back(request);
+                hold.push(session, request);
             }
         }
         self.member.hold = Some(hold);
@@ -178,13 +102,12 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn close_overdue_clients(&mut self) {
         let now_ms = self.now.ms();
         while let Some(hold) = &mut self.member.hold {
-            let Some((_, session, connection)) = hold.connections.pop_if(|(at_ms, ..)| now_ms >= *at_ms) else {
-                if hold.connections.is_empty() {
+            let Some((session, connection)) = hold.pop_overdue(now_ms) else {
+                if hold.connections() == 0 {
                     self.disconnect_all_clients();
                 }
                 return;
             };
-            hold.requests.remove(&session);
             self.drop_client(session, connection);
         }
     }
@@ -200,7 +123,7 @@ impl<S: SharedTree> Step<'_, S> {
                 {
                     let requester = self.requester(connection, (xid, op, body), identities, reads, since_us);
                     let hold = self.member.hold.as_mut().expect("checked above");
-                    hold.requests.entry(session).or_default().push_back(Request { after: None, requester });
+                    hold.push(session, Request { after: None, requester });
                 }
                 what => refused.push(Submission { connection, what }),
             }
@@ -219,12 +142,7 @@ impl<S: SharedTree> Step<'_, S> {
             return (0..).zip(deliveries).for_each(|(reactor, delivery)| self.deliver(reactor, delivery));
         }
         // A digest mismatch disconnects all clients.
-        let Some(hold) = &mut self.member.hold else { return };
-        let bytes = |item: &Item| ITEM_BYTES + if let Item::Change(change) = item { change.path.len() } else { 0 };
-        let bytes = |delivery: &Delivery| delivery.bytes.len() + delivery.items.iter().map(bytes).sum::<usize>();
-        hold.result_bytes += ITEM_BYTES + deliveries.iter().map(bytes).sum::<usize>();
-        hold.results.push(Results { zxid, session, deliveries, requests });
-        if hold.result_bytes > DELIVERY_BYTES_MAX {
+        if self.member.hold.as_mut().is_some_and(|hold| !hold.keep(&pending, deliveries, requests)) {
             self.give_up_hold("too much has changed meanwhile");
         }
     }
@@ -232,21 +150,10 @@ impl<S: SharedTree> Step<'_, S> {
     /// The leader's history ends at `zxid`. The results of later transactions are dropped, and their requests wait again.
     pub(super) fn truncate_held(&mut self, zxid: Zxid) {
         let Some(hold) = &mut self.member.hold else { return };
-        if zxid < hold.visible {
-            return self.give_up_hold("the leader lacks transactions that they may have seen");
+        match hold.truncate(zxid) {
+            Some(closed) => closed.into_iter().for_each(|connection| self.disconnect(connection)),
+            None => self.give_up_hold("the leader lacks transactions that they may have seen"),
         }
-        let mut closes = Vec::new();
-        while let Some(results) = hold.results.pop_if(|results| results.zxid > zxid) {
-            let waiting = hold.requests.entry(results.session).or_default();
-            results.requests.into_iter().rev().for_each(|request| waiting.push_front(request));
-            for (reactor, delivery) in (0..).zip(results.deliveries) {
-                let closed = |item| if let Item::Close { number } = item { Some(number) } else { None };
-                closes.extend(
-                    delivery.items.into_iter().filter_map(closed).map(|number| ConnectionKey { reactor, number }),
-                );
-            }
-        }
-        closes.into_iter().for_each(|connection| self.disconnect(connection));
     }
 
     pub(super) fn give_up_hold(&mut self, why: &str) {
@@ -261,24 +168,16 @@ impl<S: SharedTree> Step<'_, S> {
         if self.member.mode() == Mode::Leading && !self.member.settings.leader_serves {
             self.give_up_hold("this server leads, and leaderServes is off");
         }
-        let Some(mut hold) = self.member.hold.take() else { return };
-        let (shared, mut waiting, mut kept) = (self.shared, Vec::new(), 0);
+        let (shared, Some(hold)) = (self.shared, self.member.hold.take()) else { return };
+        assert!(!self.member.is_partial, "ATOMIC: clients resume on an incomplete snapshot");
+        let Release { deliveries, closed, resumed, resubmitted, position } =
+            hold.release(epoch, |session, connection| self.member.engine.table_of(session).is_at(session, connection));
         shared.write(|_| {
-            for results in hold.results {
-                let deliveries = (0..).zip(results.deliveries).filter(|(_, delivery)| !delivery.items.is_empty());
-                deliveries.for_each(|(reactor, delivery)| shared.deliver(reactor, delivery));
-            }
-            for (_, session, connection) in hold.connections {
-                let requests = hold.requests.remove(&session).unwrap_or_default();
-                let may_be_in_flight = epoch == hold.epoch && requests.iter().any(|request| request.after.is_some());
-                if self.member.engine.table_of(session).is_at(session, connection) && !may_be_in_flight {
-                    waiting.extend(requests.into_iter().map(|request| (session, request.requester)));
-                    kept += 1;
-                } else {
-                    self.drop_client(session, connection);
-                    // A leader does not know a local session, so it could not refuse these writes once it has resumed.
-                    self.member.engine.local_sessions.remove(session);
-                }
+            deliveries.into_iter().for_each(|(reactor, delivery)| shared.deliver(reactor, delivery));
+            for (session, connection) in closed {
+                self.drop_client(session, connection);
+                // A leader does not know a local session, so it could not refuse its writes once it has resumed.
+                self.member.engine.local_sessions.remove(session);
             }
             // The deliveries may register watches.
             (0..self.member.settings.reactors).for_each(|reactor| shared.set_watching(reactor));
@@ -286,16 +185,14 @@ impl<S: SharedTree> Step<'_, S> {
         });
         (0..self.member.settings.reactors).for_each(|reactor| self.emit(Output::Wake(reactor)));
         tracing::info!(
-            connections = kept,
-            resubmitted = waiting.len(),
+            connections = resumed,
+            resubmitted = resubmitted.len(),
             "resuming the clients that waited for a leader"
         );
         if self.member.mode().forwards() {
-            self.member.role.as_learner().learner.note_made(hold.made);
+            self.member.role.as_learner().learner.note_made(position.proposed);
             self.report_sessions(self.member.role.history().last());
         }
-        waiting.sort_unstable_by_key(|(_, requester)| requester.order);
-        let submissions = waiting.into_iter().map(|(session, requester)| requester.into_submission(session));
-        self.requests(self.member.generation, self.now.us, submissions.collect());
+        self.requests(self.member.generation, self.now.us, resubmitted);
     }
 }

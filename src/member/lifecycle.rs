@@ -1,7 +1,6 @@
 //! How roles begin and end: start, serving, stepping down, read-only mode, restore and shutdown.
 
-use super::expiry::Cleanup;
-use super::role::{Ending, Flushing, Leaderless, Leading, Next, Phase, ReadOnly, Role, Stage};
+use super::role::{Cleanup, Ending, Flushing, Leaderless, Leading, Next, Phase, ReadOnly, Role, Stage};
 use super::{Job, Mode, Output, Port, Process, SharedTree, Status, Step};
 use crate::consensus::zab::{History, Leader};
 use crate::disk::Epochs;

@@ -2,7 +2,7 @@
 //!
 //! A [`Member`] owns the election, the role, the sessions, the pending requests and all protocol timers. It has no
 //! socket, file, lock, clock or thread, and its randomness comes from a seed. It must not depend on `server`,
-//! `simulation` or `storage`. The server and the simulator are its two drivers; [`io`] has their contract.
+//! `simulation` or `disk::procedures`. The server and the simulator are its two drivers; [`io`] has their contract.
 //!
 //! Reads never enter the core. A write passes through [`requests`], then [`propose`] on a leader or [`forward`] on a
 //! learner, then [`broadcast`], and ends in [`apply`]. A change of role passes through [`lifecycle`], [`election`] and
@@ -10,16 +10,19 @@
 //! ensemble from members that have lost data. [`hold`] keeps clients connected between two roles, and [`handover`] is a
 //! planned change of the leader. [`heartbeat`] drives the handling of partial failures: [`lease`] and [`claims`],
 //! [`failover`], [`slow_disk`] and [`health`].
+//!
+//! State belongs to types with private fields, such as `HeldClients`, `Forwarding`, `LearnerSessions`, `SessionExpiry` and
+//! `Leases`. The methods of [`Step`] connect these types and emit their results.
 
 mod apply;
+mod barrier;
 mod broadcast;
 mod claims;
 mod committed;
+mod containers;
 mod dial;
 mod digests;
 mod election;
-mod expiry;
-mod expiry_log;
 mod failover;
 mod forward;
 mod guard;
@@ -33,7 +36,6 @@ mod io;
 mod lease;
 mod lifecycle;
 mod metrics;
-mod moves;
 mod observer_master;
 mod pending;
 mod propose;
@@ -43,6 +45,7 @@ mod report;
 mod requests;
 mod role;
 mod sequences;
+mod session_expiry;
 mod sessions;
 mod settings;
 mod slow_disk;
@@ -70,7 +73,6 @@ use crate::state::tree::Tree;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use role::{Ending, Flushing, Leading, Next, Role};
-use std::collections::VecDeque;
 
 /// What a start has found on disk.
 pub struct Recovered<'a> {
@@ -97,7 +99,7 @@ pub struct Member {
     engine: Engine,
     pending: pending::PendingQueue,
     /// The clients that wait for the next leader.
-    hold: Option<hold::Hold>,
+    hold: Option<hold::HeldClients>,
     leases: lease::Leases,
     /// The number of requests so far.
     admitted: u64,
@@ -109,15 +111,12 @@ pub struct Member {
     /// How often all clients have been disconnected.
     generation: u64,
     status: Status,
-    local_sweep: Option<expiry::Sweep>,
+    local_expiry: session_expiry::LocalExpiry,
     /// When sessions are next examined, and when Zab's timeouts are. `None` until the start.
     next_tick_ms: Option<i64>,
     next_check_ms: Option<i64>,
     next_heartbeat_ms: Option<i64>,
-    /// While a barrier job is outstanding: the outputs that wait for it.
-    held: Option<Vec<Output>>,
-    /// The inputs that arrived meanwhile.
-    deferred: VecDeque<Input>,
+    barrier: barrier::Barrier,
     digests: digests::Digests,
     warned_sequences: sequences::Warned,
     metrics: metrics::Metrics,
@@ -222,12 +221,11 @@ impl Member {
             is_tree_ahead: false,
             generation: 0,
             status: Status::INITIAL,
-            local_sweep: None,
+            local_expiry: Default::default(),
             next_tick_ms: None,
             next_check_ms: None,
             next_heartbeat_ms: None,
-            held: None,
-            deferred: VecDeque::new(),
+            barrier: Default::default(),
             digests: Default::default(),
             warned_sequences: Default::default(),
             random: SmallRng::seed_from_u64(seed),
@@ -243,31 +241,29 @@ impl Member {
         let mut step = Step { member: self, now, shared, out };
         match input {
             Input::JobDone(Done::Saved | Done::Oracle(_)) => {
-                let held = step.member.held.take().expect("a barrier job is outstanding");
-                held.into_iter().for_each(|output| step.emit(output));
+                step.member.barrier.complete(step.out);
                 step.dispatch(input);
             }
             // Clients and heartbeats do not wait for the disk. The other deadlines are reported again after the barrier.
             Input::Timeout if step.member.is_blocked() => {
-                let held = step.member.held.take();
+                let barrier = std::mem::take(&mut step.member.barrier);
                 step.close_overdue_clients();
                 step.close_overdue_leases();
                 step.heartbeat_if_due(true);
-                step.member.held = held;
+                assert!(!step.member.is_blocked(), "a barrier job has overtaken another");
+                step.member.barrier = barrier;
             }
-            _ if step.member.is_blocked() => step.member.deferred.push_back(input),
+            _ if step.member.is_blocked() => step.member.barrier.defer(input),
             _ => step.dispatch(input),
         }
-        while !step.member.is_blocked()
-            && let Some(input) = step.member.deferred.pop_front()
-        {
+        while let Some(input) = step.member.barrier.next_input() {
             step.dispatch(input);
         }
     }
 
     /// When [`Input::Timeout`] is next due, in milliseconds of the monotonic clock.
     pub fn next_deadline(&self) -> Option<i64> {
-        let hold = self.hold.as_ref().and_then(hold::Hold::deadline);
+        let hold = self.hold.as_ref().and_then(hold::HeldClients::deadline);
         if self.process == Process::Stopped {
             return None;
         }
@@ -276,13 +272,13 @@ impl Member {
             return urgent;
         }
         let election = self.quorum.as_ref().and_then(|quorum| quorum.election.deadline_ms());
-        let sweep = self.local_sweep.as_ref().map(|sweep| sweep.resume_ms);
+        let sweep = self.local_expiry.deadline();
         earliest([self.next_tick_ms, self.next_check_ms, election, sweep, urgent, self.role.deadline()])
     }
 
     /// Whether a barrier job is outstanding. Inputs are queued meanwhile, so a driver should stop reading from peers.
     pub fn is_blocked(&self) -> bool {
-        self.held.is_some()
+        self.barrier.is_outstanding()
     }
 
     /// Whether the driver may read more packets from its quorum connections.
@@ -388,22 +384,17 @@ impl<S: SharedTree> Step<'_, S> {
         }
         self.close_overdue_clients();
         self.expire_local_sessions();
-        self.clean_up();
+        self.expire_sessions();
+        self.delete_expired_nodes();
         self.continue_syncs();
         self.read_only_if_due();
         self.election_timeout();
         self.dial_if_due();
     }
 
-    /// Puts out an output, or holds it back behind an outstanding barrier.
+    /// Passes an output to the driver, or withholds it behind an outstanding barrier.
     fn emit(&mut self, output: Output) {
-        if let Some(held) = &mut self.member.held {
-            return held.push(output);
-        }
-        if matches!(&output, Output::Job(job) if job.is_barrier()) {
-            self.member.held = Some(Vec::new());
-        }
-        self.out.push(output);
+        self.member.barrier.emit(output, self.out);
     }
 
     fn deliver(&mut self, reactor: u16, delivery: Delivery) {

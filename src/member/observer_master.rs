@@ -16,7 +16,8 @@ use bytes::Bytes;
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn relay_request(&mut self, link: LinkId, data: Bytes, identities: Vec<Id>) {
         let ForwardedRequest { session, xid, op, .. } = ForwardedRequest::decode(&data);
-        let has_moved = self.member.engine.sessions.has_left(session, link) || self.resuming(session).next().is_some();
+        let has_moved = self.member.engine.sessions.has_left(session, link)
+            || self.member.role.as_learner().sessions.resuming(session).is_some();
         // closeSession is accepted from any connection of the session.
         let packet = if has_moved && op != OpCode::CLOSE_SESSION && !mutant::is(Mutant::MovedRequestRelayed) {
             // The observer waits for a transaction.
@@ -39,7 +40,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.report_sessions(self.member.role.history().last());
         }
         self.member.engine.sessions.set_owner(session, link);
-        self.ask_leader(session, data, Revalidator::Observer(link, timeout_ms));
+        self.request_revalidation(session, data, Revalidator::Observer(link, timeout_ms));
     }
 
     pub(super) fn relay_answer(&mut self, link: LinkId, session: SessionId, is_valid: bool) {

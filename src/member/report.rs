@@ -1,6 +1,6 @@
 //! What a driver may ask a member, for admin commands, metrics and its disk threads. Nothing here affects a decision.
 
-use super::hold::Hold;
+use super::hold::HeldClients;
 use super::metrics::{LeaderCounts, ms};
 use super::role::Role;
 use super::{Guard, Member, Mode, Now, Status};
@@ -113,7 +113,11 @@ impl Member {
             for label in Guard::LABELS {
                 readings.set_own(metrics::GUARD, label, f64::from(active == Some(label)));
             }
-            readings.set_own(metrics::HELD_CONNECTIONS, "", self.hold.as_ref().map_or(0, Hold::connections) as f64);
+            readings.set_own(
+                metrics::HELD_CONNECTIONS,
+                "",
+                self.hold.as_ref().map_or(0, HeldClients::connections) as f64,
+            );
             readings.set_own(metrics::REPAIRS_TOTAL, "", f64::from(quorum.healing.repairs));
         }
         readings.set_own(metrics::QUEUE_LENGTH, "commit", self.pending.len() as f64);

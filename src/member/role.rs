@@ -6,10 +6,12 @@
 //! ```
 
 use super::claims::{Claims, Rounds};
+use super::containers::ContainerManager;
 use super::dial::Dial;
-use super::expiry::Cleanup;
 use super::failover::Silence;
 use super::forward::Forwarding;
+use super::session_expiry::SessionExpiry;
+use super::sessions::LearnerSessions;
 use super::sync::LearnerLinks;
 use super::{Mode, Now, Settings, earliest};
 use crate::consensus::extension::LeaderReport;
@@ -82,8 +84,8 @@ pub(super) struct Leading {
     pub learners: LearnerLinks,
     /// The earliest time of the next warning about voters that do not follow.
     pub warn_ms: i64,
-    /// When each learner was last heard.
-    pub heard: BTreeMap<ServerId, i64>,
+    /// When the last packet of each voter arrived.
+    pub contacts_ms: BTreeMap<ServerId, i64>,
     /// The last zxid of each voter that is kept out for another history. This leader's own zxids may reach it later.
     pub foreign: BTreeMap<ServerId, Zxid>,
     pub claims: Claims,
@@ -92,8 +94,17 @@ pub(super) struct Leading {
 
 impl Leading {
     pub fn new(leader: Leader, phase: Phase, warn_ms: i64, now: Now) -> Box<Leading> {
-        let (learners, heard, foreign, claims) = Default::default();
-        Box::new(Leading { leader, phase, learners, warn_ms, heard, foreign, claims, rounds: Rounds::new(now.ms()) })
+        let (learners, contacts_ms, foreign, claims) = Default::default();
+        Box::new(Leading {
+            leader,
+            phase,
+            learners,
+            warn_ms,
+            contacts_ms,
+            foreign,
+            claims,
+            rounds: Rounds::new(now.ms()),
+        })
     }
 
     pub fn standalone(tree: &Tree, settings: &Settings, now: Now) -> Box<Leading> {
@@ -121,6 +132,22 @@ pub(super) enum Phase {
     },
 }
 
+/// The sources of a leader's own writes.
+pub(super) struct Cleanup {
+    pub sessions: SessionExpiry,
+    pub containers: ContainerManager,
+}
+
+impl Cleanup {
+    pub fn new(tree: &Tree, settings: &Settings, now: Now) -> Cleanup {
+        Cleanup { sessions: SessionExpiry::new(tree, now), containers: ContainerManager::new(settings, now) }
+    }
+
+    fn deadline(&self, history: &History) -> Option<i64> {
+        earliest([self.sessions.deadline(history.decided()), Some(self.containers.deadline())])
+    }
+}
+
 pub(super) struct Learning {
     pub learner: Learner,
     /// The connection to the leader, or to an observer master.
@@ -129,8 +156,9 @@ pub(super) struct Learning {
     pub epochs: Epochs,
     pub stage: Stage,
     pub forwarding: Forwarding,
-    /// When the leader was last heard.
-    pub heard_ms: i64,
+    pub sessions: LearnerSessions,
+    /// When the leader's last packet arrived.
+    pub contact_ms: i64,
     pub connected_ms: i64,
     /// Both ends of the link have announced the extension.
     pub has_extension: bool,
@@ -228,6 +256,12 @@ impl Role {
     pub fn as_learner(&mut self) -> &mut Learning {
         let Role::Learning(learning) = self else { unreachable!("this server has no leader") };
         learning
+    }
+
+    /// `None` unless this server is a leader that accepts writes.
+    pub fn cleanup(&mut self) -> Option<&mut Cleanup> {
+        let Role::Leading(leading) = self else { return None };
+        if let Phase::Serving(cleanup) = &mut leading.phase { Some(cleanup) } else { None }
     }
 
     pub fn learners(&mut self) -> Option<&mut LearnerLinks> {

@@ -3,6 +3,12 @@
 //! A session that resumes while its earlier writes are pending reads only after them (ORDER-2). Otherwise a client
 //! that checks whether its lock node exists would create a second one.
 
+mod learner;
+mod moves;
+
+pub(super) use learner::{LearnerSessions, Revalidator};
+pub(super) use moves::{member_of, moved_session};
+
 use super::pending::{Pending, Work};
 use super::propose::THIS_SERVER;
 use super::role::Role;
@@ -18,29 +24,6 @@ use crate::wire::proto::session::{self, SessionId};
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use hashbrown::HashSet;
-
-/// The sessions in one PING reply, of 12 bytes each. A leader closes the connection on a packet that is much longer
-/// than a request, and accepts any number of replies.
-const SESSIONS_PER_PING: usize = 10_000;
-
-/// Who waits for the leader's answer to a REVALIDATE packet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Revalidator {
-    /// A client of this server, with the timeout that it negotiated.
-    Client(ConnectionKey, i32),
-    /// An observer, with the timeout that its client negotiated.
-    Observer(LinkId, i32),
-    /// A client that was disconnected meanwhile.
-    Disconnected,
-    /// The round trip for the leases that began at this time.
-    Probe(i64),
-}
-
-impl Revalidator {
-    pub fn client(&self) -> Option<ConnectionKey> {
-        if let Revalidator::Client(connection, _) = self { Some(*connection) } else { None }
-    }
-}
 
 /// An engine in which every session of the tree has its full timeout.
 pub(super) fn new_engine(rules: Rules, tree: &Tree, settings: &super::Settings, now: Now) -> Engine {
@@ -77,7 +60,7 @@ impl<S: SharedTree> Step<'_, S> {
             sessions.inherit(old.sessions, None, self.now.ms());
             sessions.inherit(old.local_sessions, Some(local_sessions), self.now.ms());
         }
-        member.local_sweep = None;
+        member.local_expiry = Default::default();
     }
 
     pub(super) fn open_local_session(&mut self, connection: ConnectionKey, timeout_ms: i32) {
@@ -102,7 +85,8 @@ impl<S: SharedTree> Step<'_, S> {
         if op == OpCode::CLOSE_SESSION || mutant::is(Mutant::AbandonedRequestAccepted) {
             return false;
         }
-        let is_resuming = self.resuming(session).any(|other| other != connection);
+        let resuming = self.member.role.learning().and_then(|learning| learning.sessions.resuming(session));
+        let is_resuming = resuming.is_some_and(|other| other != connection);
         let forwards = matches!(self.member.role, Role::Learning(_));
         let sessions = self.member.engine.table_of(session);
         // A leader refuses such a request by a transaction. An observer master must do it for the leader.
@@ -111,13 +95,7 @@ impl<S: SharedTree> Step<'_, S> {
         is_resuming || is_at_an_observer || sessions.last_connection(session) != Some(connection)
     }
 
-    /// The connections of this server that wait for the leader to revalidate a session.
-    pub(super) fn resuming(&self, session: SessionId) -> impl Iterator<Item = ConnectionKey> {
-        let waiting = self.member.role.learning().and_then(|learning| learning.forwarding.revalidations.get(&session));
-        waiting.into_iter().flatten().filter_map(Revalidator::client)
-    }
-
-    /// A client wants its session back.
+    /// A client reconnects to its session.
     pub(super) fn resume(
         &mut self,
         connection: ConnectionKey,
@@ -136,7 +114,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.engine.sessions.set_owner(session, THIS_SERVER);
             let mut data = session.to_bytes();
             timeout_ms.encode(&mut data);
-            self.ask_leader(session, data.into(), Revalidator::Client(connection, timeout_ms));
+            self.request_revalidation(session, data.into(), Revalidator::Client(connection, timeout_ms));
         } else if !self.attach(connection, session, timeout_ms) {
             // A deposed leader may not know a session that a newer leader has created, so it first confirms that it leads.
             let Role::Leading(leading) = &mut self.member.role else { return self.refuse_session(client, true) };
@@ -184,20 +162,14 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Sends a REVALIDATE packet. A client that waits here for the same session is disconnected: either it has given
     /// up and must not get the answer, or it will connect again.
-    pub(super) fn ask_leader(&mut self, session: SessionId, data: Bytes, revalidator: Revalidator) {
-        for old in Vec::from_iter(self.resuming(session)) {
+    pub(super) fn request_revalidation(&mut self, session: SessionId, data: Bytes, revalidator: Revalidator) {
+        if let Some(old) = self.member.role.as_learner().sessions.begin_revalidation(session, revalidator) {
             self.disconnect(old);
         }
-        let waiting = self.member.role.as_learner().forwarding.revalidations.entry(session).or_default();
-        waiting
-            .iter_mut()
-            .filter(|old| matches!(old, Revalidator::Client(..)))
-            .for_each(|old| *old = Revalidator::Disconnected);
-        waiting.push_back(revalidator);
         self.send(LEADER, Packet::with(kind::REVALIDATE, Zxid(-1), data).encode());
     }
 
-    /// On a leader: a client of another member wants its session back. The request `is_confirmed` when it comes a
+    /// On a leader: a client of another member reconnects to its session. The request `is_confirmed` when it comes a
     /// second time, after a quorum has confirmed that this server leads.
     pub(super) fn revalidate(&mut self, link: LinkId, data: &[u8], is_confirmed: bool) {
         let mut reader = Reader::unlimited(data);
@@ -230,12 +202,7 @@ impl<S: SharedTree> Step<'_, S> {
         let (Ok(session), Ok(is_valid)) = (reader.long(), reader.bool()) else {
             return self.end_role("the leader sent a truncated REVALIDATE packet");
         };
-        let revalidations = &mut self.member.role.as_learner().forwarding.revalidations;
-        let Some(waiting) = revalidations.get_mut(&session) else { return };
-        let revalidator = waiting.pop_front();
-        if waiting.is_empty() {
-            revalidations.remove(&session);
-        }
+        let revalidator = self.member.role.as_learner().sessions.end_revalidation(session);
         // The session's creation may not be applied here yet, and its owner must be recorded now.
         if let Some(Revalidator::Client(_, timeout_ms) | Revalidator::Observer(_, timeout_ms)) = revalidator
             && is_valid
@@ -269,24 +236,16 @@ impl<S: SharedTree> Step<'_, S> {
             let is_known =
                 member.engine.sessions.touch(session, timeout_ms, self.now.ms()) || created.contains(&session);
             if let (true, Role::Learning(learning)) = (is_known, &mut member.role) {
-                learning.forwarding.observed.insert(session, timeout_ms);
+                learning.sessions.touched_by_observer(session, timeout_ms);
             }
         }
     }
 
     /// On a learner: replies to a ping with the sessions that were touched since the last reply.
     pub(super) fn report_sessions(&mut self, zxid: Zxid) {
-        let mut touched = self.member.engine.sessions.heard();
-        // The table's order depends on its hash seed.
-        touched.sort_unstable();
-        touched.extend(std::mem::take(&mut self.member.role.as_learner().forwarding.observed));
-        for chunk in touched.chunks(SESSIONS_PER_PING).chain(touched.is_empty().then_some(&[][..])) {
-            let mut data = Vec::with_capacity(chunk.len() * 12);
-            for (session, timeout_ms) in chunk {
-                session.encode(&mut data);
-                timeout_ms.encode(&mut data);
-            }
-            self.send(LEADER, Packet::with(kind::PING, zxid, data).encode());
+        let touched = self.member.engine.sessions.heard();
+        for reply in self.member.role.as_learner().sessions.ping_replies(touched, zxid) {
+            self.send(LEADER, reply);
         }
     }
 }

@@ -4,9 +4,9 @@
 //! a connection must not be held through an election. Its member learns of the move from a transaction that it did not
 //! forward, or from a PING with the session id as its data, which Apache ZooKeeper ignores.
 
-use super::role::Role;
-use super::{SharedTree, Step};
 use crate::consensus::zab::{LinkId, Packet, ROUNDS, kind};
+use crate::member::role::Role;
+use crate::member::{SharedTree, Step};
 use crate::wire::jute::Encode;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::session::SessionId;
@@ -15,12 +15,12 @@ use crate::wire::proto::session::SessionId;
 const MEMBER: u64 = 1 << 63;
 
 /// The server id of an owner that is a listed member.
-pub(super) fn member_of(owner: u64) -> Option<u64> {
+pub(in crate::member) fn member_of(owner: u64) -> Option<u64> {
     (owner & MEMBER != 0).then_some(owner & !MEMBER)
 }
 
 /// The session whose move a packet announces.
-pub(super) fn moved_session(packet: &Packet) -> Option<SessionId> {
+pub(in crate::member) fn moved_session(packet: &Packet) -> Option<SessionId> {
     let data = packet.data.as_deref().filter(|_| packet.kind == kind::PING)?;
     data.try_into().ok().map(SessionId::from_be_bytes)
 }
@@ -28,7 +28,7 @@ pub(super) fn moved_session(packet: &Packet) -> Option<SessionId> {
 impl<S: SharedTree> Step<'_, S> {
     /// On a leader: the owner of the sessions that use a link. A listed member keeps them when it connects again, and
     /// what is still on its earlier link is then refused.
-    pub(super) fn owner_of(&mut self, link: LinkId) -> u64 {
+    pub(in crate::member) fn owner_of(&mut self, link: LinkId) -> u64 {
         let leader = &self.member.role.as_leader().leader;
         let member = leader.member(link).filter(|_| !leader.is_replaced(link));
         let listed = &self.member.quorum().membership.active().members;
@@ -37,14 +37,14 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// On a leader: a session that comes from `creator` has been created. The client of a local session may have moved
     /// before its upgrade arrived, and the REVALIDATE that waits is about to be answered as valid.
-    pub(super) fn set_first_owner(&mut self, session: SessionId, creator: u64) {
+    pub(in crate::member) fn set_first_owner(&mut self, session: SessionId, creator: u64) {
         let moved_to = self.member.role.as_leader().leader.revalidating(session);
         let owner = moved_to.map_or(creator, |link| self.owner_of(link));
         self.member.engine.sessions.set_owner(session, owner);
     }
 
     /// Tells this server's learners that a session is now elsewhere, except the one that it has moved `to`.
-    pub(super) fn announce_move(&mut self, session: SessionId, to: Option<LinkId>) {
+    pub(in crate::member) fn announce_move(&mut self, session: SessionId, to: Option<LinkId>) {
         let links = match &self.member.role {
             Role::Leading(leading) => Vec::from_iter(leading.leader.serving_links()),
             _ => Vec::from_iter(self.member.observers().into_iter().map(|(link, _)| link)),
@@ -54,7 +54,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    pub(super) fn move_announced(&mut self, session: SessionId) {
+    pub(in crate::member) fn move_announced(&mut self, session: SessionId) {
         self.member.engine.sessions.set_moved(session);
         self.announce_move(session, None);
     }

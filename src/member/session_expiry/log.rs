@@ -1,16 +1,16 @@
 //! The log lines of an expired session. Only the member that served the client knows its address, so the leader names that
 //! member, and the member logs the address when it applies the close.
 
-use super::Member;
-use super::moves::member_of;
-use super::propose::THIS_SERVER;
+use crate::member::Member;
+use crate::member::propose::THIS_SERVER;
+use crate::member::sessions::member_of;
 use crate::wire::proto::OpCode;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::txn::TxnHeader;
 
 impl Member {
     /// This server expires a session. The message is that of `ZooKeeperServer.expire`.
-    pub(super) fn log_expiry(&mut self, session: SessionId) {
+    pub(in crate::member) fn log_expiry(&mut self, session: SessionId) {
         let Some(seen) = self.engine.table_of(session).last_seen(session, THIS_SERVER) else { return };
         tracing::info!(
             last_address = seen.address.map(tracing::field::display),
@@ -22,7 +22,7 @@ impl Member {
     }
 
     /// Call this before a transaction is applied. A leader's own closeSession has the xid 0, also in Apache ZooKeeper.
-    pub(super) fn log_expiry_by_leader(&self, header: &TxnHeader) {
+    pub(in crate::member) fn log_expiry_by_leader(&self, header: &TxnHeader) {
         if header.op == OpCode::CLOSE_SESSION.0
             && header.cxid == 0
             && self.role.learning().is_some()

@@ -1,0 +1,91 @@
+//! Expires sessions (`SessionTrackerImpl`): a leader proposes closeSession for global ones, and each server ends its own
+//! local ones. The work is done in bounded steps, so that client requests run in between.
+
+mod log;
+mod sweep;
+
+pub(super) use sweep::{LocalExpiry, SessionExpiry};
+
+use super::propose::Batch;
+use super::role::{Leading, Phase};
+use super::{SharedTree, Step};
+use crate::telemetry::metrics;
+use crate::wire::proto::OpCode;
+
+/// The bytes of records after which no more sessions are closed in one step.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+impl<S: SharedTree> Step<'_, S> {
+    pub(super) fn schedule_session_tick(&mut self) {
+        let tick_ms = self.member.settings.times.tick_ms;
+        self.member.next_tick_ms = Some((self.now.ms() / tick_ms + 1) * tick_ms);
+    }
+
+    pub(super) fn session_tick(&mut self) {
+        let (now, mode) = (self.now, self.member.mode());
+        self.schedule_session_tick();
+        self.warn_of_ending_sequences();
+        // Scrapes may be rare, and a late rotation of the quantiles would forget new samples with the old ones.
+        self.member.metrics.readings.turn(now.ms());
+        if now.read_until_ms < now.ms() && mode.forwards() {
+            // The leader's pings are not being read, so this member reports its sessions without one.
+            self.report_sessions(self.member.role.history().last());
+        }
+        if mode.serves() {
+            self.member.local_expiry.tick(now);
+        }
+        if let Some(cleanup) = self.member.role.cleanup() {
+            cleanup.sessions.tick(now);
+        }
+    }
+
+    /// Local sessions own nothing, so they end without a transaction.
+    pub(super) fn expire_local_sessions(&mut self) {
+        let (table, batch_max) = (&mut self.member.engine.local_sessions, self.member.settings.expiry_batch_max);
+        for session in self.member.local_expiry.advance(table, batch_max, self.now) {
+            self.member.log_expiry(session);
+            if let Some(connection) = self.member.engine.local_sessions.remove(session) {
+                self.disconnect(connection);
+            }
+        }
+    }
+
+    pub(super) fn expire_sessions(&mut self) {
+        let (committed, member) = (self.member.role.history().decided(), &mut *self.member);
+        let Some(cleanup) = member.role.cleanup().filter(|_| member.ending.is_none()) else { return };
+        let (table, batch_max) = (&mut member.engine.sessions, member.settings.expiry_batch_max);
+        if cleanup.sessions.begin_batch(committed, table, batch_max, self.now) {
+            self.close_expired_sessions();
+        }
+    }
+
+    /// Marking a session as closing and proposing its close are one step. So a client that is told that its session
+    /// has expired finds the deletion of its nodes pending, and a session of a later batch may still be resumed.
+    fn close_expired_sessions(&mut self) {
+        let (shared, batch_max) = (self.shared, self.member.settings.expiry_batch_max);
+        let is_full = |batch: &Batch| batch.len() >= batch_max || batch.bytes() >= BATCH_BYTES_MAX;
+        let (mut batch, mut expired) = (Batch::new(std::iter::empty(), self.now.us), Vec::new());
+        let times = shared.read_timed(|tree| {
+            while !is_full(&batch)
+                && let Leading { phase: Phase::Serving(cleanup), claims, .. } = self.member.role.as_leader()
+                && let Some((session, has_timed_out)) = cleanup.sessions.next(&mut self.member.engine.sessions, claims)
+            {
+                expired.extend(has_timed_out.then_some(session));
+                self.prepare_own(tree, &mut batch, session, OpCode::CLOSE_SESSION, &[]);
+            }
+        });
+        let cleanup = self.member.role.cleanup().expect("the leader serves");
+        cleanup.sessions.end_batch(self.member.engine.zxid(), is_full(&batch));
+        for session in &expired {
+            self.member.log_expiry(*session);
+        }
+        if batch.len() > 0 {
+            let readings = &mut self.member.metrics.readings;
+            readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, batch.len() as i64);
+            readings.add(metrics::STALE_SESSIONS_EXPIRED, expired.len() as i64);
+            // In Apache ZooKeeper they pass the request throttle.
+            readings.record_many(metrics::REQUEST_THROTTLE_QUEUE_TIME_MS, 0, expired.len() as u32);
+            self.propose(batch, times);
+        }
+    }
+}
