@@ -147,7 +147,7 @@ impl<S: SharedTree> Step<'_, S> {
                 Transfer::Log { member, head: head.map(|head| head.encode()), from, to }
             }
             Ok(Next::Copy(mut head)) => {
-                // The start of an epoch is in nobody's log, so that zxid would cause more SNAP syncs after the next election. But
+                // The start of an epoch is in no log, so that zxid would cause more SNAP syncs after the next election. But
                 // it keeps a Java learner from replaying later transactions of its own on top of the snapshot.
                 let newest = self.member.role.history().newest();
                 if head.zxid.counter() == 0 && peer <= newest && newest > Zxid::ZERO {

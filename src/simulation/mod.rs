@@ -82,7 +82,7 @@ pub struct Report {
     pub handovers: u64,
     /// Watch events that clients received.
     pub watched: u64,
-    /// 1 if the ensemble ended up waiting for members that had not heard of a proposed configuration.
+    /// 1 if the ensemble ended up waiting for members that had not received a proposed configuration.
     pub unheard: u64,
     /// Steps of the trace that the model evaluated.
     pub model_steps: u64,

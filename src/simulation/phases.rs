@@ -153,7 +153,7 @@ impl World {
     }
 
     /// The longest log is that of a server that votes only in a proposed configuration, and members that are needed have
-    /// not heard of that configuration, so they cannot follow it. As in Apache ZooKeeper, an operator has to act.
+    /// not received that configuration, so they cannot follow it. As in Apache ZooKeeper, an operator has to act.
     fn waits_for_operator(&self) -> bool {
         let members = || {
             let nodes = self.nodes.iter().zip(1..);

@@ -46,6 +46,7 @@ fn reintroduced_bugs_are_found() {
 fn the_same_seed_gives_the_same_trace() {
     for seed in 1000..1003 {
         let (one, two) = (run(seed, Options::default()), run(seed, Options::default()));
-        assert_eq!(one.map(|r| r.fingerprint).ok(), two.map(|r| r.fingerprint).ok());
+        let (Ok(one), Ok(two)) = (one, two) else { panic!("seed {seed} fails") };
+        assert_eq!(one.fingerprint, two.fingerprint);
     }
 }

@@ -255,7 +255,7 @@ fn watch_4_only_events_that_later_pings_confirm_are_not_repeated() {
     for (what, events, pings, interval_ms, skips, repeats) in [
         ("a listener", 3, 5, usual_ms, true, 0),
         ("turned off", 3, 5, usual_ms, false, 3),
-        ("a client that may hear nothing", 3, 4, usual_ms, true, 3),
+        ("a client that may receive nothing", 3, 4, usual_ms, true, 3),
         ("pings that a stall has delayed", 3, 3, 100 * usual_ms, true, 3),
         ("a burst of pings", 3, 100, 10, true, 3),
         ("events that a slow link may still hold", 2_000, 8, usual_ms, true, 2_000),

@@ -60,7 +60,7 @@ pub struct Files {
     pub has_standalone_writes: bool,
     /// It has served with this data, and has not given it up.
     pub has_served: bool,
-    /// The servers that it had heard from while it served.
+    /// The servers whose votes it received while it served.
     pub(super) contacts: Servers,
 }
 

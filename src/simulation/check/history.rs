@@ -1,7 +1,7 @@
 //! The one order of committed transactions, and the reference tree that it produces. What servers apply and what
 //! clients are told is compared with it.
 
-use super::judge::Requests;
+use super::writes::Requests;
 use crate::config::Ensemble;
 use crate::consensus::membership::parse;
 use crate::consensus::zab::{ServerId, Voters};
@@ -34,7 +34,7 @@ type Leader = (usize, u64);
 pub struct Committed {
     pub zxid: Zxid,
     record: Bytes,
-    /// Of the tree afterwards.
+    /// The tree's digest after the transaction.
     digest: u64,
     /// The frame that its client must receive.
     pub(super) reply: Vec<u8>,
@@ -74,7 +74,7 @@ pub struct History {
     pub closing: HashSet<SessionId>,
     /// The sessions whose expiry is committed, so that a rival can see their ephemeral nodes gone.
     pub expired: HashSet<SessionId>,
-    /// Who has entered each epoch as its leader, and who has established it.
+    /// The server that has entered each epoch as its leader, and the one that has established it.
     leaders: BTreeMap<i64, Leader>,
     established: BTreeMap<i64, Leader>,
     pub(super) requests: Requests,
@@ -258,7 +258,7 @@ impl History {
 
     fn apply(&mut self, zxid: Zxid, record: Bytes) {
         let decoded = TxnRecord::decode(&record).expect("a leader has encoded it");
-        self.judge(&decoded);
+        self.recompute(&decoded);
         match decoded.txn {
             Txn::CloseSession { .. } if decoded.header.cxid == 0 => _ = self.expired.insert(decoded.header.client_id),
             Txn::CreateSession { .. } => _ = self.expired.remove(&decoded.header.client_id),

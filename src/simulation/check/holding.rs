@@ -14,8 +14,8 @@ impl World {
         let (now_ms, timeout_ms) = (self.clock(p.n), i64::from(self.plan.session_timeout_ms));
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.held_in = Some(p.shared.pause_changes.get());
-        let may_expire_ms = connection.heard_ms.max(p.status.serving_since_ms) + timeout_ms;
-        let deadline_ms = may_expire_ms.min(p.leader_heard_ms + timeout_ms / 3);
+        let may_expire_ms = connection.read_ms.max(p.status.serving_since_ms) + timeout_ms;
+        let deadline_ms = may_expire_ms.min(p.leader_read_ms + timeout_ms / 3);
         if p.wakes_at_ms().is_none_or(|wakes_ms| wakes_ms > deadline_ms.max(now_ms + 1)) {
             self.fail(p.n, format_args!("F2: holds connection {id} at {now_ms}, and should close it at {deadline_ms}"));
         }
@@ -28,7 +28,7 @@ impl World {
         let mut reader = Reader::unlimited(frames);
         let mut frames = std::iter::from_fn(|| reader.buffer().ok().flatten());
         if !is_paused || connection.served_in.is_none() {
-            connection.heard_ms = now_ms;
+            connection.read_ms = now_ms;
             if connection.held_in.take().is_some() {
                 self.reach(Situation::Held);
             }

@@ -1,6 +1,6 @@
 //! The checkers. They observe inputs, outputs, replies, trees and disks, and never influence a server.
 //!
-//! `history` keeps the one order of committed transactions and its tree, `judge` recomputes each write, `protocol`
+//! `history` keeps the one order of committed transactions and its tree, `writes` recomputes each write, `protocol`
 //! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, `healing`
 //! watches members that have lost data, `holding` watches held connections,
 //! `report` asks what admin
@@ -11,15 +11,15 @@ mod files;
 mod healing;
 mod history;
 mod holding;
-mod judge;
 mod model;
 mod protocol;
 mod report;
 mod sessions;
+mod writes;
 
 pub use files::{Files, Transactions, snapshot_of};
 pub use healing::{Harm, Loss, Servers};
 pub use history::{Found, History, Seen, first_tree, read_backup};
-pub use judge::Issued;
 pub use model::{Step, Summary, evaluate};
 pub use protocol::{LinkView, RoleView};
+pub use writes::Issued;

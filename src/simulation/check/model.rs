@@ -15,11 +15,11 @@ pub enum Step {
     Joined { node: usize, epoch: i64, history: Vec<Zxid> },
     /// A leader proposes.
     Propose { node: usize, epoch: i64, zxid: Zxid },
-    /// A server in BROADCAST delivers one more.
+    /// A server in BROADCAST delivers a transaction.
     Deliver { node: usize, zxid: Zxid },
 }
 
-/// What the evaluation has seen.
+/// The size of an evaluated trace.
 #[derive(Debug, Default)]
 pub struct Summary {
     pub steps: usize,
@@ -32,7 +32,7 @@ pub fn evaluate(trace: &[Step]) -> Result<Summary, String> {
     let mut leaders: BTreeMap<i64, usize> = BTreeMap::new();
     let mut established: BTreeMap<i64, usize> = BTreeMap::new();
     let mut proposals: BTreeMap<Zxid, i64> = BTreeMap::new();
-    // Of each leader of an epoch: what it had delivered when it first proposed, and the last it proposed.
+    // For each epoch: the history with which its leader began, and its last proposal.
     let mut before: BTreeMap<i64, BTreeSet<Zxid>> = BTreeMap::new();
     let mut last_proposed: BTreeMap<i64, Zxid> = BTreeMap::new();
     let mut delivered: BTreeMap<usize, Vec<Zxid>> = BTreeMap::new();
@@ -78,7 +78,7 @@ pub fn evaluate(trace: &[Step]) -> Result<Summary, String> {
             }
             Step::Deliver { node, zxid } => {
                 let history = delivered.entry(*node).or_default();
-                // GlobalPrimaryOrder and TotalOrder: what is delivered is later than all before.
+                // GlobalPrimaryOrder and TotalOrder: a server delivers in zxid order.
                 if history.last().is_some_and(|last| last >= zxid) {
                     return Err(format!("GlobalPrimaryOrder: {node} delivers {zxid} after {:?}", history.last()));
                 }
@@ -98,11 +98,11 @@ pub fn evaluate(trace: &[Step]) -> Result<Summary, String> {
     }
     let mut last_of: BTreeMap<u32, u32> = BTreeMap::new();
     for zxid in &longest {
-        // Integrity: somebody proposed it.
+        // Integrity: a leader proposed it.
         if !proposals.contains_key(zxid) {
-            return Err(format!("Integrity: nobody proposed {zxid}"));
+            return Err(format!("Integrity: no leader proposed {zxid}"));
         }
-        // LocalPrimaryOrder: of an epoch, everything before is delivered too.
+        // LocalPrimaryOrder: all earlier transactions of the epoch are delivered too.
         let last = last_of.insert(zxid.epoch(), zxid.counter()).unwrap_or(0);
         if zxid.counter() != last + 1 {
             return Err(format!("LocalPrimaryOrder: {zxid} is delivered after counter {last}"));

@@ -3,7 +3,7 @@
 
 use super::Step;
 use super::healing::{Harm, Loss, Servers};
-use super::sessions::Heard;
+use super::sessions::LastReads;
 use crate::config::Ensemble;
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, Voters, kind};
@@ -37,7 +37,7 @@ pub struct RoleView {
     applied: Option<usize>,
     stop: Option<Stop>,
     has_stopped: bool,
-    pub(super) heard: Heard,
+    pub(super) last_reads: LastReads,
     /// The learners whose ACKEPOCH may count.
     pub(super) accepted_by: Servers,
     /// What each had lost when it sent ACKEPOCH. It may be repaired or damaged before a stalled leader counts it.
@@ -206,7 +206,7 @@ impl World {
 
     /// The core has resumed the reactors. Held clients get their replies before a barrier lets the new status out.
     pub fn check_resumed(&mut self, p: &mut Process, outputs: &[Output]) {
-        p.leader_heard_ms = self.clock(p.n);
+        p.leader_read_ms = self.clock(p.n);
         let status = p.member.status();
         // Read-only mode disconnects the held clients, and an election may end it in the same step.
         let is_read_only = status.mode == Mode::ReadOnly

@@ -1,5 +1,5 @@
-//! Watches session expiry on a leader or a standalone server (D13): no session expires while its client is heard, or
-//! could be heard if the server were not stalled, and none counts as expired before its close is proposed.
+//! Watches session expiry on a leader or a standalone server (D13): no session expires while its requests are read, or
+//! would be read if the server were not stalled, and none counts as expired before its close is proposed.
 
 use crate::simulation::driver::Process;
 use crate::simulation::world::World;
@@ -14,15 +14,15 @@ use hashbrown::HashMap;
 const UNNOTICED_MS: i64 = 400;
 
 /// When this server last read from each session, by its own clock and by the world's.
-pub type Heard = HashMap<SessionId, (i64, i64)>;
+pub type LastReads = HashMap<SessionId, (i64, i64)>;
 
 impl World {
     /// A reactor is about to read a request.
     pub fn check_client_input(&mut self, p: &mut Process, session: Option<SessionId>) {
-        // The proposal to close a session may wait behind a barrier. The expiry is judged by what was read before it.
+        // The proposal to close a session may wait behind a barrier. The expiry is checked against what was read before it.
         let is_open = |session: &SessionId| p.member.engine().sessions.standing(*session) != Standing::Closing;
         if let Some(session) = session.filter(|_| p.commits() && !p.status.mode.forwards()).filter(is_open) {
-            p.role.heard.insert(session, (self.clock(p.n), self.now));
+            p.role.last_reads.insert(session, (self.clock(p.n), self.now));
         }
     }
 
@@ -40,22 +40,23 @@ impl World {
         self.note(p.n, "expires session", session, zxid.0);
         self.report.expiries += 1;
         // A paused reactor is not a stall that a server could notice.
-        let Some((heard_ms, heard_at)) = p.role.heard.get(&session).filter(|(_, at)| *at > p.reactors_paused_until())
+        let Some((read_ms, read_at)) =
+            p.role.last_reads.get(&session).filter(|(_, at)| *at > p.reactors_paused_until())
         else {
             return;
         };
-        let silent_ms = self.clock(p.n) - heard_ms;
+        let silent_ms = self.clock(p.n) - read_ms;
         let is_its = |client: usize| self.clients[client].session == session;
         let open = self.connections.values().filter(|it| it.node == p.n && it.served_in.is_some() && !it.is_closed);
         let unread = open.filter(|it| is_its(it.client)).filter_map(|it| it.first_unread()).min();
         if silent_ms < timeout_ms {
             self.fail(p.n, format_args!("D13: expires session {session:#x} after {silent_ms} ms of silence"));
-        } else if unread.is_some_and(|at| at + UNNOTICED_MS < self.now.min(heard_at + timeout_ms)) {
+        } else if unread.is_some_and(|at| at + UNNOTICED_MS < self.now.min(read_at + timeout_ms)) {
             self.fail(p.n, format_args!("D13: expires session {session:#x}, whose request it has yet to read"));
         }
     }
 
-    /// A client that hears that its session has expired must find the deletion of its nodes on the way.
+    /// A client that learns that its session has expired must find the deletion of its nodes on the way.
     pub fn check_closing_sessions(&mut self, p: &Process) {
         if !p.commits() || p.status.mode.forwards() || p.member.is_blocked() {
             return;

@@ -65,7 +65,7 @@ pub struct Connection {
     /// The server's mode when it first replied.
     pub served_in: Option<Mode>,
     /// When the server last read from it or answered, by the server's clock.
-    pub heard_ms: i64,
+    pub read_ms: i64,
     /// The pause of the reactors in which it was held, if the server has not answered since.
     pub held_in: Option<u64>,
     /// With the times of arrival.
@@ -110,7 +110,7 @@ pub struct Client {
     /// What the next read must show, after a sync.
     synced: Option<Zxid>,
     /// The index in `History::seen` of its last watch event.
-    heard: usize,
+    last_event: usize,
 }
 
 impl Client {
@@ -126,7 +126,7 @@ impl Client {
 
     fn disconnected(&mut self) {
         (self.connection, self.is_ready, self.is_read_only) = (None, false, false);
-        (self.heard, self.synced) = (0, None);
+        (self.last_event, self.synced) = (0, None);
         self.pending.clear();
     }
 

@@ -11,21 +11,21 @@ pub use crate::wire::proto::records::WatchKind as Kind;
 use crate::wire::proto::records::{SetPersistentWatches, SetWatches};
 use std::fmt;
 
-/// A watch that a client has, and up to where it has heard.
+/// A watch that a client holds.
 #[derive(Debug, Clone)]
 pub struct Watch {
     pub path: String,
     pub kind: Kind,
-    /// What it hears next is at this place of what was seen, or behind it.
+    /// Its next event has this index in `History::seen`, or a higher one.
     pub from: usize,
 }
 
 impl Watch {
-    fn stays(&self) -> bool {
+    fn is_persistent(&self) -> bool {
         matches!(self.kind, Kind::Persistent | Kind::Recursive)
     }
 
-    fn hears(&self, seen: &Seen) -> bool {
+    fn matches(&self, seen: &Seen) -> bool {
         let here = seen.path == self.path;
         let below = || self.path == "/" || seen.path.strip_prefix(&self.path).is_some_and(|rest| rest.starts_with('/'));
         match self.kind {
@@ -36,10 +36,10 @@ impl Watch {
         }
     }
 
-    /// Goes on to what it hears next.
+    /// Advances to the next event that this watch must report.
     fn next<'a>(&mut self, seen: &'a [Seen]) -> Option<&'a Seen> {
         while let Some(next) = seen.get(self.from) {
-            if self.hears(next) {
+            if self.matches(next) {
                 return Some(next);
             }
             self.from += 1;
@@ -54,7 +54,7 @@ impl fmt::Display for Watch {
     }
 }
 
-/// Of a client that comes back: what it watches, and the last zxid it has seen.
+/// The setWatches request of a client that reconnects.
 pub fn set_watches(client: &Client) -> (SetWatches<'_>, SetPersistentWatches<'_>) {
     let list = |kind| {
         let of_kind = client.watches.iter().filter(|watch| watch.kind == kind);
@@ -83,19 +83,19 @@ impl World {
         }
     }
 
-    /// An answer shows a server at `zxid`: whoever waits for a change up to there has heard of it.
+    /// A reply has this zxid, so the client must have received all its events up to there.
     pub fn shows(&mut self, c: usize, zxid: Zxid) {
         for watch in &mut self.clients[c].watches {
             if let Some(next) = watch.next(&self.history.seen)
                 && next.zxid <= zxid
             {
-                let why = format!("WATCH-1: client {c} sees {zxid} before its {watch} tells of {next:?}");
+                let why = format!("WATCH-1: client {c} sees {zxid} before its {watch} reports {next:?}");
                 return self.history.fail(why);
             }
         }
     }
 
-    /// An event comes.
+    /// A client receives a watch event.
     pub fn event(&mut self, c: usize, zxid: Zxid, event: i32, path: &str, resumes: bool) {
         self.report.watched += 1;
         if zxid == Zxid(-1) {
@@ -106,40 +106,41 @@ impl World {
             let last = client.last_seen;
             return self
                 .history
-                .fail(format!("WATCH-1: client {c} hears of {path} at {zxid} after an answer at {last}"));
+                .fail(format!("WATCH-1: client {c} gets an event for {path} at {zxid} after an answer at {last}"));
         }
-        let (seen, mut heard) = (&self.history.seen, None);
+        let (seen, mut last_event) = (&self.history.seen, None);
         client.watches.retain_mut(|watch| {
             let is_it =
                 watch.next(seen).is_some_and(|next| next.zxid == zxid && next.event == event && next.path == path);
             if is_it {
-                heard = Some(watch.from);
+                last_event = Some(watch.from);
                 watch.from += 1;
             }
-            !is_it || watch.stays()
+            !is_it || watch.is_persistent()
         });
-        match heard {
-            None => {
-                self.history.fail(format!("WATCH-3: client {c} hears of {event} {path} at {zxid}, and waits for none"))
+        match last_event {
+            None => self
+                .history
+                .fail(format!("WATCH-3: client {c} gets an event for {event} {path} at {zxid}, and waits for none")),
+            Some(at) if at < client.last_event => {
+                self.history.fail(format!(
+                    "WATCH-2: client {c} gets an event for {event} {path} at {zxid} behind a later change"
+                ));
             }
-            Some(at) if at < client.heard => {
-                self.history
-                    .fail(format!("WATCH-2: client {c} hears of {event} {path} at {zxid} behind a later change"));
-            }
-            Some(at) => client.heard = at,
+            Some(at) => client.last_event = at,
         }
     }
 
-    /// What happened while a client was away is told in front of the answer to its setWatches; each list is told by itself.
+    /// An event that a disconnected client has missed. It precedes the reply to setWatches, once for each list of watches.
     fn missed_event(&mut self, c: usize, event: i32, path: &str, resumes: bool) {
         let client = &mut self.clients[c];
-        let tells = |kind| match kind {
+        let reports = |kind| match kind {
             Kind::Data => matches!(event, event::DATA_CHANGED | event::DELETED),
             Kind::Exist => event == event::CREATED,
             Kind::Child => matches!(event, event::CHILDREN_CHANGED | event::DELETED),
             Kind::Persistent | Kind::Recursive => false,
         };
-        let at = client.watches.iter().position(|watch| watch.path == path && tells(watch.kind));
+        let at = client.watches.iter().position(|watch| watch.path == path && reports(watch.kind));
         match at.filter(|_| resumes) {
             None => {
                 self.history.fail(format!("WATCH-4: client {c} is told that it missed {event} {path}, and did not"))
@@ -147,30 +148,31 @@ impl World {
             Some(at) => {
                 let mut watch = client.watches.remove(at);
                 if watch.next(&self.history.seen).is_none() {
-                    self.history
-                        .fail(format!("WATCH-4: client {c} is told that its {watch} missed {event}: nothing was"));
+                    self.history.fail(format!(
+                        "WATCH-4: client {c} is told that its {watch} missed {event}, but nothing changed"
+                    ));
                 }
             }
         }
     }
 
-    /// A client remembers the zxids of replies only, so its persistent watches hear again what came after the last reply.
+    /// A client remembers the zxids of replies only, so its persistent watches repeat the events after the last reply.
     pub fn rewind_watches(&mut self, c: usize) {
         let from = self.history.seen_until(self.clients[c].last_seen);
-        self.clients[c].watches.iter_mut().filter(|watch| watch.stays()).for_each(|watch| watch.from = from);
+        self.clients[c].watches.iter_mut().filter(|watch| watch.is_persistent()).for_each(|watch| watch.from = from);
     }
 
-    /// The watches are set again on a server at `zxid`, and what was missed has been told.
+    /// The watches are set again on a server at `zxid`, and the missed events have arrived.
     pub fn resumed(&mut self, c: usize, zxid: Zxid) {
         let until = self.history.seen_until(zxid);
         // A server that knows one of the missed changes knows them all.
-        let has_caught_up = self.clients[c].heard > 0;
+        let has_caught_up = self.clients[c].last_event > 0;
         for watch in &mut self.clients[c].watches {
             if watch.kind == Kind::Exist && self.history.value(&watch.path, zxid).is_some() {
                 return self.history.fail(format!("WATCH-4: client {c} was not told that {} is there", watch.path));
             }
-            // Otherwise persistent watches are not told what they missed, nor are those who wait for a node that came and went.
-            if !has_caught_up && (watch.stays() || watch.kind == Kind::Exist) {
+            // Otherwise persistent watches get no missed events, nor does an exists watch on a node that was created and deleted.
+            if !has_caught_up && (watch.is_persistent() || watch.kind == Kind::Exist) {
                 watch.from = until;
             }
         }

@@ -49,7 +49,7 @@ impl History {
     }
 
     /// Looks at a committed transaction before it is applied.
-    pub(super) fn judge(&mut self, record: &TxnRecord<'_>) {
+    pub(super) fn recompute(&mut self, record: &TxnRecord<'_>) {
         let TxnRecord { header, txn, .. } = record;
         let verdict = match OpCode(header.op) {
             OpCode::CREATE_SESSION => {
@@ -61,8 +61,8 @@ impl History {
                 let expected = self.close_session(header.client_id);
                 if *txn == expected { Ok(()) } else { Err(format!("D13: an expiry should give {expected:?}")) }
             }
-            _ if header.client_id == 0 => self.judge_reaping(header, txn),
-            _ => self.judge_write(header, txn),
+            _ if header.client_id == 0 => self.recompute_reaping(header, txn),
+            _ => self.recompute_write(header, txn),
         };
         if let Err(what) = verdict {
             self.fail(format!("{what}: {} of session {:#x} is {txn:?}", header.zxid(), header.client_id));
@@ -70,7 +70,7 @@ impl History {
     }
 
     /// The server deletes only empty containers and TTL nodes whose time is up.
-    fn judge_reaping(&mut self, header: &TxnHeader, txn: &Txn<'_>) -> Result<(), String> {
+    fn recompute_reaping(&mut self, header: &TxnHeader, txn: &Txn<'_>) -> Result<(), String> {
         let Txn::Delete { path: Some(path) } = txn else { return Ok(()) };
         let node = self.tree.get(path).filter(|node| node.children().is_empty());
         let age_ms = node.map_or(0, |node| header.time_ms - node.stat.mtime);
@@ -83,7 +83,7 @@ impl History {
         Ok(())
     }
 
-    fn judge_write(&mut self, header: &TxnHeader, txn: &Txn<'_>) -> Result<(), String> {
+    fn recompute_write(&mut self, header: &TxnHeader, txn: &Txn<'_>) -> Result<(), String> {
         let (session, key) = (header.client_id, (header.client_id, header.cxid));
         let is_global = self.tree.sessions().contains_key(&session);
         match refusal(txn) {
