@@ -250,7 +250,7 @@ impl World {
     /// Ends all faults.
     pub fn calm_down(&mut self) {
         self.is_calm = true;
-        self.narrow.clear();
+        self.widen_links();
         self.cut.clone().into_iter().for_each(|(from, to)| self.heal(from, to));
         for node in &mut self.nodes {
             let counts = node.disk.counts();

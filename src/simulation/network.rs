@@ -181,6 +181,20 @@ impl World {
         }
     }
 
+    /// Ends all narrow links. The messages that were queued on them arrive at once.
+    pub fn widen_links(&mut self) {
+        let (narrow, mut widened) = (std::mem::take(&mut self.narrow), Vec::new());
+        for (wire, Wire { ends, .. }) in &mut self.wires {
+            for side in [LEARNER, MASTER] {
+                if narrow.contains_key(&(ends[1 - side].node, ends[side].node)) {
+                    ends[side].incoming.iter_mut().for_each(|(at, _)| *at = (self.now + 1).min(*at));
+                    widened.push(Event::Wire { wire: *wire, side });
+                }
+            }
+        }
+        widened.into_iter().for_each(|event| self.at(self.now + 1, event));
+    }
+
     pub fn heal(&mut self, from: usize, to: usize) {
         if !self.cut.remove(&(from, to)) {
             return;
