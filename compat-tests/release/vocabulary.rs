@@ -1,5 +1,6 @@
 //! Keeps non-standard terms out of everything that an operator reads: the program's messages, its `--help` output, the manual,
-//! and the files in conf/ and docker/. Operators search logs and documents for ZooKeeper's own terms.
+//! and the files in conf/ and docker/. Operators search logs and documents for ZooKeeper's own terms. The same rule holds for the
+//! comments in src/, which ZooKeeper's developers must be able to read.
 
 #![allow(clippy::unwrap_used)]
 
@@ -31,6 +32,7 @@ const TERMS: &[(&str, &str)] = &[
 
 /// Rust comments, raw strings (group 1), strings (group 2) and character literals.
 const TOKEN: &str = r##"(?s)//[^\n]*|/\*.*?\*/|\br#"(.*?)"#|\br"[^"]*"|"((?:[^"\\]|\\.)*)"|'(?:[^'\\]|\\.[^']*)'"##;
+static TOKENS: LazyLock<Regex> = LazyLock::new(|| regex(TOKEN));
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap()
@@ -56,12 +58,27 @@ fn findings(origin: &str, text: &str) -> Vec<String> {
 
 /// The string literals of a Rust file up to its test module, with their line numbers.
 fn literals(source: &str) -> Vec<(usize, String)> {
-    static TOKENS: LazyLock<Regex> = LazyLock::new(|| regex(TOKEN));
     static TEST_MODULE: LazyLock<Regex> = LazyLock::new(|| regex(r"(?m)^#\[cfg\(test\)\]\n.*\bmod \w+ \{"));
     let code = &source[..TEST_MODULE.find(source).map_or(source.len(), |tests| tests.start())];
     let strings = TOKENS.captures_iter(code).filter_map(|token| token.get(1).or(token.get(2)));
     let line = |at: usize| code[..at].matches('\n').count() + 1;
     strings.map(|text| (line(text.start()), text.as_str().replace("\\\n", "").replace("\\n", " "))).collect()
+}
+
+/// The comments of a Rust file, with their first line numbers. Adjacent lines are joined, and code in backticks is left out.
+fn comments(source: &str) -> Vec<(usize, String)> {
+    static CODE: LazyLock<Regex> = LazyLock::new(|| regex(r"`[^`]*`"));
+    let (mut blocks, mut line, mut end) = (Vec::<(usize, String)>::new(), 1, 0);
+    for token in TOKENS.find_iter(source).filter(|token| token.as_str().starts_with('/')) {
+        let (gap, text) = (&source[end..token.start()], token.as_str().trim_start_matches(['/', '!', '*']));
+        line += gap.matches('\n').count();
+        match blocks.last_mut().filter(|_| gap.trim().is_empty()) {
+            Some((_, block)) => block.push_str(text),
+            None => blocks.push((line, text.to_owned())),
+        }
+        (line, end) = (line + text.matches('\n').count(), token.end());
+    }
+    blocks.into_iter().map(|(line, text)| (line, CODE.replace_all(&text, "_").into_owned())).collect()
 }
 
 /// A file, or all files below a directory. Cargo runs tests in the repository root.
@@ -92,6 +109,23 @@ fn messages_use_standard_terms() {
         }
     }
     assert_none(&found);
+}
+
+#[test]
+fn comments_use_standard_terms() {
+    let mut found = Vec::new();
+    for file in files(Path::new("src")).into_iter().filter(|file| has_extension(file, "rs")) {
+        for (line, text) in comments(&fs::read_to_string(&file).unwrap()) {
+            found.extend(findings(&format!("{}:{line}", file.display()), &text));
+        }
+    }
+    assert_none(&found);
+}
+
+#[test]
+fn comments_are_joined_and_exclude_code() {
+    let source = "f(\"// a\");\n/// b `c`\n/// d\ng(); // e\n";
+    assert_eq!(comments(source), [(2, " b _ d".to_owned()), (4, " e".to_owned())]);
 }
 
 /// Checks the help of a command and of the subcommands that it lists.
