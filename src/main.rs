@@ -21,7 +21,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The command line as text, or what to say of an argument that is none.
+/// Converts the arguments to strings. The error names the first one that is not valid UTF-8.
 fn texts(words: impl Iterator<Item = OsString>) -> Result<Vec<String>, String> {
     let text = |word: OsString| word.into_string().map_err(|word| format!("{word:?}: the argument is not valid UTF-8"));
     words.map(text).collect()
@@ -54,7 +54,7 @@ fn start_and_run(words: &[String], system: &SystemProperties) -> ExitCode {
     match Server::start(&config).and_then(|server| run(server, &ending)) {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
-            // Who was asked to end does not wait for space.
+            // After a shutdown signal the process exits, instead of restarting and waiting for disk space.
             if ending.state().code == 0 {
                 oxkeeper::server::start_over(&error);
             }
@@ -91,7 +91,8 @@ fn send_datagram(socket: &std::ffi::OsStr, text: &str) -> std::io::Result<usize>
 /// How long a notification may wait for systemd.
 const NOTIFY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// As many as the system allows, as a JVM does (`MaxFDLimit`): a shell gives 1024, and each client takes one.
+/// Raises the open file limit to the hard limit, as a JVM does (`MaxFDLimit`). A shell's default is 1024, and each
+/// client connection needs one descriptor.
 fn take_descriptors() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
@@ -99,24 +100,24 @@ fn take_descriptors() {
     }
 }
 
-/// How long a server that is stopped waits for its disk; systemd and Kubernetes kill it after 30 s.
+/// How long a shutdown waits for the disk. systemd and Kubernetes kill the process after 30 s.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(20);
 
 #[derive(Default)]
 struct Signalled {
-    /// Ends the server, once there is one.
+    /// Stops the server. `None` until the server has started.
     close: Option<Box<dyn FnOnce() + Send>>,
-    /// 128 and the number of the signal that has come, as of a JVM.
+    /// The exit code: 128 plus the number of the received signal, as for a JVM. 0 until a signal arrives.
     code: u8,
 }
 
-/// What a signal comes to.
+/// Shuts the server down on a termination signal.
 #[derive(Clone, Default)]
 struct Ending(Arc<Mutex<Signalled>>);
 
 impl Ending {
-    /// From the start on: the first process of a container gets no signal that it does not listen for. Without a server there is
-    /// nothing to write.
+    /// Starts the signal thread. This must precede the server's start, because PID 1 of a container receives only the
+    /// signals that it handles. Until the server runs there is nothing to flush, so a signal exits at once.
     fn watch() -> Ending {
         let ending = Ending::default();
         let here = ending.clone();
@@ -151,7 +152,7 @@ impl Ending {
     }
 }
 
-/// Runs until a signal or until the log can no longer be trusted.
+/// Runs until a signal arrives or the transaction log fails. Returns the exit code.
 fn run(server: Server, ending: &Ending) -> Result<u8, ServerError> {
     ending.state().close = Some(Box::new(server.closer()));
     // A member is ready without a quorum, which cannot form before the other members have started.

@@ -5,16 +5,16 @@
 
 macro_rules! mutants {
     ($($name:ident = $text:literal,)*) => {
-        /// A bug that can be put back; the text says which, with its number in ZooKeeper's tracker where there is one.
+        /// A bug that the simulator can enable. Its description cites the ZooKeeper JIRA number, if any.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[allow(missing_docs)]
         pub enum Mutant { $($name,)* }
 
         impl Mutant {
-            /// All of them.
+            /// Every mutant, in the order of declaration.
             pub const ALL: &'static [Mutant] = &[$(Mutant::$name),*];
 
-            /// What it does.
+            /// Describes the faulty behaviour.
             pub fn text(self) -> &'static str {
                 match self { $(Mutant::$name => $text,)* }
             }
@@ -96,12 +96,12 @@ mod chosen {
         static CHOSEN: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
 
-    /// Puts a bug back, for this thread.
+    /// Enables one mutant, or none, on the current thread.
     pub fn choose(mutant: Option<Mutant>) {
         CHOSEN.set(mutant);
     }
 
-    /// Whether this bug is put back.
+    /// Whether this mutant is enabled on the current thread.
     pub fn is(mutant: Mutant) -> bool {
         CHOSEN.get() == Some(mutant)
     }
@@ -110,7 +110,7 @@ mod chosen {
 #[cfg(any(test, feature = "simulation"))]
 pub use chosen::{choose, is};
 
-/// Whether this bug is put back: never.
+/// Always false: a production build contains no mutants.
 #[cfg(not(any(test, feature = "simulation")))]
 pub const fn is(_: Mutant) -> bool {
     false

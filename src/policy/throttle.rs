@@ -5,15 +5,15 @@
 use crate::wire::proto::OpCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Milliseconds of a clock that never goes back.
+/// Milliseconds of a monotonic clock.
 pub type Millis = i64;
 
-/// What a ConnectRequest asks for; the kinds may cost different numbers of tokens.
+/// The kind of session that a ConnectRequest opens. The kinds may cost different numbers of tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionKind {
-    /// A new session that the whole ensemble knows.
+    /// A new session that is replicated to the whole ensemble.
     Global,
-    /// A new session that only this server knows.
+    /// A new session that exists only on this server.
     Local,
     /// A session that exists already.
     Renewed,
@@ -52,20 +52,20 @@ impl SessionWeights {
 pub struct ConnectionThrottleSettings {
     /// Size of the bucket; 0 or less turns the throttle off.
     pub tokens: i32,
-    /// Tokens come back in this interval ...
+    /// The interval at which the bucket is refilled.
     pub fill_time_ms: i32,
-    /// ... this many.
+    /// Tokens that are added in each interval.
     pub fill_count: i32,
-    /// Interval at which the dropping probability moves; -1 turns early dropping off.
+    /// The interval at which the drop probability is adjusted; -1 turns early dropping off.
     pub freeze_time_ms: i32,
     /// The probability grows by this when the bucket was found empty.
     pub drop_increase: f64,
-    /// It shrinks by this when little was missing.
+    /// The probability shrinks by this when the bucket was found nearly full.
     pub drop_decrease: f64,
-    /// "Little" is this share of the bucket.
+    /// The bucket counts as nearly full if it lacks at most this fraction of its capacity.
     pub decrease_ratio: f64,
-    /// Set when kinds of sessions cost different numbers of tokens. Bucket and refill are meant for global sessions, so
-    /// they grow by that weight.
+    /// Set if the kinds of sessions cost different numbers of tokens. `tokens` and `fill_count` are given in global
+    /// sessions, so both are multiplied by the global weight.
     pub weights: Option<SessionWeights>,
 }
 
@@ -84,8 +84,8 @@ impl Default for ConnectionThrottleSettings {
     }
 }
 
-/// A bucket of tokens for ConnectRequests, with early dropping by chance so that under constant load it is not always
-/// the same clients that come too late (`BlueThrottle`).
+/// A token bucket for ConnectRequests (`BlueThrottle`). Random early dropping keeps a constant overload from starving
+/// the same clients every time.
 #[derive(Debug, Clone)]
 pub struct ConnectionThrottle {
     settings: ConnectionThrottleSettings,
@@ -97,7 +97,7 @@ pub struct ConnectionThrottle {
 }
 
 impl ConnectionThrottle {
-    /// A full bucket.
+    /// Creates a throttle whose bucket is full.
     pub fn new(settings: ConnectionThrottleSettings, now: Millis) -> Self {
         let capacity = i64::from(settings.tokens.max(0)) * scale(&settings);
         ConnectionThrottle {
@@ -131,7 +131,7 @@ impl ConnectionThrottle {
         true
     }
 
-    /// Tokens come back in whole intervals; what is left of the last one is lost, as in the original.
+    /// Refills the bucket once more than one interval has passed. A fraction of a token is lost, as in `BlueThrottle`.
     fn refill(&mut self, now: Millis) {
         let interval = i64::from(self.settings.fill_time_ms.max(1));
         let elapsed = now - self.filled_at;
@@ -170,12 +170,12 @@ fn scale(settings: &ConnectionThrottleSettings) -> i64 {
     settings.weights.map_or(1, |weights| i64::from(weights.global))
 }
 
-/// Settings of the entry of the request pipeline (`RequestThrottler`).
+/// Settings of the throttle in front of the request pipeline (`RequestThrottler`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestThrottle {
-    /// Requests in process from which on further ones wait at the entry; 0 lets all in.
+    /// New requests are stalled while this many are in process. 0 means no limit.
     pub max_requests: i32,
-    /// How long the entry waits before it looks again, if nothing wakes it.
+    /// The longest wait before a stalled request is checked again.
     pub stall_time_ms: Millis,
     /// Whether stale requests are dropped, with their connection.
     pub drop_stale: bool,
@@ -183,7 +183,7 @@ pub struct RequestThrottle {
     pub stale_connection_check: bool,
     /// A request is stale when it is older than its session timeout.
     pub stale_latency_check: bool,
-    /// A request that waited longer than this is answered `THROTTLED_OP`; 0 never is.
+    /// A request that has waited longer than this is answered with `THROTTLED_OP`. 0 disables the check.
     pub throttled_op_wait_ms: Millis,
 }
 
@@ -200,38 +200,38 @@ impl Default for RequestThrottle {
     }
 }
 
-/// A request at the entry.
+/// A request that waits at the throttle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WaitingRequest {
-    /// Operation.
+    /// The type of the request.
     pub op: OpCode,
     /// When it was read from the socket.
     pub created_at: Millis,
-    /// When it came to the entry.
+    /// When it reached the throttle.
     pub entered_at: Millis,
     /// Timeout of its session.
     pub session_timeout_ms: Millis,
     /// Its connection is closed.
     pub connection_gone: bool,
-    /// An earlier request of its connection was dropped: order demands that this one is dropped too.
+    /// An earlier request of its connection was dropped, so FIFO order requires dropping this one too.
     pub follows_dropped: bool,
 }
 
-/// What the entry does with a request.
+/// The throttle's decision about a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Entry {
-    /// Into the pipeline.
+    /// Pass the request to the pipeline.
     Submit,
-    /// Into the pipeline, to be answered `THROTTLED_OP` in its turn.
+    /// Pass the request to the pipeline, which answers it with `THROTTLED_OP` in FIFO order.
     SubmitThrottled,
-    /// Too much is in process: wait for one to finish, at most the stall time.
+    /// Too many requests are in process. Wait until one finishes, or for the stall time at most.
     Stall,
-    /// Forget it and close its connection.
+    /// Discard the request and close its connection.
     Drop,
 }
 
 impl RequestThrottle {
-    /// Decides about the first request at the entry.
+    /// Decides what happens to the oldest waiting request.
     pub fn decide(&self, request: &WaitingRequest, in_process: usize, now: Millis) -> Entry {
         if request.follows_dropped {
             return Entry::Drop;
@@ -250,7 +250,8 @@ impl RequestThrottle {
         if too_long && is_throttlable(request.op) { Entry::SubmitThrottled } else { Entry::Submit }
     }
 
-    /// Whether nobody waits for the answer any more. Closing a session outlives its connection.
+    /// Whether the client can no longer be waiting for the reply. A closeSession is never stale: it must take effect
+    /// even after its connection has closed.
     pub fn is_stale(&self, request: &WaitingRequest, now: Millis) -> bool {
         let too_old = now - request.created_at > request.session_timeout_ms;
         request.op != OpCode::CLOSE_SESSION
@@ -262,36 +263,37 @@ fn is_throttlable(op: OpCode) -> bool {
     !matches!(op, OpCode::PING | OpCode::CREATE_SESSION | OpCode::CLOSE_SESSION)
 }
 
-/// Bounds the bytes of all large requests in work.
+/// Limits the total size of the large requests that are in process.
 #[derive(Debug)]
 pub struct LargeRequests {
-    /// Longer requests are large; `None` counts none.
+    /// A request longer than this is large. `None` disables the limit.
     threshold: Option<usize>,
     bytes_max: usize,
     /// A sum that all reactors share. It orders no other memory.
     bytes: AtomicUsize,
 }
 
-/// Bytes that a request took of the bound, to be given back when it is finished.
+/// The bytes that one request counts against the limit. They must be released when the request finishes.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a charge that is not released lowers the bound for ever"]
 pub struct LargeCharge(usize);
 
-/// The bound is reached; the connection is closed.
+/// A large request would exceed the limit. The caller closes its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("rejecting a large request of {length} bytes, {in_work} bytes of large requests are outstanding")]
 pub struct TooManyLargeRequests {
     /// Length of the request.
     pub length: usize,
-    /// What the requests before it take.
+    /// Bytes of the large requests that are already in process.
     pub in_work: usize,
 }
 
 impl LargeRequests {
-    /// Default of the bound.
+    /// The default of `largeRequestMaxBytes`.
     pub const BYTES_MAX: i32 = 100 << 20;
 
-    /// Takes the settings as they are written: a threshold below 1 counts nothing, a bound below 1 is the default.
+    /// Takes the configured values. A `threshold` below 1 disables the limit, and a `bytes_max` below 1 selects the
+    /// default.
     pub fn new(threshold: i32, bytes_max: i32) -> Self {
         let bytes_max = if bytes_max <= 0 { Self::BYTES_MAX } else { bytes_max };
         LargeRequests {
@@ -305,7 +307,7 @@ impl LargeRequests {
         self.threshold.is_some_and(|threshold| length > threshold)
     }
 
-    /// To be asked when only the length of a request is known, before its bytes are read.
+    /// Checks a request by its length prefix, before its body is read. Reserves nothing.
     pub fn check(&self, length: usize) -> Result<(), TooManyLargeRequests> {
         let in_work = self.bytes.load(Ordering::Relaxed);
         if self.is_large(length) && length.saturating_add(in_work) > self.bytes_max {
@@ -314,7 +316,7 @@ impl LargeRequests {
         Ok(())
     }
 
-    /// To be asked when a request has been read. A small request takes nothing.
+    /// Counts a request that has been read against the limit. A small request is not counted.
     pub fn charge(&self, length: usize) -> Result<LargeCharge, TooManyLargeRequests> {
         if !self.is_large(length) {
             return Ok(LargeCharge(0));
@@ -326,26 +328,26 @@ impl LargeRequests {
         }
     }
 
-    /// Gives back what a finished request took.
+    /// Releases the bytes of a finished request.
     pub fn release(&self, charge: LargeCharge) {
         self.bytes.fetch_sub(charge.0, Ordering::Relaxed);
     }
 
-    /// Bytes of large requests in work.
+    /// Bytes of the large requests that are in process.
     pub fn bytes_in_work(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 }
 
-/// Whether a connection is not read for now (`ZooKeeperServer.shouldThrottle`): more than `limit` requests are in work
-/// or queued at the entry, and this connection has one among them. So each connection may always send one.
-/// Only requests with an xid above 0 count as outstanding.
+/// Whether the server stops reading from a connection (`ZooKeeperServer.shouldThrottle`): more than `limit` requests
+/// are in process or queued at the throttle, and at least one is from this connection. So each connection may always
+/// send one request. Only requests with an xid above 0 count as outstanding.
 pub fn pauses_reading(limit: i32, queued: usize, in_process: usize, outstanding: usize) -> bool {
     let over = |count: usize| i64::from(limit) < i64::try_from(count).unwrap_or(i64::MAX);
     outstanding > 0 && (over(queued) || over(in_process))
 }
 
-/// Lets a log line through once in an interval and counts the rest.
+/// Rate-limits a log message, and counts the suppressed occurrences.
 #[derive(Debug, Clone)]
 pub struct LogLimiter {
     interval_ms: Millis,
@@ -354,14 +356,14 @@ pub struct LogLimiter {
 }
 
 impl LogLimiter {
-    /// One line in each interval.
+    /// Creates a limiter that allows one line per interval.
     pub const fn new(interval_ms: Millis) -> Self {
         LogLimiter { interval_ms, last: None, withheld: 0 }
     }
 
     /// `Some` when the line may be written, with the number of lines withheld since the last one.
     pub fn pass(&mut self, now: Millis) -> Option<u64> {
-        // A clock that was put back withholds nothing.
+        // If the clock was set back, the line is not suppressed.
         if self.last.is_some_and(|last| (0..self.interval_ms).contains(&(now - last))) {
             self.withheld += 1;
             return None;

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio_rustls::TlsAcceptor;
 
 const REASON: &str = "the disk is full; the server starts again by itself when there is free space";
-/// Connections to a client port at a time, and from one address.
+/// The maximum number of connections to a client port, in total and from one IP address.
 const CONNECTIONS_MAX: usize = 128;
 const CONNECTIONS_OF_ADDRESS_MAX: usize = 32;
 /// How long a connection to a client port may last.
@@ -26,8 +26,8 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
-/// when a start is worth trying.
+/// To be called before a start. Purges if space is short and autopurge is on. After [`start_over`](super::start_over)
+/// for a full disk, blocks until a start is worth trying.
 pub fn wait_for_space(config: &Config) {
     disk_threads::give_up::wait_for_space(config, || Responder::start(config).map_err(warn));
 }

@@ -1,7 +1,7 @@
 //! The server: threads, sockets and files around the pure member core and the reactors. `src/ARCHITECTURE.md` follows a
 //! request through them. Must not make protocol decisions, nor depend on the simulator or the commands.
 //!
-//! Each folder depends only on those before it: `net`, `security`, `disk`, `peers`, `driver`, `admin`, `clients`.
+//! Each submodule depends only on those before it: `net`, `tls`, `disk_threads`, `peers`, `driver`, `admin`, `clients`.
 //! `start` connects them.
 
 mod admin;
@@ -40,49 +40,49 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
-/// Why a server cannot start or go on.
+/// An error that keeps a server from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    /// The files.
+    /// A data directory, snapshot or transaction log cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The listener.
+    /// A port cannot be bound.
     #[error("cannot listen on {address}: {error}")]
     Listen {
-        /// Address and port.
+        /// The address that the server tried to bind.
         address: SocketAddr,
-        /// Why.
+        /// The cause of the failure.
         error: io::Error,
     },
-    /// A thread or a runtime.
+    /// The operating system did not provide a resource, such as a thread or a runtime.
     #[error("cannot set up the {what}: {error}")]
     System {
-        /// What was asked for.
+        /// The name of the resource.
         what: &'static str,
-        /// Why not.
+        /// The cause of the failure.
         error: io::Error,
     },
-    /// The port of the admin server.
+    /// The admin server's port cannot be bound.
     #[error("{0}\nUnable to start AdminServer, exiting abnormally")]
     Admin(AdminRefused),
-    /// The audit log.
+    /// The audit log cannot be opened for writing.
     #[error("cannot write the audit log {}: {error} (audit.file)", .path.display())]
     AuditLog {
-        /// Its file.
+        /// The value of `audit.file`.
         path: std::path::PathBuf,
-        /// Why not.
+        /// The cause of the failure.
         error: io::Error,
     },
-    /// Something that this server cannot do yet.
+    /// The server cannot run with this configuration or data. The text gives the reason.
     #[error("{0}")]
     Unsupported(String),
-    /// Keys, trust stores or what is said of them.
+    /// A key store, a trust store or a TLS setting is invalid.
     #[error(transparent)]
     Tls(#[from] crate::security::tls::Flaw),
 }
 
 impl ServerError {
-    /// The exit code of the original for this kind of failure.
+    /// The exit code that Apache ZooKeeper uses for this kind of failure.
     pub fn exit_code(&self) -> i32 {
         match self {
             ServerError::Store(error) => error.exit_code(),
@@ -93,7 +93,7 @@ impl ServerError {
     }
 }
 
-/// A server that runs.
+/// A running server: standalone, or a member of an ensemble.
 pub struct Server {
     driver: Arc<Driver>,
     address: SocketAddr,
@@ -101,12 +101,12 @@ pub struct Server {
     timer_thread: JoinHandle<()>,
     admin: Option<AdminServer>,
     metrics: Option<SocketAddr>,
-    /// Keeps other servers and tools away from the folders.
+    /// Keeps other servers and offline tools from using the data directories.
     lock: FolderLock,
     rescue: Arc<Rescue>,
 }
 
-/// Refuses a configuration that [`Server::start`] would refuse; touches nothing.
+/// Checks the server list, the quorum credentials and the HTTPS settings as [`Server::start`] does. Changes no file.
 pub fn check(config: &Config) -> Result<(), ServerError> {
     if config.is_quorum() {
         peers::check_listed(config)?;
@@ -140,29 +140,29 @@ impl Server {
         server
     }
 
-    /// Where the admin server listens, if there is one.
+    /// The address of the admin server, if there is one.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.admin.as_ref().map(AdminServer::address)
     }
 
-    /// Where clients connect.
+    /// The address of the client port.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where metrics are shown, if they are.
+    /// The address of the Prometheus metrics port, if there is one.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics
     }
 
-    /// Takes no more writes, and returns when everything that was accepted is on disk and, within one tick, committed.
+    /// Rejects further writes, and returns when all accepted writes are on disk and, within one tick, committed.
     /// Another server may then start on the same directories.
     pub fn stop(self) -> Result<(), ServerError> {
         self.rescue.request_stop();
         self.wait()
     }
 
-    /// Waits until the log ends, by [`Server::closer`] or by a failure.
+    /// Blocks until the server has stopped, through [`Server::closer`] or because of a failure.
     pub fn wait(self) -> Result<(), ServerError> {
         let Ok(ended) = self.log_thread.join() else { std::process::abort() };
         self.driver.halt();
@@ -175,7 +175,7 @@ impl Server {
         Ok(saved.and(ended)?)
     }
 
-    /// A handle that closes the server from another thread, a signal's.
+    /// Returns a function that stops the server from another thread, such as one that handles signals.
     pub fn closer(&self) -> impl Fn() + Send + Sync + 'static {
         let rescue = self.rescue.clone();
         move || rescue.request_stop()

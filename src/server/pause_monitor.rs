@@ -1,5 +1,5 @@
-//! `jvm.pause.monitor`: a thread that sleeps, and reports by how much it overslept (`JvmPauseMonitor`). It only reports;
-//! no timeout may depend on it.
+//! `jvm.pause.monitor`: a thread that sleeps, and reports by how much it overslept (`JvmPauseMonitor`). It only
+//! reports; no timeout may depend on it.
 
 use super::disk_threads::measures::Measures;
 use super::{ServerError, thread};

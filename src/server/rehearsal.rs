@@ -1,6 +1,6 @@
-//! A start that changes nothing, for `oxkeeper check`. It runs the steps of `start` on a [`DryDisk`], takes no lock and
-//! listens on no port. Each module that listens describes its own ports.
-//! What a start would log, it logs. Nothing in `server` but its root may depend on this module.
+//! A dry run of the server's start, for `oxkeeper check`. It runs the steps of `start` on a [`DryDisk`], takes no lock
+//! and listens on no port. Each module that listens describes its own ports. It logs the same messages as a real start.
+//! Nothing in `server` but its root may depend on this module.
 
 use super::admin::http::AdminServer;
 use super::admin::scrape;
@@ -17,9 +17,9 @@ use std::net::{IpAddr, SocketAddr};
 /// A running server may purge a file while it is read.
 const ATTEMPTS_BESIDE_A_SERVER: usize = 3;
 
-/// What a start would find in the data directories.
+/// The state that a start would recover from the data directories.
 pub(crate) struct DataSummary {
-    /// With the membership that the data directory holds.
+    /// The configuration, with the membership from the data directory.
     pub config: Config,
     /// The last transaction and the number of znodes. `None` for a member that must take the leader's data.
     pub tree: Option<(Zxid, usize)>,
@@ -39,7 +39,7 @@ pub(crate) fn rehearse_settings(config: &Config, is_in_use: bool) -> Result<(), 
         };
         opened.map_err(|error| ServerError::AuditLog { path: path.clone(), error })?;
     }
-    // In the order of a start.
+    // Check the ports in the order in which a start binds them.
     let http = scrape::endpoints(config)?.into_iter().chain(AdminServer::endpoint(config)?);
     let mut endpoints = Vec::from_iter(http.map(|(endpoint, _)| endpoint));
     endpoints.extend(clients::endpoints(config)?);
@@ -177,7 +177,7 @@ fn compare_members(config: &Config, own: &[Endpoint]) -> Result<(), ServerError>
 #[cfg(test)]
 pub(super) fn assert_foreseen(config: &Config, refusal: Option<&ServerError>) {
     let dirs = crate::disk::Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-    // A check runs beside the server that it is to replace, and does not foresee that this one keeps running.
+    // `oxkeeper check` accepts a locked directory, because it assumes that the running server will be stopped first.
     if let Some(refusal) = refusal.filter(|_| !crate::disk::FolderLock::is_taken(&dirs.snapshots)) {
         let rehearsed = rehearse_recovery(config, false).and_then(|data| rehearse_settings(&data.config, false));
         assert!(rehearsed.is_err(), "oxkeeper check accepts what a start refuses: {refusal}");

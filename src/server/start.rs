@@ -32,7 +32,7 @@ use std::time::Instant;
 
 /// A server whose data is loaded. None of its threads runs yet, except perhaps one that writes a snapshot.
 pub(super) struct Loaded {
-    /// With the membership that the data directory holds.
+    /// The configuration, with the membership from the data directory.
     pub config: Config,
     pub driver: Arc<Driver>,
     pub log: Arc<Log>,
@@ -47,7 +47,7 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let started = Instant::now();
     let Security { policy, logins } = Security::load(config)?;
     let lock = disk_threads::storage(config, clock).open(FolderLock::take)?;
-    // These two answer while the data loads.
+    // Bind the metrics port and start the admin server first, so that probes can connect while the data loads.
     let metrics_page = scrape::listen(config)?;
     let trace_mask = Arc::new(AtomicI64::new(TRACE_MASK));
     let admin = AdminServer::start(config, policy.clone(), trace_mask.clone())?;
@@ -89,7 +89,7 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     Ok(Server { driver, address, log_thread, timer_thread, admin, metrics, lock, rescue })
 }
 
-/// What a start loads to authenticate and authorize clients.
+/// The policy and logins with which clients are authenticated and authorized.
 pub(super) struct Security {
     policy: Arc<Policy>,
     logins: Option<Arc<Logins>>,
@@ -101,9 +101,9 @@ impl Security {
     }
 }
 
-/// What a start makes of the data directories.
+/// The state that a start recovers from the data directories.
 pub(super) struct Recovery<D> {
-    /// With the membership that the data directory holds.
+    /// The configuration, with the membership from the data directory.
     pub config: Config,
     storage: Storage<D>,
     membership: Option<Membership<D>>,
@@ -120,7 +120,7 @@ pub(super) fn recover<D: Disk>(
     let storage = storage_of(config);
     let mut data = storage.load()?;
     if data.loss.is_some() {
-        // The tree was discarded, and other threads will receive the leader's.
+        // Return the discarded tree's memory to the system, because other threads will allocate the leader's tree.
         crate::os::memory::release_freed();
     }
     let config_node = data.tree.get(path::CONFIG).and_then(|node| node.data());

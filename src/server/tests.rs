@@ -105,7 +105,7 @@ fn a_stopped_server_removes_no_more_files() {
     for name in ["log.9", "superseded-log.9"] {
         std::fs::write(file(name), vec![1; 2 << 20]).unwrap();
     }
-    // Longer than the intervals of both threads.
+    // Longer than the intervals of the purge thread and the budget thread.
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(["snapshot.0", "superseded-log.9"].map(|name| file(name).exists()), [true; 2]);
 }

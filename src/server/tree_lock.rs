@@ -1,12 +1,13 @@
-//! The read-write lock around the tree, which itself knows nothing of threads. Must not depend on any other part of the
-//! server.
+//! The read-write lock around the tree, which has no synchronization of its own. Must not depend on any other part of
+//! the server.
 
 use crate::disk::procedures::ReadTree;
 use crate::state::tree::Tree;
 use std::sync::{LockResult, PoisonError, RwLock, TryLockResult};
 use std::time::Instant;
 
-/// Readers and the writer wait for each other, so every hold must be short. Poisoning is ignored: a panic ends the process.
+/// Readers and the writer wait for each other, so every hold must be short. Poisoning is ignored: a panic ends the
+/// process.
 #[derive(Debug)]
 pub struct TreeLock(RwLock<Tree>);
 

@@ -10,7 +10,7 @@ const ATTEMPTS_MAX: usize = 4096;
 impl Status {
     /// The error says why this member must keep running.
     pub(crate) fn can_stop(&self, id: i64) -> Result<(), String> {
-        // A broken election link has two ends. Either is useful in a quorum without the other.
+        // Both ends of a broken election link are reported as sick, but either can be in a quorum without the other.
         let is_sound =
             |one: &MemberStatus| one.is_synced && one.causes.iter().all(|cause| *cause == Cause::ElectionPort);
         let others = Vec::from_iter(self.members.iter().filter(|one| one.id != id && one.voter && is_sound(one)));

@@ -1,4 +1,4 @@
-//! Reads the server list from one server, works out each member's client address, and asks all members at once.
+//! Reads the server list from one server, derives each member's client address, and queries all members in parallel.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use crate::disk::holder;
 
 /// How long the other named servers are waited for once one has supplied the server list.
 const GRACE: Duration = Duration::from_millis(100);
-/// How much longer than a probe its thread is waited for.
+/// The time beyond a probe's timeout for which its thread's result is awaited.
 const SCHEDULING_MARGIN: Duration = Duration::from_millis(50);
 /// Each member takes a thread, and the server list comes from the network.
 const MEMBERS_MAX: usize = 255;
@@ -95,7 +95,7 @@ impl Prober {
         Ok(Status::of(ensemble, observed))
     }
 
-    /// Asks the members that are not in `observed` yet.
+    /// Queries the members that are not in `observed` yet.
     fn observe(
         &self,
         ensemble: &Ensemble,
@@ -165,7 +165,8 @@ impl Prober {
         local.map(|port| at(port.to_string(), false)).or_else(|| (!shares_host).then(|| at(seed_port.into(), true)))
     }
 
-    /// Members that share a host differ in their client ports. If that host is this one, each process names its zoo.cfg.
+    /// Finds the client port of a member on this host, from the zoo.cfg on its process's command line. Members that
+    /// share a host have different client ports, so the seed's port cannot be assumed.
     fn local_port(&self, member: &Member) -> Option<u16> {
         let arguments = holder::command_lines().filter(|(pid, _)| holder::is_server(*pid)).flat_map(|(_, line)| line);
         let files = arguments.filter(|argument| argument.ends_with(".cfg") || argument.ends_with(".properties"));

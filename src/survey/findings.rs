@@ -1,4 +1,4 @@
-//! What a member has found out about its own health and that of its peers, and the words for it. No I/O.
+//! The health problems that a member has detected in itself and its peers, and their descriptions. No I/O.
 
 use serde::{Deserialize, Serialize};
 

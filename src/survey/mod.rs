@@ -1,8 +1,8 @@
-//! Finds the members of an ensemble from any one address, asks each for its state, and judges the whole. It serves
-//! `oxkeeper status` and the web page.
+//! Finds the members of an ensemble from any one address, queries each for its state, and evaluates the ensemble's
+//! health. It serves `oxkeeper status` and the web page.
 //!
-//! `report` is what one server says, `probe` asks one server, `discover` asks all, and `status` is the verdict. Must not
-//! depend on the member core, the server or the commands.
+//! `report` defines the state of one server, `probe` queries one server, `discover` queries all, and `status` evaluates
+//! the results. Must not depend on the member core, the server or the commands.
 
 mod can_stop;
 mod discover;

@@ -1,4 +1,4 @@
-//! Asks one server for its [`Report`] on its client port, within a deadline.
+//! Requests the [`Report`] of one server on its client port, within a deadline.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -17,7 +17,7 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(600);
 #[derive(Clone)]
 pub(crate) struct Prober {
     pub tls: Option<Dialler>,
-    /// For everything that one server is asked. Only a name lookup can take longer.
+    /// The total time for all requests to one server. Only a name lookup can take longer.
     pub timeout: Duration,
 }
 
@@ -133,7 +133,7 @@ fn from_srvr(response: &str) -> io::Result<Report> {
         version: version.split(['-', ',']).next().unwrap_or_default().into(),
         role: roles.into_iter().find(|role| role.name() == mode).unwrap_or_default(),
         zxid: zxid.map(|zxid| zxid as i64),
-        // One of them is this request.
+        // Do not count the connection of this request.
         clients: connections.map(|count| count.saturating_sub(1)),
         findings,
         ..Report::default()

@@ -1,4 +1,5 @@
-//! What one server says about itself. Oxkeeper sends it as JSON; for other servers it is collected from four-letter words.
+//! The state that one server reports. Oxkeeper sends it as JSON; for other servers it is collected from four-letter
+//! words.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -16,7 +17,7 @@ pub(crate) const REPORT_REQUEST: &[u8; 5] = b"srvr+";
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Report {
-    /// `oxkeeper` or `zookeeper`; empty if the server did not say.
+    /// `oxkeeper` or `zookeeper`; empty if unknown.
     pub implementation: String,
     pub version: String,
     pub id: Option<i64>,
@@ -27,7 +28,7 @@ pub(crate) struct Report {
     pub clients: Option<u64>,
     /// Digests of the tree by zxid, oldest first.
     pub digests: Vec<(i64, i64)>,
-    /// Of the data directories, the one with less free space.
+    /// The volume of `dataDir` or `dataLogDir`, whichever is fuller.
     pub disk: Option<DiskSpace>,
     /// The active configuration, as in `/zookeeper/config`.
     pub membership: Option<String>,
@@ -60,7 +61,7 @@ pub(crate) enum Role {
     Looking,
     Syncing,
     Stopping,
-    /// All that Apache ZooKeeper says while it is looking or syncing.
+    /// Apache ZooKeeper reports no more than this while it is looking or syncing.
     #[default]
     #[serde(other)]
     NotServing,

@@ -1,4 +1,4 @@
-//! Judges an ensemble by what its members have reported. No I/O.
+//! Evaluates the health of an ensemble from the reports of its members. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,13 +10,13 @@ use super::report::{DiskSpace, Report, Role};
 use crate::config::{Ensemble, PeerType};
 use crate::wire::proto::Zxid;
 
-/// A member that is more transactions behind the leader does not count as healthy. The members are not asked at the
-/// same instant, so a busy ensemble always shows some lag.
+/// A member that lags the leader by more transactions than this is not healthy. The members are not queried at the same
+/// instant, so a busy ensemble always shows some lag.
 const LAG_MAX: u64 = 10_000;
 /// Less free disk space than this is a warning.
 const FREE_PERCENT_MIN: u64 = 10;
 
-/// The result of asking one member.
+/// The result of querying one member.
 pub(super) struct Observation {
     pub address: Option<String>,
     /// The member may be running at another address.
@@ -58,12 +58,12 @@ pub(crate) struct MemberStatus {
     pub voter: bool,
     /// The name of a [`Role`], `down` or `unknown`.
     pub state: &'static str,
-    /// It serves, and is synced with the leader.
+    /// The member serves, and is synced with the leader.
     #[serde(skip)]
     pub is_synced: bool,
-    /// It is synced, and not sick.
+    /// The member is synced, and not sick.
     pub healthy: bool,
-    /// Why it is sick.
+    /// Why the member is sick.
     pub causes: Vec<Cause>,
     pub implementation: Option<String>,
     pub version: Option<String>,
@@ -98,7 +98,7 @@ impl Status {
         observed.retain(|id, _| ensemble.members.contains_key(id));
         let reports = observed.iter().filter_map(|(id, observation)| Some((*id, observation.report.as_ref().ok()?)));
         let leaders = reports.filter(|(_, report)| report.role == Role::Leader);
-        // A leader that has been replaced may not know it yet.
+        // A deposed leader may still report itself as the leader, so the highest zxid decides.
         let leader = leaders.max_by_key(|(_, report)| report.zxid).map(|(id, report)| (id, report.clone()));
         let judge = |(id, observation)| member_status(id, &ensemble, observation, leader.as_ref());
         let sick = sick_members(&observed, leader.as_ref().map(|(id, _)| *id));
@@ -136,11 +136,11 @@ impl Status {
 }
 
 impl MemberStatus {
-    /// Completes the verdict with what the members have found about this one.
+    /// Adds the health problems that any member has reported about this one.
     fn with_findings(mut self, sick: &BTreeSet<(i64, Cause)>) -> MemberStatus {
         let is_withdrawn = self.report.as_ref().is_some_and(|report| report.findings.withdrawn.is_some());
         let causes = sick.iter().filter(|(id, _)| *id == self.id).map(|(_, cause)| *cause);
-        // The election port of a member that is down says nothing about the cause.
+        // An unreachable election port is a symptom of a member that is down, not the cause.
         self.causes = causes.filter(|cause| *cause != Cause::ElectionPort || self.state != "down").collect();
         self.is_synced = self.healthy && !is_withdrawn;
         self.healthy = self.is_synced && self.causes.is_empty();
@@ -151,7 +151,7 @@ impl MemberStatus {
     }
 }
 
-/// The findings of all members. A leader that has been replaced counts only for itself.
+/// The findings of all members. From a deposed leader, only the findings about itself count.
 fn sick_members(observed: &BTreeMap<i64, Observation>, leader: Option<i64>) -> BTreeSet<(i64, Cause)> {
     let mut sick = BTreeSet::new();
     for (id, observation) in observed {
@@ -222,7 +222,8 @@ fn responding(id: i64, voter: bool, report: Report, leader: Option<&(i64, Report
     MemberStatus { healthy: problem.is_none(), problem, lag, digest_matches, ..MemberStatus::from(report) }
 }
 
-/// A member that could not be asked. If its client address is in doubt, `leader` may know that it is well.
+/// The status of a member that did not respond. `leader` is given if the member's client address was guessed, because
+/// the leader's report may show that the member is connected.
 fn silent(id: i64, why: String, leader: Option<&Report>, is_unlocated: bool) -> MemberStatus {
     let acked = leader.and_then(|leader| leader.followers.as_ref()?.iter().find(|(follower, _)| *follower == id));
     let observes = leader.is_some_and(|leader| leader.observers.contains(&id));
@@ -245,7 +246,7 @@ fn silent(id: i64, why: String, leader: Option<&Report>, is_unlocated: bool) -> 
     }
 }
 
-/// A member that serves has all transactions of earlier epochs.
+/// The number of transactions by which a member lags. A member that serves has all transactions of earlier epochs.
 fn lag(leader: i64, member: i64) -> u64 {
     let epoch_start = Zxid::new(Zxid(leader).epoch(), 0).0;
     u64::try_from(leader.saturating_sub(member.max(epoch_start))).unwrap_or(0)

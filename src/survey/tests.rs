@@ -56,9 +56,9 @@ fn a_follower_counts_only_while_it_is_synced_with_the_leader() {
         (&[2], report(Role::Leader, 0x1_0000_0009), "leader", Health::Degraded),
         (&[2], report(Role::Standalone, NOW), "standalone", Health::Degraded),
         (&[2], refused(), "down", Health::Degraded),
-        // It hangs, and the leader has not noticed yet.
+        // The member hangs, and the leader has not noticed yet.
         (&[2, 3], timed_out(), "down", Health::Degraded),
-        // Its client port is not the assumed one.
+        // The member's client port is not the assumed one.
         (&[2, 3], refused(), "follower", Health::Healthy),
     ] {
         let status = status([leader(NOW, followers), report(Role::Follower, NOW), third]);
@@ -147,7 +147,7 @@ fn each_four_letter_word_has_its_own_separator() {
     assert_eq!(fields(response).collect::<Vec<_>>(), expected);
 }
 
-/// Responds to the four words of `probes` surveys as Apache ZooKeeper does with its default whitelist.
+/// A mock that answers the four-letter words of `probes` probes as Apache ZooKeeper does with its default whitelist.
 fn java_server(mode: &'static str, probes: usize) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -1,43 +1,43 @@
-//! Budgets of memory and disk. Above one, writes that add something are refused with QuotaExceeded, the code that says
-//! "no room" and that no client library repeats by itself. Reads, deletes and the ends of sessions go on: they are the way
-//! back. The refusals end by themselves once there is room again, with a margin, so that a server at the edge
-//! does not say yes and no in turn.
+//! Memory and disk budgets. While one is exceeded, writes that add data are rejected with QuotaExceeded, which no
+//! client library retries automatically. Reads, deletes and closeSession still succeed, so that clients can free space.
+//! Writes are accepted again once the usage is a margin below the limit. The margin keeps a server near its limit from
+//! flapping.
 
 use crate::wire::jute::{Decode, DecodeError, Reader};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::records::{CreateRequest, CreateTtlRequest, MultiHeader, PathVersionRequest, SetDataRequest};
 use std::sync::atomic::{AtomicU8, Ordering};
 
-/// What the operator allows; 0 allows everything.
+/// The configured limits. 0 disables a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Budgets {
     /// Memory of the process, bytes.
     pub memory: u64,
     /// Snapshots and logs, bytes.
     pub disk: u64,
-    /// Space that stays free on the disks of both, bytes.
+    /// Bytes that must stay free on the volumes of `dataDir` and `dataLogDir`.
     pub reserve: u64,
 }
 
-/// What was measured.
+/// One measurement of the resources that [`Budgets`] limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Usage {
     /// Memory of the process, bytes.
     pub memory: u64,
     /// Snapshots and logs, bytes.
     pub disk: u64,
-    /// Free space, of the disk that has less, bytes.
+    /// Free bytes on the volume of `dataDir` or `dataLogDir`, whichever has fewer.
     pub free: u64,
 }
 
-/// What there is too little of.
+/// A limit that is exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shortage {
     /// The memory budget is used up.
     Memory,
     /// The disk budget is used up.
     Disk,
-    /// The reserve is being used.
+    /// The free disk space is below the reserve.
     Reserve,
 }
 
@@ -48,7 +48,7 @@ impl Shortage {
         1 << self as u8
     }
 
-    /// The key that sets its limit.
+    /// The name of the limit in log messages.
     pub fn name(self) -> &'static str {
         match self {
             Shortage::Memory => "memory",
@@ -66,12 +66,12 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Nothing is short before something was measured.
+    /// Creates a budget that reports no shortage until the first measurement.
     pub fn new(budgets: Budgets) -> Self {
         Budget { budgets, short: AtomicU8::new(0) }
     }
 
-    /// Whether anything is limited, and has to be measured.
+    /// Whether any limit is set, so that the usage must be measured.
     pub fn is_limited(&self) -> bool {
         self.budgets != Budgets::default()
     }
@@ -81,7 +81,7 @@ impl Budget {
         Some(self.budgets.memory).filter(|bytes| *bytes > 0)
     }
 
-    /// Takes a measurement; returns what began and what ended to be short.
+    /// Records a measurement. Returns the shortages that have begun and those that have ended.
     pub fn measured(&self, usage: &Usage) -> (Vec<Shortage>, Vec<Shortage>) {
         let before = self.short.load(Ordering::Relaxed);
         let mut after = 0;
@@ -95,7 +95,7 @@ impl Budget {
         (which(after & !before), which(before & !after))
     }
 
-    /// Once short, a twentieth of the limit has to come back.
+    /// A shortage that `already` exists ends only when the usage is within the limit by a margin of 5 %.
     fn is_short(&self, shortage: Shortage, usage: &Usage, already: bool) -> bool {
         let Budgets { memory, disk, reserve } = self.budgets;
         let above = |used: u64, limit: u64| limit > 0 && used > if already { limit - limit / 20 } else { limit };
@@ -106,7 +106,7 @@ impl Budget {
         }
     }
 
-    /// What is short now.
+    /// The limits that are currently exceeded.
     pub fn shortages(&self) -> impl Iterator<Item = Shortage> {
         let bits = self.short.load(Ordering::Relaxed);
         Shortage::ALL.into_iter().filter(move |one| bits & one.bit() != 0)
@@ -117,7 +117,7 @@ impl Budget {
         self.shortages().any(|shortage| matches!(shortage, Shortage::Disk | Shortage::Reserve))
     }
 
-    /// Whether a request is refused.
+    /// Whether a request must be rejected because it may add data during a shortage.
     pub fn refuses(&self, op: OpCode, body: &[u8], field_max: usize) -> bool {
         self.short.load(Ordering::Relaxed) != 0 && grows(op, body, field_max)
     }
@@ -133,7 +133,7 @@ pub fn grows(op: OpCode, body: &[u8], field_max: usize) -> bool {
         | OpCode::SET_DATA
         | OpCode::SET_ACL
         | OpCode::RECONFIG => true,
-        // What cannot be read is refused by who judges it.
+        // A malformed multi passes here. The engine rejects it when it prepares the transaction.
         OpCode::MULTI => multi_grows(&mut Reader::new(body, field_max)).unwrap_or(false),
         _ => false,
     }

@@ -1,16 +1,17 @@
-//! Rates of requests: so many each second, of which a second's worth may come at once. A request above is answered with
-//! ThrottledOp in its turn; whoever waits a moment is served again. The algorithm is the generic cell rate algorithm (ITU-T
-//! I.371): one number says when the bucket would be empty again.
+//! Request rate limits, with a burst of one second's worth of requests. A request above the rate gets a ThrottledOp
+//! reply in FIFO order, and a client that backs off is served again. This is the generic cell rate algorithm (ITU-T
+//! I.371): its only state is the time at which the leaky bucket will have drained.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// The bucket of all who share a rate. Times are nanoseconds of the server's clock; it orders no other memory.
+/// The leaky bucket of all connections that share a rate limit. Times are nanoseconds of the server's clock. The atomic
+/// orders no other memory access.
 #[derive(Debug)]
 pub struct Rate {
-    /// Between two requests at the full rate.
+    /// The time between two requests at the full rate.
     interval_ns: i64,
     /// When everything admitted so far would have been served at that rate.
     due_ns: AtomicI64,
@@ -19,7 +20,7 @@ pub struct Rate {
 const SECOND_NS: i64 = 1_000_000_000;
 
 impl Rate {
-    /// So many requests each second, at least one.
+    /// Creates a limit of `per_second` requests per second. 0 counts as 1.
     pub fn new(per_second: u32) -> Self {
         Rate { interval_ns: SECOND_NS / i64::from(per_second.max(1)), due_ns: AtomicI64::new(0) }
     }
@@ -29,36 +30,36 @@ impl Rate {
         let now_ns = now_ms.saturating_mul(1_000_000);
         let next = |due: i64| {
             let due = due.max(now_ns) + self.interval_ns;
-            // A bucket of one second, and of one request at least.
+            // The burst is one second's worth of requests, and at least one request.
             (due - now_ns <= SECOND_NS.max(self.interval_ns)).then_some(due)
         };
         self.due_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
     }
 
-    /// Whether it is as good as new: nobody has used it for a while.
+    /// Whether the bucket has drained, so that it is equivalent to a new one.
     pub fn is_rested(&self, now_ms: i64) -> bool {
         self.due_ns.load(Ordering::Relaxed) <= now_ms.saturating_mul(1_000_000)
     }
 }
 
-/// Knows the bucket of a connection, the same for all connections of whom it belongs to.
+/// Finds the bucket of a connection. All connections of one identity share a bucket.
 pub trait Rates: fmt::Debug + Send + Sync {
-    /// The bucket of a connection from an address, such as `ip:10.0.0.1`, that has proven names, such as `sasl:bob`; `None`
-    /// for who is not limited.
+    /// Returns the bucket of a connection from `address`, such as `ip:10.0.0.1`, that has authenticated as the
+    /// identities in `proven`, such as `sasl:bob`. `None` if no limit applies.
     fn of(&self, address: &str, proven: &[String]) -> Option<Arc<Rate>>;
 }
 
-/// Rates of places in the tree: a request counts for the longest path that it is at or below.
+/// Rate limits for subtrees. A request counts against the longest configured prefix of its path.
 #[derive(Debug, Default)]
 pub struct PrefixRates(BTreeMap<String, Rate>);
 
 impl PrefixRates {
-    /// From paths and requests each second.
+    /// Creates the limits from pairs of a path and its requests per second.
     pub fn new(rates: impl IntoIterator<Item = (String, u32)>) -> Self {
         PrefixRates(rates.into_iter().map(|(path, rate)| (path, Rate::new(rate))).collect())
     }
 
-    /// Whether there are any.
+    /// Whether no subtree has a limit.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -123,7 +124,7 @@ mod tests {
             for step in steps {
                 now_ms += step;
                 served += admitted(&rate, tries, now_ms) as i64;
-                // Rounding the interval down may give one in 10,000 more.
+                // Rounding the interval down may admit one extra request in 10,000.
                 let bound = i64::from(per_second) * (now_ms + 1_000) / 1_000;
                 prop_assert!(served <= bound + bound / 9_000 + 1, "{} served in {} ms", served, now_ms);
             }

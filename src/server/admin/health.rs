@@ -30,7 +30,7 @@ impl HealthView {
         HealthView { me, findings: Findings { sick, withdrawn, election_peers }, read_age_ms }
     }
 
-    /// The sickness that keeps this server from serving. `has_role`: it leads, follows or observes.
+    /// The health problem that keeps this server from serving. `has_role` is true if it leads, follows or observes.
     pub fn obstacle(&self, has_role: bool) -> Option<String> {
         let own = || self.findings.causes_of(self.me).next().filter(|_| !has_role);
         self.findings.withdrawn.or_else(own).map(|cause| format!("server.{}: {}", self.me, cause.text()))

@@ -1,4 +1,4 @@
-//! Operator interfaces: the admin server, four-letter words and the metrics endpoint. They ask the driver and the
+//! Operator interfaces: the admin server, four-letter words and the metrics endpoint. They query the driver and the
 //! reactors, and must not depend on `clients`.
 
 mod health;

@@ -1,6 +1,6 @@
-//! Gathers what all threads have counted, and what stands at this moment, into one set of readings: for `mntr`, for the page of
-//! metrics, and for the admin server. Each thread's readings are asked of that thread, or lie behind a lock that is taken for
-//! batches; nothing is shared on the way of a request.
+//! Merges the counters of all threads and the current gauges into one set of metrics, for `mntr`, the metrics port and
+//! the admin server. A reactor copies its own counters on request, and the others are behind locks that are taken once
+//! per batch. So the request path updates no shared metric.
 
 use super::words::{Output, Worker, listing};
 use crate::config::Config;
@@ -25,18 +25,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// How long reactors are waited for. One that writes a lone record itself hears nobody while the disk stalls, and that is when
-/// operators look.
+/// How long a collection waits for the reactors. A reactor that writes the log inline cannot respond while the disk
+/// stalls, and operators need the metrics most at that time.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Whoever gathers readings.
+/// Collects the metrics of a server.
 pub struct Monitor {
     provider: Provider,
     /// `metricsProvider.exportJvmInfo`.
     shows_process: bool,
     /// `memoryBudgetInMb`, bytes.
     pub(in crate::server) memory_budget: Option<u64>,
-    /// Clients may come by TLS.
+    /// Whether a client port may use TLS.
     speaks_tls: bool,
     /// The stores whose certificates are watched for expiry.
     key_stores: Vec<PathBuf>,
@@ -46,15 +46,15 @@ pub struct Monitor {
     dirs: [(&'static str, PathBuf); 2],
     pub(in crate::server) driver: Arc<Driver>,
     pub(in crate::server) measures: Arc<Measures>,
-    /// The keys that were shown, without events.
+    /// The metric keys of earlier collections, without their values, so that a key stays once it has been exported.
     keys: Mutex<Readings>,
-    /// By reactor.
+    /// The most recent sample of each reactor, by reactor id.
     told_last: Mutex<Vec<Option<Arc<Told>>>>,
     /// Runs scrapes and `mntr`.
     pub(in crate::server) worker: Worker,
 }
 
-/// What one reactor tells.
+/// The counters of one reactor at one time.
 struct Told {
     at: Instant,
     stats: ReactorStats,
@@ -65,7 +65,7 @@ struct Told {
 }
 
 impl Monitor {
-    /// For a server with this configuration.
+    /// Also records the startup metrics in `loaded`.
     pub fn new(config: &Config, driver: Arc<Driver>, measures: Arc<Measures>, loaded: LoadTimes) -> Arc<Self> {
         measures.with(|readings| count_start(loaded, readings));
         let told_last = Mutex::new(vec![None; driver.mailboxes.len()]);
@@ -85,7 +85,7 @@ impl Monitor {
         })
     }
 
-    /// The text of a scrape; only samples with these names, unless there are none.
+    /// Renders the Prometheus text. If `names` is not empty, only samples with those names are included.
     pub(in crate::server) async fn scrape(self: &Arc<Self>, names: HashSet<String>) -> io::Result<Output> {
         let monitor = self.clone();
         self.worker.run(async move { monitor.scrape_text(&names).await }).await
@@ -118,18 +118,18 @@ impl Monitor {
         prometheus::filtered(prometheus::text(&readings, self.shows_process.then_some(&process)), names)
     }
 
-    /// The process, whose heap has the budget for its bound if there is one.
+    /// The process metrics. The memory budget, if there is one, is reported as the maximum heap size.
     fn process(&self) -> Process {
         let process = Process::this();
         Process { heap_max: self.memory_budget.or(process.heap_max), ..process }
     }
 
-    /// The same for `mntr`, if the original's would have it.
+    /// The process metrics for `mntr`, if Apache ZooKeeper would include JVM metrics with this configuration.
     pub fn shown_process(&self) -> Option<Process> {
         (self.shows_process && self.provider == Provider::Prometheus).then(|| self.process())
     }
 
-    /// Readings of all threads, and gauges as of now.
+    /// The counters of all threads, and the current gauges.
     pub async fn readings(&self) -> Readings {
         let all = self.told().await;
         let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
@@ -155,7 +155,8 @@ impl Monitor {
         self.put_refused(&stats, &mut readings);
         readings.set_own(metrics::WATCH_CATCH_UPS_TOTAL, "complete", complete as f64);
         readings.set_own(metrics::WATCH_CATCH_UPS_TOTAL, "incomplete", incomplete as f64);
-        // Without a leader they would look healthy; the original takes them away with the term (`ZooKeeperServer.unregisterMetrics`).
+        // These gauges would make a member without a leader look healthy. Apache ZooKeeper also removes them when it
+        // stops serving (`ZooKeeperServer.unregisterMetrics`).
         if self.driver.is_serving() {
             self.put_connections(&stats, watches, &mut readings);
             self.put_tree(&mut readings);
@@ -165,7 +166,7 @@ impl Monitor {
         readings
     }
 
-    /// What the reactors tell; of one that hears nobody, what it told last.
+    /// Samples every reactor. For one that does not respond in time, returns its previous sample.
     async fn told(&self) -> Vec<Arc<Told>> {
         let tell = |reactor: &mut Reactor| Told {
             at: Instant::now(),
@@ -210,7 +211,8 @@ impl Monitor {
             if stats.latency_count == 0 { 0.0 } else { stats.latency_sum_ms as f64 / stats.latency_count as f64 };
         readings.set(metrics::AVG_LATENCY, mean);
         let [last, least, greatest] = stats.responses.shown();
-        // Counted by the original's Netty server alone, which it needs for TLS and does not use otherwise.
+        // Apache ZooKeeper counts plaintext connections only with Netty, which it needs for TLS and does not use by
+        // default.
         let plain = |arrived: u64| if self.speaks_tls { arrived as i64 } else { 0 };
         for (gauge, value) in [
             (metrics::MIN_LATENCY, stats.min_latency_ms.unwrap_or(0)),
@@ -272,11 +274,11 @@ impl Monitor {
                 readings.set(gauge, value as i64);
             }
         }
-        // Also without a leader, other than the original: who wants to be told of just that needs a number to go by.
+        // Unlike in Apache ZooKeeper, this gauge also exists without a leader: an alert on quorum loss needs it then.
         if let Some(ensemble) = self.driver.ensemble() {
             readings.set(metrics::QUORUM_SIZE, ensemble.voters().count() as i64);
         }
-        // The original's default provider is silent where there is nothing to tell.
+        // Apache ZooKeeper's default provider omits this gauge on a follower that is not an observer master.
         if mode == Mode::Following && (self.serves_observers || self.provider == Provider::Prometheus) {
             readings.set(metrics::SYNCED_OBSERVERS, self.driver.member(Member::learners).observers as i64);
         }
@@ -298,7 +300,7 @@ fn redundancy(member: &Member, findings: &Findings) -> Option<usize> {
     )
 }
 
-/// Of two who ask, the first may get to an answer last: counters would go back.
+/// Concurrent collections may receive their samples out of order. Keeping an older one would make counters decrease.
 fn keep_newest(last: &mut Option<Arc<Told>>, told: Option<Arc<Told>>) {
     if told.as_ref().map(|told| told.at) >= last.as_ref().map(|last| last.at) {
         *last = told;
@@ -326,7 +328,7 @@ fn file_descriptors_max() -> i64 {
 mod tests {
     use super::*;
 
-    /// It may be writing to a disk that stalls.
+    /// The reactor may be blocked in an inline write to a stalled disk.
     #[tokio::test]
     async fn a_reactor_that_does_not_answer_is_shown_as_it_was() {
         let fixture = crate::server::driver::tests::Unstarted::new();

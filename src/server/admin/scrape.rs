@@ -1,5 +1,5 @@
-//! The metrics endpoint (`metricsProvider.httpHost`, `httpPort`, `httpsPort`). It serves `GET /metrics`, and answers other requests
-//! as Apache ZooKeeper does. It runs on one thread, and limits the number of connections.
+//! The metrics endpoint (`metricsProvider.httpHost`, `httpPort`, `httpsPort`). It serves `GET /metrics`, and answers
+//! other requests as Apache ZooKeeper does. It runs on one thread, and limits the number of connections.
 
 use super::HttpEndpoint;
 use super::monitor::Monitor;
@@ -23,32 +23,33 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connections at a time; more are closed at once, so that who holds all of them holds up nobody else.
+/// The maximum number of connections. Further ones are closed at once, so that they do not wait behind a caller that
+/// holds many.
 const CONNECTIONS_MAX: usize = 256;
-/// Of these, from one address.
+/// The maximum number of connections from one IP address.
 const CONNECTIONS_OF_ADDRESS_MAX: usize = 32;
 /// A connection without a request for so long is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
-/// Bytes of a request's head.
+/// The maximum size of a request line with its headers, in bytes.
 const HEAD_MAX: usize = 16 << 10;
-/// Pause after a failed accept: there are no file descriptors, most likely.
+/// Pause after a failed accept. The usual cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What is answered to a request.
+/// The kind of response that a request gets.
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
-    /// The readings, or those of them with these sample names.
+    /// The samples with these names, or all samples if the set is empty.
     Readings(HashSet<String>),
-    /// What may be asked.
+    /// The list of allowed methods.
     Options,
-    /// Nothing.
+    /// An error status with an empty body.
     Refused(StatusCode),
 }
 
 /// A bound port, and its TLS side if it has one.
 pub struct Port(NamedPort, SocketAddr, Option<Arc<Https>>);
 
-/// The ports of the page, each with its TLS side, the plain one first. Empty if the configured provider has no page.
+/// The metrics ports with their TLS settings, the plaintext one first. Empty unless the provider is Prometheus.
 pub(in crate::server) fn endpoints(config: &Config) -> Result<Vec<HttpEndpoint>, ServerError> {
     if crate::server::provider_of(config) != crate::telemetry::metrics::Provider::Prometheus {
         return Ok(Vec::new());
@@ -86,7 +87,7 @@ fn open(host: &str, address: SocketAddr, https: Option<Arc<Https>>) -> Result<Po
     open().map_err(|error| ServerError::Listen { address, error })
 }
 
-/// Answers on a thread of its own; returns where.
+/// Serves the ports on a new thread. Returns the address of the first one.
 pub fn start(ports: Vec<Port>, monitor: Arc<Monitor>) -> Result<SocketAddr, ServerError> {
     let failed = |error| ServerError::System { what: "metrics endpoint", error };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
@@ -143,7 +144,7 @@ async fn respond<B>(request: Request<B>, monitor: &Arc<Monitor>) -> io::Result<R
     Ok(response)
 }
 
-/// As the original's page answers (`io.prometheus.client.exporter.MetricsServlet` in Jetty).
+/// Chooses the same response as Apache ZooKeeper (`io.prometheus.client.exporter.MetricsServlet` in Jetty).
 fn answer(method: &Method, path: &str, query: &str) -> Answer {
     match *method {
         Method::TRACE => Answer::Refused(StatusCode::FORBIDDEN),
@@ -160,7 +161,7 @@ pub fn names(query: &str) -> HashSet<String> {
     pairs.filter(|(name, _)| decoded(name) == "name[]").map(|(_, value)| decoded(value)).collect()
 }
 
-/// Without its percent signs; what is no UTF-8 is no name.
+/// Percent-decodes a query parameter. Invalid UTF-8 yields the empty string, which matches no metric.
 fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(&text.replace('+', " ")).decode_utf8().unwrap_or_default().into_owned()
 }
@@ -180,7 +181,7 @@ mod tests {
         assert_eq!(listen(&config).unwrap().unwrap()[0].1.ip().to_string(), "127.0.0.1");
     }
 
-    /// Asked of the original's page.
+    /// The expected statuses were recorded from Apache ZooKeeper's metrics port.
     #[test]
     fn only_the_page_is_there() {
         let status = |method: Method, path| match answer(&method, path, "") {

@@ -1,5 +1,5 @@
-//! Answers four-letter words and admin commands: gathers what the command's table entry needs, and lets `admin` render it.
-//! Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
+//! Answers four-letter words and admin commands: gathers what the command's table entry needs, and lets `admin` render
+//! it. Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
 
 pub(in crate::server) mod listing;
 mod status;
@@ -44,7 +44,7 @@ pub const TRACE_MASK: i64 = 306;
 /// Ends a listing that exceeds its [`Allowance`].
 const TRUNCATED: &str = "The listing is incomplete because it exceeds the size limit for admin responses";
 
-/// The operator's four-letter words.
+/// Runs the four-letter words and admin commands of one server.
 pub struct Words {
     allowed: Vec<&'static str>,
     settings: Settings,
@@ -55,9 +55,10 @@ pub struct Words {
     monitor: Arc<Monitor>,
     client_port: AtomicI32,
     secure_client_port: AtomicI32,
-    /// Where a reconfiguration has put it.
+    /// The IP address of the plaintext client port, if a reconfiguration has changed it.
     moved_to: Mutex<Option<IpAddr>>,
-    /// Where clients are served, if that is what this member's own line says when it says nothing (`QuorumPeerConfig.setupClientPort`).
+    /// The client address that is shown for this member if its server line has none
+    /// (`QuorumPeerConfig.setupClientPort`).
     client_address: Option<String>,
     /// Runs the commands that list paths. They can take seconds, so no other command queues behind them.
     listings: Worker,
@@ -71,7 +72,7 @@ pub struct Words {
     pub(in crate::server) admin: OnceLock<AdminEndpoint>,
 }
 
-/// What one reactor tells of itself.
+/// The statistics and connections of one reactor, or the sum over several.
 #[derive(Default)]
 struct Told {
     stats: ReactorStats,
@@ -80,7 +81,7 @@ struct Told {
 }
 
 impl Words {
-    /// For a server with this configuration.
+    /// `port` is the bound plaintext client port, or -1 if there is none.
     pub fn new(config: &Config, port: i32, dirs: Dirs, monitor: Arc<Monitor>, trace_mask: Arc<AtomicI64>) -> Self {
         let allowed = crate::telemetry::admin::commands::all().map(|command| command.word);
         let allowed = allowed.filter(|word| !word.is_empty());
@@ -132,12 +133,12 @@ impl Words {
         self.secure_client_port.store(address.map_or(-1, |address| address.port().into()), Ordering::Relaxed);
     }
 
-    /// At which address clients are served since a reconfiguration.
+    /// The IP address of the plaintext client port, if a reconfiguration has changed it.
     pub fn moved_to(&self) -> Option<IpAddr> {
         *self.moved_to.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What `conf` shows, as it is now.
+    /// The current settings, for `conf`.
     fn settings(&self) -> Settings {
         let mut settings = self.settings.clone();
         settings.client_port = self.client_port.load(Ordering::Relaxed);
@@ -146,7 +147,8 @@ impl Words {
             let (init_limit, sync_limit) = (member.init_limit, member.sync_limit);
             let active = MemberSettings { init_limit, sync_limit, ..settings_of(&ensemble, settings.server_id) };
             let at_start = std::mem::replace(member, active);
-            // A server that waits for `reconfig -add` is not listed, and listens on the ports of its start.
+            // A server that waits for `reconfig -add` is not listed, and still listens on the ports that it started
+            // with.
             if member.quorum_ports.is_empty() {
                 (member.quorum_ports, member.election_ports) = (at_start.quorum_ports, at_start.election_ports);
             }
@@ -158,7 +160,8 @@ impl Words {
         settings
     }
 
-    /// The text of a word that came to the port for TLS, or the plain one; the connection is closed behind it.
+    /// Returns the response to a four-letter word. `secure` is true if the word arrived on the TLS port. The caller
+    /// closes the connection after the response.
     pub(in crate::server) async fn answer(
         self: &Arc<Self>,
         word: [u8; 4],
@@ -166,7 +169,7 @@ impl Words {
         secure: bool,
         viewer: Viewer,
     ) -> Output {
-        // What a telnet client says when it hangs up is known and answered by nothing.
+        // The sequence with which a telnet client disconnects counts as a four-letter word, and gets an empty response.
         let Some(command) = four_letter::command(word) else { return String::new().into() };
         if !self.allowed.contains(&command.word) {
             return four_letter::not_whitelisted(command).into();
@@ -177,7 +180,8 @@ impl Words {
             let report = worker.run(async move { serde_json::json!(words.status_report(1)).to_string() });
             return report.await.unwrap_or_else(|error| format!("srvr cannot start a thread: {error}\n").into());
         }
-        // Words come by the client port. What is not served there is seen by the admin server alone.
+        // Four-letter words describe the client port. A leader with `leaderServes=no` is "not serving" there, and shows
+        // its state only through the admin server.
         let serving = self.driver.serves_clients();
         if let Some(effect) = command.effect(serving, argument) {
             self.perform(effect).await;
@@ -196,8 +200,8 @@ impl Words {
         output.await.unwrap_or_else(|error| format!("{} cannot start a thread: {error}\n", command.word).into())
     }
 
-    /// Gathers these parts for a caller and renders them, on a worker unless they are cheap. `render` also receives a warning if
-    /// a listing is incomplete.
+    /// Gathers these parts for a caller and renders them, on a worker unless they are cheap. `render` also receives a
+    /// warning if a listing is incomplete.
     pub(in crate::server) async fn report(
         self: &Arc<Self>,
         parts: Vec<Part>,
@@ -232,12 +236,12 @@ impl Words {
         }
     }
 
-    /// Whether there is a leader, and this server does not end.
+    /// Whether this server has a role in which it serves, and is not stopping.
     pub fn is_serving(&self) -> bool {
         self.driver.is_serving()
     }
 
-    /// Changes what a command changes.
+    /// Applies the side effect of a command, such as `srst` or `stmk`.
     pub async fn perform(&self, effect: Effect) {
         match effect {
             Effect::SetTraceMask(mask) => self.trace_mask.store(mask, Ordering::Relaxed),
@@ -315,7 +319,8 @@ impl Words {
         if wants(Part::WatchSummary) {
             view.watch_summary = watches::summary(self).await;
         }
-        // What is said of the ensemble, or with the readings, says also what this server is. No reactor is asked for that.
+        // The ensemble and metrics parts also show this server's role. For those, the statistics are built without
+        // querying the reactors.
         if [Part::Statistics, Part::Ensemble, Part::Metrics].into_iter().any(wants) {
             view.statistics = self.statistics(&all.stats, role);
         }
@@ -437,11 +442,11 @@ impl Told {
     }
 }
 
-/// The ledger, the clients and the numbers of watches of one reactor.
+/// The top-talker ledger of one reactor, and the address and watch count of each of its sessions.
 type ToldTalk = (Option<Ledger>, Vec<(i64, std::net::SocketAddr)>, Vec<(i64, usize)>);
 
 fn tell_talk(reactor: &mut Reactor, driver: &Driver) -> ToldTalk {
-    // Up to this moment, not to the last second.
+    // Include the requests since the last one-second sweep.
     reactor.count_talkers(driver.clock.now_ms());
     let clients =
         reactor.connections().filter_map(|(_, connection)| Some((connection.session()?, connection.remote())));
@@ -501,7 +506,7 @@ fn member_settings(config: &Config, ensemble: &config::Ensemble) -> MemberSettin
     }
 }
 
-/// What a configuration says of a member.
+/// The settings of member `id` according to a quorum configuration.
 fn settings_of(ensemble: &config::Ensemble, id: ServerId) -> MemberSettings {
     let addresses = ensemble.members.get(&id).map(|member| member.addresses.as_slice()).unwrap_or_default();
     MemberSettings {

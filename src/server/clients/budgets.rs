@@ -1,4 +1,5 @@
-//! Measures memory and disk for the budgets, and keeps the rates of identities. What is decided by them is in `guard`.
+//! Measures memory and disk usage for the budgets, and holds the rate limiter of each identity. `policy::guard` makes
+//! the decisions.
 
 use crate::config::Config;
 use crate::disk::{Dirs, Disk, RealDisk};
@@ -13,10 +14,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tikv_jemalloc_ctl::{background_thread, epoch, stats};
 
-/// Between two measurements. Until the next one, clients may write what they can send in this time.
+/// The time between two measurements. Clients can exceed a budget by as much as they write in this time.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The budgets of a configuration; starts the thread that measures if there are any.
+/// Creates the configured budgets. If any is set, starts the thread that measures the usage.
 pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Budget>, ServerError> {
     let bytes = |mb: i64| u64::try_from(mb).unwrap_or(0) << 20;
     let budget = Arc::new(Budget::new(Budgets {
@@ -26,7 +27,7 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
     }));
     if budget.is_limited() {
         let (budget, dirs) = (budget.clone(), dirs.clone());
-        // The first measurement comes before the first client.
+        // Measure once before the first client is served.
         let vacant = |driver: &Driver| driver.tree.read(Tree::free_bytes) as u64;
         let has_files = config.disk_budget_mb > 0;
         let mut latest = Latest::default().measure(&dirs, vacant(&driver), has_files);
@@ -40,7 +41,7 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
                 tracing::warn!(key, "cannot measure the usage that this setting limits; the limit is not enforced");
             }
         }
-        // The allocator gives pages back by and by; without this, only while its threads ask it for something.
+        // jemalloc returns free pages gradually. Without its background thread, it does so only during allocations.
         if let Err(error) = background_thread::write(true) {
             tracing::debug!(%error, "cannot start the allocator's background thread");
         }
@@ -58,7 +59,7 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
     Ok(budget)
 }
 
-/// What was measured last, bytes; `None` before it could be.
+/// The latest measurements, in bytes. A value is `None` until it has been measured successfully.
 #[derive(Debug, Clone, Copy, Default)]
 struct Latest {
     memory: Option<u64>,
@@ -67,8 +68,9 @@ struct Latest {
 }
 
 impl Latest {
-    /// What cannot be measured now is taken to be as it was. `vacant` bytes of the memory wait for new nodes. The files are
-    /// looked at only where a budget speaks of them: there may be thousands.
+    /// Measures again, and keeps the previous value where that fails. `vacant` is the memory of the tree's free slots,
+    /// which counts as unused. File sizes are summed only for a disk budget (`has_files`), because there may be
+    /// thousands of files.
     fn measure(self, dirs: &Dirs, vacant: u64, has_files: bool) -> Latest {
         let sizes = if has_files { dirs.sizes(&RealDisk).ok() } else { None };
         let free = |dir| RealDisk.free_space(dir).ok();
@@ -88,7 +90,7 @@ fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
         free: latest.free.unwrap_or(u64::MAX),
     };
     let (began, ended) = budget.measured(&usage);
-    // Also what a copy replaces during a shortage.
+    // Repeated at every measurement, because a SNAP sync during the shortage supersedes more files.
     if budget.lacks_disk() {
         forget_superseded(dirs);
     }
@@ -125,15 +127,15 @@ fn advice(shortage: Shortage) -> &'static str {
     }
 }
 
-/// Memory of this process that is in the machine, bytes, where the system says.
+/// The resident set size of this process in bytes, if the operating system reports it.
 fn resident() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
 }
 
-/// Pages in the machine that the allocator keeps for what comes next, bytes: nothing is in them, and they are taken before
-/// memory grows. With them, deletes would not end a shortage while nobody asks the allocator for anything.
+/// Bytes of resident pages that the allocator keeps empty for reuse. If they counted as used, deleting znodes would not
+/// end a shortage on an otherwise idle server.
 fn spare() -> u64 {
     let spare = || -> Option<usize> {
         epoch::advance().ok()?;
@@ -143,7 +145,7 @@ fn spare() -> u64 {
     spare().unwrap_or(0) as u64
 }
 
-/// The rates of identities that a configuration sets; `None` when it sets none.
+/// The configured rate limits for identities, or `None` if there are none.
 pub fn rates(config: &Config, clock: Clock) -> Option<Arc<dyn Rates>> {
     let own: HashMap<String, u32> = config.identity_rates().collect();
     let default = u32::try_from(config.request_rate_per_identity).ok().filter(|rate| *rate > 0);
@@ -153,8 +155,8 @@ pub fn rates(config: &Config, clock: Clock) -> Option<Arc<dyn Rates>> {
     Some(Arc::new(Registry { own, default, clock, buckets: Mutex::default() }))
 }
 
-/// Buckets by identity, so that its connections share one, on all reactors. Asked when a connection comes or proves
-/// something, not for a request.
+/// One bucket for each identity, shared by its connections on all reactors. It is looked up when a client connects or
+/// authenticates, not for each request.
 #[derive(Debug)]
 struct Registry {
     own: HashMap<String, u32>,
@@ -163,13 +165,13 @@ struct Registry {
     buckets: Mutex<HashMap<String, Arc<Rate>>>,
 }
 
-/// Buckets that are kept without looking which of them are still of use.
+/// Unused buckets are removed only when the registry holds at least this many.
 const BUCKETS_MIN: usize = 1024;
 
 impl Rates for Registry {
     fn of(&self, address: &str, proven: &[String]) -> Option<Arc<Rate>> {
-        // Any password makes a name of the scheme digest. Such a name has the rate that the configuration gives it, at each
-        // address for itself; without one it changes nothing.
+        // Any client can claim any digest user name, with a password of its choice. So a digest name with a configured
+        // rate gets a separate bucket for each IP address, and other digest names are ignored.
         let is_anybodys = |name: &str| name == "digest" || name.starts_with("digest:");
         let known = proven.iter().find(|name| self.own.contains_key(*name));
         let (name, identity) = match known.or_else(|| proven.iter().find(|name| !is_anybodys(name))) {
@@ -183,7 +185,7 @@ impl Rates for Registry {
             return Some(bucket.clone());
         }
         if buckets.len() >= BUCKETS_MIN && buckets.len().is_power_of_two() {
-            // A rested bucket that nobody holds is no different from a new one.
+            // A drained bucket that no connection holds is equivalent to a new one.
             let now_ms = self.clock.now_ms();
             buckets.retain(|_, bucket| Arc::strong_count(bucket) > 1 || !bucket.is_rested(now_ms));
         }

@@ -1,5 +1,5 @@
-//! Where clients connect: the listener of the start, and its successors when a reconfiguration moves it. Who accepts is
-//! `reactor_thread`.
+//! Binds the client ports at startup, and rebinds them when a reconfiguration changes their addresses. `reactor_thread`
+//! and `secure_port` accept the connections.
 
 use crate::config::{ClientAddress, Config};
 use crate::server::ServerError;
@@ -12,17 +12,17 @@ use std::net::{Ipv6Addr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// How long an address may take to be free once the listener that was in its way has ended.
+/// How long a bind is retried while a previous listener still holds the address.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Listeners, each in the place of the one before; `None` only ends that.
+/// The successive listeners of a port. Each replaces the previous one, and `None` closes the port.
 pub(in crate::server) type Listeners = UnboundedReceiver<Option<NamedPort>>;
 
 /// The client port of a server.
 pub(in crate::server) struct ClientPort {
-    /// `None` while it is closed.
+    /// The bound address; `None` while the port is closed.
     at: Option<SocketAddr>,
-    /// As the configuration has it.
+    /// The host as it is written in the configuration.
     host: String,
     listeners: UnboundedSender<Option<NamedPort>>,
     backlog: i32,
@@ -51,8 +51,9 @@ impl ClientPort {
         Ok((port, address, listeners))
     }
 
-    /// Listens where zoo.cfg says. Connections wait until somebody accepts them. Without a clientPort there is nothing to listen
-    /// for, and `secure` is where clients connect; a member of an ensemble may do without both, and has port 0 then.
+    /// Binds the plaintext port. Connections wait in the backlog until a reactor accepts them. Without `clientPort`,
+    /// nothing is bound and the returned address is `secure`. A member of an ensemble may have neither port; the
+    /// returned port is then 0.
     pub fn open(
         config: &Config,
         secure: Option<SocketAddr>,
@@ -83,12 +84,12 @@ impl ClientPort {
     }
 
     fn accept_at(&self, listener: Option<NamedPort>) {
-        // Without a reactor the process ends.
+        // This fails only if the accepting thread has ended, in which case the process is exiting.
         let _ = self.listeners.send(listener);
     }
 
-    /// Moves to each address that is wanted, one after the other, for as long as somebody may want another; `moved` hears of it. Since a
-    /// name server may take its time, newer ones may wait by then: the last one counts.
+    /// Moves the port to each address from `wanted` until that channel closes, and reports each move to `moved`.
+    /// Several addresses may queue up during a slow DNS lookup; only the newest is used.
     pub fn follow(mut self, wanted: &Moves, moved: impl Fn(Option<SocketAddr>)) {
         let mut retry: Option<(ClientAddress, Instant)> = None;
         loop {
@@ -125,8 +126,8 @@ impl ClientPort {
         }
     }
 
-    /// Listens where a new configuration says, if that is elsewhere (`NIOServerCnxnFactory.reconfigure`). Clients that are
-    /// connected stay. Where it cannot listen, the old address goes on; the original then has none.
+    /// Binds the address of a new configuration, if it differs (`NIOServerCnxnFactory.reconfigure`). Connected clients
+    /// stay. If the bind fails, the old address stays open, whereas Apache ZooKeeper is left without a client port.
     fn move_to(&mut self, client: &ClientAddress) -> io::Result<Option<SocketAddr>> {
         let to = client.resolve().map_err(io::Error::other)?;
         let open = |address| listen_on(address, self.backlog, self.keep_alive);
@@ -135,7 +136,8 @@ impl ClientPort {
         let is_renamed = host != self.host && (can_move(host) || can_move(&self.host));
         let listener = match self.at.filter(|at| at.port() == to.port()) {
             Some(at) if to == at && !is_renamed || everywhere(to) && everywhere(at) => return Ok(None),
-            // All addresses and one of them exclude each other, and two names may share an address.
+            // Close the old listener first: a wildcard address conflicts with a specific one, and two names may resolve
+            // to the same address.
             Some(at) if everywhere(to) || everywhere(at) || is_renamed => {
                 self.accept_at(None);
                 let listener = patiently(|| open(to));
@@ -153,8 +155,8 @@ impl ClientPort {
     }
 }
 
-/// Where the plaintext port listens. A standalone server needs a client port of either kind; a member can get one from a
-/// reconfiguration.
+/// Where the plaintext port listens. A standalone server needs a client port of either kind; a member can get one from
+/// a reconfiguration.
 pub(super) fn plain_address(config: &Config) -> Result<Option<SocketAddr>, ServerError> {
     if config.client_port.or(config.secure_client_port).is_none() {
         if !config.is_quorum() {
@@ -187,10 +189,11 @@ fn patiently(open: impl Fn() -> io::Result<TcpListener>) -> io::Result<TcpListen
 
 fn listen_on(address: SocketAddr, backlog: i32, keep_alive: bool) -> io::Result<TcpListener> {
     let socket = socket_at(address)?;
-    // On Linux, what is accepted inherits these: two system calls less for each connection.
+    // On Linux, accepted sockets inherit these options, which saves two system calls per connection.
     socket.set_tcp_nodelay(true)?;
     socket.set_keepalive(keep_alive)?;
-    // The original's -1 is Java's 50; a restart with thousands of clients wants more, and the system caps it.
+    // In Apache ZooKeeper, -1 selects Java's default of 50. That is too small when thousands of clients reconnect after
+    // a restart. The kernel caps the value.
     socket.listen(if backlog > 0 { backlog } else { 4096 })?;
     Ok(socket.into())
 }
@@ -232,7 +235,7 @@ mod tests {
     fn of_several_moves_the_last_one_counts() {
         let config = Config { client_port: Some(0), ..Config::default() };
         let (port, _, _listeners) = ClientPort::open(&config, None).unwrap();
-        // At an address where no other test takes them meanwhile.
+        // No other test binds this address, so the ports stay free.
         let free = [(); 2].map(|()| TcpListener::bind("127.0.0.77:0").unwrap()).map(|free| free.local_addr().unwrap());
         let (to, wanted) = channel();
         for address in free {
@@ -248,7 +251,7 @@ mod tests {
     fn clients_are_served_at_another_address_of_the_same_port() {
         let config = Config { client_port: Some(0), ..Config::default() };
         let (mut port, address, mut listeners) = ClientPort::open(&config, None).unwrap();
-        // As the reactor: one listener at a time.
+        // Like the reactor, this thread holds only the newest listener.
         let accepting = std::thread::spawn(move || {
             let mut now = None;
             while let Some(next) = listeners.blocking_recv() {

@@ -50,7 +50,7 @@ impl Ports {
         Ok(Ports { address, secure_address, plain, listeners, secure })
     }
 
-    /// Starts the threads that serve clients. `moves` brings the client addresses of later configurations.
+    /// Starts the threads that serve clients. The two channels deliver the client addresses of later configurations.
     pub fn serve(
         self,
         config: &Config,
@@ -106,7 +106,7 @@ impl Ports {
     }
 }
 
-/// The ports that [`Ports::open`] binds. Refuses what it refuses before that.
+/// The ports that [`Ports::open`] would bind. Fails on the same configuration errors.
 pub(super) fn endpoints(config: &Config) -> Result<Vec<Endpoint>, ServerError> {
     let secure = first_context(config)?.and(client_port::secure_address(config));
     let ports = [("secureClientPort", secure), ("clientPort", client_port::plain_address(config)?)];

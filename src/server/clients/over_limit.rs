@@ -1,5 +1,5 @@
-//! Connections beyond `maxClientCnxns` or `maxCnxns`. They get a moment to send a four-letter word, so that an operator can
-//! inspect a server whose connections have leaked. Must not depend on a reactor.
+//! Connections beyond `maxClientCnxns` or `maxCnxns`. They get a moment to send a four-letter word, so that an operator
+//! can inspect a server whose connections have leaked. Must not depend on a reactor.
 
 use crate::server::tls::Secured;
 use crate::telemetry::admin::four_letter::is_word;
@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 /// How long such a connection may take for its TLS handshake, and for its word.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
-/// Room for a word, its argument and a line end.
+/// Enough for a four-letter word, its argument and a line end.
 const INPUT_BYTES_MAX: usize = 256;
 
 /// The first input of a connection, if it arrives in time and starts with a four-letter word.

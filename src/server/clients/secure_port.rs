@@ -1,5 +1,5 @@
-//! The port for clients with TLS (`secureClientPort`), and the plain one where it takes both (`client.portUnification`). One thread
-//! holds all handshakes; a finished connection goes to a reactor, and is one of its clients.
+//! TLS handshakes for `secureClientPort`, and for the plaintext port with `client.portUnification`. One thread runs all
+//! handshakes, and hands each established connection to a reactor.
 
 use super::client_port::{ClientPort, Listeners};
 use super::over_limit;
@@ -24,18 +24,18 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A connection to the plain port that may speak TLS.
+/// A connection to the unified port whose protocol, TLS or plaintext, is not known yet.
 type Undecided = (std::net::TcpStream, SocketAddr, Admitted);
 
-/// The thread for handshakes, as others see it.
+/// A handle to the handshake thread.
 pub struct SecurePort {
-    /// Where clients connect, if there is a port of its own.
+    /// The address of `secureClientPort`, if it is set.
     pub address: Option<SocketAddr>,
     undecided: UnboundedSender<Undecided>,
 }
 
 impl SecurePort {
-    /// Listens where the configuration says; `None` where it says nothing of TLS. What comes is served by [`Work::run`].
+    /// Binds the configured port. Returns `None` if TLS is not configured. [`Work::run`] accepts the connections.
     pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, ClientPort, Work)>, ServerError> {
         let Some(context) = first_context(config)? else { return Ok(None) };
         let (port, address, listeners) = ClientPort::open_secure(config)?;
@@ -44,14 +44,14 @@ impl SecurePort {
         Ok(Some((Arc::new(SecurePort { address, undecided }), port, work)))
     }
 
-    /// Finds out what a connection to the plain port speaks.
+    /// Passes a connection of the unified port to the handshake thread, which detects whether it uses TLS.
     pub fn decide(&self, socket: std::net::TcpStream, peer: SocketAddr, place: Admitted) {
         // The thread ends with the process.
         let _ = self.undecided.send((socket, peer, place));
     }
 }
 
-/// The TLS settings of a start; `None` if the server serves no TLS.
+/// The TLS context at startup; `None` if the server serves no TLS.
 pub(in crate::server) fn first_context(config: &Config) -> Result<Option<Arc<ServerConfig>>, Flaw> {
     let is_wanted = config.secure_client_port.is_some() || config.client_port_unification;
     match config.may_serve_tls().then(|| context(config, false)) {
@@ -68,7 +68,7 @@ fn context(config: &Config, is_reload: bool) -> Result<Arc<ServerConfig>, Flaw> 
     settings.accepting(&settings.parts()?)
 }
 
-/// What the thread does.
+/// The state that the handshake thread starts with.
 pub struct Work {
     config: Config,
     context: Arc<ServerConfig>,
@@ -76,7 +76,7 @@ pub struct Work {
     coming: UnboundedReceiver<Undecided>,
 }
 
-/// What all handshakes share.
+/// The state and settings that all handshakes share.
 struct Shared {
     reactors: Arc<ReactorShared>,
     context: Mutex<Arc<ServerConfig>>,
@@ -92,7 +92,7 @@ struct Shared {
     reverse_dns: bool,
 }
 
-/// Zero and less are no limit (`org.apache.zookeeper.server.NettyServerCnxnFactory`).
+/// Zero or a negative value means no limit (`org.apache.zookeeper.server.NettyServerCnxnFactory`).
 fn handshakes_max(limit: i32) -> usize {
     usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }
@@ -102,7 +102,7 @@ fn handshake_timeout(permit: &Admitted) -> Duration {
 }
 
 impl Work {
-    /// Holds handshakes until the process ends.
+    /// Runs handshakes until the process ends.
     pub fn run(mut self, reactors: Arc<ReactorShared>) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let shared = Arc::new(Shared {
@@ -116,7 +116,8 @@ impl Work {
         });
         runtime.block_on(async move {
             tokio::spawn(shared.clone().listen(self.listeners, Connections::of_port(&self.config, true)));
-            // The original reads the files for each connection (`NettyServerCnxnFactory.initSSL`).
+            // The stores are always reloaded, because Apache ZooKeeper reads them for each connection
+            // (`NettyServerCnxnFactory.initSSL`).
             let (served, files) = (shared.clone(), Settings::of_clients(&self.config).files());
             tokio::spawn(reload(files, move || {
                 *served.context.lock().unwrap_or_else(PoisonError::into_inner) = context(&self.config, true)?;
@@ -127,7 +128,7 @@ impl Work {
                     tokio::spawn(shared.clone().decide(socket, peer, place));
                 }
             }
-            // Nobody asks here what the plain port speaks; the port of its own is served all the same.
+            // Without port unification the channel closes, but the tasks of the secure port must keep running.
             std::future::pending().await
         })
     }
@@ -187,7 +188,7 @@ impl Shared {
             Ok(Err(error)) => explain(error),
             Err(_) => io::Error::other("timed out"),
         };
-        // Probes only look whether the port is open.
+        // A TCP health check connects and closes, which is not worth a warning.
         if error.kind() != io::ErrorKind::UnexpectedEof {
             tracing::warn!(%peer, why = %error, "closing the connection: the TLS handshake failed");
         }

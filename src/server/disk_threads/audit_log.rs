@@ -1,5 +1,5 @@
-//! The audit log's thread and file. Events come in batches through a bounded queue. A full queue slows requests down, so a
-//! flood cannot hide an event. Events are dropped only while the output is blocked. `audit` defines their content.
+//! The audit log's thread and file. Events come in batches through a bounded queue. A full queue slows requests down,
+//! so a flood cannot hide an event. Events are dropped only while the output is blocked. `audit` defines their content.
 
 use crate::config::{AuditFormat, Config};
 use crate::os::clock::Clock;
@@ -26,19 +26,19 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const BATCH_EVENTS_MAX: usize = 256;
 /// Bytes of events that may wait. A rejected request can have a path or an ACL as large as the packet limit.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
-/// The logger of the original, in full and as its pattern `%c{2}` shortens it.
+/// The name of Apache ZooKeeper's audit logger, in full and as its pattern `%c{2}` shortens it.
 const LOGGER: &str = "org.apache.zookeeper.audit.Slf4jAuditLogger";
 const LOGGER_SHORT: &str = "o.a.z.a.Slf4jAuditLogger";
-/// Between two lines in the server's log about an audit file that cannot be written.
+/// The least time between two log messages about an audit file that cannot be written.
 const COMPLAINT_INTERVAL_MS: i64 = 10_000;
 
 enum Message {
     Events(i64, Vec<Event>),
-    /// Answered once everything before it is written.
+    /// Acknowledged once all earlier events are written.
     Flush(Sender<()>),
 }
 
-/// Shared with the writing thread. The counts are ordered with nothing else.
+/// Counters shared with the writing thread. They order no other memory access.
 #[derive(Default)]
 struct Counts {
     queued_bytes: AtomicUsize,
@@ -89,7 +89,7 @@ impl AuditLog {
         Ok(Some(AuditLog { to, counts, blocks_when_full, is_dropping, clock, user: account() }))
     }
 
-    /// Takes events of clients.
+    /// Queues events. Waits while the queue is full, and drops them if the output is blocked.
     pub fn write(&self, mut events: Vec<Event>) {
         if !self.wait_for_room() {
             self.counts.dropped_events.fetch_add(events.len() as u64, Ordering::Relaxed);
@@ -97,7 +97,7 @@ impl AuditLog {
         }
         events.shrink_to_fit();
         self.counts.queued_bytes.fetch_add(size(&events), Ordering::Relaxed);
-        // The thread ends with this sender, not before.
+        // This cannot fail: the thread runs until this sender is dropped.
         let _ = self.to.send(Message::Events(self.clock.wall_ms(), events));
     }
 
@@ -128,7 +128,7 @@ impl AuditLog {
         true
     }
 
-    /// Each call of the result says whether the output has taken enough since the previous call to be waited for.
+    /// Returns a check that is true if the output has made enough progress since its previous call to keep waiting.
     fn progress_check(&self) -> impl FnMut() -> bool {
         let taken = || self.counts.taken_bytes.load(Ordering::Relaxed);
         let mut last = taken();
@@ -143,12 +143,12 @@ impl AuditLog {
         self.counts.dropped_events.load(Ordering::Relaxed)
     }
 
-    /// Something of the server itself.
+    /// Records an event of the server itself, such as its start or stop.
     pub fn server(&self, operation: Operation, result: Result) {
         self.write(vec![Event { user: Some(self.user.clone()), ..Event::new(operation, result) }]);
     }
 
-    /// Ephemeral nodes went with their session; those that were gone already are failures.
+    /// Records the deletion of a closed session's ephemeral znodes. A znode that no longer existed is a failure.
     pub fn ephemerals(&self, session: SessionId, paths: impl Iterator<Item = (String, bool)>) {
         let events = paths.map(|(path, there)| Event {
             session: Some(session),
@@ -216,7 +216,7 @@ fn write_all(from: &Receiver<Message>, counts: &Counts, mut file: Option<Rolling
     }
 }
 
-/// As the original's own pattern has it: `%d{ISO8601} %p %c{2}: %m%n`, in local time; JSON in UTC.
+/// Formats an event. Text uses Apache ZooKeeper's pattern `%d{ISO8601} %p %c{2}: %m%n` in local time; JSON uses UTC.
 fn line(event: &Event, format: AuditFormat, time_ms: i64) -> String {
     let time = jiff::Timestamp::from_millisecond(time_ms).unwrap_or_default();
     match format {
@@ -229,7 +229,7 @@ fn line(event: &Event, format: AuditFormat, time_ms: i64) -> String {
     }
 }
 
-/// Without a file, the events stand among the other lines of the server, as with the original's sample configuration.
+/// Without `audit.file`, events are written to the server's log, as with Apache ZooKeeper's sample configuration.
 fn to_server_log(event: &Event, format: AuditFormat, time_ms: i64) {
     let text = match format {
         AuditFormat::Text => event.line(),
@@ -241,16 +241,16 @@ fn to_server_log(event: &Event, format: AuditFormat, time_ms: i64) {
     }
 }
 
-/// A file that is renamed to `.1`, `.2`, ... when it is full; the oldest one goes.
+/// A file that is renamed to `.1`, `.2`, ... when it is full. The oldest one is removed.
 struct Rolling {
     path: PathBuf,
     size_max: u64,
     count: usize,
     /// None after a failure: the next write tries again.
     file: Option<File>,
-    /// Of what was written since the last try to roll.
+    /// Bytes written since the last attempt to rotate.
     size: u64,
-    /// The last try was in vain, which was said.
+    /// The last rotation has failed, and the failure has been logged.
     stuck: bool,
 }
 
@@ -287,7 +287,8 @@ impl Rolling {
         written
     }
 
-    /// Makes the open file the one at `path`, which logrotate may have renamed, removed or truncated. No signal is needed.
+    /// Makes the open file the one at `path`, which logrotate may have renamed, removed or truncated. No signal is
+    /// needed.
     fn follow_rotation(&mut self) -> io::Result<()> {
         let Some(file) = &self.file else { return self.reopen() };
         let open = file.metadata()?;
@@ -296,7 +297,8 @@ impl Rolling {
             return Ok(());
         }
         match self.reopen() {
-            // The new file may still belong to root. The renamed one takes the events meanwhile, and is not rotated again.
+            // The new file may still belong to root. The renamed one takes the events meanwhile, and is not rotated
+            // again.
             Err(_) if open.nlink() > 0 => {
                 self.size = 0;
                 Ok(())
@@ -307,7 +309,7 @@ impl Rolling {
 
     fn roll(&mut self) -> io::Result<()> {
         self.file = None;
-        // Older files move up to the first gap alone: who tries in vain again and again loses none of them.
+        // Shift the older files only up to the first unused number, so that repeated failed rotations remove none.
         let gap = (1..self.count).find(|number| !numbered(&self.path, *number).exists()).unwrap_or(self.count);
         for number in (1..gap).rev() {
             std::fs::rename(numbered(&self.path, number), numbered(&self.path, number + 1))?;
@@ -320,7 +322,8 @@ impl Rolling {
         self.reopen()
     }
 
-    /// The file cannot be renamed, as one that is mounted by itself: it grows, and is tried again when it is full once more.
+    /// Continues in a file that cannot be renamed, such as a bind mount. Rotation is retried after another `size_max`
+    /// bytes.
     fn go_on(&mut self, error: &io::Error) -> io::Result<()> {
         self.reopen()?;
         self.size = 0;
@@ -337,7 +340,7 @@ fn numbered(path: &Path, number: usize) -> PathBuf {
     name.into()
 }
 
-/// The account this process runs under, as the original's `user.name`.
+/// The name of the account that runs this process, like Java's `user.name`.
 fn account() -> String {
     let uid = rustix::process::getuid().as_raw().to_string();
     let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
@@ -405,7 +408,7 @@ mod tests {
         }
         let found = [path.clone(), numbered(&path, 1), numbered(&path, 2), numbered(&path, 3)].map(|path| read(&path));
         assert_eq!(found, ["ffff\n", "dddd\neeee\n", "a line that is too long\n", "-"]);
-        // A restart goes on where the file ends.
+        // After a restart, events are appended to the existing file.
         let mut file = Rolling::open(path.clone(), 10, 2).unwrap();
         file.write(b"gggg\n").unwrap();
         file.write(b"hhhh\n").unwrap();
@@ -416,7 +419,7 @@ mod tests {
     fn a_file_that_cannot_be_rolled_takes_all_events() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("audit.log");
-        // No file can take the place of a folder.
+        // Renaming a file onto a directory fails.
         std::fs::create_dir(numbered(&path, 1)).unwrap();
         let mut file = Rolling::open(path.clone(), 10, 1).unwrap();
         let lines = ["aaaa\n", "bbbb\n", "cccc\n", "dddd\n", "eeee\n", "ffff\n"];

@@ -41,8 +41,8 @@ pub(in crate::server) fn start(
     .map(drop)
 }
 
-/// Purges with pauses while it `has_time`. An fsync of the log can wait for the removal of a file, for example with online
-/// discard, so removing many files in a row stalls all writes.
+/// Purges with pauses while it `has_time`. An fsync of the log can wait for the removal of a file, for example with
+/// online discard, so removing many files in a row stalls all writes.
 fn purge_paced(snapshotter: &Snapshotter, has_time: impl Fn() -> bool) {
     let mut job = snapshotter.storage().begin_purge();
     loop {

@@ -1,5 +1,5 @@
-//! The end of a process that cannot go on. After a full disk or lost data files it starts over; after any other failure it exits
-//! with the code that Apache ZooKeeper uses.
+//! Handles fatal errors. After a full disk or lost data files, the process restarts itself. After any other failure, it
+//! exits with the code that Apache ZooKeeper uses.
 
 use super::autopurge;
 use super::rescue::USE_LOST_FILE;
@@ -12,17 +12,19 @@ use crate::telemetry::log_output;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Tells the program, in its environment, that it has ended because a disk was full, and what it could not do: it then waits for space.
+/// The environment variable that makes the restarted process wait for disk space. Its value names the failed operation.
 const DISK_WAS_FULL: &str = "OXKEEPER_DISK_WAS_FULL";
-/// After this time a start is tried with less space than was wanted: the tree may be smaller by now, or the volume small.
+/// After this time a start is tried even with less free space than planned: the tree may have shrunk, or the volume may
+/// be small.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// No start is tried unless this many bytes can be written.
 const RETRY_BYTES_MIN: u64 = 1 << 20;
 /// The free space that a start waits for is at most the size of the volume divided by this.
 const VOLUME_PER_MARGIN: u64 = 16;
 
-/// After a full disk, or after lost files whose state is saved: executes this program again in the same process, which ends all
-/// connections and gives up what memory holds beyond the disk. Returns if there was another reason, or it cannot be started.
+/// Executes this program again in the same process, if `error` is a full disk or lost data files whose state has been
+/// saved. That closes all connections and discards all state that is not on disk. Returns for any other error, or if
+/// the exec fails.
 pub fn start_over(error: &ServerError) {
     use std::os::unix::process::CommandExt;
     let Ok(program) = std::env::current_exe().map(still_there) else { return };
@@ -47,13 +49,13 @@ pub fn start_over(error: &ServerError) {
     tracing::error!(%error, "cannot restart the process");
 }
 
-/// To be called before a start. If space is short and autopurge is on, purges. In a program that has started over, returns
-/// when a start is worth trying. The result of `while_waiting` is kept until then.
+/// To be called before a start. Purges if space is short and autopurge is on. After a restart for a full disk, blocks
+/// until a start is worth trying. The result of `while_waiting` is kept alive until then.
 pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl FnOnce() -> G) {
     let storage = super::storage(config, Clock::default());
     let dirs = storage.dirs();
     let Some(doing) = std::env::var_os(DISK_WAS_FULL) else {
-        // The start reports directories that another server has taken.
+        // If another server has locked the directories, the start will report that.
         if storage.purges()
             && storage.is_space_short()
             && let Ok(_lock) = FolderLock::take(dirs)
@@ -64,14 +66,14 @@ pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl 
     };
     let _guard = while_waiting();
     let margin = margin(dirs);
-    // A snapshot that did not fit has given its space back. That alone is too little: a member would ask its leader for a
-    // SNAP sync once a second.
+    // The removal of a snapshot that did not fit has freed its space. More than that is needed, or a member would
+    // request a SNAP sync from its leader once a second.
     let given_back = if doing == WRITE_SNAPSHOT { RealDisk.free_space(&dirs.snapshots).unwrap_or(0) } else { 0 };
     loop {
         let advice = if storage.purges() { "" } else { "; autopurge is off (autopurge.purgeInterval)" };
         tracing::warn!(wanted_bytes = given_back + margin, "waiting for free space in {dirs}{advice}");
         let has_purged = make_room(&storage);
-        // Whatever a purge has freed is worth using at once.
+        // If the purge has freed any space, try a start at once.
         let retry_at = Instant::now() + if has_purged { Duration::ZERO } else { RETRY_PAUSE };
         while Instant::now() < retry_at {
             std::thread::sleep(Duration::from_secs(1));
@@ -98,8 +100,8 @@ fn has_space(dirs: &Dirs, given_back: u64, margin: u64) -> bool {
     has(&dirs.snapshots, given_back + margin) && has(&dirs.logs, margin) && dirs.can_write(&RealDisk, margin)
 }
 
-/// Removes the files that no server will read, unless another server has taken the directories. Returns whether autopurge
-/// removed any.
+/// Removes the files that no server will read, unless another server has locked the directories. Returns whether
+/// autopurge removed any.
 fn make_room(storage: &Storage<RealDisk>) -> bool {
     let dirs = storage.dirs();
     let removed = FolderLock::take(dirs).and_then(|_lock| {
@@ -110,12 +112,12 @@ fn make_room(storage: &Storage<RealDisk>) -> bool {
     removed.inspect_err(|error| tracing::warn!(%error, "cannot remove obsolete files")).unwrap_or(false)
 }
 
-/// An upgrade has replaced the program: its file has no name any more, and Linux still has it.
+/// The path to execute. If an upgrade has replaced the binary, Linux still provides the running one in `/proc`.
 fn still_there(program: PathBuf) -> PathBuf {
     if program.exists() { program } else { Path::new("/proc/self/exe").into() }
 }
 
-/// For threads that nobody waits for.
+/// Restarts or exits the process. For threads that cannot return their error, because no other thread joins them.
 pub(in crate::server) fn give_up(error: &ServerError) -> ! {
     start_over(error);
     log_output::exit(error.exit_code())

@@ -26,11 +26,11 @@ pub struct Log {
     snapshotter: Arc<Snapshotter>,
     /// Set on a member of an ensemble, which measures the age of the proposals that it acknowledges.
     member_clock: Option<Clock>,
-    /// Taken by the log thread for each batch, and by another thread only while that one sleeps.
+    /// Locked by the log thread for each batch, and for an inline write only while the log thread sleeps.
     held: Mutex<Held>,
 }
 
-/// What the thread that writes holds.
+/// The state that a thread locks in order to write the log.
 pub struct Held {
     log: TxnLog<RealDisk>,
     /// An inline write failed: the log thread ends with this error.
@@ -59,7 +59,7 @@ impl Log {
         self.flush(&mut *self.hold()?, &[])
     }
 
-    /// The log, for an inline write while the log thread sleeps, if writing one entry is quick.
+    /// Locks the log for an inline write, if the lock is free and writing one entry is expected to be quick.
     pub fn hold_if_quick(&self) -> Option<MutexGuard<'_, Held>> {
         self.held.try_lock().ok().filter(|held| held.failure.is_none() && held.log.is_quick(INLINE_SYNC_MAX))
     }
@@ -81,7 +81,7 @@ impl Log {
         let mut held = self.hold()?;
         if let Some(flushed) = flushed {
             self.flush(&mut held, &entries)?;
-            // A caller that has stopped waiting asks again or ends the process.
+            // A caller that has stopped waiting either requests another flush or ends the process.
             let _ = flushed.send(());
         } else if !entries.is_empty() {
             held.log.write(&entries, |group| self.acknowledge(group))?;

@@ -1,12 +1,12 @@
-//! What the threads behind the reactors measure: events, which `mntr` shows. One lock that is taken once for each sync and
-//! each snapshot, never for a request.
+//! The metrics of the disk threads and other background threads, for `mntr`. Their lock is taken once for each fsync
+//! and each snapshot, never for a request.
 
 use crate::disk::LogStats;
 use crate::telemetry::metrics::{Provider, Readings};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// The readings of the log and of snapshots.
+/// The metrics of the transaction log and of snapshots.
 #[derive(Debug)]
 pub struct Measures {
     readings: Mutex<Readings>,
@@ -16,7 +16,6 @@ pub struct Measures {
 }
 
 impl Measures {
-    /// No events yet.
     pub fn new(provider: Provider) -> Self {
         Measures {
             readings: Mutex::new(Readings::new(provider)),
@@ -26,21 +25,21 @@ impl Measures {
         }
     }
 
-    /// Takes down what happened, or looks at it.
+    /// Locks the metrics, to record or read values.
     pub fn with<R>(&self, record: impl FnOnce(&mut Readings) -> R) -> R {
         record(&mut self.readings.lock().unwrap_or_else(PoisonError::into_inner))
     }
-    /// Syncs of the log that took longer than `fsync.warningthresholdms`, since the start.
+    /// The number of fsyncs of the log that took longer than `fsync.warningthresholdms`, since the start.
     pub fn slow_syncs(&self) -> u64 {
         self.slow_syncs.load(Ordering::Relaxed)
     }
 
-    /// Syncs of the log since the start, and the time they took, microseconds.
+    /// The number of fsyncs of the log since the start, and their total time in microseconds.
     pub fn syncs(&self) -> (u64, u64) {
         (self.syncs.load(Ordering::Relaxed), self.sync_time_us.load(Ordering::Relaxed))
     }
 
-    /// Takes over what the log has counted.
+    /// Publishes the log's fsync counters.
     pub fn set_syncs(&self, stats: &LogStats) {
         self.syncs.store(stats.syncs, Ordering::Relaxed);
         self.sync_time_us.store(stats.sync_time.as_micros() as u64, Ordering::Relaxed);

@@ -1,6 +1,6 @@
 //! The threads that run the procedures of [`crate::disk::procedures`] on the real disk: the log, snapshots, purging,
-//! scrubbing, and the reaction to lost files and full disks. Must not depend on the member or on other folders of
-//! `server`; it reaches the member through [`Host`].
+//! scrubbing, and the reaction to lost files and full disks. Must not depend on the member or on the other submodules
+//! of `server`; it reaches the member through [`Host`].
 
 pub(super) mod audit_log;
 pub(super) mod autopurge;
@@ -26,15 +26,15 @@ pub(super) fn storage(config: &Config, clock: Clock) -> Storage<RealDisk> {
     Storage::new(RealDisk, config, move || clock.now_us())
 }
 
-/// What the log thread does next.
+/// One batch of work for the log thread.
 pub(super) struct LogWork {
     /// Everything that was queued, in order.
     pub(super) entries: Vec<LogEntry>,
-    /// Set at the end of a role: the thread closes the file after these entries, then answers here.
+    /// Set at the end of a role: the thread closes the file after these entries, and then signals this channel.
     pub(super) flushed: Option<SyncSender<()>>,
 }
 
-/// What the disk threads need from the member.
+/// The interface through which the disk threads reach the member.
 pub(super) trait Host: Send + Sync {
     fn tree(&self) -> &TreeLock;
     /// Waits until the log thread has work. `None` once the server is closed and all entries have been taken.

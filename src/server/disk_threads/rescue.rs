@@ -25,7 +25,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 /// Time between two attempts to save the state.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Attempts of a member, or of a server that was told to stop. A standalone server has the only copy and keeps trying.
+/// Attempts to save the state on a member, or after a stop request. A running standalone server has the only copy of
+/// the data, and keeps trying.
 const ATTEMPTS_MAX: u64 = 3;
 /// One in this many failed attempts is logged.
 const ATTEMPTS_PER_MESSAGE: u64 = 30;
@@ -89,7 +90,7 @@ impl Rescue {
                 && !self.snapshotter.is_busy()
                 && self.host.is_synced();
             match self.check() {
-                // `Server::wait` does the rest once the log thread has ended.
+                // `Server::wait` saves the state once the log thread has ended.
                 Some(Loss::Active(_)) => return self.host.close(),
                 Some(Loss::Closed(path)) if may_repair => {
                     tracing::warn!(
@@ -107,7 +108,7 @@ impl Rescue {
         }
     }
 
-    /// Checks the files, and remembers the epochs and the membership while the directory is still its own.
+    /// Checks the files. Also caches the epochs and the membership, unless the directory has been lost or replaced.
     fn check(&self) -> Option<Loss> {
         let read = |which| disk::read_epoch(&RealDisk, &self.dirs, which).ok().flatten();
         let found = (self.my_id.is_some() || self.markers.state.is_some()).then(|| EPOCH_FILES.map(read));
@@ -116,7 +117,8 @@ impl Rescue {
         let is_own = !matches!(loss, Some(Loss::Active(_)));
         if let Some([accepted, current]) = found {
             let mut epochs = locked(&self.epochs);
-            // A higher accepted epoch is safe wherever it comes from; a lower one would break a promise to a leader.
+            // A higher accepted epoch is safe whatever its source. A lower one could let this member follow an older
+            // leader after it has sent ACKEPOCH to a newer one.
             epochs[0] = epochs[0].max(accepted.unwrap_or(0));
             epochs[1] = current.filter(|_| is_own).unwrap_or(epochs[1]);
         }
@@ -177,8 +179,8 @@ impl Rescue {
         }
     }
 
-    /// Makes the state in memory the only content of the data directories. Returns the snapshot. What an earlier attempt
-    /// has `staged` is used again if possible: it may be the only durable copy.
+    /// Makes the state in memory the only content of the data directories. Returns the snapshot's path. The files that
+    /// an earlier attempt has `staged` are reused if possible, because they may be the only durable copy.
     fn save(&self, staged: &mut Option<(PathBuf, Journal)>) -> Result<PathBuf, StoreError> {
         let dirs = &self.dirs;
         let created: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| !dir.is_dir()).collect();
@@ -193,13 +195,13 @@ impl Rescue {
         let (storage, now_ms) = (self.snapshotter.storage(), jiff::Timestamp::now().as_millisecond());
         let usable = staged.take().filter(|(_, journal)| storage.can_install_rescue(journal));
         let usable = usable.map_or_else(|| storage.stage_rescue(self.host.tree(), &self.state(), now_ms), Ok);
-        // The disk may be full.
+        // Remove the files of a failed attempt, because the disk may be full.
         let (snapshot, journal) = &*staged.insert(usable.inspect_err(|_| drop(storage.discard_rescue()))?);
         dirs.sync_parents();
         let displaced = storage.install_rescue(journal)?;
         // An empty directory that stays does no harm.
         let _ = fs::remove_dir(storage.rescue_staging());
-        // A recursive removal may still be running.
+        // A recursive removal may still be running, so check that the snapshot survives for a moment.
         std::thread::sleep(CHECK_INTERVAL);
         fs::metadata(snapshot).map_err(StoreError::io(snapshot, "find the saved snapshot"))?;
         tracing::warn!(
@@ -210,7 +212,7 @@ impl Rescue {
         Ok(snapshot.clone())
     }
 
-    /// The core knows of epochs that have begun since the files were last read.
+    /// The state to save beside the tree. The core's epochs may be newer than those last read from the files.
     fn state(&self) -> RescueState {
         let [accepted, current] = *locked(&self.epochs);
         let inherited = || self.markers.state.is_some().then(|| (Epochs { accepted, current }, self.markers.clone()));

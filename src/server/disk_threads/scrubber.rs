@@ -100,7 +100,8 @@ impl Scrubber {
         let findings = scrub.into_findings();
         let is_clean = findings == Findings::default();
         if !is_clean {
-            // Files that a sync or a purge has changed are no evidence. A purge removes them only after new snapshots.
+            // The findings are void if a sync or a purge has changed the files. The generation covers both, because a
+            // purge removes these files only after a new snapshot.
             let _lock = snapshotter.lock();
             if snapshotter.generation() != generation || !self.is_serving() {
                 return Ok(false);

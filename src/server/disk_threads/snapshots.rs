@@ -1,5 +1,5 @@
-//! The snapshot thread, and the lock that lets only one snapshot, purge, TRUNC sync or SNAP sync change files at a time.
-//! Must not decide what is written: [`crate::disk::procedures`] does.
+//! The snapshot thread, and the lock that lets only one snapshot, purge, TRUNC sync or SNAP sync change files at a
+//! time. Must not decide what is written: [`crate::disk::procedures`] does.
 
 use super::Host;
 use crate::disk::procedures::{Snapshot, Storage};
@@ -20,7 +20,7 @@ pub struct Snapshotter {
     host: Arc<dyn Host>,
     storage: Storage<RealDisk>,
     running: AtomicBool,
-    /// Somebody waits for the snapshot lock, so a background snapshot does not pause.
+    /// Another thread waits for the snapshot lock, so a background snapshot does not pause.
     is_awaited: AtomicBool,
     is_closed: AtomicBool,
     measures: Arc<Measures>,
@@ -34,7 +34,7 @@ pub struct Snapshotter {
     sync_interrupted: AtomicBool,
 }
 
-/// Held while a snapshot is written, or while none may be.
+/// Held while a snapshot is written, or to keep one from starting.
 pub struct SnapshotLock<'a>(&'a AtomicBool);
 
 impl Drop for SnapshotLock<'_> {
@@ -86,12 +86,13 @@ impl Snapshotter {
         &self.storage
     }
 
-    /// Expects the files that are on disk now to stay. The tree must be at the end of the log.
+    /// Records the current data files, so that their removal is detected. The tree must be at the end of the log.
     pub(in crate::server) fn expect_files(&self) -> Result<(), StoreError> {
         self.files.expect_files(self.host.tree().read(Tree::zxid))
     }
 
-    /// Closes the server if a data directory or the open log is lost, and says so. `Server::wait` then saves the state.
+    /// Closes the server and returns true if a data directory or the open log is lost. `Server::wait` then saves the
+    /// state.
     pub(in crate::server) fn close_if_files_lost(&self) -> bool {
         let is_lost = matches!(self.files.check(), Some(Loss::Active(_)));
         if is_lost {
@@ -100,12 +101,13 @@ impl Snapshotter {
         is_lost
     }
 
-    /// Whether the tree is a state worth saving.
+    /// Whether the tree is complete, so that it may be saved. An interrupted sync can leave it empty.
     pub(in crate::server) fn has_whole_tree(&self) -> bool {
         !self.sync_interrupted.load(Ordering::Relaxed) && self.host.tree().read(Tree::zxid) >= Zxid::ZERO
     }
 
-    /// Cancels the background snapshot and autopurge. Neither changes a file once the lock has been free.
+    /// Cancels the background snapshot and autopurge. Neither changes a file after the next release of the snapshot
+    /// lock.
     pub(in crate::server) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
     }
@@ -145,7 +147,7 @@ impl Snapshotter {
         }
         let me = self.clone();
         let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
-            // On Linux this is a property of the thread. Without it the snapshot is written all the same.
+            // On Linux the nice value applies to this thread only. A failure to set it is harmless.
             let _ = rustix::process::nice(NICENESS);
             if let Err(error) = me.take_paced() {
                 me.measures.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
@@ -173,7 +175,8 @@ impl Snapshotter {
         StoreError::Folder { path: self.storage.dirs().snapshots.clone(), why: "the server is shutting down".into() }
     }
 
-    /// Writes the tree that a restore has put in place; the caller holds the lock. After an error the files are unchanged.
+    /// Writes the tree that a restore has put in place; the caller holds the lock. After an error the files are
+    /// unchanged.
     pub fn write_restored(&self) -> Result<(), StoreError> {
         self.take().map(drop).inspect_err(|error| {
             if self.storage.may_have_snapshot_since(self.host.tree().read(Tree::zxid)) {
@@ -183,7 +186,7 @@ impl Snapshotter {
         })
     }
 
-    /// Waits until no snapshot is being written, and keeps others from it until what it returns is dropped.
+    /// Waits for the snapshot lock. No other snapshot starts until the guard is dropped.
     pub fn lock(&self) -> SnapshotLock<'_> {
         while self.running.swap(true, Ordering::AcqRel) {
             self.is_awaited.store(true, Ordering::Relaxed);
@@ -193,7 +196,8 @@ impl Snapshotter {
         SnapshotLock(&self.running)
     }
 
-    /// Takes the snapshot lock for a TRUNC or SNAP sync. The log must be closed. Hold it until the new tree is in place.
+    /// Takes the snapshot lock for a TRUNC or SNAP sync. The log must be closed. Hold it until the new tree is in
+    /// place.
     pub fn lock_for_sync(&self) -> SyncLock<'_> {
         let lock = self.lock();
         self.syncs.fetch_add(1, Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! Figures about watches that no single reactor knows: the number of distinct watched paths, and the memory for all watches. Each
-//! reactor reports its changes after a step, so reading a figure visits no watch.
+//! Totals over the watches of all reactors: the number of distinct watched paths, and their memory. Each reactor
+//! reports its changes after a step, so reading a total visits no watch.
 
 use crate::reactor::{Reactor, WATCH_SHARDS, watch_shard};
 use crate::server::locked;
@@ -8,16 +8,14 @@ use hashbrown::hash_map::Entry;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The watches of all reactors, counted.
 pub struct WatchCensus {
-    /// By the hash of a path with data watches: how many reactors have one there.
+    /// Maps the hash of a path to the number of reactors that have a data watch on it.
     paths: Vec<Mutex<HashMap<u64, u8>>>,
-    /// Memory for watches, by reactor. Each value stands alone, so no ordering is needed.
+    /// Memory for watches, by reactor. The values are independent, so relaxed ordering is enough.
     bytes: Vec<AtomicUsize>,
 }
 
 impl WatchCensus {
-    /// For this many reactors without watches.
     pub fn new(reactors: usize) -> Self {
         WatchCensus {
             paths: (0..WATCH_SHARDS).map(|_| Mutex::default()).collect(),
@@ -25,7 +23,7 @@ impl WatchCensus {
         }
     }
 
-    /// Takes the changes of the reactor with this id.
+    /// Applies the watch changes of the reactor with this id.
     pub fn update(&self, id: usize, reactor: &mut Reactor) {
         reactor.publish_watches(|changes, bytes| {
             changes.iter().for_each(|(hash, added)| self.count(*hash, *added));

@@ -1,5 +1,6 @@
 //! Runs the core's disk jobs outside its lock: a barrier on the thread whose step asked for it, the others on the job
-//! thread. A job that fails ends the process. Must not depend on file formats or their order: [`crate::disk::procedures`] does.
+//! thread. A job that fails ends the process. Must not depend on file formats or their order:
+//! [`crate::disk::procedures`] does.
 
 use super::{Driver, State};
 use crate::disk::StoreError;
@@ -15,9 +16,9 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::mpsc::Receiver;
 
-/// What the job thread does, in order.
+/// An item in the job thread's FIFO queue.
 pub(super) enum Task {
-    /// With the link that the job reads.
+    /// A job of the core, with the leader's link if the job receives a snapshot.
     Job(Job, Option<Link>),
     /// Writes [`State::committed`].
     SaveCommitted,
@@ -29,7 +30,7 @@ impl State {
         self.queue_task(Task::Job(job, link));
     }
 
-    /// Only the newest value waits for a slow disk.
+    /// Queues a write of the committed zxid. If the disk is slow, a newer value replaces the one that is still queued.
     pub(super) fn queue_committed(&mut self, committed: Committed) {
         if self.committed.replace(committed).is_none() {
             self.queue_task(Task::SaveCommitted);
@@ -45,7 +46,8 @@ impl State {
 }
 
 impl Driver {
-    /// What cannot be saved must not be acknowledged, and an ensemble survives a lost member better than a wrong one.
+    /// Runs a barrier job, and stops the process if it fails. State that is not durable must not be acknowledged, and
+    /// an ensemble tolerates a stopped member better than an inconsistent one.
     pub(super) fn run_barrier(&self, job: Job) -> Done {
         let _no_scrub = locked(&self.epoch_files);
         let (saved, what) = match job {
@@ -102,7 +104,8 @@ impl Driver {
                 }
             };
             let is_sync_over = !matches!(done, Done::Received(_));
-            // Not deferred by a barrier: the new tree is in place before the lock goes.
+            // Wait until no barrier can defer this input: the new tree must be in place before the sync lock is
+            // released.
             self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::JobDone(done), 0);
             if is_sync_over && sync_lock.take().is_some() {
                 self.lock().is_replacing_files = false;
@@ -158,7 +161,8 @@ fn reloaded(loaded: Loaded, failure: Option<String>) -> Done {
     Done::Reloaded { tree: Box::new(loaded.tree), is_partial: loaded.is_partial, loss: loaded.loss, failure }
 }
 
-/// An oracle file that begins with `1` lets this server decide alone. Any other, and one that cannot be read, does not.
+/// Reads the file at `oraclePath`. If it begins with `1`, this server may form a quorum without the other voter. Any
+/// other content, or a read error, denies that.
 fn grants(path: &Path) -> bool {
     let mut first = [0];
     std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut first)).is_ok() && first == *b"1"

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 impl Driver {
     /// Opens a member's election port, and starts the job thread, the core and the timer. Returns the timer thread,
-    /// which ends when the server has stopped, all connections to peers are closed, and all work on the data files except
-    /// the log has ended.
+    /// which ends when the server has stopped, all connections to peers are closed, and all work on the data files
+    /// except the log has ended.
     pub fn start(
         self: &Arc<Self>,
         log: Arc<Log>,
@@ -31,13 +31,14 @@ impl Driver {
         let config = self.storage.config();
         let me = config.more.my_id.filter(|_| config.is_quorum());
         let peers = me.map(|me| Peers::new(config, me, self.storage.packet_max(), self.clone())).transpose()?;
-        // A member of an ensemble goes on reading while its disk writes, because a quorum may commit without it.
+        // Only a standalone server writes inline. A member must keep reading its sockets during an fsync, because a
+        // quorum may commit without it.
         if peers.is_none() {
             self.log.get_or_init(|| log);
         }
         let (driver, for_jobs, (sender, jobs)) = (self.clone(), snapshotter.clone(), channel());
         let job_thread = thread("jobs".into(), move || driver.run_jobs(jobs, &for_jobs))?;
-        // Votes wait for this lock, and so arrive after the start.
+        // Incoming votes wait for this lock, so the core receives them after `Input::Start`.
         let mut state = self.lock();
         state.jobs = Some(sender);
         if let Some(peers) = peers {
@@ -52,13 +53,14 @@ impl Driver {
         })
     }
 
-    /// The next server on these directories may start in this process, whose threads then still exist.
+    /// Waits until no job, snapshot or purge can change a file. Another server may start on these directories in the
+    /// same process, where this server's threads would still be running.
     fn finish_disk_work(&self, job_thread: JoinHandle<()>, snapshotter: &Snapshotter) {
         snapshotter.close();
         let Ok(()) = job_thread.join() else { std::process::abort() };
-        // A restore that has no result by now has not happened.
+        // A restore that has no result by now has not been applied. Dropping the sender fails it.
         self.lock().restore = None;
-        // A barrier runs on the thread whose step asked for it.
+        // A barrier job may still be running on the thread whose step produced it.
         while self.member(Member::is_blocked) {
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -95,7 +97,7 @@ impl Driver {
         }
     }
 
-    /// Gives peers and clients one tick to take what is queued for them, and closes all ports and links between members.
+    /// Gives peers and clients one tick to receive their queued output, and closes all ports and links between members.
     fn disconnect(&self) {
         let end_ms = self.clock.now_ms() + self.tick_ms();
         let links = Vec::from_iter(self.lock().links.values().cloned());
@@ -104,7 +106,7 @@ impl Driver {
         }
         self.lock().network = None;
         links.iter().for_each(|link| link.close(None));
-        // A reactor takes a question after it has sent the earlier deliveries.
+        // A reactor runs a query only after it has sent the earlier deliveries.
         let (sender, answered) = channel::<()>();
         for (mailbox, sender) in self.mailboxes.iter().zip(std::iter::repeat(sender)) {
             mailbox.ask(Box::new(move |_| drop(sender)));

@@ -1,4 +1,5 @@
-//! Connects the core to `peers`: outputs go to sockets, and what arrives becomes input. Must not interpret a packet.
+//! Connects the core to `peers`: sends the core's outputs, and passes received packets and votes to it as inputs. Must
+//! not interpret a packet.
 
 use super::step::Effects;
 use super::{Driver, State};

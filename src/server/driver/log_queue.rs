@@ -1,4 +1,5 @@
-//! The records that wait for the log, and the driver as the disk threads see it. Must not depend on how they are written.
+//! The queue of records for the transaction log, and the driver's implementation of [`Host`] for the disk threads. Must
+//! not depend on how the records are written.
 
 use super::Driver;
 use crate::disk::Epochs;
@@ -19,13 +20,13 @@ pub(super) struct LogQueue {
     pub entries: Vec<LogEntry>,
     /// The log thread must be woken for new entries. Otherwise it looks for them after its current write.
     pub is_asleep: bool,
-    /// To the thread that waits in [`Driver::flush_log`].
+    /// Signals the thread that waits in [`Driver::flush_log`].
     pub flushed: Option<SyncSender<()>>,
 }
 
 impl Driver {
-    /// Takes the log and up to `count_max` entries, if that spares waking the log thread and the write is quick. What
-    /// is queued later wakes that thread, which then waits for the log, so the order is kept.
+    /// Takes the log and up to `count_max` entries, if that avoids waking the log thread and the write is quick. Later
+    /// entries wake that thread, which then waits for the log's lock, so the order is kept.
     pub(super) fn take_for_inline_write(
         &self,
         queue: &mut LogQueue,
@@ -88,7 +89,7 @@ impl Host for Driver {
 
     fn close(&self) {
         self.step(Input::Shutdown);
-        // It may have to report a failed inline write.
+        // The log thread may have to report a failed inline write.
         self.log_work.notify_all();
     }
 

@@ -1,5 +1,5 @@
-//! What other threads leave for one reactor: deliveries in the order of application, new connections, and questions of
-//! admin commands. Must not depend on the reactor's thread.
+//! The input queues of one reactor: replies and changes in the order in which they were applied, new connections, and
+//! queries of admin commands. Must not depend on the reactor's thread.
 
 use crate::reactor::{Delivery, Reactor};
 use crate::server::net::limits::Admitted;
@@ -9,31 +9,27 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// A question that the reactor's own thread answers.
+/// A closure that runs on the reactor's own thread.
 pub type Question = Box<dyn FnOnce(&mut Reactor) + Send>;
 
-/// A client that has come.
+/// An accepted client connection on its way to a reactor.
 pub struct Arrival {
-    /// Its socket.
     pub socket: TcpStream,
-    /// Its address.
     pub peer: SocketAddr,
-    /// Its place among all connections.
+    /// Counts the connection against `maxClientCnxns` and `maxCnxns`.
     pub place: Admitted,
-    /// With TLS: what its bytes are unlocked with.
+    /// The TLS state, if the connection is encrypted.
     pub secured: Option<Secured>,
 }
 
-/// What waits for a reactor.
+/// The contents of a mailbox.
 #[derive(Default)]
 pub struct Mail {
-    /// In order.
+    /// In the order in which the transactions were applied.
     pub deliveries: Vec<Delivery>,
-    /// Bytes of their replies.
+    /// Bytes of the replies in `deliveries`.
     bytes: usize,
-    /// Accepted sockets.
     pub arrivals: Vec<Arrival>,
-    /// Commands.
     pub questions: Vec<Question>,
 }
 
@@ -42,10 +38,10 @@ pub struct Mail {
 pub struct Mailbox {
     mail: Mutex<Mail>,
     wake: Notify,
-    /// Set under shared access to the tree when the first watch is registered, read under exclusive access before changes
-    /// are told: the tree's lock orders the two.
+    /// Whether the reactor has any watch. It is set under the tree's read lock when the first watch is registered, and
+    /// read under the write lock before changes are delivered. That lock orders the two accesses.
     watching: AtomicBool,
-    /// Connections of this reactor, for placing new ones.
+    /// The number of this reactor's connections, for balancing new ones.
     pub connections: AtomicUsize,
 }
 
@@ -54,7 +50,7 @@ impl Mailbox {
         self.mail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds what was committed; the caller has exclusive access to the tree.
+    /// Queues the results of committed transactions. The caller holds the tree's write lock.
     pub fn deliver(&self, delivery: Delivery) {
         let mut mail = self.lock();
         mail.bytes += delivery.bytes.len();
@@ -66,13 +62,13 @@ impl Mailbox {
         self.lock().bytes
     }
 
-    /// Hands a client over.
+    /// Queues a new connection and wakes the reactor.
     pub fn arrive(&self, arrival: Arrival) {
         self.lock().arrivals.push(arrival);
         self.wake.notify_one();
     }
 
-    /// Asks something.
+    /// Queues a query and wakes the reactor.
     pub fn ask(&self, question: Question) {
         self.lock().questions.push(question);
         self.wake.notify_one();
@@ -83,30 +79,30 @@ impl Mailbox {
         self.wake.notify_one();
     }
 
-    /// Until somebody wakes the reactor.
+    /// Waits for the next wake-up.
     pub async fn woken(&self) {
         self.wake.notified().await;
     }
 
-    /// Takes the deliveries; the caller has shared access to the tree.
+    /// Takes the deliveries. The caller holds the tree's read lock.
     pub fn deliveries(&self) -> Vec<Delivery> {
         let mut mail = self.lock();
         mail.bytes = 0;
         std::mem::take(&mut mail.deliveries)
     }
 
-    /// Takes sockets and questions.
+    /// Takes the new connections and the queries.
     pub fn others(&self) -> (Vec<Arrival>, Vec<Question>) {
         let mut mail = self.lock();
         (std::mem::take(&mut mail.arrivals), std::mem::take(&mut mail.questions))
     }
 
-    /// Whether this reactor wants to hear of changes.
+    /// Whether this reactor has watches, and therefore needs the changes to the tree.
     pub fn is_watching(&self) -> bool {
         self.watching.load(Ordering::Relaxed)
     }
 
-    /// Says whether this reactor wants to hear of changes; the caller has shared access to the tree.
+    /// Records whether this reactor has watches. The caller holds the tree's read lock.
     pub fn set_watching(&self, watching: bool) {
         if self.is_watching() != watching {
             self.watching.store(watching, Ordering::Relaxed);

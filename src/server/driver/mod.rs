@@ -49,7 +49,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 /// The most reactors that a server has.
 pub(super) const REACTORS_MAX: usize = u64::BITS as usize;
 
-/// What all threads of a server share.
+/// The state that all threads of a server share.
 pub(super) struct Driver {
     pub tree: TreeLock,
     /// One for each reactor.
@@ -64,9 +64,10 @@ pub(super) struct Driver {
     pub auth_failed: AtomicI64,
     published: Published,
     storage: Storage<RealDisk>,
-    /// The copy that writes the files; only barrier jobs use it.
+    /// The instance of the membership that writes the configuration files. Only barrier jobs use it.
     membership: Mutex<Option<Membership<RealDisk>>>,
-    /// Held during a barrier job, and while the scrubber reads or repairs the epoch files. Taken before the core's lock.
+    /// Held during a barrier job, and while the scrubber reads or repairs the epoch files. Taken before the core's
+    /// lock.
     epoch_files: Mutex<()>,
     /// For the inline writes of a standalone server.
     log: OnceLock<Arc<Log>>,
@@ -79,7 +80,7 @@ pub(super) struct Driver {
     stepped: Condvar,
 }
 
-/// What reactors read without the core's lock. Each value is stored before the reactors of its step are woken.
+/// The values that reactors read without the core's lock. Each is stored before the reactors of its step are woken.
 #[derive(Default)]
 struct Published {
     outstanding: AtomicUsize,
@@ -100,11 +101,11 @@ struct State {
     links: HashMap<LinkId, Link>,
     /// Set while a member of an ensemble runs.
     network: Option<Network>,
-    /// To the job thread.
+    /// The job thread's queue.
     jobs: Option<Sender<jobs::Task>>,
-    /// What the job thread has yet to record.
+    /// The committed zxid that the job thread has yet to write.
     committed: Option<Committed>,
-    /// To the thread that waits for a restore.
+    /// Sends the result to the thread that waits for a restore.
     restore: Option<Sender<Result<Zxid, String>>>,
     /// The job thread has the lock of a TRUNC or SNAP sync. Nothing may be logged meanwhile.
     is_replacing_files: bool,
@@ -112,7 +113,7 @@ struct State {
     timer_ms: i64,
     /// Threads in [`Driver::wait_until`].
     waiters: usize,
-    /// The core has stopped, or cannot go on. The driver's threads end.
+    /// The core has stopped, or the log or a job has failed. The driver's threads then end.
     is_stopped: bool,
 }
 
@@ -183,7 +184,7 @@ impl Driver {
         }
     }
 
-    /// Tells a reactor the member's status. Takes no lock.
+    /// Copies the member's status to a reactor. Takes no lock.
     pub fn update(&self, reactor: &mut Reactor) {
         reactor.set_read_only(self.published.is_read_only.load(Ordering::Relaxed));
         reactor.set_begun(Zxid(self.published.last_epoch_start.load(Ordering::Relaxed)));
@@ -200,14 +201,14 @@ impl Driver {
         self.published.outstanding.load(Ordering::Relaxed)
     }
 
-    /// Takes a reactor's batch. If `may_block`, the caller writes a single record to the log itself.
+    /// Passes a reactor's batch to the core. If `may_block`, the caller writes a single record to the log itself.
     pub fn submit(&self, generation: u64, submissions: &mut Vec<Submission>, may_block: bool) {
         let submissions = std::mem::replace(submissions, Vec::with_capacity(submissions.len()));
         let input = Input::Requests { generation, since_us: self.clock.now_us(), submissions };
         self.step_locked(self.lock(), input, usize::from(may_block));
     }
 
-    /// Asks the core something. Writes wait meanwhile.
+    /// Runs a query under the core's lock. Writes wait meanwhile.
     pub fn member<R>(&self, query: impl FnOnce(&Member) -> R) -> R {
         query(&self.lock().member)
     }
@@ -249,7 +250,7 @@ impl Driver {
         state.member.guard().map(ToString::to_string).or_else(election)
     }
 
-    /// The observers that learn from this server.
+    /// The observers that are connected to this server.
     pub fn observers(&self) -> Vec<(ServerId, Link)> {
         let state = self.lock();
         let observers = state.member.observers().into_iter();
@@ -268,7 +269,7 @@ impl Driver {
         readings.set_own(metrics::QUEUE_LENGTH, "log", state.log.entries.len() as f64);
     }
 
-    /// For `srst`.
+    /// Resets the core's metrics, for `srst`.
     pub fn reset_readings(&self) {
         self.lock().member.reset_readings();
     }

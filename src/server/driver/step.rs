@@ -1,5 +1,5 @@
-//! One step of the core: outputs are queued under its lock; socket writes, wake-ups and disk work follow after it.
-//! Must not depend on why the core has put something out.
+//! One step of the core. Its outputs are queued under the core's lock; socket writes, wake-ups and disk work follow
+//! after the unlock. Must not depend on the reason for an output.
 
 use super::{Driver, State};
 use crate::disk::procedures::LogEntry;
@@ -13,24 +13,24 @@ use std::sync::{MutexGuard, PoisonError};
 /// The capacity that the output vector keeps between steps.
 const OUTPUTS_KEPT: usize = 4096;
 
-/// What is left to do after the unlock. A thread that is woken earlier would only wait for the lock.
+/// The work that is deferred until the core's lock is released. A thread woken earlier would only wait for that lock.
 #[derive(Default)]
 pub(super) struct Effects {
     pub flush: Vec<Link>,
     pub close: Vec<(Link, Option<String>)>,
-    /// One bit for each reactor.
+    /// One bit for each reactor that must be woken.
     reactors: u64,
     barrier: Option<Job>,
 }
 
 impl Driver {
-    /// Gives the core one input, and carries out what follows from it.
+    /// Passes one input to the core, and carries out its outputs.
     pub fn step(&self, input: Input) {
         self.step_locked(self.lock(), input, 0);
     }
 
-    /// The same with the lock held. The caller writes up to `inline_max` records itself if the log thread sleeps and the
-    /// disk is quick. Returns whether peers may be read further.
+    /// Like [`Driver::step`], with the lock already held. The caller writes up to `inline_max` records itself if the
+    /// log thread sleeps and the disk is quick. Returns whether more packets may be read from peers.
     pub(super) fn step_locked(&self, state: MutexGuard<'_, State>, input: Input, inline_max: usize) -> bool {
         let (mut wants_packets, mut barrier) = self.step_once(state, input, inline_max);
         while let Some(job) = barrier {
@@ -61,7 +61,7 @@ impl Driver {
         let (wakes_waiters, wants_packets) = (state.waiters > 0, state.wants_packets());
         drop(guard);
 
-        // Peers first: their answers take longest.
+        // Send to peers first, because their round trip takes longest.
         effects.flush.iter().for_each(Link::flush);
         for (link, why) in effects.close {
             link.flush();

@@ -1,4 +1,4 @@
-//! What probes need to know about the core's health and the driver's threads. Must not change anything.
+//! Reports the health of the core and of the driver's threads, for probes. Must not change any state.
 
 use super::Driver;
 use crate::member::Health;

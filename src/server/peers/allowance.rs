@@ -9,12 +9,12 @@ use crate::server::locked;
 use std::collections::HashSet;
 use std::sync::Mutex;
 
-/// What a forwarded request may have on top of `jute.maxbuffer`: its header and the client's identities.
+/// The bytes that a forwarded request may have beyond `jute.maxbuffer`, for its header and the client's identities.
 const REQUEST_OVERHEAD: usize = 64 << 10;
 /// The shared budget, in requests of the greatest length.
 const SHARED_REQUESTS: usize = 16;
 
-/// The allowances of one port.
+/// The budget that all connections of one port draw on.
 #[derive(Debug)]
 pub(in crate::server) struct Allowances {
     packet_max: usize,
@@ -28,7 +28,7 @@ struct Used {
     shared_bytes: usize,
 }
 
-/// What one connection holds. Dropping it gives that back.
+/// One connection's share of the budget. Dropping it releases that share.
 #[derive(Debug)]
 pub(in crate::server) struct Allowance<'a> {
     port: &'a Allowances,
@@ -48,8 +48,8 @@ impl Allowances {
 }
 
 impl Allowance<'_> {
-    /// Asks to buffer `bytes` of an incomplete packet. `listed` gives the peer's id if the configuration
-    /// lists it, which can change while the peer is connected.
+    /// Reserves memory for `bytes` of an incomplete packet. `listed` returns the peer's id if the configuration lists
+    /// it, which can change while the peer is connected.
     pub fn hold(&mut self, bytes: usize, listed: impl FnOnce() -> Option<ServerId>) -> Result<(), Violation> {
         if self.member.is_some() {
             return Ok(());
@@ -74,7 +74,7 @@ impl Allowance<'_> {
         Ok(())
     }
 
-    /// The packet is complete. Returns whether it had used the shared budget.
+    /// Releases the memory of a completed packet. Returns whether it had used the shared budget.
     pub fn release(&mut self) -> bool {
         let bytes = std::mem::take(&mut self.shared_bytes);
         if bytes > 0 {

@@ -1,5 +1,5 @@
-//! What members prove to each other before they talk: TLS first, then SASL (`QuorumAuth`). Where neither is configured, a connection
-//! stays as it is.
+//! Authenticates connections between members: TLS first, then SASL (`QuorumAuth`). If neither is configured, the
+//! connection is used unchanged.
 
 use crate::config::Config;
 use crate::security::auth::digest_md5::{self, MEMBERS};
@@ -14,15 +14,16 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// What each message of the exchange begins with.
+/// The magic number at the start of every `QuorumAuthPacket`.
 const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_u64.to_be_bytes();
-/// Longest token: a ticket of Active Directory names every group of its owner.
+/// The maximum token length. An Active Directory ticket is large, because it lists every group of its principal.
 const TOKEN_MAX: i32 = 65_535;
 
-/// Who dials and logs in does so directly behind its greeting.
+/// How long to wait for a first SASL message if SASL is optional. A peer that authenticates sends it right after its
+/// initial message.
 const MOMENT: Duration = Duration::from_secs(1);
 
-/// How far an exchange is.
+/// The status field of a `QuorumAuthPacket`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Status {
     InProgress = 0,
@@ -35,9 +36,9 @@ struct Sasl {
     identity: Option<Identity>,
     /// `kerberos.canonicalizeHostNames`.
     canonicalizes: bool,
-    /// `quorum.auth.learnerRequireSasl`: who dials says who it is.
+    /// `quorum.auth.learnerRequireSasl`: this server authenticates on its outgoing connections.
     proves: bool,
-    /// `quorum.auth.serverRequireSasl`: who does not is sent away.
+    /// `quorum.auth.serverRequireSasl`: incoming connections that do not authenticate are rejected.
     demands: bool,
 }
 
@@ -53,7 +54,7 @@ fn refused(why: impl ToString) -> io::Error {
 }
 
 impl Credentials {
-    /// As the configuration says.
+    /// Loads the configured key stores and JAAS sections.
     pub fn new(config: &Config) -> Result<Self, ServerError> {
         let sasl = match config.quorum_auth_enable_sasl {
             false => None,
@@ -71,7 +72,8 @@ impl Credentials {
         Ok(Credentials { tls: Members::new(config)?, sasl })
     }
 
-    /// A connection to a member of these names, locked if members lock theirs. Its options have to be set before.
+    /// Runs the TLS handshake on an outgoing connection, if `sslQuorum` is on. `names` are the peer's host names. TCP
+    /// options must be set before this call.
     pub fn dialled(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
         match &self.tls {
             None => Ok(socket),
@@ -79,7 +81,8 @@ impl Credentials {
         }
     }
 
-    /// The same, for one that has come from a member; `names` are those of all.
+    /// Runs the TLS handshake on an incoming connection, if TLS is configured. `names` are the host names of all
+    /// members.
     pub fn accepted(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
         match &self.tls {
             None => Ok(socket),
@@ -93,25 +96,27 @@ impl Credentials {
         Some((sasl, tickets))
     }
 
-    /// Whether this member needs a ticket for each one that it dials.
+    /// Whether this member needs a Kerberos ticket for each member that it dials.
     pub fn has_tickets(&self) -> bool {
         self.tickets().is_some()
     }
 
-    /// Sees to it that the ticket for the member at `host` is there when it is needed. May wait for a KDC.
+    /// Renews the ticket for the member at `host` ahead of its use. May wait for a KDC.
     pub fn renew(&self, host: &str) {
         if let Some((sasl, tickets)) = self.tickets() {
             tickets.renew(&tickets.service_at(&sasl.name_of(host)));
         }
     }
 
-    /// Before the member at `host` is dialled, which would not wait for a KDC.
+    /// Obtains the ticket for the member at `host` before dialling it, because that member would not wait for a KDC
+    /// during the handshake.
     pub fn get_ready(&self, host: &str) -> io::Result<()> {
         let Some((sasl, tickets)) = self.tickets() else { return Ok(()) };
         tickets.ticket(&tickets.service_at(&sasl.name_of(host))).map(drop).map_err(io::Error::other)
     }
 
-    /// Who dials says who it is, and hears whether the member at `host` is who it should be (`SaslQuorumAuthLearner`).
+    /// The connecting side of SASL: authenticates this server, and verifies the member at `host`
+    /// (`SaslQuorumAuthLearner`).
     pub fn prove(&self, socket: &TcpStream, host: &str, patience: Duration) -> io::Result<()> {
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.proves) else { return Ok(()) };
         within(socket, patience, || match &sasl.identity {
@@ -121,10 +126,11 @@ impl Credentials {
         })
     }
 
-    /// Who was dialled judges that (`SaslQuorumAuthServer`); `hosts` are those of all members.
+    /// The accepting side of SASL: authenticates the peer (`SaslQuorumAuthServer`). `hosts` are the host names of all
+    /// members.
     pub fn judge(&self, socket: &TcpStream, hosts: &[String], patience: Duration) -> io::Result<()> {
         let Some(sasl) = &self.sasl else { return Ok(()) };
-        // Who need not log in may have nothing to say before it is spoken to.
+        // If SASL is optional, the peer may send nothing until it has received a message, so wait only briefly.
         let first = if sasl.demands { patience } else { patience.min(MOMENT) };
         match within(socket, first, || tries(socket, first)) {
             Ok(true) => {}
@@ -145,7 +151,7 @@ impl Credentials {
         match judged {
             Ok(last) => say(socket, Status::Success, &last),
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                // It may be gone: the reason matters more.
+                // The peer may have disconnected. Report the authentication error, not the failed write.
                 let _ = say(socket, Status::Error, b"");
                 Err(refused(format!("the peer failed quorum SASL authentication: {error}")))
             }
@@ -155,7 +161,7 @@ impl Credentials {
 }
 
 impl Sasl {
-    /// What a host of the configuration is called in principals.
+    /// The form of a configured host name that Kerberos principals use.
     fn name_of(&self, host: &str) -> String {
         if self.canonicalizes { canonical(host) } else { host.to_owned() }
     }
@@ -175,7 +181,7 @@ fn say_password(socket: &TcpStream, user: &str, password: &str) -> io::Result<()
     }
 }
 
-/// Returns the last token.
+/// The accepting side of DIGEST-MD5. Returns the final token for the peer.
 fn ask_password(socket: &TcpStream, users: &HashMap<String, String>) -> io::Result<Vec<u8>> {
     hear(socket)?;
     let nonce = nonce();
@@ -204,7 +210,8 @@ fn show_ticket(socket: &TcpStream, tickets: &Tickets, host: &str) -> io::Result<
     }
 }
 
-/// As in the original, any principal of a member's host will do (`SaslQuorumServerCallbackHandler`). The last token is empty.
+/// The accepting side of GSSAPI. As in Apache ZooKeeper, any principal on a member's host is authorized
+/// (`SaslQuorumServerCallbackHandler`). The final token is empty.
 fn ask_ticket(socket: &TcpStream, world: &dyn Surroundings, is_member: impl Fn(&str) -> bool) -> io::Result<Vec<u8>> {
     let (mut context, mut answer) = kerberos::accept(&hear(socket)?.1, world).map_err(refused)?;
     while let Some(next) = context.receive(&ask(socket, &answer)?.1).map_err(refused)? {
@@ -219,7 +226,7 @@ fn ask_ticket(socket: &TcpStream, world: &dyn Surroundings, is_member: impl Fn(&
     }
 }
 
-/// With another patience for reading than before, and after.
+/// Runs `talk` with another read timeout, and then restores the previous one.
 fn within<T>(socket: &TcpStream, patience: Duration, talk: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let before = socket.read_timeout()?;
     socket.set_read_timeout(Some(patience))?;
@@ -228,7 +235,7 @@ fn within<T>(socket: &TcpStream, patience: Duration, talk: impl FnOnce() -> io::
     talked
 }
 
-/// Whether the next message is one of the exchange.
+/// Whether the peer's next message is a SASL packet. Consumes no input.
 fn tries(socket: &TcpStream, patience: Duration) -> io::Result<bool> {
     let deadline = Instant::now() + patience;
     let mut head = [0; MAGIC.len()];
@@ -240,13 +247,14 @@ fn tries(socket: &TcpStream, patience: Duration) -> io::Result<bool> {
         if count == head.len() {
             return Ok(true);
         }
-        // The rest is under way, or never comes: what is there hides even the end of the connection.
+        // Only a part of the magic number has arrived. `peek` keeps returning it even after the peer has closed the
+        // connection, so poll until the deadline.
         std::thread::sleep(Duration::from_millis(1));
     }
     Err(io::ErrorKind::TimedOut.into())
 }
 
-/// Says something that wants an answer.
+/// Sends a token and returns the peer's response.
 fn ask(socket: &TcpStream, token: &[u8]) -> io::Result<(Status, Vec<u8>)> {
     say(socket, Status::InProgress, token)?;
     hear(socket)
@@ -289,7 +297,8 @@ mod tests {
         Credentials { tls: None, sasl: Some(Sasl { admission, identity, canonicalizes: false, proves, demands }) }
     }
 
-    /// What both sides come to; the one that dials says a word behind.
+    /// Whether authentication succeeds on the connecting and on the accepting side. The connecting side sends ordinary
+    /// data afterwards.
     fn meet(dials: &Credentials, dialled: &Credentials) -> (bool, bool) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -308,13 +317,13 @@ mod tests {
         let (open, strict) = (member("a", false, false), member("a", true, true));
         assert_eq!(meet(&strict, &strict), (true, true));
         assert_eq!(meet(&member("b", true, true), &strict), (false, false));
-        // On the way to it: some say who they are already, and nobody has to.
+        // During a rolling upgrade to SASL, some members already authenticate and none requires it.
         assert_eq!(meet(&open, &member("a", true, false)), (true, true));
         assert_eq!(meet(&open, &strict), (true, false));
         assert_eq!(meet(&Credentials::default(), &open), (true, true));
     }
 
-    /// An observer that asks to be dialled back has heard nothing, and is told nothing before it speaks.
+    /// An observer that connects only to be dialled back sends nothing after its initial message.
     #[test]
     fn who_need_not_log_in_may_be_silent() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -325,7 +334,7 @@ mod tests {
         assert!(member("a", true, true).judge(&far, &[], patience).is_err());
     }
 
-    /// A part of the first word hides that nothing follows.
+    /// An incomplete magic number hides the end of the connection from `peek`.
     #[test]
     fn bounded_who_begins_a_login_and_leaves_is_not_waited_for_without_end() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,4 +1,4 @@
-//! The addresses of the members, by the active and the proposed configuration. Must not depend on a socket.
+//! The addresses of the members in the active and the proposed configuration. Must not depend on a socket.
 
 use crate::config::{Config, Ensemble, MemberAddress};
 use crate::consensus::zab::ServerId;
@@ -16,9 +16,10 @@ pub(super) struct Directory {
 
 #[derive(Default)]
 struct Entries {
-    /// By both configurations.
+    /// The addresses from both configurations.
     members: BTreeMap<ServerId, Vec<MemberAddress>>,
-    /// By the last active configuration that listed this server. A joining server follows one that does not yet.
+    /// This server's addresses in the last active configuration that listed it. A joining server adopts a configuration
+    /// that does not list it yet.
     own: Vec<MemberAddress>,
 }
 
@@ -69,7 +70,7 @@ impl Directory {
     }
 }
 
-/// In their order, without duplicates.
+/// The host and the selected port of each address, in order and without duplicates.
 fn ports<'a>(addresses: impl IntoIterator<Item = &'a MemberAddress>, port: fn(&MemberAddress) -> u16) -> Vec<HostPort> {
     let mut ports = Vec::new();
     for address in addresses.into_iter().map(|at| (at.host.as_str().to_owned(), port(at))) {

@@ -1,5 +1,5 @@
-//! Limits what unauthenticated connections to the election or quorum port can cost: a few handshakes at once, and one log
-//! line a minute for each address. Must not depend on a protocol.
+//! Limits what unauthenticated connections to the election or quorum port can cost: a few handshakes at once, and one
+//! log line a minute for each address. Must not depend on a protocol.
 
 use crate::server::locked;
 use crate::server::net::limits::Callers;
@@ -9,7 +9,8 @@ use std::io;
 use std::net::{IpAddr, Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
 
-/// Handshakes at once. A member sends its own with the connection, so that the oldest is the likeliest to be no member's.
+/// The maximum number of concurrent handshakes. A member sends its handshake as soon as it connects, so the oldest one
+/// is the least likely to be a member's.
 const HANDSHAKES_MAX: usize = 64;
 
 /// The handshakes in progress on one port.
@@ -45,7 +46,7 @@ impl Handshakes {
 
     /// Begins a handshake. At the limit, the oldest one loses its connection.
     pub fn admit(&self, socket: Arc<TcpStream>) -> io::Result<Permit<'_>> {
-        // It is a second descriptor of the connection.
+        // `socket` is a duplicate of the connection's descriptor, so the limit is checked again.
         if !self.may_keep(&socket) {
             return Err(io::Error::other("the remaining file descriptors are reserved for data files"));
         }
@@ -59,13 +60,13 @@ impl Handshakes {
         Ok(Permit { handshakes: self, socket })
     }
 
-    /// How many there are.
+    /// The number of handshakes in progress.
     #[cfg(test)]
     pub fn len(&self) -> usize {
         locked(&self.pending).len()
     }
 
-    /// Whether a line in the log is due about this address.
+    /// Whether the rate limit allows a log line about this address.
     pub fn may_log(&self, from: Option<IpAddr>) -> bool {
         self.log_limit.allows(from)
     }

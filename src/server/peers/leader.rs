@@ -38,7 +38,7 @@ struct Shared {
     allowances: Allowances,
 }
 
-/// The server at the other end of a connection, by its first packet.
+/// The id and role of a learner, from its FOLLOWERINFO or OBSERVERINFO packet.
 #[derive(Clone, Copy)]
 struct Identity {
     id: ServerId,
@@ -203,7 +203,8 @@ impl Shared {
                 *identity = packets.first().and_then(Identity::of);
             }
             count += packets.len();
-            // The second packet accepts the epoch. A listed member may have to wait for a quorum before it sends that.
+            // The handshake ends with the second packet, ACKEPOCH. For a listed member it ends earlier, because that
+            // member may have to wait for a quorum before it can send ACKEPOCH.
             handshake.take_if(|_| count >= 2 || self.listed(*identity).is_some());
             peers.host.received(link.id, packets, false);
             if allowance.release() {

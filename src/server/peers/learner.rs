@@ -13,14 +13,16 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-/// When an attempt to reach a leader ends, so that the next one looks its name up again: the address may be outdated.
+/// The timeout of one attempt to reach a leader. The next attempt resolves the name again, in case the address has
+/// changed.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The first pause before an address is tried again. It doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The longest packet of a leader: a Java server may propose transactions that it could not read itself.
 const FROM_LEADER_MAX: usize = 64 << 20;
 
-/// Connects on a new thread, which then reads the link. The host is told of everything, also of a failure.
+/// Connects on a new thread, which then reads the link. Every outcome, including a failure, is reported to the
+/// [`Host`](super::Host).
 pub(in crate::server) fn dial(
     peers: &Arc<Peers>,
     link: LinkId,
@@ -81,7 +83,7 @@ fn authenticate(peers: &Arc<Peers>, link: LinkId, to: ServerId, socket: TcpStrea
     let names = Vec::from_iter(peers.directory.quorum_ports(to).into_iter().map(|(host, _)| host));
     let socket = peers.credentials.dialled(socket, &names, timeout)?;
     peers.credentials.prove(&socket, names.last().map_or("", String::as_str), timeout)?;
-    // Only a snapshot transfer fails by this timeout. Between packets, the core watches the leader.
+    // This timeout can fail only a snapshot transfer. Between packets, the core's timers detect a silent leader.
     socket.set_read_timeout(Some(timeout))?;
     let reader = PacketReader::new(socket.try_clone()?, peers.packet_max.max(FROM_LEADER_MAX));
     Link::start(peers, link, peer, socket, reader)
@@ -94,7 +96,7 @@ fn read(peers: &Peers, link: &Link) -> Disconnect {
     };
     let error = loop {
         match link.read(is_arriving) {
-            // The core knows that the leader is not read during a TRUNC or SNAP sync.
+            // The wait during a TRUNC or SNAP sync is not a stall: the core expects no packets from the leader then.
             Ok(packets) => {
                 let is_stall = !packets.last().is_some_and(ends_batch);
                 peers.host.received(link.id, packets, is_stall);

@@ -1,6 +1,6 @@
-//! One quorum connection: packets read from a socket, and a queue of packets to send. The thread that queues packets gives
-//! the socket what it takes at once; the rest, and bulk transfers, are left to the link's own sending thread.
-//! Must not depend on the state of the protocol.
+//! One quorum connection: a packet reader, and a queue of packets to send. The thread that queues packets writes as
+//! much as the socket accepts without blocking. The link's own sending thread writes the rest, and bulk transfers. Must
+//! not depend on the state of the protocol.
 
 use super::Peers;
 use crate::consensus::zab::{LinkId, Packet, Violation, kind};
@@ -24,10 +24,10 @@ const PACKETS_MAX: usize = 16 << 20;
 const CHUNK: usize = 64 << 10;
 /// Packets written at a time (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
-/// Writes of one flush; what other threads keep queueing is then left to the sending thread.
+/// The maximum number of writes in one flush. If other threads keep queueing packets, the sending thread takes over.
 const FLUSHES_MAX: usize = 4;
 
-/// What is queued for all links of a server.
+/// Counts the links of a server and the packets that are queued for them.
 #[derive(Debug, Default)]
 pub struct Backlog {
     packets: AtomicUsize,
@@ -35,7 +35,7 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// Whether this link must be closed. A member that keeps up does not pay for those that do not.
+    /// Whether this link must be closed. A member that keeps up is not disconnected for the backlog of slower ones.
     fn is_too_much(&self, queue: &Queue) -> bool {
         let share = PACKETS_MAX / self.links.load(Ordering::Relaxed).max(1);
         queue.bytes > QUEUE_MAX || self.packets.load(Ordering::Relaxed) > PACKETS_MAX && queue.packets > share
@@ -46,22 +46,23 @@ impl Backlog {
 #[derive(Debug)]
 pub struct PacketReader {
     socket: TcpStream,
-    /// Bytes of packets that are not whole yet.
+    /// Received bytes that have not been decoded yet.
     buffer: BytesMut,
-    /// What the socket reads into.
+    /// The buffer for one read from the socket.
     chunk: Box<[u8]>,
     max: usize,
-    /// Packets that have to be short yet.
+    /// The number of handshake packets that are still expected. They are limited to about one [`CHUNK`].
     short: usize,
 }
 
 impl PacketReader {
-    /// Of packets with at most `max` bytes of data.
+    /// Creates a reader for packets with at most `max` bytes of data.
     pub fn new(socket: TcpStream, max: usize) -> Self {
         PacketReader { socket, buffer: BytesMut::new(), chunk: vec![0; CHUNK].into(), max, short: 0 }
     }
 
-    /// Of a learner, whose first two packets are short: who it is, and that it accepts the epoch. Until then it is held to that.
+    /// Creates a reader for a learner's connection. Its first two packets, FOLLOWERINFO or OBSERVERINFO and then
+    /// ACKEPOCH, must be short.
     pub fn of_learner(socket: TcpStream, max: usize) -> Self {
         PacketReader { short: 2, ..PacketReader::new(socket, max) }
     }
@@ -78,8 +79,8 @@ impl PacketReader {
         Ok(packet)
     }
 
-    /// Waits for a packet, and returns it with those that arrived along with it. Asks `hold` before it reads on for an
-    /// incomplete packet of more than a [`CHUNK`], with the bytes so far.
+    /// Waits for a packet, and returns it with those that arrived along with it. While an incomplete packet exceeds a
+    /// [`CHUNK`], calls `hold` with its current length before each read; an error ends the read.
     fn read_batch(&mut self, mut hold: impl FnMut(usize) -> Result<(), Violation>) -> io::Result<Vec<Packet>> {
         let mut packets = Vec::new();
         loop {
@@ -108,7 +109,7 @@ impl PacketReader {
         self.buffer = BytesMut::from(&self.buffer[..]);
     }
 
-    /// Puts back what was read too far.
+    /// Returns bytes that were read beyond the end of a snapshot to the front of the buffer.
     pub fn put_back(&mut self, bytes: &[u8]) {
         let rest = std::mem::replace(&mut self.buffer, bytes.into());
         self.buffer.extend_from_slice(&rest);
@@ -120,7 +121,7 @@ pub(super) fn ends_batch(packet: &Packet) -> bool {
     matches!(packet.kind, kind::TRUNC | kind::SNAP)
 }
 
-/// The bytes behind the last packet.
+/// Reads the raw bytes after the last decoded packet, such as a snapshot.
 impl Read for PacketReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.buffer.is_empty() {
@@ -132,10 +133,10 @@ impl Read for PacketReader {
     }
 }
 
-/// What is to be sent, in order.
+/// An entry of the send queue.
 #[derive(Debug)]
 enum Item {
-    /// A packet, perhaps the rest of one.
+    /// An encoded packet, or its unsent remainder.
     Packet(Bytes),
     Transfer(Box<Transfer>),
 }
@@ -168,16 +169,16 @@ impl Drop for Shared {
     }
 }
 
-/// What has gone over a link (`LearnerHandler.getLearnerHandlerInfo`).
+/// The traffic counters of a link (`LearnerHandler.getLearnerHandlerInfo`).
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Traffic {
     /// Packets received.
     pub received: u64,
-    /// Requests among them.
+    /// REQUEST packets received.
     pub requests: u64,
-    /// Packets queued, with those that wait.
+    /// Packets queued, whether or not they have been sent.
     pub queued: u64,
-    /// The zxid of the last one that had one.
+    /// The zxid of the last queued packet that had one.
     pub last_zxid: i64,
 }
 
@@ -225,7 +226,7 @@ impl Shared {
         locked(&self.queue)
     }
 
-    /// So many packets and bytes wait no longer.
+    /// Subtracts packets that were sent or dropped from the backlog.
     fn left(&self, queue: &mut Queue, packets: usize, bytes: usize) {
         queue.packets -= packets;
         queue.bytes -= bytes;
@@ -300,13 +301,13 @@ impl Link {
         queue.push(Item::Packet(packet))
     }
 
-    /// What has gone over it, with the number of packets that wait, and their bytes.
+    /// The traffic counters, the number of unsent packets, and their bytes.
     pub fn traffic(&self) -> (Traffic, u64, usize) {
         let queue = self.shared.lock();
         (queue.traffic, queue.packets as u64, queue.bytes)
     }
 
-    /// Counts anew (`LearnerHandler.resetObserverConnectionStats`).
+    /// Resets the traffic counters (`LearnerHandler.resetObserverConnectionStats`).
     pub fn reset_traffic(&self) {
         self.shared.lock().traffic = Traffic { last_zxid: -1, ..Traffic::default() };
     }
@@ -317,7 +318,7 @@ impl Link {
         !queue.closed && queue.push(Item::Transfer(Box::new(what)))
     }
 
-    /// Gives the socket what it takes without blocking. The limits apply only to what is left after that, because one
+    /// Writes as much as the socket accepts without blocking. The queue limits apply only to the remainder, because one
     /// step may queue any number of packets.
     pub fn flush(&self) {
         let shared = &*self.shared;
@@ -325,7 +326,7 @@ impl Link {
         queue.is_flush_due = false;
         for _ in 0..FLUSHES_MAX {
             if queue.busy {
-                // That thread looks at the queue again afterwards.
+                // The thread that is writing checks the queue again when it has finished.
                 break;
             }
             let mut packets = queue.take();
@@ -376,7 +377,8 @@ impl Link {
     }
 }
 
-/// Gives the socket packets off the front until it takes no more, and returns their bytes. It may wait unless the flags say otherwise.
+/// Writes and removes packets from the front of `packets`, and returns the number of bytes written. With `MSG_DONTWAIT`
+/// it stops when the socket is full; otherwise it blocks.
 fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Result<usize> {
     let (socket, mut bytes) = (socket2::SockRef::from(socket), 0);
     while !packets.is_empty() {
@@ -450,7 +452,7 @@ mod tests {
 
     const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
-    /// Both ends of a connection; the sending one holds little.
+    /// Both ends of a connection. The first has a small send buffer.
     fn sockets() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -494,7 +496,7 @@ mod tests {
         let thread = run(&link);
         link.send(packet(0, 10).encode());
         link.transfer(Transfer::Snapshot);
-        // More than the socket holds: what it does not take is the thread's.
+        // This exceeds the send buffer, so the sending thread must write the rest.
         (2..100).for_each(|number| _ = link.send(packet(number, 10_000).encode()));
         link.flush();
         let mut arriving = arriving(far);
@@ -525,7 +527,7 @@ mod tests {
         }
     }
 
-    /// BOUNDED: what waits for a member that does not read has an end, and is gone with it.
+    /// BOUNDED: the queue of a member that does not read is limited, and is freed when its link closes.
     #[test]
     fn bounded_a_member_that_does_not_read_is_cut_off_and_leaves_nothing() {
         let (near, far) = sockets();
@@ -547,7 +549,7 @@ mod tests {
         arriving(far).for_each(drop);
     }
 
-    /// BOUNDED: together they have an end as well, and who keeps up stays.
+    /// BOUNDED: the sum of all queues is limited too, and a member that keeps up stays connected.
     #[test]
     fn bounded_a_member_that_keeps_up_does_not_pay_for_those_that_do_not() {
         let all = Arc::new(Backlog::default());
@@ -555,7 +557,7 @@ mod tests {
             let (near, far) = sockets();
             (link_on(near, all.clone()), far)
         });
-        // Of very many, for whom much waits.
+        // Simulate many other links with a large backlog.
         let share = 1000;
         all.links.fetch_add(PACKETS_MAX / share, Ordering::Relaxed);
         all.packets.fetch_add(PACKETS_MAX, Ordering::Relaxed);
@@ -571,7 +573,7 @@ mod tests {
         assert!(all.packets.load(Ordering::Relaxed) == PACKETS_MAX);
     }
 
-    /// No socket has seen them yet, and they are in memory once.
+    /// The burst is queued before any flush, and all links share one copy of each packet.
     #[test]
     fn many_packets_for_many_members_may_be_queued_at_once() {
         let all = Arc::new(Backlog::default());

@@ -1,7 +1,7 @@
 //! Connections to other members: sockets and their threads on the election port and the quorum port.
 //!
-//! Nothing here decides about the protocol. What arrives goes to a [`Host`], and the host says what to send, dial and
-//! listen on. Must not depend on `driver`, `disk`, `admin` or `clients`.
+//! Nothing here decides about the protocol. Received messages are passed to a [`Host`], which decides what to send,
+//! dial and listen on. Must not depend on `driver`, `disk_threads`, `admin` or `clients`.
 
 mod allowance;
 pub(super) mod authentication;
@@ -43,7 +43,7 @@ pub(super) trait Host: Send + Sync {
     fn unreachable(&self, peer: ServerId);
     /// A quorum connection is established and authenticated.
     fn opened(&self, link: &Link);
-    /// Packets have arrived. Returns when the link may be read again; `is_stall`: timeouts are suspended until then.
+    /// Packets have arrived. Returns when the link may be read again. If `is_stall`, timeouts are suspended until then.
     fn received(&self, link: LinkId, packets: Vec<Packet>, is_stall: bool);
     /// A quorum connection has ended, or could not be established.
     fn closed(&self, link: LinkId, reason: Disconnect);
@@ -53,7 +53,7 @@ pub(super) trait Host: Send + Sync {
     fn transfer(&self, link: LinkId, what: Transfer, socket: &TcpStream) -> io::Result<()>;
 }
 
-/// What the election port and the quorum port of one member share.
+/// The state that the election port and the quorum port of one member share.
 pub(super) struct Peers {
     me: ServerId,
     config: Config,

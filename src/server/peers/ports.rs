@@ -20,7 +20,7 @@ pub(super) fn election(config: &Config, directory: &Directory) -> Vec<HostPort> 
     addresses
 }
 
-/// The alternatives for one of the [`election`] ports.
+/// The socket addresses to try for one of the [`election`] ports.
 pub(super) fn resolve((host, port): &HostPort) -> Vec<SocketAddr> {
     if host.is_empty() { anywhere(*port).to_vec() } else { look_up(host, *port) }
 }
@@ -43,7 +43,7 @@ pub(super) fn learners(config: &Config, directory: &Directory, me: ServerId, por
     wanted
 }
 
-/// A learner whose resolver is stale or down dials the previous address.
+/// The host's current and previous IP addresses. A learner whose resolver is stale or down dials a previous one.
 fn current_and_previous(host: &str, port: u16) -> Vec<SocketAddr> {
     let mut addresses = look_up_quickly(host, port);
     addresses.extend(names::previous(host).into_iter().filter(|address| !address.ip().is_unspecified()));
@@ -56,7 +56,7 @@ pub(super) fn observer_master(config: &Config) -> u16 {
     u16::try_from(config.observer_master_port).unwrap_or(0)
 }
 
-/// All these ports. Only the election port is open in every role.
+/// All ports on which this member listens for peers. Only the election port is open in every role.
 pub(in crate::server) fn endpoints(config: &Config) -> Vec<Endpoint> {
     let Some(me) = config.more.my_id.filter(|_| config.is_quorum()) else { return Vec::new() };
     let directory = Directory::new(config, me);

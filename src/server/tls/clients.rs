@@ -17,7 +17,7 @@ pub struct Secured {
     pub name: Option<String>,
 }
 
-/// What a socket says and takes without waiting.
+/// Adapts a socket to non-blocking `Read` and `Write`.
 struct Now<'a>(&'a TcpStream);
 
 impl Read for Now<'_> {
@@ -36,15 +36,15 @@ impl Write for Now<'_> {
     }
 }
 
-/// How a record of TLS begins: its kind, a version, and its length.
+/// The length of a TLS record header: content type, version and payload length.
 const RECORD_HEAD: usize = 5;
 
-/// A socket that is never read beyond the end of a record. The first request may stand right behind the handshake; a reactor waits
-/// for the socket to have something, and must find it there.
+/// A reader that never reads beyond the end of a TLS record. The first request may directly follow the handshake. It
+/// must stay in the socket, because the reactor waits for the socket to become readable.
 struct Records<'a> {
     stream: &'a TcpStream,
     head: Vec<u8>,
-    /// Of the record behind the head.
+    /// Unread payload bytes of the current record.
     left: usize,
 }
 
@@ -72,7 +72,8 @@ impl Secured {
         self.connection.peer_certificates()
     }
 
-    /// Encrypts as much of this as there is room for, and gives the socket what it takes. Returns how much was encrypted.
+    /// Encrypts as much of `bytes` as the TLS buffer holds, and writes without blocking. Returns the number of
+    /// plaintext bytes consumed.
     pub fn send(&mut self, stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
         let mut taken = 0;
         loop {
@@ -93,13 +94,13 @@ impl Secured {
         self.connection.wants_write()
     }
 
-    /// What has come, decrypted; 0 at the end of the connection. A buffer takes several records, so that nothing decrypted is left
-    /// here, and the socket alone says when there is more.
+    /// Reads and decrypts; returns 0 at the end of the connection. `buffer` must have room for several records, so that
+    /// no plaintext stays buffered here and the socket's readiness shows whether there is more input.
     pub fn receive(&mut self, stream: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             match self.connection.reader().read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // Many clients just hang up.
+                // Many clients disconnect without a close_notify.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }
@@ -107,14 +108,14 @@ impl Secured {
                 return Ok(0);
             }
             if let Err(error) = self.connection.process_new_packets() {
-                // Tells the other side why.
+                // Send the TLS alert.
                 let _ = self.connection.write_tls(&mut Now(stream));
                 return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
         }
     }
 
-    /// The last word.
+    /// Sends close_notify, without blocking.
     pub fn close(&mut self, stream: &TcpStream) {
         self.connection.send_close_notify();
         while self.connection.wants_write() && self.connection.write_tls(&mut Now(stream)).is_ok() {}
@@ -127,7 +128,7 @@ pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>, may_blo
     let mut connection = Box::new(ServerConnection::new(context).map_err(invalid)?);
     let mut records = Records { stream: socket, head: Vec::with_capacity(RECORD_HEAD), left: 0 };
     loop {
-        // Also when the client has said all it has to: a client of TLS 1.2 waits for the server's last words.
+        // Write even after the client's last handshake message: a TLS 1.2 client waits for the server's Finished.
         while connection.wants_write() {
             socket.writable().await?;
             match connection.write_tls(&mut Now(socket)) {
@@ -149,7 +150,7 @@ pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>, may_blo
         let processed;
         (processed, connection) = if may_block { tokio::task::spawn_blocking(process).await? } else { process() };
         if let Err(error) = processed {
-            // Tells the other side why.
+            // Send the TLS alert.
             let _ = connection.write_tls(&mut Now(socket));
             return Err(invalid(error));
         }

@@ -1,5 +1,5 @@
-//! TLS between members (`sslQuorum`). Their threads read and write plain sockets; so a connection that is locked gets a plain twin on
-//! this machine, and a thread of its own moves bytes from one to the other.
+//! TLS between members (`sslQuorum`). The peer threads read and write plaintext sockets. So each TLS connection is
+//! bridged to a local socket pair, and a dedicated thread copies the bytes in both directions.
 
 use crate::config::Config;
 use crate::security::tls::{HANDSHAKE, Rules, Settings, check_peer, explain};
@@ -16,28 +16,31 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, split};
 use tokio::runtime::{Builder, Runtime};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// How long one direction of a connection goes on when the other has ended.
+/// How long one direction of a connection stays open after the other has closed.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// What connections are locked with that others make, and own ones.
+/// The TLS contexts for incoming and for outgoing connections.
 type Contexts = (Arc<ServerConfig>, Arc<ClientConfig>);
 
-/// How this server locks its connections to other members.
+/// Encrypts this server's connections to other members.
 pub struct Members {
     runtime: Runtime,
     contexts: Arc<Mutex<Contexts>>,
-    /// `sslQuorum`: dials with TLS. Otherwise it only understands it, for members that are ahead.
+    /// `sslQuorum`: outgoing connections use TLS. Otherwise TLS is only accepted, from members that a rolling upgrade
+    /// has already switched.
     dials: bool,
-    /// `portUnification`: plain connections are taken, too.
+    /// `portUnification`: plaintext connections are accepted too.
     takes_plain: bool,
-    /// Whether host names are verified on outgoing and on incoming connections. As in ZooKeeper 3.9.7, `fips-mode` makes no difference.
+    /// Whether host names are verified on outgoing and on incoming connections. As in ZooKeeper 3.9.7, `fips-mode`
+    /// makes no difference.
     checks_names: (bool, bool),
-    /// `ssl.quorum.allowReverseDnsLookup`, for the same two. With `fips-mode`, Java uses no reverse lookup on outgoing connections.
+    /// `ssl.quorum.allowReverseDnsLookup`, for outgoing and for incoming connections. With `fips-mode`, Java uses no
+    /// reverse lookup on outgoing connections.
     reverse_dns: (bool, bool),
 }
 
 impl Members {
-    /// As the configuration says; `None` where members speak plainly.
+    /// Loads the configured stores. Returns `None` if members use only plaintext.
     pub fn new(config: &Config) -> Result<Option<Members>, ServerError> {
         if !config.ssl_quorum && !config.port_unification {
             return Ok(None);
@@ -68,13 +71,13 @@ impl Members {
         self.contexts.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// This server has dialled a member of these names.
+    /// Runs the handshake on an outgoing connection. `names` are the peer's host names.
     pub fn dialled(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
         if !self.dials {
             return Ok(socket);
         }
         let address = socket.peer_addr()?.ip();
-        // Names are checked below; this one only has to be one.
+        // rustls requires some server name. The real host names are verified below.
         let any = ServerName::IpAddress(address.into());
         let connector = TlsConnector::from(self.contexts().1);
         let stream = self.hold(patience, async {
@@ -93,7 +96,7 @@ impl Members {
         self.twin(stream, address)
     }
 
-    /// Somebody has connected; `names` are those of all members.
+    /// Runs the handshake on an incoming connection. `names` are the host names of all members.
     pub fn accepted(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
         socket.set_read_timeout(Some(patience))?;
         let mut first = [0];
@@ -112,7 +115,8 @@ impl Members {
             socket.set_nonblocking(true)?;
             acceptor.accept(tokio::net::TcpStream::from_std(socket)?).await
         })?;
-        // By `ssl.quorum.clientAuth` a member may show no certificate; then there is no name to check (`ZKTrustManager`).
+        // `ssl.quorum.clientAuth` may allow a member without a certificate. There is then no name to verify
+        // (`ZKTrustManager`).
         let shown = stream.get_ref().1.peer_certificates();
         if self.checks_names.1 && shown.is_some() {
             check_names(shown, names, address, self.reverse_dns.1, "ssl.quorum.clientHostnameVerification")?;
@@ -125,7 +129,7 @@ impl Members {
         self.runtime.block_on(async { tokio::time::timeout(timeout, handshake).await })?.map_err(explain)
     }
 
-    /// The plain end of a locked connection.
+    /// Bridges a TLS stream to a local socket pair, and returns the plaintext end.
     fn twin(&self, locked: impl AsyncRead + AsyncWrite + Send + 'static, address: IpAddr) -> io::Result<TcpStream> {
         let (near, far) = UnixStream::pair()?;
         far.set_nonblocking(true)?;
@@ -149,7 +153,7 @@ impl Members {
                 let _ = said.shutdown().await;
             };
             tokio::pin!(out, into);
-            // Members never end one direction alone.
+            // Members never half-close a connection, so the other direction gets only a short time to finish.
             let _ = tokio::select! {
                 () = &mut out => tokio::time::timeout(LINGER, into).await,
                 () = &mut into => tokio::time::timeout(LINGER, out).await,
@@ -163,12 +167,13 @@ fn contexts(config: &Config, is_reload: bool) -> Result<Contexts, ServerError> {
     let settings = Settings::of_members(config).reloading(is_reload);
     let parts = settings.parts()?;
     let mut accepting = settings.accepting(&parts)?;
-    // Or a Java member that dials with TLS 1.2 chooses a suite whose keys wear out.
+    // Otherwise a Java member that connects with TLS 1.2 selects a cipher suite that limits how much one key may
+    // encrypt.
     Arc::make_mut(&mut accepting).ignore_client_order = true;
     Ok((accepting, settings.dialling(&parts)?))
 }
 
-/// Refuses a certificate that is for none of these names, nor for the address.
+/// Rejects a certificate that matches neither one of these host names nor the address.
 fn check_names(
     chain: Option<&[CertificateDer<'_>]>,
     names: &[String],
@@ -192,7 +197,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    /// A member with the key of [`STORE`], which is for `localhost`, and with these lines.
+    /// A member with the key of [`STORE`], which is for `localhost`, and with these additional zoo.cfg lines.
     fn member(lines: &str) -> Members {
         let store = |name| format!("ssl.quorum.{name}.location={STORE}\nssl.quorum.{name}.password=password");
         let text = format!(

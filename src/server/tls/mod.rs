@@ -1,5 +1,5 @@
-//! TLS at the server's sockets: for clients (`clients`) and between members (`members`). Handshakes take too long for a thread that
-//! serves others. Keys and trust are in `crate::security::tls`.
+//! TLS on the server's sockets: for clients, for HTTP ports and between members. Handshakes are too slow to run on a
+//! reactor thread. Key stores and trust stores are in `crate::security::tls`.
 
 mod clients;
 mod https;
@@ -9,10 +9,12 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-/// How often the stores are looked at: those for clients always, those for members with `sslQuorumReloadCertFiles`.
+/// How often the stores are checked for changes: those for clients always, those for members with
+/// `sslQuorumReloadCertFiles`.
 const RELOAD: Duration = Duration::from_secs(2);
 
-/// Has changed stores taken up for connections that come from then on. A store that is no good changes nothing.
+/// Calls `take_up` whenever one of the files changes, so that new connections use the new stores. If a store is
+/// invalid, the previous ones stay in use.
 pub(in crate::server) async fn reload(
     files: Vec<PathBuf>,
     mut take_up: impl FnMut() -> Result<(), crate::server::ServerError>,
@@ -34,7 +36,7 @@ pub(in crate::server) async fn reload(
                 tracing::info!("reloaded the key store and trust store; new connections use them");
                 known = now;
             }
-            // Somebody may still write it: it is tried again.
+            // Another process may still be writing the file, so the next round tries again.
             Err(error) if is_news => {
                 tracing::warn!(%error, "cannot reload the changed key store or trust store; keeping the previous ones")
             }

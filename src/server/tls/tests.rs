@@ -11,17 +11,17 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// A key, and its certificate as a trusted one.
+/// A store with a private key, and with that key's certificate as a trusted entry.
 pub const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/tls/testdata/server.jks");
 
-/// Lines for a server with a TLS port on loopback.
+/// The zoo.cfg lines for a TLS port on loopback.
 pub fn settings(port: u16) -> String {
     let store = |name| format!("ssl.{name}.location={STORE}\nssl.{name}.password=password");
     let stores = [store("keyStore"), store("trustStore")].join("\n");
     format!("secureClientPort={port}\nsecureClientPortAddress=127.0.0.1\n{stores}")
 }
 
-/// A client that has the key of [`STORE`], and trusts nobody else.
+/// A client that uses the key of [`STORE`], and trusts only that store.
 fn dialler() -> Dialler {
     let system = SystemProperties::of([
         ("zookeeper.ssl.keyStore.location", STORE),
@@ -33,12 +33,12 @@ fn dialler() -> Dialler {
     Dialler::of(&system).unwrap()
 }
 
-/// What the TLS port answers to a four-letter word.
+/// The response of the TLS port to a four-letter word.
 fn ask_secured(port: u16, word: &str) -> String {
     let dialler = dialler();
     let mut stream = loop {
         match dialler.lock_blocking(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap()) {
-            // The place of who asked before is not free yet.
+            // The previous connection still counts against `maxClientCnxns`.
             Err(error) if matches!(error.kind(), ConnectionReset | NotConnected | UnexpectedEof) => {
                 std::thread::sleep(Duration::from_millis(10))
             }
@@ -51,7 +51,7 @@ fn ask_secured(port: u16, word: &str) -> String {
     answer
 }
 
-/// A server with a TLS port as in these lines.
+/// Starts a server with these additional zoo.cfg lines.
 fn start(folder: &Path, settings: &str) -> Server {
     let text = format!(
         "tickTime=2000\ndataDir={}\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n\
@@ -96,7 +96,7 @@ fn each_port_has_places_of_its_own_and_shows_its_own_clients() {
     server.stop().unwrap();
 }
 
-/// The original counts these as failed authentications, and nothing else.
+/// In Apache ZooKeeper, `auth_failed_count` counts failed TLS handshakes and nothing else.
 #[test]
 fn a_failed_handshake_is_a_failed_authentication() {
     let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
@@ -111,7 +111,8 @@ fn a_failed_handshake_is_a_failed_authentication() {
     server.stop().unwrap();
 }
 
-/// Stores under this prefix for a server, and a client of the same CA whose certificate has these extensions.
+/// Generates a server's stores, and returns their zoo.cfg lines under `prefix`. Also returns a client of the same CA
+/// whose certificate has these extensions.
 fn generated(directory: &Path, prefix: &str, extensions: &str) -> (String, Dialler) {
     let root = request("root", CA).self_signed();
     let client = stores(

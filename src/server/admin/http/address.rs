@@ -1,4 +1,4 @@
-//! Where the admin server listens.
+//! Binds the admin server's port.
 
 use super::Bound;
 use crate::server::net::addresses::{bind as listen, place_of};
@@ -7,7 +7,7 @@ use crate::server::net::named_port::NamedPort;
 use std::io;
 use std::net::SocketAddr;
 
-/// The port could not be had.
+/// The admin server could not bind its port.
 #[derive(Debug, thiserror::Error)]
 #[error("the admin server cannot listen on {name}: {error}")]
 pub struct Refused {
@@ -15,7 +15,7 @@ pub struct Refused {
     error: io::Error,
 }
 
-/// Listens on the first address that is free; port 0 takes any.
+/// Listens on the first address of the endpoint that can be bound. Port 0 selects a free port.
 pub(super) fn bind(endpoint: &Endpoint, host: &str) -> Result<Bound, Refused> {
     let open = |address: SocketAddr| -> io::Result<Bound> {
         let listener = listen(address)?;

@@ -1,5 +1,5 @@
-//! Requests below `admin.commandURL`: finds the command, asks who may run it, runs it, and sends its fields as JSON
-//! (`org.apache.zookeeper.server.admin.Commands`, `JettyAdminServer`).
+//! Handles requests below `admin.commandURL`: looks the command up, authorizes the caller, runs the command, and sends
+//! its fields as JSON (`org.apache.zookeeper.server.admin.Commands`, `JettyAdminServer`).
 
 use super::super::words::Viewer;
 use super::routes::{ASTRAY, Peer, body, is_led_astray, text};
@@ -18,7 +18,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Everything that has no address of its own.
+/// The fallback handler, for every path that has no route of its own.
 pub(super) async fn answer(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let path = request.uri().path();
     let below =
@@ -45,7 +45,7 @@ fn not_allowed(allowed: &'static str) -> Response {
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)], "method not allowed\n").into_response()
 }
 
-/// The names of all commands as links. The original names no content type, and so does this.
+/// Lists all commands as links. Like Apache ZooKeeper, it sends no content type.
 fn index(url: &str) -> Response {
     let mut page = String::new();
     for Command { name, .. } in COMMANDS {
@@ -70,8 +70,8 @@ async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -
         return document(StatusCode::OK, &json::refusal(called, &format!("Unknown command: {called}")));
     };
     let serving = shared.serving();
-    // Whoever saves a snapshot or sends one looks at the status: 200 with an error inside, as the original answers, would
-    // pass for success.
+    // Backup and restore scripts check the HTTP status. They would mistake Apache ZooKeeper's response, 200 with an
+    // error in the body, for success.
     let absent = if command.work == Work::Answer { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if command.needs_server && serving.is_none() {
         return document(absent, &json::not_serving(called));
@@ -94,7 +94,8 @@ async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -
     }
 }
 
-/// The commands that Apache ZooKeeper 3.9 lacks are not in the table. They need POST and every permission on the root node.
+/// The commands that Apache ZooKeeper 3.9 lacks are not in the table. They need POST and every permission on the root
+/// node.
 async fn run_action(shared: &Shared, called: &str, post: bool, request: Request) -> Response {
     let Some(running) = shared.serving() else {
         return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(called));
@@ -133,7 +134,7 @@ async fn fields(
     let running = shared.running.get();
     let serving = shared.serving().is_some();
     if command.name == "monitor" && !serving {
-        // The original has no metrics to show without a server and fails.
+        // Apache ZooKeeper fails too, because it has no metrics while it is not serving.
         return document(StatusCode::INTERNAL_SERVER_ERROR, &json::not_serving(command.name));
     }
     match command.effect_of_query(serving, parameters) {
@@ -161,7 +162,8 @@ async fn fields(
     ([(header::CONTENT_TYPE, "application/json")], body(output)).into_response()
 }
 
-/// The caller, with the identities of its address and of its `Authorization` header. Invalid credentials add no identity.
+/// The caller, with the identities of its address and of its `Authorization` header. Invalid credentials add no
+/// identity.
 pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
     let policy = shared.settings.policy.clone();
     let mut identities = proven(shared, request).unwrap_or_default();
@@ -171,7 +173,7 @@ pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
     Viewer { policy, identities, may_connect }
 }
 
-/// Whether the caller has every permission on the root node, by the one identity that the header proves.
+/// Succeeds if the identity in the `Authorization` header has every permission on the root znode.
 pub(super) fn authorize(
     shared: &Shared,
     running: &Running,
@@ -200,10 +202,10 @@ fn peer(shared: &Shared, request: &Request) -> Option<IpAddr> {
     }
 }
 
-/// What the header `Authorization: scheme [credentials]` proves; at least one identity.
+/// Authenticates the header `Authorization: scheme [credentials]`. Returns at least one identity, or `None`.
 pub(super) fn proven(shared: &Shared, request: &Request) -> Option<Vec<Id>> {
     let header = String::from_utf8_lossy(request.headers().get(header::AUTHORIZATION)?.as_bytes());
-    // As Java splits: empty pieces at the end do not count.
+    // Like Java's `String.split`, ignore trailing empty strings.
     let mut words: Vec<&str> = header.split(' ').collect();
     while words.last().is_some_and(|word| word.is_empty()) {
         words.pop();

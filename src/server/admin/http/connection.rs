@@ -1,5 +1,4 @@
-//! Connections of the admin server: bounded in number, in the size of what comes before the body, and in the time they
-//! may be idle.
+//! Accepts the connections of the admin server, and limits their number, their header size and their idle time.
 
 use super::routes::Peer;
 use crate::server::net::limits::{Callers, Connections};
@@ -21,16 +20,16 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-/// Bytes of a request line with its headers.
+/// The maximum size of a request line with its headers, in bytes.
 const HEAD_MAX: usize = 32 << 10;
-/// Headers of a request.
+/// The maximum number of headers in a request.
 const HEADERS_MAX: usize = 64;
-/// Pause after the system gave no socket.
+/// Pause after a failed accept.
 const PAUSE: Duration = Duration::from_millis(50);
 /// `Strict-Transport-Security`, as Jetty sends it.
 const HSTS: &str = "max-age=86400; includeSubDomains";
 
-/// Accepts for ever.
+/// Accepts and serves connections until the future is dropped.
 pub async fn accept(
     mut listener: NamedPort,
     limits: Connections,
@@ -96,7 +95,7 @@ async fn answer(
     routes.call(request).await
 }
 
-/// A request is being worked on: the connection is not idle.
+/// Held while a request is in process, so that its connection does not count as idle.
 struct Busy(Arc<AtomicUsize>);
 
 impl Busy {
@@ -112,7 +111,7 @@ impl Drop for Busy {
     }
 }
 
-/// A socket that fails once nothing was read or written for a while and nobody works on a request of it.
+/// A socket that times out when it has transferred nothing for `limit` and none of its requests is in process.
 struct Idle {
     socket: Stream,
     limit: Option<Duration>,
@@ -121,7 +120,7 @@ struct Idle {
 }
 
 impl Idle {
-    /// `poll` with the timer beside it.
+    /// Runs `poll` under the idle timeout. Any progress restarts the timer.
     fn watched<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -156,7 +155,7 @@ impl AsyncWrite for Idle {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // Only a flush that waits is timed. One that has nothing to write is no sign of life.
+        // Only a blocked flush is timed. An empty flush must not restart the idle timer.
         let this = self.get_mut();
         match Pin::new(&mut this.socket).poll_flush(context) {
             Poll::Pending => this.watched(context, |_, _| Poll::Pending),

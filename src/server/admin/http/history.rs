@@ -1,5 +1,5 @@
-//! A quarter of an hour of figures, a row each second, so that whoever opens the page sees what was before. What counts
-//! up is kept as it counts: the differences are the reader's.
+//! Keeps 15 minutes of metrics, sampled once a second, so that the web page can draw charts as soon as it opens.
+//! Counters are stored as running totals, and the page computes the rates.
 
 use super::Shared;
 use serde_json::{Value, json};
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 /// Rows that are kept.
 const ROWS_MAX: usize = 900;
-/// Between two rows.
+/// The time between two rows.
 const PACE: Duration = Duration::from_secs(1);
 
-/// The names of a row's figures.
+/// The names of the values in a row.
 const COLUMNS: [&str; 10] = [
     "at_ms",
     "received",
@@ -26,7 +26,7 @@ const COLUMNS: [&str; 10] = [
     "outstanding",
 ];
 
-/// A row: the time in ms since the Unix epoch, then figures in the order of [`COLUMNS`].
+/// One sample, in the order of [`COLUMNS`]. The first value is the time in ms since the Unix epoch.
 pub type Row = [i64; COLUMNS.len()];
 
 /// The rows, oldest first.
@@ -36,7 +36,7 @@ pub(super) struct History(Mutex<VecDeque<Row>>);
 impl History {
     pub(super) fn push(&self, row: Row) {
         let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // The clock was set back: what seems to be of later goes, so that times rise.
+        // If the clock was set back, drop the rows with later times, so that the times stay ascending.
         while rows.back().is_some_and(|last| last[0] >= row[0]) {
             rows.pop_back();
         }
@@ -46,7 +46,8 @@ impl History {
         rows.push_back(row);
     }
 
-    /// The rows after a time; all of them if that is still to come, for the reader's are of another clock.
+    /// Returns the rows after `at_ms`. If `at_ms` is later than the newest row, the clock has been set back since the
+    /// caller's last request, and all rows are returned.
     pub(super) fn since(&self, at_ms: i64) -> Value {
         let rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_ahead = rows.back().is_some_and(|last| last[0] < at_ms);
@@ -55,7 +56,7 @@ impl History {
     }
 }
 
-/// Takes a row each second, once there is a server.
+/// Records one row per second, once the server has loaded its data.
 pub(super) async fn record(shared: Arc<Shared>) {
     let mut pace = tokio::time::interval(PACE);
     pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);

@@ -1,5 +1,5 @@
-//! The parts of the web page that take more than a look at this server's state: the whole ensemble, latency percentiles,
-//! and the largest subtrees. Each has a bounded cost.
+//! Computes the expensive parts of the web page: the status of the whole ensemble, latency percentiles, and the largest
+//! subtrees. Each has a bounded cost.
 
 use super::super::words::Viewer;
 use super::Running;
@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::{Duration, Instant};
 
-/// However many pages are open, the other members are asked at most this often.
+/// However many pages are open, the other members are queried at most this often.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
 /// Children of one znode that are ranked, and how many of them under one hold of the tree's lock.
 const RANKED_MAX: usize = 1_000_000;
@@ -22,7 +22,7 @@ const RANKED_PER_STEP: usize = 5_000;
 const MEASURED_MAX: usize = 100;
 /// Znodes that are visited under one hold of the lock. The bytes of a larger subtree are extrapolated.
 const SAMPLE_MAX: usize = 5_000;
-/// Pause after each hold, in which a waiting writer gets the lock.
+/// Pause after each release of the lock, so that a waiting writer can acquire it.
 const STEP_PAUSE: Duration = Duration::from_micros(200);
 /// A child with a longer name is left out.
 const NAME_BYTES_MAX: usize = 1024;
@@ -103,7 +103,7 @@ pub(super) fn largest_subtrees(tree_lock: &TreeLock, path: &str, viewer: &Viewer
     Some(json!({ "path": path, "children": total, "subtrees": measured.collect::<Value>() }))
 }
 
-/// The bytes are those of the data that the viewer may read.
+/// Counts the znodes and data bytes of a subtree. Only data that the viewer may read is counted.
 fn measure(tree: &Tree, path: String, viewer: &Viewer) -> Option<Value> {
     let top = tree.find(&path)?;
     let (nodes, tops) = (tree.descendant_count(top) + 1, [top]);
@@ -115,7 +115,7 @@ fn measure(tree: &Tree, path: String, viewer: &Viewer) -> Option<Value> {
             continue;
         };
         let node = tree.node(*id);
-        // Neighbours mostly share their ACL.
+        // Consecutive znodes usually have the same ACL, so the last result is reused.
         verdict = verdict
             .filter(|(list, _)| *list == node.acl())
             .or_else(|| Some((node.acl(), may_read(tree, node, viewer))));

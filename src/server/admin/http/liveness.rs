@@ -12,7 +12,7 @@ const ROUND: Duration = Duration::from_secs(1);
 /// Rounds are counted instead of time, so that a pause of the whole process is one miss.
 const MISSES_MAX: u32 = 15;
 
-/// Consecutive rounds without a sign of life.
+/// For each component, the consecutive rounds in which it has not responded.
 #[derive(Default)]
 struct Misses {
     core: u32,
@@ -38,7 +38,7 @@ impl Misses {
     }
 }
 
-/// Questions without an answer. None is repeated, so they do not pile up behind a stuck thread.
+/// The liveness checks that have no response yet. None is repeated, so they do not pile up behind a stuck thread.
 #[derive(Default)]
 struct Questions {
     core: Option<Receiver<Vitals>>,

@@ -1,6 +1,6 @@
-//! The admin server: HTTP over the table of commands. A thread and a runtime of its own: what it does must not hold up the
-//! reactors, and what it gathers from them it asks for as a four-letter word does. It answers from before the data is
-//! loaded, and goes on while the server serves nobody.
+//! The admin server: serves the table of commands over HTTP. It has its own thread and runtime, so that it cannot delay
+//! the reactors, and it queries them in the same way as a four-letter word. It also responds while the data is loading
+//! and while the server is not serving clients.
 
 mod address;
 mod commands;
@@ -50,12 +50,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Connections to the admin server at a time.
+/// The maximum number of connections to the admin server.
 const CONNECTIONS_MAX: usize = 256;
-/// Of these, from one address.
+/// The maximum number of connections from one IP address.
 const CONNECTIONS_OF_ADDRESS_MAX: usize = 64;
 
-/// What the operator decides about the admin server.
+/// The admin server's settings from zoo.cfg.
 pub struct Settings {
     policy: Arc<Policy>,
     /// `IPAuthenticationProvider.usexforwardedfor`.
@@ -63,7 +63,7 @@ pub struct Settings {
     command_url: String,
     /// `admin.page.enabled`.
     page: bool,
-    /// Who may see nodes on the page.
+    /// The callers that may see znodes on the web page.
     visitors: Visitors,
     idle: Option<Duration>,
     /// `admin.snapshot.enabled`.
@@ -75,19 +75,21 @@ pub struct Settings {
     ensemble: insights::EnsembleView,
     /// `admin.restore.enabled`.
     restore_enabled: bool,
-    /// `serializeLastProcessedZxid.enabled`: without it the original takes no snapshots here.
+    /// `serializeLastProcessedZxid.enabled`. As in Apache ZooKeeper, `snapshot` and `restore` require it.
     last_zxid: bool,
     snapshots: restore::Rate,
     restores: restore::Rate,
     properties: Vec<(String, String)>,
 }
 
-/// Whom the page shows nodes: who could be a client without a certificate, for a browser shows none here.
+/// The callers to which the web page shows znodes. By default these are the callers that could also connect as
+/// plaintext clients, because a browser presents no client certificate here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Visitors {
-    /// The operator has asked for the page.
+    /// Every caller: the operator has set `admin.page.enabled` explicitly.
     All,
-    /// Who came to the address of the plain port, and this machine; nobody where clients come by TLS alone.
+    /// Local callers, and callers that connected to the IP address of the plaintext client port. `None`, on a server
+    /// that has only a TLS client port, admits no caller.
     OfPort(Option<IpAddr>),
 }
 
@@ -100,7 +102,7 @@ impl Visitors {
         }
     }
 
-    /// `moved` is where a reconfiguration has put the port since.
+    /// `moved` is the new address of the client port, if a reconfiguration has changed it.
     fn include(self, peer: Option<&Peer>, moved: Option<IpAddr>) -> bool {
         let Visitors::OfPort(address) = self else { return true };
         moved.or(address).is_some_and(|address| {
@@ -109,27 +111,22 @@ impl Visitors {
     }
 }
 
-/// A server once it is loaded.
+/// The parts of a loaded server that the handlers use.
 pub struct Running {
-    /// Gathers what commands show.
     pub words: Arc<Words>,
-    /// The write path.
     pub driver: Arc<Driver>,
-    /// Takes snapshots.
     pub snapshotter: Arc<Snapshotter>,
-    /// Gathers readings.
     pub monitor: Arc<Monitor>,
-    /// Counts.
     pub measures: Arc<Measures>,
-    /// For trees that are restored.
+    /// How a restored tree interprets `ephemeralOwner`.
     pub owners: OwnerRules,
     /// `digest.enabled`.
     pub digest: bool,
-    /// A member of an ensemble takes no foreign data.
+    /// True on a member of an ensemble, which rejects `restore`.
     pub ensemble: bool,
 }
 
-/// What the handlers share.
+/// The state that all handlers share.
 struct Shared {
     settings: Settings,
     trace_mask: Arc<AtomicI64>,
@@ -137,7 +134,7 @@ struct Shared {
     history: history::History,
     /// Why `/livez` fails.
     stuck: Mutex<Option<&'static str>>,
-    /// Held while `/readyz` asks the core, so that a stuck core blocks one thread at most.
+    /// Held while `/readyz` queries the core, so that a stuck core blocks one thread at most.
     readiness: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -152,7 +149,7 @@ impl Shared {
         self.running.get()?.driver.member(|member| member.guard().map(ToString::to_string))
     }
 
-    /// What there is to see of a server that is not loaded yet.
+    /// The view that commands render while the server is still loading its data.
     fn unloaded(&self) -> View {
         View {
             trace_mask: self.trace_mask.load(Ordering::Relaxed),
@@ -194,7 +191,7 @@ impl AdminServer {
         Ok(Some((Endpoint::new("admin.serverPort", host, port, is_required), https)))
     }
 
-    /// Listens on the [`AdminServer::endpoint`], and answers.
+    /// Binds the [`AdminServer::endpoint`] and starts the thread that serves it.
     pub fn start(
         config: &Config,
         policy: Arc<Policy>,
@@ -241,12 +238,12 @@ impl AdminServer {
         Ok(Some(AdminServer { shared, address, end }))
     }
 
-    /// Where it listens.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// From here on commands are answered for this server.
+    /// Attaches the loaded server, so that the commands that need it begin to work.
     pub fn set_running(&self, running: Running) {
         let Settings { accepts_http, accepts_https, ref command_url, .. } = self.shared.settings;
         let endpoint =
@@ -285,7 +282,8 @@ impl Settings {
             snapshot_enabled: config.admin_snapshot_enabled,
             restore_enabled: config.admin_restore_enabled,
             last_zxid: config.serialize_last_processed_zxid_enabled,
-            // The original takes these for microseconds: tools rely on snapshots more often than each five minutes.
+            // Apache ZooKeeper in effect treats this interval as microseconds, so existing tools rely on taking
+            // snapshots more often than every five minutes.
             snapshots: restore::Rate::new(interval / 1_000),
             restores: restore::Rate::new(interval),
             properties,
@@ -293,7 +291,8 @@ impl Settings {
     }
 }
 
-/// A member without a plaintext client port expects none on the other members, and asks them with its own certificate.
+/// A member without a plaintext client port assumes that the other members have none either. It queries them over TLS,
+/// with its own certificate.
 fn peer_dialler(config: &Config) -> Option<crate::security::tls::Dialler> {
     let needs_tls = config.is_quorum() && config.client_port.is_none() && config.secure_client_port.is_some();
     needs_tls.then(|| crate::security::tls::Dialler::new(config).ok()).flatten()

@@ -1,5 +1,5 @@
-//! The web page at the root of the admin port, and what it asks for below `/api`: everything is in the program, nothing
-//! comes from elsewhere. It only looks. The tree is shown with the permissions of the identity that the request proves.
+//! The read-only web page at the root of the admin port, and its JSON routes below `/api`. All assets are embedded in
+//! the binary. Znodes are shown with the permissions of the identity that the request authenticates.
 
 use super::super::words::Viewer;
 use super::commands::{proven, viewer};
@@ -26,25 +26,26 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Children in one answer.
+/// The maximum number of children in one response.
 const CHILDREN_MAX: usize = 200;
 /// Bytes of names that are sorted, and that one response holds. A response has at least one name, however long.
 const NAME_BYTES_MAX: usize = 1 << 20;
-/// Connections in one answer.
+/// The maximum number of connections in one response.
 pub(super) const CONNECTIONS_MAX: usize = 200;
-/// Children that are sorted; of more, each answer has some, in the order of the tree: sorting holds up writers.
+/// Up to this many children are sorted by name. More are paged in the tree's internal order, because sorting under the
+/// tree's lock delays writers.
 const SORTED_MAX: usize = 5_000;
 /// Bytes of a node's data that are shown.
 const DATA_MAX: usize = 64 << 10;
-/// What the page may load: itself.
+/// The Content-Security-Policy: the page may load resources only from its own origin.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; \
                       img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
-/// Said to who asks for a node and could be no client.
+/// The response to a caller that requests a znode but could not connect as a client.
 const NO_VISITOR: &str = "znodes are hidden because the server has no plain-text client port on this address; \
                           set admin.page.enabled=true in zoo.cfg to show them\n";
 
-/// Files of the page: address, type, content.
+/// The assets of the page: URL path, content type and content.
 const FILES: [(&str, &str, &str); 6] = [
     ("/ensemble.js", "text/javascript; charset=utf-8", include_str!("page/ensemble.js")),
     ("/page.css", "text/css; charset=utf-8", include_str!("page/page.css")),
@@ -54,7 +55,7 @@ const FILES: [(&str, &str, &str); 6] = [
     ("/tree.js", "text/javascript; charset=utf-8", include_str!("page/tree.js")),
 ];
 
-/// The page and what it asks for.
+/// The routes of the page, its assets and its API.
 pub(super) fn routes(commands: &str) -> Router<Arc<Shared>> {
     let index = include_str!("page/index.html").replace("{commands}", &escaped(commands));
     let mut routes = Router::new()
@@ -74,7 +75,7 @@ pub(super) fn routes(commands: &str) -> Router<Arc<Shared>> {
     routes
 }
 
-/// What the page asks for is not for other websites.
+/// Keeps other websites from reading the API through DNS rebinding.
 async fn own_names(request: Request, next: Next) -> Response {
     if is_led_astray(&request) { text(StatusCode::FORBIDDEN, ASTRAY) } else { next.run(request).await }
 }
@@ -112,7 +113,7 @@ fn not_loaded() -> Response {
     text(StatusCode::SERVICE_UNAVAILABLE, "the server is loading its data\n")
 }
 
-/// The fields of a command, of a view that has its parts.
+/// Renders the fields of a command. `view` must contain the parts that the command needs.
 fn fields(name: &str, view: &View) -> Value {
     named(name).map_or(Value::Null, |command| Value::Object(command.answer(view)))
 }
@@ -146,8 +147,8 @@ fn overview_of(view: &View, history: Value, guard: Option<String>) -> Value {
     Value::Object(out)
 }
 
-/// The first connections that have the text `filter`, by the field `sort`. Session ids have more digits than a browser's numbers:
-/// they are texts here.
+/// Lists the first connections that contain the text `filter`, sorted by the field `sort`. Session ids are sent as
+/// strings, because JavaScript numbers cannot hold 64 bits.
 async fn connections(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let parameters = query::parameters(request.uri().query());
     report(&shared, request, vec![Part::Connections], move |view| connections_of(view, &parameters)).await
@@ -175,7 +176,7 @@ fn connections_of(mut view: View, parameters: &BTreeMap<String, String>) -> Valu
     json!({ "connections": found, "found": number, "total": total })
 }
 
-/// The most first; texts as in a dictionary.
+/// Orders numbers descending, and strings ascending.
 fn falling_numbers(one: &Value, other: &Value) -> Ordering {
     other.as_i64().cmp(&one.as_i64()).then_with(|| one.as_str().cmp(&other.as_str()))
 }
@@ -184,7 +185,7 @@ async fn watches(State(shared): State<Arc<Shared>>, request: Request) -> Respons
     report(&shared, request, vec![Part::WatchSummary], |view| fields("watch_summary", &view)).await
 }
 
-/// Who loads the server.
+/// Lists the top talkers: the clients and paths that cause the most load.
 async fn top(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let Some(command) = named("top") else { return text(StatusCode::NOT_FOUND, "top talkers are not available\n") };
     report(&shared, request, command.needs(), |view| Value::Object(command.answer(&view))).await
@@ -274,8 +275,8 @@ impl ShownAcl {
     }
 }
 
-/// A node as far as the caller may see it: as for any client, its data and the names of its children need READ, its stat and
-/// ACL need READ or ADMIN.
+/// A node as far as the caller may see it: as for any client, its data and the names of its children need READ, its
+/// stat and ACL need READ or ADMIN.
 fn shown(tree: &Tree, path: &str, offset: usize, viewer: &Viewer) -> Option<(Map<String, Value>, Option<ShownAcl>)> {
     let node = tree.get(path)?;
     let list = tree.acl(node.acl());

@@ -57,7 +57,8 @@ fn readiness(shared: &Shared) -> Response {
     }
 }
 
-/// Serves the admin port of a process that cannot start its server yet: `/livez` succeeds, and every other route says why.
+/// Serves the admin port of a process that cannot start its server yet: `/livez` succeeds, and every other route says
+/// why.
 pub(in crate::server) async fn serve_probes(config: &Config, why: &'static str) -> Result<(), ServerError> {
     let Some((endpoint, https)) = AdminServer::endpoint(config)? else { return Ok(()) };
     let (listener, _) = address::bind(&endpoint, &config.admin_server_address).map_err(ServerError::Admin)?;

@@ -1,9 +1,9 @@
-//! What a request's address says, decoded; and what the process tells of itself as Java's system properties would.
+//! Decodes the path and query of a URL, and describes this process in the form of Java system properties.
 
 use crate::telemetry::admin::environment::Environment;
 use std::collections::BTreeMap;
 
-/// The parameters behind the question mark; of several with one name the first counts.
+/// Parses a query string. If a name is repeated, its first value counts.
 pub fn parameters(query: Option<&str>) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
@@ -13,13 +13,13 @@ pub fn parameters(query: Option<&str>) -> BTreeMap<String, String> {
     found
 }
 
-/// Percent signs undone; `plus` is a blank in parameters and itself in a path.
+/// Percent-decodes `text`. `plus` also turns `+` into a space, which applies to a query but not to a path.
 pub fn decoded(text: &str, plus: bool) -> String {
     let text = if plus { text.replace('+', " ") } else { text.to_owned() };
     percent_encoding::percent_decode_str(&text).decode_utf8_lossy().into_owned()
 }
 
-/// The properties of the original that mean something here, by Java's names.
+/// The standard JVM system properties that also make sense for this process.
 pub fn process_properties() -> Vec<(String, String)> {
     let fixed =
         [("file.encoding", "UTF-8"), ("file.separator", "/"), ("line.separator", "\n"), ("path.separator", ":")];

@@ -1,5 +1,6 @@
-//! The command `restore`: the body of a POST, a snapshot, takes the place of all data. The stream is read into a new tree
-//! beside the old one; only a whole and sound snapshot is put in its place, and it is on disk before anybody is served.
+//! The command `restore`: replaces all data with the snapshot in the body of a POST. The stream is read into a second
+//! tree. That tree replaces the current one only if the snapshot is complete and valid, and it is written to disk
+//! before any client is served.
 
 use super::Shared;
 use super::commands::document;
@@ -18,16 +19,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
-/// Pieces of the body that wait to be read.
+/// The maximum number of body chunks that are queued for the restore thread.
 const PIECES_MAX: usize = 8;
-/// Bytes that a sender must manage in each [`PACE_TIME`], or it is cut off.
+/// The upload is aborted unless this many bytes arrive within each [`PACE_TIME`].
 const PACE_BYTES: u64 = 256 << 10;
 const PACE_TIME: Duration = Duration::from_secs(30);
 /// The share of the available memory that a restore may use; the rest stays for the clients.
 const MEMORY_PERCENT_MAX: u64 = 66;
-/// The available memory that is assumed where the system does not say.
+/// The available memory that is assumed if the operating system does not report it.
 const MEMORY_UNKNOWN_BYTES: u64 = 256 << 20;
-/// Longer reasons for a refusal are cut.
+/// Longer error messages are truncated.
 const ERROR_CHARS_MAX: usize = 1000;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -47,7 +48,7 @@ fn enqueue(job: Job) -> io::Result<()> {
 
 const THREAD_ENDED: &str = "the restore thread has ended";
 
-/// One call in an interval (`RateLimiter`).
+/// Allows one call per interval (`RateLimiter`).
 #[derive(Debug)]
 pub(super) struct Rate {
     interval: Duration,
@@ -59,7 +60,7 @@ impl Rate {
         Rate { interval, last: Mutex::new(None) }
     }
 
-    /// Takes the turn of a call; if it is too early for one, what says when the next may be.
+    /// Counts a call. If it is too early, returns the 429 response, which gives the time until the next allowed call.
     pub(super) fn too_early(&self, command: &Command) -> Option<Response> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let wait = last.and_then(|last| self.interval.checked_sub(last.elapsed()));
@@ -75,13 +76,13 @@ impl Rate {
         Some(response)
     }
 
-    /// The call before came to nothing.
+    /// Allows the next call at once, because the previous one has failed.
     fn give_back(&self) {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
 
-/// Reads the body and puts it in the place of the tree.
+/// Reads the snapshot in the body and replaces the tree with it.
 pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut body: Body) -> Response {
     let Some(running) = shared.serving() else {
         return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(command.name));
@@ -110,7 +111,7 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
     let shared = shared.clone();
     let queued = enqueue(Box::new(move || {
         let started = Instant::now();
-        // Nobody waits any more when the caller hung up; what was whole is restored all the same.
+        // The caller may have disconnected. A complete upload is restored even then.
         let _ = to.send(restore(&shared, source, started));
     }));
     if let Err(error) = queued {
@@ -128,7 +129,7 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
     }
 }
 
-/// Hands the body over, until it ends, or comes too slowly, or nobody reads it any more.
+/// Forwards the body to the restore thread until it ends, arrives too slowly, or that thread stops reading.
 async fn pass_on(body: &mut Body, pieces: mpsc::Sender<io::Result<Bytes>>) {
     let (mut deadline, mut since) = (tokio::time::Instant::now() + PACE_TIME, 0);
     loop {
@@ -139,7 +140,7 @@ async fn pass_on(body: &mut Body, pieces: mpsc::Sender<io::Result<Bytes>>) {
         };
         let piece = match frame.map(|frame| frame.into_data()) {
             Ok(Ok(data)) => Ok(data),
-            // Trailers.
+            // HTTP trailers carry no data.
             Ok(Err(_)) => continue,
             Err(error) => Err(error),
         };
@@ -148,7 +149,7 @@ async fn pass_on(body: &mut Body, pieces: mpsc::Sender<io::Result<Bytes>>) {
         if pieces.send(piece).await.is_err() || last {
             return;
         }
-        // The reader's own time is not the sender's.
+        // Time spent waiting for the restore thread does not count against the sender.
         deadline += handing.elapsed();
         if since >= PACE_BYTES {
             (deadline, since) = (tokio::time::Instant::now() + PACE_TIME, 0);
@@ -182,7 +183,7 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
     put
 }
 
-/// The body as the reading thread sees it.
+/// Presents the chunks of the body to the restore thread as a blocking reader.
 struct Pieces {
     source: mpsc::Receiver<io::Result<Bytes>>,
     piece: Bytes,

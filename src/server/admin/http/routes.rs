@@ -1,4 +1,4 @@
-//! Which address is answered by what: the commands below `admin.commandURL`, probes beside them.
+//! The routing table of the admin server: the commands below `admin.commandURL`, probes, metrics and the web page.
 
 use super::super::scrape;
 use super::super::words::Output;
@@ -17,19 +17,20 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Who asks, by the two ends of the connection. What a header says of them is not believed.
+/// The two IP addresses of the caller's connection. They are taken from the socket, because headers can be forged.
 #[derive(Debug, Clone, Copy)]
 pub struct Peer {
     pub address: IpAddr,
-    /// The address of this machine that the connection came to.
+    /// The local address to which the caller has connected.
     pub came_to: IpAddr,
 }
 
-/// Said to who is led astray.
+/// The response to a request that may result from DNS rebinding.
 pub(super) const ASTRAY: &str = "Host header rejected to prevent DNS rebinding: on the server's own machine, use localhost, its host name or an IP address";
 
-/// Whether a browser on this machine may have been led here by a website whose name means this machine now (DNS rebinding): to
-/// the browser the answers are that site's. Tools need not name a host.
+/// Whether a request from loopback has a foreign name in its Host header. A website can make its own name resolve to
+/// this machine (DNS rebinding), and a local browser then lets it read the responses. A request without a Host header
+/// is not from a browser, and passes.
 pub(super) fn is_led_astray(request: &Request) -> bool {
     let from_here = request.extensions().get::<Peer>().is_some_and(|peer| peer.address.is_loopback());
     let Some(host) = request.headers().get(header::HOST).filter(|_| from_here) else { return false };
@@ -41,16 +42,15 @@ pub(super) fn is_led_astray(request: &Request) -> bool {
     })
 }
 
-/// All addresses.
 pub(super) fn router(shared: Arc<Shared>) -> Router {
     let probes = Router::new().route("/livez", get(live)).route("/readyz", get(ready)).route("/metrics", get(metrics));
     let url = &shared.settings.command_url;
-    // Commands at the root leave no room for it.
+    // If `admin.commandURL` is the root, the page's paths would collide with the commands.
     let routes = if shared.settings.page && !url.is_empty() { probes.merge(page::routes(url)) } else { probes };
     routes.fallback(commands::answer).with_state(shared)
 }
 
-/// What the port of metrics shows, whichever provider is configured.
+/// Serves the same text as the metrics port, whichever provider is configured.
 async fn metrics(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) -> Response {
     let Some(running) = shared.running.get() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "no metrics yet: the server is loading its data\n");
@@ -68,7 +68,7 @@ pub(super) fn body(output: io::Result<Output>) -> Response {
     }
 }
 
-/// A short plain answer.
+/// A short plain-text response that must not be cached.
 pub(super) fn text(status: StatusCode, text: impl IntoResponse) -> Response {
     (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::CACHE_CONTROL, "no-store")], text)
         .into_response()

@@ -1,5 +1,5 @@
-//! The command `shed_connections` of Apache ZooKeeper 3.10: closes a share of the client connections, so that clients spread
-//! over the ensemble again. Their sessions stay.
+//! The command `shed_connections` of Apache ZooKeeper 3.10: closes a share of the client connections, so that clients
+//! spread over the ensemble again. Their sessions stay.
 
 use super::Running;
 use super::commands::document;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// Its name and its alias.
+/// The name of the command, and its alias.
 pub(super) const NAMES: [&str; 2] = ["shed_connections", "shed"];
 const BODY_BYTES_MAX: usize = 4096;
 /// How long the body, and each reactor, may take.

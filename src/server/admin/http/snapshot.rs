@@ -1,4 +1,4 @@
-//! The command `snapshot`: writes one as the server does by itself, and sends the file.
+//! The command `snapshot`: writes a regular snapshot to the data directory, and sends the file.
 
 use super::commands::document;
 use super::{Running, Shared};
@@ -65,7 +65,8 @@ pub(super) async fn send(
     }
 }
 
-/// Writes the snapshot on a thread of its own; the file, open, so that a purge does not take it away.
+/// Writes a snapshot on a new thread. Returns its zxid, the file and its size. The file is already open, so it stays
+/// readable if a purge removes it.
 async fn taken(running: &Running) -> Result<(Zxid, File, u64), String> {
     let (to, from) = oneshot::channel();
     let snapshotter = running.snapshotter.clone();
@@ -76,7 +77,7 @@ async fn taken(running: &Running) -> Result<(Zxid, File, u64), String> {
             let (file, size) = opened.map_err(StoreError::io(&path, "open the snapshot"))?;
             Ok((zxid, file, size))
         };
-        // Nobody waits any more when the caller hung up.
+        // The caller may have disconnected.
         let _ = to.send(open().map_err(|error| error.to_string()));
     });
     spawned.map_err(|error| error.to_string())?;

@@ -34,7 +34,7 @@ fn config(data: &Path, more: &str) -> Config {
     Config::parse(text.as_bytes(), Path::new("zoo.cfg"), &SystemProperties::default()).unwrap()
 }
 
-/// A server with a folder of its own.
+/// A server with a temporary data directory.
 struct Fixture {
     server: Option<Server>,
     admin: SocketAddr,
@@ -119,7 +119,7 @@ impl Answer {
 /// Sends bytes and reads until the other side closes.
 fn exchange(admin: SocketAddr, request: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(admin).unwrap();
-    // A refusal may come, and the connection end, before everything is sent.
+    // The server may reject the request and close the connection before all of it is sent.
     let _ = socket.write_all(request);
     let mut answer = Vec::new();
     let _ = socket.read_to_end(&mut answer);
@@ -213,7 +213,7 @@ fn commands_answer_in_json_and_the_index_names_them() {
     assert_eq!(fixture.get("/commands/mntr").json()["znode_count"].as_i64().unwrap(), before + 1);
 }
 
-/// Probes ask for `srvr` all the time, and clients wait while watches are walked and files measured.
+/// Probes send `srvr` frequently, and clients would wait while it visited watches or measured files.
 #[test]
 fn what_an_answer_does_not_show_is_not_gathered() {
     let fixture = Fixture::start("");
@@ -280,10 +280,10 @@ fn snapshot_and_restore_ask_who_it_is() {
     for wrong in ["world anyone", "nope x", "digest", "digest a b", "digest  a", "x509", "sasl x", ""] {
         assert_eq!(ask(&[("Authorization", wrong)]), not_authenticated, "{wrong}");
     }
-    // An open root is open to whoever says who he is.
+    // With an open ACL on the root, any authenticated caller is authorized.
     assert_eq!(ask(&[("Authorization", "digest any:body")]), (200, None));
     assert_eq!(ask(&[("Authorization", "ip")]), (200, None));
-    // Each permission counts.
+    // The caller needs every permission, not only READ.
     let own = crate::security::auth::Algorithm::parse("SHA1").unwrap().identity("me:pw");
     let list = [Acl::new(1, "world", "anyone"), Acl::new(31, "digest", &own), Acl::new(31, "ip", "10.9.8.7")];
     fixture.client(async |client| client.set_acl("/", &list, -1).await.unwrap());
@@ -299,7 +299,7 @@ fn snapshot_and_restore_ask_who_it_is() {
     assert_eq!(restore.status, 403);
 }
 
-/// A website may give itself a name that means this machine, and is then asked for by the operator's own browser.
+/// DNS rebinding: a website makes its name resolve to this machine, and the operator's browser sends the requests.
 #[test]
 fn a_strangers_name_opens_nothing_on_this_machine() {
     let fixture = Fixture::start("");
@@ -355,7 +355,7 @@ fn a_snapshot_goes_from_one_server_to_another_and_lasts() {
     }
 }
 
-/// Numbers never go back: the log on disk already has them.
+/// The zxid must not decrease, because the transaction log already contains the later zxids.
 #[test]
 fn an_older_snapshot_gets_a_newer_number() {
     let mut fixture = Fixture::start("");
@@ -421,7 +421,7 @@ fn wrong_data_is_refused_and_nothing_changes() {
         assert_eq!(answer.status, 500, "{} bytes: {}", wrong.len(), answer.text());
         assert_eq!((fixture.data("/a"), fixture.zxid()), (Some(b"kept".to_vec()), fixture.zxid()));
     }
-    // A caller that hangs up in the middle.
+    // The caller disconnects during the upload.
     let mut socket = TcpStream::connect(fixture.admin).unwrap();
     let head = format!(
         "POST /commands/rest HTTP/1.1\r\nHost: localhost\r\nAuthorization: ip\r\nContent-Length: {}\r\n\r\n",
@@ -483,7 +483,7 @@ fn hostile_requests_are_refused_and_bounded() {
         let answer = exchange(fixture.admin, garbage);
         assert!(answer.is_empty() || answer.starts_with(b"HTTP/1.1 4"), "{}", String::from_utf8_lossy(&answer));
     }
-    // Each of these would wait for ever without the idle timeout: half a head, no request, half a body.
+    // Only the idle timeout ends these connections: an incomplete header, no request, an incomplete body.
     let half = "GET /commands/ruok HTT";
     let body = "POST /commands/ruok HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000000\r\n\r\nx";
     for slow in [half, "", body] {
@@ -524,7 +524,7 @@ fn before_the_data_is_loaded() {
     let get = |path: &str| ask(admin.address(), "GET", path, &[], &[]);
     for name in ["ruok", "stat", "conf", "isro", "icfg", "snapshot", "restore"] {
         let answer = get(&format!("/commands/{name}"));
-        // A snapshot that is none is no success.
+        // A backup script must not mistake the error for a snapshot.
         assert_eq!(answer.status, if ["snapshot", "restore"].contains(&name) { 503 } else { 200 });
         let expected = format!("{{\n  \"command\" : \"{name}\",\n  \"error\" : \"{NOT_SERVING}\"\n}}");
         assert_eq!(answer.text(), expected);
@@ -548,7 +548,7 @@ fn a_port_that_is_taken() {
     assert!(matches!(refused, ServerError::Admin(_)));
     assert!(refused.to_string().ends_with("Unable to start AdminServer, exiting abnormally"), "{refused}");
 
-    // Who has said nothing gets a server without it; who has said the port, a refusal.
+    // Without a configuration, the server starts without its admin server. A port that is set explicitly is required.
     let mut embedded = Config::embedded_default();
     (embedded.admin_server_port, embedded.client_port) = (port, Some(0));
     (embedded.data_dir, embedded.data_log_dir) = (folder.path().into(), folder.path().into());
@@ -597,13 +597,13 @@ fn a_leader_that_leaves_clients_to_the_others_is_seen_here_alone() {
     server.stop().unwrap();
 }
 
-/// Rules that alert on a server that is gone took it for a healthy one.
+/// With these gauges present, alerting rules would take a member that is not serving for a healthy one.
 #[test]
 fn the_metrics_of_a_member_without_a_leader_say_nothing_of_clients_and_nodes() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("myid"), "1\n").unwrap();
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    // It has no port for clients either: it is there to vote.
+    // This member only votes, and has no client port.
     let text = format!(
         "dataDir={}\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0\ninitLimit=10\nsyncLimit=5\n\
          server.1=127.0.0.1:0:{free}\nserver.2=127.0.0.1:1:2",
@@ -624,13 +624,14 @@ fn the_metrics_of_a_member_without_a_leader_say_nothing_of_clients_and_nodes() {
     server.stop().unwrap();
 }
 
-/// DURABLE: the newest snapshot of a busy server alone holds ephemerals of sessions that its table does not have yet.
+/// DURABLE: a fuzzy snapshot of a busy standalone server may contain ephemerals whose session is not in its session
+/// table.
 #[test]
 fn durable_what_takes_the_place_of_an_orphaned_ephemeral_stays() {
     let folder = tempfile::tempdir().unwrap();
     let dirs = Dirs::new(folder.path(), None);
     dirs.open(&RealDisk, true).unwrap();
-    // By its name the compressed one is the newer of two.
+    // Of two snapshots with the same zxid, the compressed one sorts as the newer.
     let none = [].into_iter();
     let mut writer = SnapshotWriter::begin(&RealDisk, &dirs, Zxid(5), Compression::Gz, &[], none).unwrap();
     let orphan = StatPersisted { czxid: 6, mzxid: 6, pzxid: 6, ephemeral_owner: 0x77, ..StatPersisted::default() };
@@ -648,8 +649,8 @@ fn durable_what_takes_the_place_of_an_orphaned_ephemeral_stays() {
     assert!(fixture.data("/lock/below").is_some());
 }
 
-/// What is at the end of its log may never be committed, and a server of Apache's that is told to take it back looks into
-/// the log alone.
+/// The tail of a member's log may never be committed. On TRUNC a Java server truncates only the log, so a snapshot that
+/// contained the tail would preserve it.
 #[test]
 fn the_start_of_a_member_puts_no_uncommitted_transaction_into_a_snapshot() {
     let folder = tempfile::tempdir().unwrap();

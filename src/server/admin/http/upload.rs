@@ -51,7 +51,7 @@ struct Account {
 }
 
 impl Account {
-    /// The record being parsed is complete, and takes this much memory in the tree.
+    /// Marks the current record as complete, and charges the `bytes` that it occupies in the tree.
     fn store(&self, bytes: u64) {
         self.record.now.set(0);
         self.tree.set(self.tree.get() + bytes);
@@ -171,7 +171,7 @@ impl Restore for Upload<'_> {
     }
 
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
-        // No server writes these. The end of a session would delete nodes that must exist.
+        // No server writes such znodes. Closing their session would delete znodes that must exist.
         if node.path.ends_with('/') {
             return Err(NodeRefused("a node has an empty name".into()));
         }

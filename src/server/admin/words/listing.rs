@@ -1,5 +1,5 @@
-//! The parts of admin commands that grow with the tree: sessions, ephemeral nodes and quotas. They are read in short steps,
-//! so a listing is not a consistent snapshot. Everything here blocks, and runs on a worker thread.
+//! The parts of admin commands that grow with the tree: sessions, ephemeral nodes and quotas. They are read in short
+//! steps, so a listing is not a consistent snapshot. Everything here blocks, and runs on a worker thread.
 
 use crate::server::driver::Driver;
 use crate::server::tree_lock::TreeLock;
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const LISTING_BYTES_MAX: usize = 128 << 20;
 /// With `memoryBudgetInMb`, a listing is also limited to the budget divided by this.
 const BUDGET_DIVISOR: u64 = 8;
-/// What an entry of a listing costs besides its path.
+/// The bytes that an entry of a listing costs in addition to its path.
 const ENTRY_BYTES: usize = 32;
 /// The longest escape sequence, `\u{202e}`.
 const ESCAPE_BYTES: usize = 8;
@@ -24,19 +24,19 @@ const ESCAPE_BYTES: usize = 8;
 const STEP: Duration = Duration::from_millis(2);
 /// Pause between steps. Without it, the reader could retake the lock before a waiting writer has woken up.
 const STEP_PAUSE: Duration = Duration::from_micros(200);
-/// Quotas that one scrape reads.
+/// The maximum number of quotas that one scrape reads.
 const QUOTAS_MAX: usize = 10_000;
-/// Bytes of their paths.
+/// The maximum total length of the quota paths that one scrape reads.
 const QUOTA_PATH_BYTES_MAX: usize = 4 << 20;
 
-/// The bytes that a listing may still take.
+/// The remaining size limit of a listing.
 pub(in crate::server) struct Allowance {
     bytes: usize,
     exceeded: bool,
 }
 
 impl Allowance {
-    /// For one command on a server with this memory budget, in bytes.
+    /// Creates the limit for one command. `memory_budget` is `memoryBudgetInMb`, in bytes.
     pub fn new(memory_budget: Option<u64>) -> Self {
         let share = memory_budget.and_then(|budget| usize::try_from(budget / BUDGET_DIVISOR).ok());
         Allowance { bytes: share.unwrap_or(usize::MAX).min(LISTING_BYTES_MAX), exceeded: false }

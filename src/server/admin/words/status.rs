@@ -25,7 +25,7 @@ impl Words {
         format!("{}:{port}", own.map_or("localhost".into(), |own| own.host.to_string()))
     }
 
-    /// `own_connections` of the client connections are the caller's.
+    /// `own_connections` is the number of client connections that belong to the caller. They are not counted.
     pub(in crate::server) fn status_report(&self, own_connections: usize) -> Report {
         let (driver, id) = (&self.driver, self.settings.server_id);
         let (status, configuration) = driver.member(|member| (member.status(), member.configuration()));

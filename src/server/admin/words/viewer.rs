@@ -1,5 +1,5 @@
-//! Decides which names the caller of `top` may see. Path prefixes and user names come from other clients' requests, so they
-//! follow the ACLs. A hidden name is replaced; its rates stay visible.
+//! Decides which names the caller of `top` may see. Path prefixes and user names come from other clients' requests, so
+//! they follow the ACLs. A hidden name is replaced; its rates stay visible.
 
 use crate::security::auth::Policy;
 use crate::server::tree_lock::TreeLock;
@@ -38,7 +38,7 @@ impl Viewer {
         for talker in talkers.prefixes.by.iter_mut().flatten() {
             hide_path(&mut talker.key, may_list);
         }
-        // Not even the caller's own name: anybody can authenticate as any digest user name, with a password of their choice.
+        // Even the caller's own name is hidden: any client can authenticate as any digest user name, with any password.
         for talker in talkers.identities.by.iter_mut().flatten() {
             if let Some((scheme, _)) = talker.key.split_once(':').filter(|(scheme, _)| *scheme != "world") {
                 talker.key = format!("{scheme}:{HIDDEN}");
@@ -46,16 +46,16 @@ impl Viewer {
         }
     }
 
-    /// A super user, or an identity to which the root's ACL grants ADMIN. `world:anyone` does not count: the root is open by
-    /// default, also where applications protect their own subtrees.
+    /// A super user, or an identity to which the root's ACL grants ADMIN. `world:anyone` does not count: the root is
+    /// open by default, also where applications protect their own subtrees.
     fn is_administrator(&self, root: &[Acl]) -> bool {
         let grants = |entry: &Acl| self.policy.permits(Some(std::slice::from_ref(entry)), acl::ADMIN, &self.identities);
         self.policy.is_unbound(&self.identities) || root.iter().any(|entry| entry.id.scheme != "world" && grants(entry))
     }
 }
 
-/// Cuts a path at the first name whose parent cannot be listed. A parent that does not exist hides its children too: it may
-/// have been protected until it was deleted.
+/// Cuts a path at the first name whose parent cannot be listed. A parent that does not exist hides its children too: it
+/// may have been protected until it was deleted.
 fn hide_path(path: &mut String, may_list: impl Fn(&str) -> bool) {
     let mut slashes = path.match_indices('/').map(|(at, _)| at);
     if let Some(slash) = slashes.find(|slash| slash + 1 < path.len() && !may_list(&path[..(*slash).max(1)])) {

@@ -1,4 +1,5 @@
-//! Collects the watches of all reactors for `wchs`, `wchc`, `wchp` and `top`. Runs on a worker thread, one command at a time.
+//! Collects the watches of all reactors for `wchs`, `wchc`, `wchp` and `top`. Runs on a worker thread, one command at a
+//! time.
 
 use super::{Allowance, Words};
 use crate::reactor::{Number, Reactor, WATCH_SHARDS};

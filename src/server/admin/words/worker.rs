@@ -13,9 +13,9 @@ use tokio::sync::oneshot;
 
 /// Bytes of unsent responses above which a worker does not start another command.
 const UNSENT_BYTES_MAX: usize = 16 << 20;
-/// While a command waits for that budget, a response is dropped if its caller has read nothing for this long,
+/// While a command waits for that budget, a response is dropped if its caller has read nothing for this long.
 const READ_STALL_MAX: Duration = Duration::from_secs(2);
-/// or has been reading for this long.
+/// While a command waits for that budget, a response is also dropped if it was built this long ago.
 const READ_TIME_MAX: Duration = Duration::from_secs(30);
 /// How often a waiting command checks the budget.
 const BUDGET_POLL: Duration = Duration::from_millis(10);

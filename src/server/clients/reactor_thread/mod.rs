@@ -1,6 +1,6 @@
-//! The event loop of a reactor: one thread with its own runtime moves bytes between client sockets and the pure [`Reactor`].
-//! It schedules work and must not make protocol decisions. Each connection is one small task. All connections share one read buffer,
-//! so an idle connection owns none.
+//! The event loop of a reactor: one thread with its own runtime moves bytes between client sockets and the pure
+//! [`Reactor`]. It schedules work and must not make protocol decisions. Each connection is one small task. All
+//! connections share one read buffer, so an idle connection owns none.
 
 mod sockets;
 
@@ -45,20 +45,21 @@ const LINGER: Duration = Duration::from_secs(5);
 const SLICE_WORK: usize = 2 * TURN_WORK;
 /// After this many connections have turned out to be heavy, others with much input queue for their first step.
 const NEWLY_HEAVY_MAX: usize = 16;
-/// Unsent bytes that the kernel keeps for a connection (`TCP_NOTSENT_LOWAT`). By default it takes megabytes for each client that does
-/// not read, outside the reactor's limits. Bytes in flight do not count, so this does not limit throughput.
+/// Unsent bytes that the kernel keeps for a connection (`TCP_NOTSENT_LOWAT`). By default it takes megabytes for each
+/// client that does not read, outside the reactor's limits. Bytes in flight do not count, so this does not limit
+/// throughput.
 #[cfg(target_os = "linux")]
 const KERNEL_UNSENT_MAX: u32 = 128 << 10;
 /// The pause between retries while the requests of a disconnected client wait for a pool.
 const LEFTOVER_PAUSE: Duration = Duration::from_millis(10);
 
-/// What all reactor threads share.
+/// The state and settings that all reactor threads share.
 pub struct ReactorShared {
     /// The write path.
     pub driver: Arc<Driver>,
     /// Connection limits of the plaintext port.
     pub limits: Connections,
-    /// Four-letter words.
+    /// Runs four-letter words.
     pub words: Arc<Words>,
     /// `clientTcpKeepAlive`.
     pub keep_alive: bool,
@@ -163,7 +164,8 @@ struct EventLoop {
     heavy: tokio::sync::Mutex<()>,
     /// The reactor's work when the current slice began.
     slice_began: Cell<usize>,
-    /// Connections that may belong to a crowd of heavy ones queue here for their first step. They do not wait for `heavy`.
+    /// While many connections are becoming heavy, others with much input queue here for their first step. They do not
+    /// wait for `heavy`.
     suspects: tokio::sync::Mutex<()>,
     /// Connections that have turned out to be heavy since `suspects` last yielded, or since the last sweep.
     newly_heavy: Cell<usize>,
@@ -175,7 +177,8 @@ struct EventLoop {
 /// A four-letter word and its argument.
 type Word = ([u8; 4], Vec<u8>);
 
-/// Runs a reactor on this thread until the process ends. The reactor that gets `listeners` also accepts and distributes connections.
+/// Runs a reactor on this thread until the process ends. The reactor that gets `listeners` also accepts and distributes
+/// connections.
 pub fn run(
     id: usize,
     shared: Arc<ReactorShared>,
@@ -215,8 +218,8 @@ pub fn run(
             let stall = Duration::from_millis(u64::try_from(throttle.stall_time_ms).unwrap_or(1).max(1));
             spawn_local(event_loop.clone().unstall(stall));
         }
-        // In a task of its own: the runtime polls the sockets before it resumes this future, which would delay the reply to an
-        // inline write by a system call.
+        // In a task of its own: the runtime polls the sockets before it resumes this future, which would delay the
+        // reply to an inline write by a system call.
         spawn_local(event_loop.serve_mailbox()).await.map_err(io::Error::other)
     })
 }
@@ -252,8 +255,8 @@ impl EventLoop {
         result
     }
 
-    /// Runs a step for a connection. All heavy connections together get one slice between two polls of the sockets, so the wait of
-    /// the others does not grow with their number.
+    /// Runs a step for a connection. All heavy connections together get one slice between two polls of the sockets, so
+    /// the wait of the others does not grow with their number.
     async fn run_fairly<R>(self: &Rc<Self>, number: Number, steps: impl FnOnce(&mut Sockets) -> R) -> R {
         if !self.is_heavy(number) {
             return self.run_probe(number, steps).await;
@@ -267,8 +270,9 @@ impl EventLoop {
         self.run(steps)
     }
 
-    /// Runs a short step for a connection that is not known to be heavy. A crowd of heavy ones may become readable at once, and even
-    /// their short steps would add up. So once it shows, only connections with little input are served immediately.
+    /// Runs a short step for a connection that is not known to be heavy. Many heavy connections may become readable at
+    /// once, and even their short steps would add up. So after [`NEWLY_HEAVY_MAX`] of them, only connections with
+    /// little input are served immediately.
     async fn run_probe<R>(self: &Rc<Self>, number: Number, steps: impl FnOnce(&mut Sockets) -> R) -> R {
         let is_crowd = || self.newly_heavy.get() >= NEWLY_HEAVY_MAX;
         if is_crowd() && self.sockets().has_much_input(number) {
@@ -385,8 +389,8 @@ impl EventLoop {
         }
     }
 
-    /// Submits the collected requests. This task runs after those of the sockets that are readable now, so their writes share one
-    /// fsync and one wake-up of the log thread.
+    /// Submits the collected requests. This task runs after those of the sockets that are readable now, so their writes
+    /// share one fsync and one wake-up of the log thread.
     async fn submit_pending(self: Rc<Self>) {
         loop {
             self.submissions_pending.notified().await;
@@ -398,7 +402,7 @@ impl EventLoop {
         let mailbox = &self.shared.driver.mailboxes[self.id];
         let mut word = None;
         if place.is_spare() {
-            // It does not count as a client while it waits.
+            // A connection beyond the limits does not count as a client while its four-letter word is awaited.
             mailbox.connections.fetch_sub(1, Ordering::Relaxed);
             word = Box::pin(over_limit::read_word(&stream, secured.as_mut())).await;
             if word.is_none() {

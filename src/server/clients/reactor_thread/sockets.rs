@@ -1,5 +1,6 @@
-//! A reactor together with the sockets of its connections. A step runs the reactor once under the tree's read lock, and then writes its
-//! output. Nothing here is asynchronous or decides what a client is told; the parent module schedules the steps.
+//! A reactor together with the sockets of its connections. A step runs the reactor once under the tree's read lock, and
+//! then writes its output. Nothing here is asynchronous or decides the content of a reply; the parent module schedules
+//! the steps.
 
 use crate::reactor::{Connection, Number, Reactor, Turn};
 use crate::server::driver::Driver;
@@ -33,11 +34,11 @@ struct Slot {
     secured: Option<Secured>,
     /// Wakes the connection's task.
     waker: Option<Waker>,
-    /// That task is waiting for the socket to become readable.
+    /// The connection's task is waiting for the socket to become readable.
     awaits_input: bool,
-    /// Output is left that the socket did not take.
+    /// The socket's send buffer is full, and output is still pending.
     blocked: bool,
-    /// End once the output is sent.
+    /// The connection is closed once its output is sent.
     closing: bool,
 }
 
@@ -47,7 +48,7 @@ impl Slot {
     }
 }
 
-/// What the task of a connection has to do next.
+/// The next action of a connection's task.
 pub enum Ready {
     Read,
     /// Buffered requests can be processed now.
@@ -59,7 +60,8 @@ pub enum Ready {
 /// The unprocessed requests of a client that has disconnected.
 pub enum Leftover {
     More,
-    /// They wait for room in a pool, or expensive writes are still in flight. Disconnecting must not bypass the limits.
+    /// The requests wait for room in a pool, or expensive writes are still in flight. Disconnecting must not bypass the
+    /// limits.
     Waiting,
     Nothing,
 }
@@ -70,7 +72,7 @@ pub struct Sockets {
     driver: Arc<Driver>,
     pub reactor: Reactor,
     slots: HashMap<Number, Slot>,
-    /// What the reactor has asked for and is not done yet.
+    /// The reactor's outputs that have not been carried out yet.
     pub effects: Turn,
     /// The connection that sent last, and since when it has been the only sender, ms.
     last_sender: (Number, i64),
@@ -90,8 +92,8 @@ impl Sockets {
         self.slots.insert(number, slot);
     }
 
-    /// Processes all deliveries and then `input`, and sends the output. Four-letter words and small batches of submissions stay in
-    /// [`Sockets::effects`].
+    /// Processes all deliveries and then `input`, and sends the output. Four-letter words and small batches of
+    /// submissions stay in [`Sockets::effects`].
     pub fn step(&mut self, input: Option<(Number, &[u8])>) {
         self.process(input);
         if let Some(audit) = &self.driver.audit
@@ -201,7 +203,7 @@ impl Sockets {
         };
         let tls_blocked = sent.is_ok() && slot.secured.as_ref().is_some_and(Secured::is_blocked);
         let sent = sent.unwrap_or_else(|_| {
-            // The client is gone; its task will see it.
+            // The client has disconnected. The connection's task will close it.
             slot.closing = true;
             output.clear();
             0
@@ -210,7 +212,7 @@ impl Sockets {
         slot.blocked = waits || tls_blocked;
     }
 
-    /// The same outside a step. Sent bytes may make room for a waiting connection.
+    /// Like [`Sockets::flush`], for use outside a step. The sent bytes may free memory for a waiting connection.
     pub fn flush_more(&mut self, number: Number) {
         self.flush(number);
         self.request_step();
@@ -232,12 +234,12 @@ impl Sockets {
         }
     }
 
-    /// Wakes the blocked connections that stopped reading ahead. Nothing else tells them that there is room again.
+    /// Wakes the blocked connections that stopped reading ahead. No other event wakes them when memory is free again.
     pub fn wake_blocked(&self) {
         self.slots.values().filter(|slot| slot.blocked && !slot.awaits_input).for_each(Slot::wake);
     }
 
-    /// What the connection's task has to do next.
+    /// Polls for the next action of the connection's task.
     pub fn poll(&mut self, number: Number, context: &mut Context<'_>) -> Poll<Ready> {
         let Some(slot) = self.slots.get_mut(&number).filter(|slot| !slot.closing) else {
             return Poll::Ready(Ready::Close);
@@ -297,8 +299,8 @@ impl Sockets {
         self.buffer = buffer;
     }
 
-    /// Runs one step for a client that has disconnected, because its last requests may include closeSession. `reads` counts the reads
-    /// of its socket.
+    /// Runs one step for a client that has disconnected, because its last requests may include closeSession. `reads`
+    /// counts the reads of its socket.
     pub fn process_remaining(&mut self, number: Number, reads: &mut usize) -> Leftover {
         let Some(slot) = self.slots.get_mut(&number) else { return Leftover::Nothing };
         let mut count = 0;

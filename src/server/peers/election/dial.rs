@@ -1,5 +1,5 @@
-//! Dials the election port of a peer: looks its names up, connects, and sends the greeting
-//! (`QuorumCnxManager.initiateConnection`). Must not depend on the election algorithm.
+//! Dials the election port of a peer: resolves its names, connects, and sends the greeting, which is ZooKeeper's
+//! `InitialMessage` (`QuorumCnxManager.initiateConnection`). Must not depend on the election algorithm.
 
 use super::{HostPort, Shared, bracketed, millis};
 use crate::consensus::election::Greeting;
@@ -22,8 +22,8 @@ const NAMES_MAX: usize = 4;
 const STARTUP_GRACE: Duration = Duration::from_secs(1);
 
 impl Shared {
-    /// Dials a peer unless it is connected or being dialled. `asked`: a peer with a smaller id has asked for this, and
-    /// has named these addresses.
+    /// Dials a peer unless it is connected or being dialled. `asked` is set if a peer with a smaller id has connected
+    /// in order to be dialled back, and holds the addresses from its greeting.
     pub(super) fn dial(self: &Arc<Self>, peer: ServerId, asked: Option<Vec<HostPort>>) {
         if self.is_closed() || !self.table.begin_dial(peer, self.lists(peer), asked.as_deref()) {
             return;
@@ -52,7 +52,7 @@ impl Shared {
                      in its server.{me} line, or find another server with myid {me} there"
                 );
             }
-            // Not earlier: a second dial would replace a good connection.
+            // End the dial only after the connection is attached, or a second dial could replace a working connection.
             let again = shared.table.end_dial(peer, greeted);
             if connection.is_some_and(|socket| shared.read(peer, &socket)) {
                 let why = "the connection was accepted and then closed: the member is down behind a proxy, or it rejects \
@@ -73,7 +73,7 @@ impl Shared {
         Vec::from_iter(self.peers.directory.election_ports(peer).iter().map(bracketed)).join("|")
     }
 
-    /// Anyone can claim an unlisted id, so those share one limit.
+    /// Rate-limits warnings for each peer. Any host can claim an unlisted id, so those ids share one limit.
     fn may_warn(&self, peer: ServerId, error: &io::Error) -> bool {
         self.unreachable.allows((self.lists(peer).then_some(peer), error.kind()))
     }
@@ -101,13 +101,14 @@ impl Shared {
         }
     }
 
-    /// Returns `None` if the peer will dial back. The `extra` addresses that it has named come after the configured ones,
-    /// because anyone can name them, and lookups take time.
+    /// Connects and sends the greeting. Returns `None` if the peer has the larger id, and will dial back. The `extra`
+    /// addresses from the peer's own greeting are tried after the configured ones, because they are untrusted and
+    /// lookups take time.
     fn greet(&self, peer: ServerId, extra: &[HostPort]) -> io::Result<Option<TcpStream>> {
         let configured = self.peers.directory.election_ports(peer);
         let names = if configured.is_empty() { extra } else { &configured };
         let names: Vec<String> = names.iter().map(|(host, _)| host.clone()).collect();
-        // Of several addresses the last one names a member, as in Apache ZooKeeper.
+        // As in Apache ZooKeeper, the last of several addresses supplies the host of the member's Kerberos principal.
         let host = names.last().map_or("", String::as_str);
         self.peers.credentials.get_ready(host)?;
         let elsewhere: Vec<&HostPort> =
@@ -129,14 +130,14 @@ impl Shared {
         if !self.peers.config.multi_address_enabled {
             addresses.truncate(1);
         }
-        // In one piece, or the Java server does not read it.
+        // Use a single write: the Java server fails to read a greeting that arrives in parts.
         socket.write_all(&Greeting { server: self.peers.me, addresses }.encode())?;
         self.peers.credentials.prove(&socket, host, self.timeout)?;
         Ok((peer < self.peers.me).then_some(socket))
     }
 
-    /// Sets the socket options. Once the peer is identified, they limit how long it may leave bytes unacknowledged; it is
-    /// then dialled again, sooner if it has other addresses.
+    /// Sets the socket options. Once the peer is identified, they limit how long it may leave bytes unacknowledged; it
+    /// is then dialled again, sooner if it has other addresses.
     pub(super) fn prepare(&self, socket: &TcpStream, peer: Option<ServerId>) -> io::Result<()> {
         socket.set_nodelay(true)?;
         let Some(peer) = peer else { return Ok(()) };

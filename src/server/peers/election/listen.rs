@@ -1,5 +1,6 @@
 //! Listens on this server's election addresses, each with a thread that looks the name up, binds and accepts
-//! (`QuorumCnxManager.Listener`), and reads the greeting of a new connection. Must not depend on the election algorithm.
+//! (`QuorumCnxManager.Listener`), and reads the greeting of a new connection. Must not depend on the election
+//! algorithm.
 
 use super::{HostPort, Shared, bracketed, invalid};
 use crate::consensus::election::Greeting;
@@ -78,7 +79,7 @@ impl Listener {
         self.closed.load(Ordering::Relaxed)
     }
 
-    /// Returns why there is no listening, unless it was told to end.
+    /// Binds and accepts until the listener is closed. Returns the error if the bind fails.
     fn run(self: &Arc<Self>, shared: &Arc<Shared>, address: &HostPort) -> Option<io::Error> {
         let attempts = u32::try_from(shared.peers.config.election_port_bind_retry).unwrap_or(BIND_ATTEMPTS);
         let listener = match bind_with_retries(address, attempts, || self.closed()) {
@@ -111,8 +112,8 @@ impl Listener {
     }
 }
 
-/// Binds, with so many attempts a second apart; 0 never gives up. A name that does not resolve yet costs none, nor for a
-/// while does one that resolves to another host. `None` when it was told to end.
+/// Binds, with up to `attempts` attempts a second apart; 0 retries forever. An attempt does not count while the name
+/// does not resolve, nor for a limited time while it resolves to another host. Returns `None` once `closed` is true.
 fn bind_with_retries(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) -> io::Result<Option<TcpListener>> {
     let (host, _) = address;
     let mut failed = 0;
@@ -171,7 +172,8 @@ impl Shared {
         }
     }
 
-    /// Reads the greeting. The larger id keeps the connection it dialled; to a smaller one this server dials back.
+    /// Reads the greeting and serves the connection. Only a connection dialled by the larger id is kept, so this server
+    /// closes one from a smaller id and dials back.
     fn greeted(self: &Arc<Self>, socket: TcpStream, from: SocketAddr) -> io::Result<()> {
         self.prepare(&socket, None)?;
         let wire = Arc::new(socket.try_clone()?);
@@ -226,7 +228,7 @@ impl Shared {
     }
 }
 
-/// Reads a greeting, which must be whole in so much time, however slowly it comes.
+/// Reads a greeting. The timeout covers the whole message, so a slow sender cannot extend it.
 fn read_greeting(socket: &mut TcpStream, timeout: Duration) -> io::Result<Greeting> {
     let broken = |error: crate::wire::jute::DecodeError| invalid(error.to_string());
     let deadline = Instant::now() + timeout;

@@ -100,7 +100,8 @@ impl Election {
         self.shared.table.is_connected(peer)
     }
 
-    /// Adopts the addresses of a configuration: all connections begin anew, and the listeners move if necessary.
+    /// Adopts the addresses of a configuration. Closes all connections, and rebinds the listeners if this server's
+    /// addresses have changed.
     pub fn configure(&mut self, configuration: &Configuration) {
         let directory = &self.shared.peers.directory;
         let before = directory.own_election_ports();

@@ -1,5 +1,6 @@
 //! The election connections, one for each peer, and the newest message for each. A new connection begins with the last
-//! message of the old one, which may never have arrived (`QuorumCnxManager.SendWorker`). Must not depend on their content.
+//! message of the old one, which may never have arrived (`QuorumCnxManager.SendWorker`). Must not depend on their
+//! content.
 
 use super::HostPort;
 use crate::consensus::zab::ServerId;
@@ -10,14 +11,14 @@ use std::net::{IpAddr, Shutdown, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Servers that are not in the configuration and have a connection all the same: those that are about to join.
+/// The maximum number of connected servers that are not in the configuration, such as those that are about to join.
 const UNLISTED_MAX: usize = 32;
-/// How long a larger id, once greeted, has to dial back before it is greeted again: greeted twice it would drop the
-/// connection it has just made.
+/// How long a peer with a larger id has to dial back before it gets another greeting. A second greeting would make it
+/// drop the connection that it has just opened.
 pub(super) const DIAL_BACK: Duration = Duration::from_millis(400);
-/// This often in a minute the dialler's address must change before two servers are suspected to share an id.
+/// If the source address of a server id changes this often in a minute, two servers probably share that id.
 const MOVES_SUSPECT: u32 = 3;
-/// So often a larger id is greeted in vain before that is worth a line in the log.
+/// A warning is logged after this many greetings to a larger id that does not dial back.
 const GREETINGS_SUSPECT: u32 = 5;
 
 #[derive(Default)]
@@ -30,10 +31,10 @@ struct Peer {
     report: Option<Vec<u8>>,
     socket: Option<Arc<TcpStream>>,
     dialing: bool,
-    /// It asked to be dialled while it was being dialled already, and said where it is.
+    /// The addresses from a dial-back request that arrived while the peer was already being dialled.
     again: Option<Vec<HostPort>>,
     greeted: Option<Instant>,
-    /// How often, since there was a connection.
+    /// Greetings sent since the last established connection.
     greetings: u32,
     dialler: Option<IpAddr>,
     moves: u32,
@@ -47,8 +48,8 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// The entry of a peer. If there are too many unlisted ones, the oldest goes: a server that is about to join
-    /// has connected a moment ago.
+    /// Returns or creates the entry of a peer. If there are too many unlisted peers, the oldest is evicted, because a
+    /// server that is about to join has connected recently.
     fn entry(peers: &mut BTreeMap<ServerId, Peer>, id: ServerId, listed: bool) -> &mut Peer {
         if !listed && !peers.contains_key(&id) {
             let unlisted = || peers.iter().filter(|(_, peer)| !peer.listed);
@@ -65,12 +66,12 @@ impl Table {
         peer
     }
 
-    /// Leaves a message for a peer. Returns whether it has to be dialled.
+    /// Queues a message for a peer, in place of an unsent one. Returns whether the peer must be dialled.
     pub fn offer(&self, id: ServerId, message: Vec<u8>, listed: bool) -> bool {
         self.fill(id, listed, |peer| (peer.last, peer.slot) = (Some(message.clone()), Some(message)))
     }
 
-    /// The same for a message that is sent regularly, and must not displace a vote.
+    /// Like [`Table::offer`], for a periodic voter report, which must not displace a vote.
     pub fn offer_report(&self, id: ServerId, message: Vec<u8>) -> bool {
         self.fill(id, true, |peer| peer.report = Some(message))
     }
@@ -85,7 +86,8 @@ impl Table {
         dial
     }
 
-    /// Members that were told something and have no connection now. Who was greeted a moment ago may be dialling back.
+    /// The members for which a message was queued and that have no connection now. Omits those that were greeted within
+    /// `pause`, because they may be dialling back.
     pub fn lost(&self, pause: Duration) -> Vec<ServerId> {
         let is_lost = |peer: &Peer| {
             let waits = peer.dialing || peer.greeted.is_some_and(|at| at.elapsed() < pause);
@@ -94,7 +96,8 @@ impl Table {
         locked(&self.peers).iter().filter(|(_, peer)| is_lost(peer)).map(|(id, _)| *id).collect()
     }
 
-    /// Whether the caller is now the one who dials. `asked`: the peer itself wants to be dialled, and says where.
+    /// Returns whether the caller may dial: the peer is neither connected nor being dialled. `asked` holds the
+    /// addresses from the peer's dial-back request, if there is one.
     pub fn begin_dial(&self, id: ServerId, listed: bool, asked: Option<&[HostPort]>) -> bool {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
@@ -109,7 +112,8 @@ impl Table {
         true
     }
 
-    /// The dialling is over. If it is to be done again, returns where else the peer says it is.
+    /// Ends a dial. If the peer has requested a dial-back meanwhile and is still not connected, returns the addresses
+    /// from that request.
     pub fn end_dial(&self, id: ServerId, greeted: bool) -> Option<Vec<HostPort>> {
         let mut peers = locked(&self.peers);
         let peer = peers.get_mut(&id)?;
@@ -122,7 +126,7 @@ impl Table {
         again
     }
 
-    /// A larger id was asked to dial back. Returns whether it has failed to do so too often; once, until it does.
+    /// Counts a dial-back request to a larger id. Returns true once per outage, when too many have had no effect.
     pub fn asked_in_vain(&self, id: ServerId) -> bool {
         let mut peers = locked(&self.peers);
         let Some(peer) = peers.get_mut(&id).filter(|peer| peer.socket.is_none()) else { return false };
@@ -130,7 +134,7 @@ impl Table {
         peer.greetings == GREETINGS_SUSPECT
     }
 
-    /// A smaller id has dialled: its old connection is worth nothing.
+    /// Closes the connection to a smaller id that has dialled again, and has therefore abandoned that connection.
     pub fn drop_old(&self, id: ServerId) {
         if let Some(old) = locked(&self.peers).get_mut(&id).and_then(|peer| peer.socket.take()) {
             let _ = old.shutdown(Shutdown::Both);
@@ -138,7 +142,8 @@ impl Table {
         self.filled.notify_all();
     }
 
-    /// Somebody dialled under this id. Returns whether the addresses it comes from change too often for one server.
+    /// Records the source address of an incoming connection. Returns whether the address of this id changes too often
+    /// for one server.
     pub fn dialled_from(&self, id: ServerId, from: IpAddr) -> bool {
         let mut peers = locked(&self.peers);
         let Some(peer) = peers.get_mut(&id) else { return false };
@@ -152,7 +157,7 @@ impl Table {
         peer.moves == MOVES_SUSPECT
     }
 
-    /// A connection takes the place of the one before.
+    /// Replaces the peer's connection, and queues the last message again.
     pub fn connect(&self, id: ServerId, socket: Arc<TcpStream>, listed: bool) {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
@@ -167,8 +172,8 @@ impl Table {
         self.filled.notify_all();
     }
 
-    /// A connection has ended; that of an unlisted server leaves nothing behind. Returns false if this server
-    /// had already replaced or closed it.
+    /// Removes a connection that has ended, and the whole entry of an unlisted server. Returns false if this server had
+    /// already replaced or closed the connection.
     pub fn disconnect(&self, id: ServerId, socket: &Arc<TcpStream>, listed: bool) -> bool {
         let mut peers = locked(&self.peers);
         let mut was_current = false;
@@ -189,7 +194,7 @@ impl Table {
         locked(&self.peers).get(&id).is_some_and(|peer| peer.socket.is_some())
     }
 
-    /// Sends what there is until the connection ends or another takes its place.
+    /// Sends the queued messages until the connection ends or is replaced.
     pub fn write(&self, id: ServerId, socket: &Arc<TcpStream>) {
         let mut peers = locked(&self.peers);
         loop {

@@ -110,7 +110,7 @@ fn a_larger_id_is_greeted_dials_back_and_exchanges_votes() {
     assert_eq!((votes.recv_timeout(TIMEOUT), vote_on(&mut socket).vote.round), (Ok((2, 1)), 7));
 }
 
-/// Votes are repeated after up to a minute, and a network that has healed would wait for that.
+/// Votes are resent with a backoff of up to a minute. Without a redial, a healed partition would wait that long.
 #[test]
 fn a_member_that_was_lost_is_dialled_again_and_gets_the_last_vote() {
     let Pair { election, peer, _folder, .. } = pair_of(2);
@@ -186,11 +186,11 @@ fn vote_on(socket: &mut TcpStream) -> Notification {
 fn a_smaller_id_that_dials_is_dialled_back_and_hears_the_last_vote_again() {
     let Pair { election, port, peer, _folder, .. } = pair_of(2);
     election.send(1, &looking(7), None);
-    // The larger id dials, and keeps what it dialled.
+    // The larger id dials, and keeps that connection.
     let (mut first, greeting) = greeting_on(&peer);
     assert_eq!(greeting.server, 2);
     assert_eq!(vote_on(&mut first).vote.leader, 2);
-    // The peer dials: that connection ends, the old one too, and a new one comes.
+    // The smaller id dials. The server closes both that connection and the old one, and dials back.
     let mut refused = greet_as(port, 1, &format!("127.0.0.1:{}", peer.local_addr().unwrap().port()));
     assert_eq!(refused.read(&mut [0]).unwrap_or(0), 0);
     let (mut second, _) = greeting_on(&peer);
@@ -232,7 +232,7 @@ fn all_addresses_are_told_and_dialled_if_members_may_have_several() {
     let (election, _votes) = start(&config, 2).unwrap();
     election.send(1, &looking(7), None);
     let (mut first, greeting) = greeting_on(&peer);
-    // Until then it is still being dialled, and who asks for that has it.
+    // Wait for the first dial to finish. A dial-back request before that would cause no new connection.
     vote_on(&mut first);
     assert_eq!(greeting.addresses, [format!("127.0.0.1:{}", own[0]), format!("127.0.0.2:{}", own[1])]);
     for (ip, port) in [("127.0.0.1", own[0]), ("127.0.0.2", own[1])] {
@@ -277,7 +277,7 @@ fn a_crowd_of_silent_connections_keeps_no_member_out() {
         .map(|n| {
             let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
             let half: &[u8] = if n % 2 == 0 { b"" } else { b"\xff\xff\xff\xff\xff\xff\0\0\0\0" };
-            // It may have lost its connection to others already.
+            // A later connection may already have evicted this one.
             let _ = socket.write_all(half);
             socket
         })
@@ -310,7 +310,7 @@ fn a_later_configuration_brings_its_members_and_moves_the_listener() {
     assert_eq!(Greeting::decode(&greeting).unwrap().addresses, [format!("127.0.0.1:{moved}")]);
     let mut again = greet_as(moved, 3, "127.0.0.1:1");
     assert_eq!(vote_on(&mut again).vote.round, 7);
-    // A thread that was about to listen there may find out a moment later.
+    // A thread that was about to bind the old port may notice the close a moment later.
     let deadline = Instant::now() + Duration::from_secs(20);
     while TcpStream::connect(("127.0.0.1", port)).is_ok() {
         assert!(Instant::now() < deadline, "nobody listens on the old port");

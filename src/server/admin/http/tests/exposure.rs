@@ -1,4 +1,4 @@
-//! What admin commands expose of clients' names, and how much of them.
+//! Tests that admin commands redact, escape and limit the paths and user names that clients supply.
 
 use super::*;
 use crate::wire::printable;
@@ -80,8 +80,8 @@ fn no_command_prints_control_characters_of_clients() {
 
 #[test]
 fn long_listings_arrive_whole_up_to_their_limit_and_say_when_they_are_cut() {
-    // A listing may take an eighth of the budget: 1 MiB. Other tests use more than 8 MiB of this process, so the nodes are created
-    // before the budget applies.
+    // A listing may take an eighth of the budget: 1 MiB. Other tests use more than 8 MiB of this process, so the nodes
+    // are created before the budget applies.
     let mut fixture = Fixture::start(ALL_WORDS);
     let name = "n".repeat(400_000);
     let is_cut = |fixture: &Fixture| {

@@ -1,4 +1,4 @@
-//! What Apache ZooKeeper has added in 3.9.7 and 3.10.
+//! Tests of the features that Apache ZooKeeper has added in 3.9.7 and 3.10.
 
 use super::*;
 use crate::wire::jute::Encode;

@@ -1,4 +1,4 @@
-//! The web page, and what it asks for.
+//! Tests of the web page and its API.
 
 use super::super::Visitors;
 use super::super::page::CONNECTIONS_MAX;
@@ -38,7 +38,7 @@ fn the_overview_tells_what_was_before() {
     let fixture = Fixture::start("");
     fixture.create("/a", b"");
     let read = |since: i64| fixture.get(&format!("/api/overview?since={since}")).json();
-    // A row each second: the one after the create shows its packets and its sync.
+    // The history gains one row per second. The first row after the create counts its packets and its fsync.
     let seen = |overview: &serde_json::Value, column: usize| {
         let rows = overview["history"]["rows"].as_array().unwrap();
         rows.last().map_or(0, |row| row[column].as_i64().unwrap())
