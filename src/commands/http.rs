@@ -9,7 +9,7 @@ use crate::security::tls::Dialler;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 
-/// Where an admin server takes commands.
+/// The base URL of an admin server's commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AdminUrl {
     pub is_https: bool,

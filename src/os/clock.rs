@@ -18,17 +18,17 @@ impl Default for Clock {
 }
 
 impl Clock {
-    /// Milliseconds since the process began.
+    /// Milliseconds since this clock was created.
     pub fn now_ms(&self) -> i64 {
         self.origin.elapsed().as_millis() as i64
     }
 
-    /// Microseconds since the process began.
+    /// Microseconds since this clock was created.
     pub fn now_us(&self) -> i64 {
         self.origin.elapsed().as_micros() as i64
     }
 
-    /// Until the monotonic clock shows `at_ms`.
+    /// The time left until [`Self::now_ms`] reaches `at_ms`.
     pub fn until(&self, at_ms: i64) -> Duration {
         Duration::from_millis(u64::try_from(at_ms - self.now_ms()).unwrap_or(0))
     }

@@ -3,12 +3,12 @@
 use std::sync::Mutex;
 use tikv_jemalloc_ctl::{Access, AsName, arenas};
 
-/// Returns freed memory to the kernel. Otherwise it stays for a while in the arena of the thread that allocated it, where a thread
-/// with another arena cannot use it.
+/// Returns freed memory to the kernel. Otherwise it stays for a while in the arena of the thread that allocated it,
+/// where a thread with another arena cannot use it.
 pub fn release_freed() {
     // A second caller would read the temporary decay time, and make it permanent.
     static PURGING: Mutex<()> = Mutex::new(());
-    let _alone = PURGING.lock();
+    let _guard = PURGING.lock();
     for arena in 0..arenas::narenas::read().unwrap_or(0) {
         // This fails for an arena that was never used.
         let _ = purge(arena);

@@ -1,4 +1,4 @@
-//! Operating system services: clocks, memory and signals.
+//! Operating system services: clocks, memory, signals, name resolution and an HTTP client.
 //!
 //! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 

@@ -5,27 +5,27 @@
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Waits for SIGTERM, SIGINT or SIGHUP. The result is the exit code that goes with it: 128 and the signal's number, as a
-/// JVM does. As there, one that was ignored at the start stays so: `nohup` and scripts protect what they leave behind. An
-/// error means that the system gives no runtime, or no signals.
+/// Waits for SIGTERM, SIGINT or SIGHUP, and returns the exit code of a JVM: 128 plus the signal's number. As in a JVM,
+/// a signal that was ignored at startup stays ignored, because `nohup` and shells protect background processes that
+/// way. Fails if the runtime or a signal handler cannot be created.
 pub fn wait() -> std::io::Result<u8> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let heard = |kind: SignalKind| match is_ignored(&status, kind) {
+    let listen = |kind: SignalKind| match is_ignored(&status, kind) {
         true => Ok(None),
         false => signal(kind).map(Some),
     };
     runtime()?.block_on(async {
         let (mut terminate, mut interrupt, mut hangup) =
-            (heard(SignalKind::terminate())?, heard(SignalKind::interrupt())?, heard(SignalKind::hangup())?);
+            (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?, listen(SignalKind::hangup())?);
         tokio::select! {
-            () = comes(&mut terminate) => Ok(143),
-            () = comes(&mut interrupt) => Ok(130),
-            () = comes(&mut hangup) => Ok(129),
+            () = received(&mut terminate) => Ok(143),
+            () = received(&mut interrupt) => Ok(130),
+            () = received(&mut hangup) => Ok(129),
         }
     })
 }
 
-/// Survives SIGQUIT, by which a JVM prints its threads and goes on.
+/// Logs SIGQUIT instead of exiting. Operators send it to a JVM for a thread dump, and expect the process to continue.
 pub fn answer_quit() {
     let answer = || {
         runtime()?.block_on(async {
@@ -46,14 +46,14 @@ fn runtime() -> std::io::Result<Runtime> {
     Builder::new_current_thread().enable_io().build()
 }
 
-async fn comes(signal: &mut Option<Signal>) {
+async fn received(signal: &mut Option<Signal>) {
     match signal {
         Some(signal) => drop(signal.recv().await),
         None => std::future::pending().await,
     }
 }
 
-/// Whether a process with this `/proc/self/status` ignores a signal: `SigIgn` has a bit for each, from 1 on.
+/// Whether a process with this `/proc/self/status` ignores a signal. Signal n is bit n - 1 of `SigIgn`.
 fn is_ignored(status: &str, kind: SignalKind) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
@@ -70,7 +70,7 @@ mod tests {
             [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()]
                 .map(|kind| is_ignored(status, kind))
         };
-        // Of `nohup`, and of a script's background.
+        // The masks under `nohup`, and in a background job of a script.
         assert_eq!(ignored("Name:\tx\nSigBlk:\tffffffffffffffff\nSigIgn:\t0000000000001001\n"), [true, false, false]);
         assert_eq!(ignored("SigIgn:\t0000000000000006\nSigCgt:\t0000000000004001\n"), [false, true, false]);
         assert_eq!(ignored("SigIgn:\tffffffffffffffff"), [true; 3]);

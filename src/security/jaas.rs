@@ -11,12 +11,13 @@ pub(crate) const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule"
 /// The prefix of an option that defines a user.
 pub(crate) const USER: &str = "user_";
 
-/// The JAAS file. As in Java, a second `=` in front of it means this file alone, and it may be a URL.
+/// The path of the JAAS file. As in Java, the property may be a `file:` URL, and may begin with `=` (use only this
+/// file).
 pub(crate) fn file(config: &Config) -> Option<PathBuf> {
     let written = config.jaas_config_file.as_ref()?.to_string_lossy();
-    let place = written.strip_prefix('=').unwrap_or(&written);
-    let path = place.strip_prefix("file:").map(|path| path.strip_prefix("//").unwrap_or(path));
-    Some(path.unwrap_or(place).into())
+    let location = written.strip_prefix('=').unwrap_or(&written);
+    let path = location.strip_prefix("file:").map(|path| path.strip_prefix("//").unwrap_or(path));
+    Some(path.unwrap_or(location).into())
 }
 
 /// The modules of a section; `None` without a file, or without the section in it.
@@ -28,12 +29,12 @@ pub(crate) fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginMod
         invalid(format!("syntax error in the section that begins on line {line}; expected `Name {{ Module required name=\"value\"; }};`"))
     })?;
     let Some(mut modules) = sections.remove(name) else { return Ok(None) };
-    // What a JVM knows by itself: user.home, java.io.tmpdir and so on.
+    // The properties that a JVM predefines, such as `user.home` and `java.io.tmpdir`.
     let machine = Environment::of_this_process().entries;
-    let known_by_itself = |name: &str| machine.iter().find(|(key, value)| *key == name && value != NOTHING);
+    let predefined = |name: &str| machine.iter().find(|(key, value)| *key == name && value != NOTHING);
     let property = |name: &str| {
         let given = config.more.system.get(name).map(Secret::expose);
-        given.or_else(|| known_by_itself(name).map(|(_, value)| value.as_str()))
+        given.or_else(|| predefined(name).map(|(_, value)| value.as_str()))
     };
     for (option, value) in modules.iter_mut().flat_map(|module| &mut module.options) {
         if has_typographic_quotes(value) {
@@ -55,7 +56,7 @@ pub(crate) fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginMod
     }
 }
 
-/// Word processors and web pages put these in place of straight quotes. Java takes them for letters.
+/// Word processors and web pages substitute these for straight quotes. Java treats them as part of the value.
 fn has_typographic_quotes(value: &str) -> bool {
     value.starts_with(['“', '”', '„', '‘']) && value.ends_with(['”', '“', '’'])
 }

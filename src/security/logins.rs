@@ -1,5 +1,4 @@
-//! The logins of SASL, from the JAAS file that the original reads them from (`java.security.auth.login.config`): passwords or
-//! Kerberos.
+//! Builds a server's SASL credentials, passwords or Kerberos, from the JAAS file (`java.security.auth.login.config`).
 
 use super::kerberos::service::{self as kerberos, Tickets};
 use crate::config::{Config, LoginModule};
@@ -16,23 +15,23 @@ fn users(modules: Vec<LoginModule>) -> HashMap<String, String> {
     options.filter_map(|(name, password)| Some((name.strip_prefix(USER)?.to_owned(), password))).collect()
 }
 
-/// Which members may come (`quorum.auth.server.saslLoginContext`).
+/// How this server authenticates other members (`quorum.auth.server.saslLoginContext`).
 pub enum Admission {
-    /// Those with these names and passwords.
+    /// DIGEST-MD5, with the passwords by user name.
     Passwords(HashMap<String, String>),
-    /// Those with a ticket for this server, whose names are of a host of the ensemble.
+    /// Kerberos. The peer needs a ticket for this server, and its principal must name a host of the ensemble.
     Tickets(Box<dyn Surroundings>),
 }
 
-/// Who this member is to others (`quorum.auth.learner.saslLoginContext`).
+/// How this server authenticates to other members (`quorum.auth.learner.saslLoginContext`).
 pub enum Identity {
     /// A name and its password.
     Password(String, String),
-    /// A principal.
+    /// A Kerberos principal and its service tickets.
     Tickets(Box<Tickets>),
 }
 
-/// The logins of members.
+/// Loads the credentials for both directions of quorum authentication.
 pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), ServerError> {
     let modules_of = |name: &String| {
         section(config, name)?.ok_or_else(|| {
@@ -48,7 +47,7 @@ pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), Serv
     };
     let modules = modules_of(&config.quorum_auth_learner_login_context)?;
     let identity = match jaas::kerberos(&modules) {
-        // It needs no KDC, then.
+        // A member that does not authenticate to others needs no KDC.
         Some(_) if !config.quorum_auth_learner_require_sasl => None,
         Some(module) => Some(Identity::Tickets(Tickets::new(config, module)?.into())),
         None => jaas::password(&modules).map(|(user, password)| Identity::Password(user, password)),
@@ -68,7 +67,7 @@ fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, Serv
     jaas::section(config, name).map_err(ServerError::Unsupported)
 }
 
-/// Who may log in as a client; `None` when nobody has to.
+/// Loads the credentials for authenticating clients. Returns `None` if SASL is not configured.
 pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
     let Some(modules) = section(config, &config.sasl_server_config)? else {
         if let Some(file) = jaas::file(config) {
@@ -93,7 +92,7 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
         return Ok(Some(Arc::new(Logins::new(kerberos::mechanism(config, module)?, tolerant))));
     }
     let mut users = users(modules);
-    // As in the original, who is no user of the section has no password to replace.
+    // As in Java, `superPassword` applies only if the section defines the user `super`.
     if let (Some(password), Some(own)) = (&config.sasl_super_password, users.get_mut("super")) {
         password.expose().clone_into(own);
     }
@@ -137,7 +136,7 @@ mod tests {
         let found = logins(&format!("Server {{ {digest} }};"), "").unwrap().unwrap();
         assert!(format!("{found:?}").contains("users: Some(1)"));
         let found = logins(&format!("Server {{ {digest} }};"), "SASLAuthenticationProvider.superPassword=s").unwrap();
-        assert!(format!("{found:?}").contains("users: Some(1)"), "a password makes no user");
+        assert!(format!("{found:?}").contains("users: Some(1)"), "superPassword does not add a user");
         let plain = logins("Server { org.example.PlainLoginModule required user_bob=\"b\"; };", "").unwrap();
         assert!(format!("{plain:?}").contains("users: Some(1)"), "the class does not matter");
         assert!(logins("", "").unwrap().is_none(), "no section, no SASL");
@@ -149,9 +148,9 @@ mod tests {
         let text = format!("Server {{ {DIGEST} required user_bob=\"${{bob.password}}\"; }};");
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), text).unwrap();
-        let place = file.path().to_str().unwrap();
+        let path = file.path().to_str().unwrap();
         let users_with = |more: &[(&str, &str)]| {
-            let system = [("java.security.auth.login.config", place)].into_iter().chain(more.iter().copied());
+            let system = [("java.security.auth.login.config", path)].into_iter().chain(more.iter().copied());
             let config = Config::embedded(&SystemProperties::of(system)).unwrap();
             section(&config, "Server").map(|modules| users(modules.unwrap())["bob"].clone())
         };
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_named_as_java_lets_it_be_named() {
+    fn the_path_may_have_the_prefixes_that_java_accepts() {
         let text = format!("Server {{ {DIGEST} required user_bob=\"b\"; }};");
         for prefix in ["", "=", "file:", "file://", "=file:"] {
             assert!(logins_at(prefix, &text, "").unwrap().is_some(), "{prefix}");
@@ -168,11 +167,11 @@ mod tests {
     }
 
     #[test]
-    fn what_would_let_nobody_in_is_refused_at_the_start() {
+    fn an_unusable_section_is_rejected_at_startup() {
         let kerberos = |more: &str| logins(&format!("Server {{ {KERBEROS} required keyTab=\"/none\" {more}; }};"), "");
         assert!(kerberos("principal=\"zookeeper/h@A.COM\"").unwrap_err().contains("/none"));
-        for anybody in ["", "principal=\"*\""] {
-            assert!(kerberos(anybody).unwrap_err().contains("must name the service"));
+        for unnamed in ["", "principal=\"*\""] {
+            assert!(kerberos(unnamed).unwrap_err().contains("must name the service"));
         }
         assert!(logins("Server { com.acme.Login required; };", "").unwrap_err().contains("com.acme.Login"));
         assert!(logins("Server {", "").unwrap_err().contains("line 1"));

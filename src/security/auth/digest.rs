@@ -1,5 +1,5 @@
-//! The digest scheme: `user:base64(hash("user:password"))`, by any hash function the original knows.
-//! Knows nothing of connections. The JCA names are those of Java 17's own provider.
+//! The `digest` scheme: `user:base64(hash("user:password"))`. It supports the hash functions and JCA names of Java 17's
+//! default provider. Must not depend on connections.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -93,18 +93,18 @@ impl Algorithm {
         }
     }
 
-    /// The identity of `user:password`. Without a colon the whole text is both the user and what is hashed.
+    /// The identity for `user:password`. Without a colon, the whole text is the user name.
     pub fn identity(self, credentials: &str) -> String {
         format!("{}:{}", user(credentials), STANDARD.encode(self.hash(credentials.as_bytes())))
     }
 }
 
-/// The user part: what stands in front of the first colon.
+/// The user name: the text before the first colon.
 pub(super) fn user(id: &str) -> &str {
     id.split(':').next().unwrap_or(id)
 }
 
-/// Whether an ACL may name this id: two parts as Java splits them, empty parts at the end not counted.
+/// Whether this id is valid in an ACL. It must have two parts; Java's `split` drops trailing empty ones.
 pub(super) fn is_valid(id: &str) -> bool {
     let parts = id.trim_end_matches(':').split(':').count();
     parts == 2
@@ -114,7 +114,7 @@ pub(super) fn is_valid(id: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// What Java 17 makes of `super:secret`.
+    /// The digests that Java 17 computes for `super:secret`.
     const JAVA: &[(&str, &str)] = &[
         ("SHA1", "lK75jTNcA+U9vtVEw5vB51mj/w4="),
         ("MD2", "lSzLt0eKkY9eVbS+EGT7Nw=="),

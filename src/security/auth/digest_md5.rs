@@ -1,5 +1,5 @@
-//! SASL with DIGEST-MD5 (RFC 2831), both sides, as the original's Java library speaks it: without a security layer, each exchange
-//! anew. Knows no connection: nonces come in as values.
+//! Both sides of the SASL mechanism DIGEST-MD5 (RFC 2831), compatible with the JDK: no security layer, and no
+//! subsequent authentication. Must not depend on connections; the caller supplies the nonces.
 
 use super::sasl::Refusal;
 use md5::{Digest as _, Md5};
@@ -7,29 +7,30 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use subtle::ConstantTimeEq as _;
 
-/// Directives of a message at most, and bytes (RFC 2831, 2.1.1 and 2.1.2: 2048 and 4096).
+/// The maximum size of a message. RFC 2831 allows 2048 bytes for a challenge (2.1.1) and 4096 for a response (2.1.2).
 const MESSAGE_MAX: usize = 4096;
 
-/// What the two sides call their service: the protocol and the server's name, which is also the realm.
+/// The service that both sides name in `digest-uri`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Service {
-    /// In front of the slash of `digest-uri`.
+    /// The part of `digest-uri` before the slash.
     pub protocol: &'static str,
-    /// Behind it, and the realm.
+    /// The part after the slash, which is also the realm.
     pub server: &'static str,
 }
 
-/// Clients and servers (`ZooKeeperSaslServer`).
+/// The service for client authentication (`ZooKeeperSaslServer`).
 pub const CLIENTS: Service = Service { protocol: "zookeeper", server: "zk-sasl-md5" };
-/// Members among each other (`QuorumAuth`).
+/// The service for quorum authentication (`QuorumAuth`).
 pub const MEMBERS: Service = Service { protocol: "zookeeper-quorum", server: "zk-quorum-sasl-md5" };
 
-/// A server's first words; `nonce` must be fresh, and nobody may guess it.
+/// The server's challenge. `nonce` must be unique and unpredictable.
 pub fn challenge(service: Service, nonce: &str) -> String {
     format!("realm=\"{}\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess", service.server)
 }
 
-/// A client's answer to them, and what the server then has to say: only who knows the password can.
+/// The client's response to a challenge, and the `rspauth` message with which the server must then prove that it has
+/// the password.
 pub fn answer(
     service: Service,
     challenge: &[u8],
@@ -45,14 +46,14 @@ pub fn answer(
     let (response, last) = (proof.response("AUTHENTICATE"), format!("rspauth={}", proof.response("")));
     let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
     let (user, realm) = (quoted(user), quoted(realm));
-    let said = format!(
+    let message = format!(
         "charset=utf-8,username=\"{user}\",realm=\"{realm}\",nonce=\"{nonce}\",nc=00000001,cnonce=\"{cnonce}\",\
          digest-uri=\"{uri}\",maxbuf=65536,response={response},qop=auth,authzid=\"{user}\""
     );
-    Ok((said, last))
+    Ok((message, last))
 }
 
-/// A server judges that answer. Returns who it is, and the last words.
+/// Verifies a client's response. Returns the user name and the `rspauth` message to send.
 pub fn judge<'p>(
     service: Service,
     nonce: &str,
@@ -88,7 +89,7 @@ pub(crate) fn same(one: &[u8], other: &[u8]) -> bool {
     one.ct_eq(other).into()
 }
 
-/// Everything a proof is made of.
+/// The inputs of the response hash.
 struct Proof<'a> {
     user: &'a str,
     realm: &'a str,
@@ -125,7 +126,7 @@ fn hex(text: impl AsRef<[u8]>) -> String {
     })
 }
 
-/// Names and passwords are hashed as ISO 8859-1 where they can be said in it, also when UTF-8 was agreed on.
+/// Names and passwords are hashed as ISO 8859-1 if that can encode them, even with `charset=utf-8`.
 fn latin_1(text: &str) -> Vec<u8> {
     let bytes: Option<Vec<u8>> = text.chars().map(|letter| u8::try_from(u32::from(letter)).ok()).collect();
     bytes.unwrap_or_else(|| text.as_bytes().to_vec())
@@ -147,18 +148,18 @@ impl Message {
         let (mut found, mut rest) = (HashMap::new(), text.trim_start_matches([',', ' ']));
         while !rest.is_empty() {
             let (name, value) = rest.split_once('=').ok_or(Refusal::Malformed)?;
-            let (value, behind) = match value.strip_prefix('"') {
+            let (value, after) = match value.strip_prefix('"') {
                 Some(quoted) => unquote(quoted).ok_or(Refusal::Malformed)?,
                 None => {
                     let end = value.find(',').unwrap_or(value.len());
                     (value[..end].trim().to_owned(), &value[end..])
                 }
             };
-            // Said twice, nobody knows what is meant.
+            // A repeated directive is ambiguous.
             if found.insert(name.trim().to_ascii_lowercase(), value).is_some() {
                 return Err(Refusal::Malformed);
             }
-            rest = behind.trim_start_matches([',', ' ']);
+            rest = after.trim_start_matches([',', ' ']);
         }
         Ok(Message(found))
     }
@@ -181,8 +182,8 @@ fn unquote(text: &str) -> Option<(String, &str)> {
 mod tests {
     use super::*;
 
-    /// Said by the original's client and server, and by its members.
-    const SAID: [(Service, &str, &str, &str, &str, &str, &str); 2] = [
+    /// Exchanges recorded between a Java client and server, and between Java members.
+    const RECORDED: [(Service, &str, &str, &str, &str, &str, &str); 2] = [
         (
             CLIENTS,
             "bob",
@@ -204,43 +205,45 @@ mod tests {
     ];
 
     #[test]
-    fn both_sides_say_what_the_original_says() {
-        for (service, user, password, nonce, cnonce, response, last) in SAID {
+    fn both_sides_send_the_same_messages_as_java() {
+        for (service, user, password, nonce, cnonce, response, last) in RECORDED {
             let asked = challenge(service, nonce);
-            let (said, expected) = answer(service, asked.as_bytes(), user, password, cnonce).unwrap();
+            let (message, expected) = answer(service, asked.as_bytes(), user, password, cnonce).unwrap();
             assert_eq!(expected, last);
             let (protocol, server) = (service.protocol, service.server);
             assert_eq!(
-                said,
+                message,
                 format!(
                     "charset=utf-8,username=\"{user}\",realm=\"{server}\",nonce=\"{nonce}\",nc=00000001,cnonce=\"{cnonce}\",\
                      digest-uri=\"{protocol}/{server}\",maxbuf=65536,response={response},qop=auth,authzid=\"{user}\""
                 )
             );
-            let judged = judge(service, nonce, said.as_bytes(), |name| (name == user).then_some(password));
-            assert_eq!(judged, Ok((user.to_owned(), last.to_owned())));
-            let wrong = judge(service, nonce, said.as_bytes(), |_| Some("guess"));
+            let verified = judge(service, nonce, message.as_bytes(), |name| (name == user).then_some(password));
+            assert_eq!(verified, Ok((user.to_owned(), last.to_owned())));
+            let wrong = judge(service, nonce, message.as_bytes(), |_| Some("guess"));
             assert_eq!(wrong, Err(Refusal::Unproven));
-            assert_eq!(judge(service, nonce, said.as_bytes(), |_| None), Err(Refusal::Unproven));
-            let old = judge(service, "another nonce", said.as_bytes(), |_| Some(password));
-            assert_eq!(old, Err(Refusal::Malformed), "said before");
+            assert_eq!(judge(service, nonce, message.as_bytes(), |_| None), Err(Refusal::Unproven));
+            let old = judge(service, "another nonce", message.as_bytes(), |_| Some(password));
+            assert_eq!(old, Err(Refusal::Malformed), "a replay");
         }
     }
 
     #[test]
     fn names_with_quotes_and_beyond_latin_1_come_through() {
         for (user, password) in [("a\"b\\c", "p,=\""), ("grün", "weiß"), ("日本", "пароль")] {
-            let (said, _) = answer(CLIENTS, challenge(CLIENTS, "n").as_bytes(), user, password, "c").unwrap();
-            assert_eq!(judge(CLIENTS, "n", said.as_bytes(), |_| Some(password)).unwrap().0, user);
+            let (message, _) = answer(CLIENTS, challenge(CLIENTS, "n").as_bytes(), user, password, "c").unwrap();
+            assert_eq!(judge(CLIENTS, "n", message.as_bytes(), |_| Some(password)).unwrap().0, user);
         }
     }
 
     #[test]
-    fn a_realm_must_be_said_and_an_empty_name_must_not() {
-        let (said, _) = answer(CLIENTS, challenge(CLIENTS, "n").as_bytes(), "bob", "p", "c").unwrap();
+    fn a_missing_realm_and_an_empty_authzid_are_rejected() {
+        let (message, _) = answer(CLIENTS, challenge(CLIENTS, "n").as_bytes(), "bob", "p", "c").unwrap();
         for (old, new) in [("realm=\"zk-sasl-md5\",", ""), ("authzid=\"bob\"", "authzid=\"\"")] {
-            let other = said.replace(old, new);
-            assert!(other != said && judge(CLIENTS, "n", other.as_bytes(), |_| Some("p")) == Err(Refusal::Malformed));
+            let other = message.replace(old, new);
+            assert!(
+                other != message && judge(CLIENTS, "n", other.as_bytes(), |_| Some("p")) == Err(Refusal::Malformed)
+            );
         }
     }
 
@@ -249,14 +252,14 @@ mod tests {
         let (realm, uri, authzid) = (CLIENTS.server, "zookeeper/zk-sasl-md5", Some("super"));
         let proof = Proof { user: "bob", realm, password: "p", nonce: "n", cnonce: "c", authzid, uri };
         let response = proof.response("AUTHENTICATE");
-        let said = format!(
+        let message = format!(
             "username=bob,realm={realm},nonce=n,nc=00000001,cnonce=c,digest-uri={uri},response={response},authzid=super"
         );
-        assert_eq!(judge(CLIENTS, "n", said.as_bytes(), |_| Some("p")), Err(Refusal::OTHER_IDENTITY));
+        assert_eq!(judge(CLIENTS, "n", message.as_bytes(), |_| Some("p")), Err(Refusal::OTHER_IDENTITY));
     }
 
     #[test]
-    fn what_is_no_answer_is_refused() {
+    fn malformed_responses_are_rejected() {
         let long = format!("username=\"{}\"", "x".repeat(MESSAGE_MAX));
         for text in ["", "username", "username=\"bob", "username=\"bob\\", "a=1,a=2", "=,=", &long, "username=bob"] {
             assert_eq!(judge(CLIENTS, "n", text.as_bytes(), |_| Some("p")), Err(Refusal::Malformed), "{text}");

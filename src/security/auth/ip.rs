@@ -1,12 +1,12 @@
-//! The ip scheme: the text of an address, and the masks an ACL may name (`IPAuthenticationProvider`).
-//! Knows nothing of connections. Numbers are read as Java's `Integer.parseInt` reads ASCII: a sign is allowed.
+//! The `ip` scheme: formats addresses, and matches them against the networks in an ACL (`IPAuthenticationProvider`).
+//! Numbers may have a sign, as in Java's `Integer.parseInt`. Must not depend on connections.
 
 use crate::wire::proto::acl::Id;
 use hashbrown::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The identity that each connection has from the start: its address as Java writes it, IPv6 without `::`.
-/// An IPv4 address that came through an IPv6 socket is an IPv4 address.
+/// The identity that each connection has from the start: its address as Java formats it, IPv6 without `::`. An
+/// IPv4-mapped IPv6 address is formatted as IPv4.
 pub fn identity(address: IpAddr) -> Id {
     Id::new("ip", text(address))
 }
@@ -50,7 +50,7 @@ impl Address {
     }
 }
 
-/// An address and how many of its bits count.
+/// Parses `address[/bits]` into the address and the prefix length.
 fn expression(text: &str) -> Option<(Address, u32)> {
     let (address, bits) = match text.split_once('/') {
         Some((address, bits)) => (Address::parse(address)?, Some(bits)),
@@ -63,12 +63,12 @@ fn expression(text: &str) -> Option<(Address, u32)> {
     (bits <= address.bits()).then_some((address, bits))
 }
 
-/// Whether an ACL may name this.
+/// Whether this id is valid in an ACL.
 pub(super) fn is_valid(id: &str) -> bool {
     expression(id).is_some()
 }
 
-/// Whether an address is inside what an ACL names.
+/// Whether the address `id` is in the network `acl`.
 pub(super) fn matches(id: &str, acl: &str) -> bool {
     let Some((wanted, bits)) = expression(acl) else { return false };
     match Address::parse(id) {
@@ -145,7 +145,7 @@ fn groups(text: &str, may_be_empty: bool) -> Option<Vec<u16>> {
             return None;
         }
         let number = java_int(group, 16)?;
-        // A sign is read as one: "-1" is the group ffff.
+        // As in Java, a group may have a sign: "-1" is the group ffff.
         groups.push(number as u16);
     }
     Some(groups)
@@ -172,7 +172,7 @@ mod tests {
         }
     }
 
-    /// Asked of `IPAuthenticationProvider.isValid`.
+    /// The expected results are those of `IPAuthenticationProvider.isValid`.
     #[test]
     fn acl_ids() {
         let valid = [

@@ -3,13 +3,13 @@
 
 use regex::Regex;
 
-/// Java's classes that the crate lacks, or that go beyond ASCII there.
+/// Java's POSIX character classes. In the `regex` crate, these names are missing or also match non-ASCII characters.
 const CLASSES: [&str; 13] = [
     "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank", "Cntrl", "XDigit",
     "Space",
 ];
 
-/// The same pattern in the crate's syntax.
+/// Translates a pattern to the syntax of the `regex` crate.
 pub(super) fn pattern(java: &str) -> String {
     let (mut translated, mut rest) = (String::new(), java);
     while let Some((before, after)) = rest.split_once('\\') {
@@ -42,7 +42,8 @@ pub(super) fn pattern(java: &str) -> String {
     translated + rest
 }
 
-/// The same replacement (`Matcher.appendReplacement`). `None` if it names a group that `regex` lacks, or is incomplete.
+/// Translates a replacement (`Matcher.appendReplacement`). Returns `None` if it is incomplete or names a group that
+/// `regex` lacks.
 pub(super) fn replacement(java: &str, regex: &Regex) -> Option<String> {
     let (mut translated, mut letters) = (String::new(), java.chars().peekable());
     while let Some(letter) = letters.next() {

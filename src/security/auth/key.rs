@@ -1,5 +1,5 @@
-//! The scheme `key` (`KeyAuthenticationProvider`): a client proves itself with a multiple of the number in the node `/key`.
-//! Apache ZooKeeper ships it as an example, and it is easy to guess.
+//! The scheme `key` (`KeyAuthenticationProvider`): a client authenticates with a multiple of the number in the znode
+//! `/key`. Apache ZooKeeper ships it as an example, and it is easy to guess.
 
 use super::{AuthOutcome, Refusal, fits};
 use crate::wire::proto::acl::Id;
@@ -8,8 +8,8 @@ pub(crate) const SCHEME: &str = "key";
 /// The node that holds the key.
 pub(crate) const NODE: &str = "/key";
 
-/// Checks an auth packet against the data of [`NODE`]. Without a key every client passes, so that one can write it. All clients
-/// get the same, empty id. `None` means that the number is wrong.
+/// Checks an auth packet against the data of [`NODE`]. Without a key every client passes, so that one can write it. All
+/// clients get the same, empty id. `None` means that the number is wrong.
 pub(crate) fn authenticate(key: Option<&[u8]>, data: Option<&[u8]>, ids: &[Id]) -> Option<AuthOutcome> {
     let Some(data) = data else { return Some(AuthOutcome::Refused(Refusal::NoData)) };
     let number = |text| str::from_utf8(text).ok()?.parse::<i32>().ok();

@@ -29,16 +29,18 @@ use crate::wire::proto::acl::{Acl, AclEntry, Id};
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-/// Identities one connection may collect, far more than clients have. The original has no limit; each is looked for in access lists.
+/// The maximum number of identities of a connection, far more than clients use. Java has no limit, but every ACL check
+/// costs time for each identity.
 pub const IDENTITIES_MAX: usize = 100;
-/// Entries of an access list that a client may set. The original has no limit; each request for the node searches them.
+/// The maximum number of entries in an ACL that a client sets. Java has no limit, but every request for the znode
+/// checks the ACL.
 pub const ENTRIES_MAX: usize = 10_000;
-/// Bytes of identities one connection may collect: in an ensemble they go to the leader with each request.
+/// The maximum size of a connection's identities. A learner forwards them to the leader with each request.
 pub const IDENTITY_BYTES_MAX: usize = 64 << 10;
-/// Bytes that `auth` entries of one request may expand to: entries times identities grows out of proportion.
+/// The maximum size to which the `auth` entries of one ACL may expand. It grows with entries times identities.
 pub const EXPANSION_BYTES_MAX: usize = 1 << 20;
 
-/// Everything that decides about identities and permissions. The default is a server without any setting.
+/// The settings for authentication and authorization. The default is that of an unconfigured server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Policy {
     /// `skipACL`: nothing is checked.
@@ -87,15 +89,15 @@ impl Default for Policy {
     }
 }
 
-/// What an auth packet comes to.
+/// The result of an auth packet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AuthOutcome {
-    /// Reply ok; the connection has these identities more (those it holds already may be among them).
+    /// Reply OK, and add these identities to the connection. It may hold some of them already.
     Accepted(Vec<Id>),
     /// Reply `AUTH_FAILED`, then close.
     Refused(Refusal),
-    /// The client named another ensemble: close without a word, so that it tries another server
-    /// (`EnsembleAuthenticationProvider`; a reply would make it give up for good).
+    /// The client named another ensemble. Close without a reply, so that it tries another server; after an error reply
+    /// it would give up (`EnsembleAuthenticationProvider`).
     WrongEnsemble,
 }
 
@@ -130,7 +132,7 @@ pub enum PolicyError {
     UnknownEnforcedScheme(String),
 }
 
-/// A provider: what a scheme name means on this server.
+/// The authentication provider of a scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Provider {
     Ip,
@@ -147,7 +149,7 @@ impl Policy {
         names.split(',').map(|name| name.trim().to_owned()).collect()
     }
 
-    /// Refuses settings that would lock everybody out; to be asked once, at the start.
+    /// Rejects settings that would lock out every client. Call it once, at startup.
     pub fn validate(&self) -> Result<(), PolicyError> {
         let Some(schemes) = &self.enforced_schemes else { return Ok(()) };
         if schemes.is_empty() {
@@ -160,7 +162,8 @@ impl Policy {
     }
 
     /// The provider of a scheme, if this server has it (`ProviderRegistry`). `world`, `auth` and `super` have none.
-    /// `key` is always known here. Whether it is configured matters only where its identities and ACL entries are created.
+    /// `key` is always known here. Whether it is configured matters only where its identities and ACL entries are
+    /// created.
     fn provider(&self, scheme: &str) -> Option<Provider> {
         match scheme {
             "ip" => Some(Provider::Ip),
@@ -180,12 +183,12 @@ impl Policy {
         list.is_empty() || self.is_unbound(ids) || list.iter().any(|acl| self.grants(acl, wanted, ids))
     }
 
-    /// Whether each single one of the wanted permissions is given (the admin server's rule for snapshot and restore).
+    /// Whether all of the wanted permissions are granted (the admin server's rule for snapshot and restore).
     pub fn permits_each(&self, list: Option<&[Acl]>, wanted: i32, ids: &[Id]) -> bool {
         (0..32).map(|bit| wanted & (1 << bit)).filter(|bit| *bit != 0).all(|bit| self.permits(list, bit, ids))
     }
 
-    /// True for a super user, and for everybody when lists are not checked. Such a connection needs no list at all.
+    /// Whether the connection bypasses ACL checks: it is a superuser, or `skipACL` is set.
     pub fn is_unbound(&self, ids: &[Id]) -> bool {
         self.skip_acl || ids.iter().any(|id| id.scheme == "super")
     }
@@ -213,14 +216,14 @@ impl Policy {
         }
     }
 
-    /// The list that create and setACL store for the list a client sent (`PrepRequestProcessor.fixupACL`): without
-    /// duplicates, judged entry by entry, `auth` replaced by the connection's own identities.
-    /// A null id is `INVALID_ACL` only where nobody looks at it; else the original falls over it: `MARSHALLING_ERROR`.
+    /// The ACL that create and setACL store (`PrepRequestProcessor.fixupACL`): removes duplicates, validates each
+    /// entry, and replaces `auth` with the connection's identities. A null id gives `MARSHALLING_ERROR` where Java
+    /// throws a `NullPointerException`, and `INVALID_ACL` where Java rejects the entry without reading the id.
     pub fn fix_acl(&self, acl: &Option<Vec<AclEntry<'_>>>, ids: &[Id]) -> Result<Vec<Acl>, ErrorCode> {
         self.fix_acl_with(acl, ids, false)
     }
 
-    /// The same, on a server that may have the scheme `key`.
+    /// Like [`Self::fix_acl`], on a server that may have the scheme `key`.
     pub(crate) fn fix_acl_with(
         &self,
         acl: &Option<Vec<AclEntry<'_>>>,
@@ -247,7 +250,7 @@ impl Policy {
         if fixed.len() > ENTRIES_MAX { Err(ErrorCode::INVALID_ACL) } else { Ok(fixed) }
     }
 
-    /// The id of an entry, if its scheme takes it.
+    /// Returns the id of an entry if it is valid for its scheme.
     fn valid_id<'a>(&self, scheme: &str, id: Option<&'a str>) -> Result<&'a str, ErrorCode> {
         if scheme == "world" {
             return match id {
@@ -272,8 +275,8 @@ impl Policy {
         if valid { Ok(id) } else { Err(ErrorCode::INVALID_ACL) }
     }
 
-    /// The identities that `auth` stands for: those of providers that prove something. An address proves nothing,
-    /// and `super` has no provider.
+    /// The identities that `auth` expands to: those whose provider authenticates the client. The `ip` provider does
+    /// not, and `super` has no provider.
     fn proven<'a>(&self, ids: &'a [Id]) -> Vec<&'a Id> {
         let proves = |id: &&Id| {
             matches!(
@@ -284,7 +287,7 @@ impl Policy {
         ids.iter().filter(proves).collect()
     }
 
-    /// Judges an auth packet of a connection from `remote` that holds `ids`.
+    /// Processes an auth packet of a connection from `remote` that holds `ids`.
     pub fn authenticate(&self, scheme: Option<&str>, data: Option<&[u8]>, remote: IpAddr, ids: &[Id]) -> AuthOutcome {
         let added = match scheme.and_then(|scheme| self.provider(scheme)) {
             // `key::authenticate` needs the tree.
@@ -292,7 +295,7 @@ impl Policy {
             Some(Provider::Ip) => Ok(vec![ip_identity(remote)]),
             Some(Provider::Digest) => data.ok_or(Refusal::NoData).map(|data| self.digest_ids(data)),
             Some(Provider::Sasl) => Err(Refusal::SaslPacket),
-            // The handshake has given the identities already; the packet asks to look at the same chain again.
+            // The TLS handshake has already added the identities of the certificate chain.
             Some(Provider::X509) if ids.iter().any(|id| id.scheme == "x509") => Ok(Vec::new()),
             Some(Provider::X509) => Err(Refusal::NoCertificate),
             Some(Provider::Ensemble) if self.is_our_ensemble(data.unwrap_or_default()) => Ok(Vec::new()),
@@ -332,8 +335,9 @@ impl Policy {
         super_id.into_iter().chain([Id::new("x509", subject)]).collect()
     }
 
-    /// Whether requests of this connection go on at all (`AuthenticationHelper`). If not: reply
-    /// `SESSION_CLOSED_REQUIRE_SASL_AUTH` whatever the enforced scheme is, and close. Auth and SASL packets are not asked.
+    /// Whether the connection has an identity of an enforced scheme (`AuthenticationHelper`). If not, the caller
+    /// replies `SESSION_CLOSED_REQUIRE_SASL_AUTH`, whatever the scheme is, and closes it. Auth and SASL packets are
+    /// exempt.
     pub fn admits(&self, ids: &[Id]) -> bool {
         match &self.enforced_schemes {
             None => true,
@@ -346,7 +350,8 @@ impl Policy {
         self.enforced_schemes.as_ref().is_some_and(|schemes| schemes.iter().any(|scheme| scheme == "sasl"))
     }
 
-    /// The user whoAmI shows for an identity; empty where no provider knows the scheme (`AuthUtil.getClientInfos`).
+    /// The user name that whoAmI shows for an identity. It is empty if the scheme has no provider
+    /// (`AuthUtil.getClientInfos`).
     pub fn user<'a>(&self, id: &'a Id) -> &'a str {
         match self.provider(&id.scheme) {
             None => "",
@@ -355,8 +360,8 @@ impl Policy {
         }
     }
 
-    /// An identity as anybody may see it, `scheme:user`. Where a digest was made of a text without a colon, its user is all of the
-    /// credentials: the scheme alone is shown.
+    /// An identity without its secret, as `scheme:user`. If digest credentials had no colon, the user name is the
+    /// secret, so only the scheme is shown.
     pub fn public_name(&self, id: &Id) -> String {
         let user = self.user(id);
         match id.scheme == "digest" && self.digest_algorithm.identity(user) == id.id {
@@ -372,7 +377,7 @@ impl Policy {
     }
 }
 
-/// What getACL shows to a connection that may read but not administrate: digests of passwords are hidden.
+/// Hides password digests, as getACL does for a connection that has READ but not ADMIN permission.
 pub fn redact(list: &[Acl]) -> Vec<Acl> {
     let hide = |acl: &Acl| match (acl.id.scheme.as_str(), acl.id.id.split_once(':')) {
         ("digest", Some((user, _))) => Acl::new(acl.perms, "digest", &format!("{user}:x")),
@@ -381,7 +386,7 @@ pub fn redact(list: &[Acl]) -> Vec<Acl> {
     list.iter().map(hide).collect()
 }
 
-/// Permissions that a list gives to everybody: the union over `world:anyone`.
+/// The union of the permissions of the `world:anyone` entries.
 pub fn world_permissions(list: &[Acl]) -> i32 {
     list.iter().filter(|acl| is_anyone(&acl.id.scheme, &acl.id.id)).fold(0, |perms, acl| perms | acl.perms)
 }
@@ -396,7 +401,7 @@ fn fits(ids: &[Id], added: &[Id]) -> bool {
     new.is_empty() || (ids.len() + new.len() <= IDENTITIES_MAX && bytes <= IDENTITY_BYTES_MAX)
 }
 
-/// `auth` entries of one request become the connection's proven identities.
+/// Expands `auth` entries to the connection's authenticated identities, within a size limit.
 struct Expansion<'a> {
     ids: Vec<&'a Id>,
     bytes_left: usize,
@@ -414,8 +419,8 @@ impl Expansion<'_> {
     }
 }
 
-/// The entries that differ from all before them. Java compares each with those it has kept, field by field, before it judges
-/// any, and falls over the null it meets there.
+/// Keeps the first of equal entries. Before it validates any entry, Java compares each with the earlier ones, field by
+/// field. A comparison that reaches a null field throws, which the client sees as `MARSHALLING_ERROR`.
 fn without_duplicates<'s, 'a>(sent: &'s [AclEntry<'a>]) -> Result<Vec<&'s AclEntry<'a>>, ErrorCode> {
     if sent.len() == 1 {
         return Ok(vec![&sent[0]]);
@@ -424,12 +429,12 @@ fn without_duplicates<'s, 'a>(sent: &'s [AclEntry<'a>]) -> Result<Vec<&'s AclEnt
     let (mut seen, mut compared) = (HashSet::with_capacity(sent.len()), HashSet::with_capacity(sent.len()));
     for entry in sent {
         let (perms, scheme, id) = (entry.perms, entry.scheme.as_deref(), entry.id.as_deref());
-        let stumbles = match (scheme, id) {
+        let throws_in_java = match (scheme, id) {
             (None, _) => compared.contains(&(perms, None)),
             (scheme, None) => compared.contains(&(perms, scheme)),
             _ => false,
         };
-        if stumbles {
+        if throws_in_java {
             return Err(ErrorCode::MARSHALLING_ERROR);
         }
         compared.extend([(perms, None), (perms, scheme)]);

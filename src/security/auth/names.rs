@@ -1,20 +1,21 @@
-//! Names of the SASL scheme: their syntax, and what Kerberos names become (`KerberosName`, `SaslServerCallbackHandler`).
+//! The syntax of `sasl` ids, and the mapping of Kerberos principals to them (`KerberosName`,
+//! `SaslServerCallbackHandler`).
 
 use super::java_regex;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
-/// A part of a name, or of what was found.
-static PARAMETER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$(\d+)").expect("it is written here"));
+/// Matches `$n` in a rule's format. `$0` is the realm, and the others are the components of the principal.
+static PARAMETER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$(\d+)").expect("the pattern is a valid constant"));
 
-/// Whether Java's `KerberosName` takes a name: without `@` anything goes; with it, `service[/host]@REALM` and no more
+/// Whether Java's `KerberosName` accepts a name: any text without `@`, or `service[/host]@REALM` without further
 /// separators.
 pub(super) fn is_kerberos_name(name: &str) -> bool {
     let Some((principal, realm)) = name.split_once('@') else { return true };
     principal.matches('/').count() <= 1 && !realm.contains(['/', '@'])
 }
 
-/// What Kerberos names become.
+/// The rules that map Kerberos principals to `sasl` ids.
 #[derive(Debug, Clone)]
 pub struct NameRules {
     /// `security.auth_to_local`.
@@ -29,17 +30,18 @@ pub struct NameRules {
 
 #[derive(Debug, Clone)]
 enum Rule {
-    /// The first part of names of the default realm.
+    /// Maps a principal of the default realm to its first component.
     Default,
     /// `RULE:[parts:format](fits)s/from/to/g`.
     Own { parts: usize, format: String, fits: Option<Regex>, change: Option<(Regex, String, bool)> },
 }
 
 impl NameRules {
-    /// Reads `security.auth_to_local`; an error is what of it makes no sense.
+    /// Parses `security.auth_to_local`. The error is the text from the first invalid rule on, or the error of a regular
+    /// expression.
     pub fn new(rules: &str, default_realm: String, remove_host: bool, remove_realm: bool) -> Result<Self, String> {
         const RULE: &str = r"^\s*(?:(DEFAULT)|RULE:\[(\d+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?)";
-        let rule = Regex::new(RULE).expect("it is written above");
+        let rule = Regex::new(RULE).expect("the pattern is a valid constant");
         let (mut rest, mut found) = (rules.trim(), Vec::new());
         while !rest.is_empty() {
             let parts = rule.captures(rest).ok_or(rest)?;
@@ -48,7 +50,7 @@ impl NameRules {
             let count = text(2).and_then(|count| count.parse::<usize>().ok()).unwrap_or(0);
             let names_more = |found: Captures<'_>| found[1].parse::<usize>().is_ok_and(|part| part > count);
             if text(3).is_some_and(|format| PARAMETER.captures_iter(format).any(names_more)) {
-                // Everybody would get the same name.
+                // The format refers to a component that does not exist, so all principals could map to the same name.
                 return Err(rest.to_owned());
             }
             found.push(match text(2) {
@@ -71,8 +73,8 @@ impl NameRules {
         Ok(NameRules { rules: found, default_realm, remove_host, remove_realm })
     }
 
-    /// The id that a client gets: its short name, with host and realm unless they are to be removed. A name without a short one
-    /// stays as it is.
+    /// The id of a principal: its short name, with the host and the realm unless the settings remove them. A principal
+    /// that no rule shortens is returned unchanged.
     pub fn id_of(&self, name: &str) -> String {
         let Some((principal, realm)) = name.split_once('@').filter(|_| is_kerberos_name(name)) else {
             return name.into();
@@ -93,7 +95,7 @@ impl NameRules {
 }
 
 impl Rule {
-    /// The short name of these words: the realm, then the parts of the name.
+    /// The short name, if this rule applies. `words` holds the realm, then the components of the principal.
     fn apply(&self, words: &[&str], default_realm: &str) -> Option<String> {
         let Rule::Own { parts, format, fits, change } = self else {
             return (words[0] == default_realm).then(|| words[1].to_owned());
@@ -120,7 +122,7 @@ impl Rule {
 mod tests {
     use super::*;
 
-    /// Asked of the original's `KerberosName` and `SaslServerCallbackHandler`, by reading them.
+    /// The expected results are derived from the source of Java's `KerberosName` and `SaslServerCallbackHandler`.
     #[test]
     fn kerberos_names_become_ids_by_rules() {
         let id = |rules: &str, hosts: bool, realms: bool, name: &str| {
@@ -131,7 +133,7 @@ mod tests {
             ("DEFAULT", true, false, "bob@A.COM", "bob"),
             ("DEFAULT", true, true, "hbase/h1.a.com@A.COM", "hbase/h1.a.com@A.COM"),
             ("DEFAULT", false, false, "hbase/h1.a.com@A.COM", "hbase"),
-            // No rule for another realm: nothing is removed, or two people would be one.
+            // No rule applies to another realm. Removing the realm would give two users the same id.
             ("DEFAULT", false, false, "bob@B.COM", "bob@B.COM"),
             ("RULE:[1:$1@$0](.*@B\\.COM)s/@.*// DEFAULT", true, false, "bob@B.COM", "bob"),
             ("RULE:[2:$1](h.*)s/^(h)b/$1x/ DEFAULT", false, false, "hbase/h1@A.COM", "hxase"),

@@ -1,4 +1,4 @@
-//! SASL of a server's clients: a challenge, an answer, a name (`ZooKeeperSaslServer`). Each connection has one exchange.
+//! The server side of SASL for clients (`ZooKeeperSaslServer`). Each connection has one exchange.
 
 use super::digest_md5::{self, CLIENTS};
 use super::kerberos::{self, Surroundings};
@@ -11,13 +11,13 @@ use std::sync::Arc;
 /// Why an exchange failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The message is none of the mechanism's, or answers another question.
+    /// The message is invalid for the mechanism, or responds to another challenge.
     #[error("the SASL response is malformed or does not match the challenge")]
     Malformed,
-    /// The user is unknown, or the password another.
+    /// The user is unknown, or the password is wrong.
     #[error("unknown user or wrong password")]
     Unproven,
-    /// Another reason, mostly of Kerberos.
+    /// Any other reason. Most are specific to Kerberos.
     #[error("{0}")]
     Kerberos(&'static str),
 }
@@ -28,34 +28,34 @@ impl Refusal {
         Refusal::Kerberos("the authorization id differs from the authentication id");
 }
 
-/// How clients prove who they are. A server has one way: they do not ask which.
+/// The SASL mechanism. A server has only one, because ZooKeeper's protocol does not negotiate it.
 #[derive(Clone)]
 pub enum Mechanism {
     /// DIGEST-MD5.
     Passwords {
         /// Passwords by name.
         users: HashMap<String, String>,
-        /// Nonces are made of this secret of the process.
+        /// A secret of this process, from which the nonces are derived.
         seed: [u8; 32],
     },
     /// GSSAPI.
     Kerberos {
-        /// Keys and clock.
+        /// The keys, the clock and the replay cache.
         world: Arc<dyn Surroundings>,
-        /// What names become.
+        /// The rules that map principals to ids.
         names: NameRules,
     },
 }
 
-/// Who may log in, and how.
+/// A server's SASL mechanism and credentials.
 #[derive(Clone)]
 pub struct Logins {
     mechanism: Mechanism,
-    /// `allowSaslFailedClients`: who fails goes on as nobody.
+    /// `allowSaslFailedClients`: a client that fails to authenticate stays connected, without a SASL identity.
     pub tolerant: bool,
 }
 
-/// Shows nobody's password.
+/// Omits the passwords.
 impl fmt::Debug for Logins {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let users = match &self.mechanism {
@@ -66,37 +66,37 @@ impl fmt::Debug for Logins {
     }
 }
 
-/// How far the exchange of a connection has come.
+/// The state of a connection's SASL exchange.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Exchange {
-    /// Nothing was said.
+    /// No token has been received.
     #[default]
     New,
-    /// The challenge with this nonce waits for its answer.
+    /// The DIGEST-MD5 challenge with this nonce has been sent.
     Asked(String),
-    /// A client with a ticket has more to say.
+    /// The Kerberos ticket is accepted, and the security layer is being negotiated.
     Accepted(Box<kerberos::Context>),
-    /// It is over, well or not.
+    /// The exchange has succeeded or failed.
     Over,
 }
 
-/// What a token of a client comes to.
+/// The result of processing a client's token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// To be sent; the client has to answer.
+    /// Send this challenge and wait for the client's response.
     Challenge(Vec<u8>),
-    /// To be sent, if there is something; the client has proven to be this user.
+    /// The client is authenticated as this user. Send the final token, if there is one.
     Proven(Option<Vec<u8>>, String),
 }
 
 impl Logins {
-    /// With this mechanism.
+    /// Creates the logins for a mechanism. `tolerant` is `allowSaslFailedClients`.
     pub fn new(mechanism: Mechanism, tolerant: bool) -> Self {
         Logins { mechanism, tolerant }
     }
 
-    /// A client's token. `connection` is a number that no other connection of this process ever has. As in the original, it does
-    /// not matter what the first one says where passwords are asked for.
+    /// Processes a client's token. `connection` must be unique for the lifetime of the process, because the nonce is
+    /// derived from it. As in Java, DIGEST-MD5 ignores the content of the first token.
     pub fn receive(&self, exchange: &mut Exchange, token: &[u8], connection: [u64; 2]) -> Result<Step, Refusal> {
         match (std::mem::replace(exchange, Exchange::Over), &self.mechanism) {
             (Exchange::New, Mechanism::Passwords { seed, .. }) => {
@@ -139,18 +139,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_exchange_has_one_answer_and_each_connection_its_own() {
+    fn a_response_is_valid_once_and_only_on_its_connection() {
         let users = HashMap::from([("bob".to_owned(), "secret".to_owned())]);
         let logins = Logins::new(Mechanism::Passwords { users, seed: [7; 32] }, false);
         let mut exchange = Exchange::default();
         let Ok(Step::Challenge(asked)) = logins.receive(&mut exchange, b"anything", [0, 1]) else { panic!() };
-        let (said, _) = digest_md5::answer(CLIENTS, &asked, "bob", "secret", "c").unwrap();
+        let (message, _) = digest_md5::answer(CLIENTS, &asked, "bob", "secret", "c").unwrap();
         let mut other = Exchange::default();
         logins.receive(&mut other, b"", [0, 2]).unwrap();
-        assert_eq!(logins.receive(&mut other, said.as_bytes(), [0, 2]), Err(Refusal::Malformed), "overheard");
-        let proven = logins.receive(&mut exchange, said.as_bytes(), [0, 1]);
+        assert_eq!(
+            logins.receive(&mut other, message.as_bytes(), [0, 2]),
+            Err(Refusal::Malformed),
+            "a replay on another connection"
+        );
+        let proven = logins.receive(&mut exchange, message.as_bytes(), [0, 1]);
         assert!(matches!(proven, Ok(Step::Proven(_, user)) if user == "bob"));
-        assert_eq!(logins.receive(&mut exchange, said.as_bytes(), [0, 1]), Err(Refusal::Malformed), "it is over");
+        assert_eq!(
+            logins.receive(&mut exchange, message.as_bytes(), [0, 1]),
+            Err(Refusal::Malformed),
+            "the exchange is complete"
+        );
         assert!(!format!("{logins:?}").contains("secret"));
     }
 }

@@ -141,7 +141,7 @@ fn duplicates_are_removed_and_order_is_kept() {
 }
 
 #[test]
-fn nulls_are_invalid_or_break_the_original() {
+fn null_fields_give_the_error_codes_of_java() {
     let all = everything();
     assert_eq!(all.fix_acl(&Some(vec![entry(ALL, None, Some("x"))]), &[]), Err(ErrorCode::INVALID_ACL));
     for scheme in ["world", "digest", "ip", "sasl", "x509"] {
@@ -161,7 +161,7 @@ fn the_first_bad_entry_decides() {
 }
 
 #[test]
-fn each_scheme_judges_its_ids() {
+fn each_scheme_validates_its_ids() {
     let rows = [
         ("world", "anyone", true),
         ("world", "Anyone", false),
@@ -289,7 +289,7 @@ fn identities_are_bounded() {
 }
 
 #[test]
-fn access_lists_are_bounded() {
+fn acls_are_bounded() {
     let entry = |n| AclEntry { perms: n, scheme: Some("world".into()), id: Some("anyone".into()) };
     let fix = |count| Policy::default().fix_acl(&Some((0..count as i32).map(entry).collect()), &[]);
     assert_eq!(fix(ENTRIES_MAX).map(|list| list.len()), Ok(ENTRIES_MAX));
@@ -372,7 +372,7 @@ proptest! {
     }
 
     #[test]
-    fn whoever_auth_names_may_do_what_it_says(users in proptest::collection::vec("[a-z]{1,5}:[a-z]{0,5}", 1..5)) {
+    fn an_auth_entry_grants_its_permissions_to_the_authenticated_identities(users in proptest::collection::vec("[a-z]{1,5}:[a-z]{0,5}", 1..5)) {
         let policy = Policy::default();
         let mut ids = vec![ip_identity(HERE)];
         for user in &users {
@@ -389,22 +389,22 @@ proptest! {
 }
 
 #[test]
-fn duplicates_are_looked_for_before_anything_is_judged_and_nulls_break_that() {
+fn duplicate_removal_precedes_validation_and_fails_on_nulls() {
     let policy = Policy::default();
     let entry = |perms, scheme: Option<&'static str>, id: Option<&'static str>| AclEntry {
         perms,
         scheme: scheme.map(Into::into),
         id: id.map(Into::into),
     };
-    let judged = |entries: &[AclEntry<'static>]| policy.fix_acl(&Some(entries.to_vec()), &[]);
+    let verified = |entries: &[AclEntry<'static>]| policy.fix_acl(&Some(entries.to_vec()), &[]);
     let broken = Err(ErrorCode::MARSHALLING_ERROR);
-    assert_eq!(judged(&[entry(4, Some("digest"), Some("a:")), entry(4, Some("digest"), None)]), broken);
-    assert_eq!(judged(&[entry(31, Some("digest"), Some("a")), entry(31, None, Some("x"))]), broken);
-    assert_eq!(judged(&[entry(31, Some("ip"), Some("localhost")), entry(31, Some("ip"), None)]), broken);
+    assert_eq!(verified(&[entry(4, Some("digest"), Some("a:")), entry(4, Some("digest"), None)]), broken);
+    assert_eq!(verified(&[entry(31, Some("digest"), Some("a")), entry(31, None, Some("x"))]), broken);
+    assert_eq!(verified(&[entry(31, Some("ip"), Some("localhost")), entry(31, Some("ip"), None)]), broken);
     assert_eq!(
-        judged(&[entry(4, Some("digest"), Some("a:")), entry(5, Some("digest"), None)]),
+        verified(&[entry(4, Some("digest"), Some("a:")), entry(5, Some("digest"), None)]),
         Err(ErrorCode::INVALID_ACL)
     );
     let open = entry(31, Some("world"), Some("anyone"));
-    assert_eq!(judged(&[open.clone(), open]).map(|list| list.len()), Ok(1));
+    assert_eq!(verified(&[open.clone(), open]).map(|list| list.len()), Ok(1));
 }

@@ -1,5 +1,5 @@
-//! Permission checks that repeat within one request or one batch of watch events. A multi may check the same ACL tens of
-//! thousands of times, and so may its events. The rules are in `Policy::permits`.
+//! Permission checks that repeat within one request or one batch of watch events. A multi may check the same ACL tens
+//! of thousands of times, and so may its events. The rules are in `Policy::permits`.
 
 use super::{IndexedAcl, Policy};
 use crate::wire::proto::acl::{Acl, Id};
@@ -10,8 +10,8 @@ use std::sync::Arc;
 /// With fewer identities than this, a check is as fast as looking up its earlier result.
 const IDENTITIES_MIN: usize = 4;
 
-/// Keyed by the addresses of the list and of the identities, and by the permission. The entry keeps the list alive, so that
-/// no other list gets the same address.
+/// Keyed by the addresses of the list and of the identities, and by the permission. The entry keeps the list alive, so
+/// that no other list gets the same address.
 type Results = HashMap<(usize, usize, i32), (Arc<[Acl]>, bool)>;
 
 /// A cache of permission checks. It is valid while no connection's identities change.
@@ -24,7 +24,7 @@ pub struct Verdicts {
 #[derive(Debug, Default)]
 struct Caches {
     results: RefCell<Results>,
-    /// Long lists that came without an index, by their address.
+    /// The indexes built for long ACLs that had none, by the address of the list.
     indexes: RefCell<HashMap<usize, IndexedAcl>>,
 }
 
@@ -44,7 +44,7 @@ impl Verdicts {
         self.check(policy, acl, wanted, ids)
     }
 
-    /// The same, for a list that has its index already.
+    /// Like [`Self::permits`], for an ACL that is already indexed.
     pub(crate) fn check(&self, policy: &Policy, acl: &IndexedAcl, wanted: i32, ids: &[Id]) -> bool {
         if ids.len() < IDENTITIES_MIN {
             return acl.permits(policy, wanted, ids);

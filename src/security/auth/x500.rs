@@ -1,9 +1,9 @@
-//! Names of the x509 scheme: which texts Java's `X500Principal` takes as a distinguished name (its default format, a
-//! superset of RFC 2253 and RFC 1779). Knows only their syntax: nothing is kept, an ACL stores the text as sent.
-//! It differs on purpose where Java counts quotes and backslashes wrongly: after a doubled backslash, and with a
-//! separator inside the second quoted value of one `+` group.
+//! Validates ids of the `x509` scheme: the distinguished names that Java's `X500Principal` accepts (its default format,
+//! a superset of RFC 2253 and RFC 1779). Only the syntax is checked; an ACL stores the text as sent. The result differs
+//! on purpose where Java miscounts quotes and backslashes: after a doubled backslash, and with a separator inside the
+//! second quoted value of one `+` group.
 
-/// Attribute names that need no number.
+/// The attribute types that can be written as a keyword instead of an object identifier.
 const KEYWORDS: &[&str] = &[
     "CN",
     "C",
@@ -27,14 +27,14 @@ const KEYWORDS: &[&str] = &[
     "UID",
     "SERIALNUMBER",
 ];
-/// Characters that a backslash may stand before, beside two hexadecimal digits.
+/// The characters that a backslash may escape. It may also precede two hexadecimal digits.
 const ESCAPABLE: &str = ",=\n+<>#;\\\" ";
-/// The same inside quotes.
+/// The characters that a backslash may escape inside quotes.
 const ESCAPABLE_IN_QUOTES: &str = ",=\n+<>#;\\\"";
 /// Characters that need a backslash outside quotes.
 const RESERVED: &str = "<>\"";
 
-/// Whether an ACL may name this. The empty name is a name.
+/// Whether this name is valid in an ACL. The empty name is valid.
 pub(super) fn is_valid(name: &str) -> bool {
     name.is_empty() || Parser { rest: name }.name().is_some()
 }
@@ -44,7 +44,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    /// Attributes with `,` `;` or `+` between them. `None` from any step means: not a name.
+    /// Parses attributes separated by `,`, `;` or `+`. Every parsing method returns `None` for a syntax error.
     fn name(&mut self) -> Option<()> {
         loop {
             self.keyword()?;
@@ -130,7 +130,7 @@ impl Parser<'_> {
         Some(())
     }
 
-    /// What follows a backslash.
+    /// Parses the escape sequence after a backslash.
     fn escaped(&mut self, escapable: &str) -> Option<()> {
         let first = self.next()?;
         if first.is_ascii_hexdigit() {
@@ -172,9 +172,9 @@ fn is_one_der_value(bytes: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// Asked of Java's `X500Principal`.
+    /// The expected results are those of Java's `X500Principal`.
     #[test]
-    fn names_java_takes() {
+    fn names_that_java_accepts() {
         let names = [
             "",
             "CN=client1,OU=dev,O=Acme",

@@ -1,5 +1,5 @@
-//! Finds the KDCs of a realm in DNS SRV records (RFC 4120, 7.2.3.2). The C library has no portable call for these, so this
-//! module asks the name servers of /etc/resolv.conf itself. Must not depend on Kerberos messages.
+//! Finds the KDCs of a realm in DNS SRV records (RFC 4120, 7.2.3.2). The C library has no portable call for these, so
+//! this module asks the name servers of /etc/resolv.conf itself. Must not depend on Kerberos messages.
 
 use super::transport::{over_tcp, over_udp};
 use crate::config::text;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 const DNS_PORT: u16 = 53;
-/// Name servers that are asked, as in the C library.
+/// The number of name servers that are queried, as in the C library.
 const NAME_SERVERS_MAX: usize = 3;
 /// KDCs that are tried. A large domain lists hundreds.
 const KDCS_MAX: usize = 16;

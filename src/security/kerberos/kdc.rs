@@ -1,4 +1,5 @@
-//! Obtains tickets: finds the KDCs of a realm, asks one after the other, and follows trusts between realms. Keeps no ticket.
+//! Obtains tickets: finds the KDCs of a realm, tries them in order, and follows trusts between realms. Caches no
+//! ticket.
 
 use super::transport::{over_tcp, over_udp};
 use super::{Krb5Conf, Krb5Source, dns, fresh, realm_of};
@@ -27,7 +28,7 @@ type Transport = fn(SocketAddr, &[u8], Duration) -> io::Result<Vec<u8>>;
 pub(crate) struct Kdcs {
     source: Krb5Source,
     resolve: fn(&str, u16) -> Vec<SocketAddr>,
-    /// The KDC that has answered last is asked first.
+    /// The KDC that responded last. It is tried first.
     answering: Option<(String, u16)>,
 }
 
@@ -97,8 +98,9 @@ impl Kdcs {
     }
 }
 
-/// Follows trusts to the service's realm, and from there referrals (RFC 6806). `ask` shows a ticket to the KDC of a realm and
-/// requests one for a principal, with or without a referral.
+/// Follows trusts to the service's realm, and from there referrals (RFC 6806). `ask` sends one TGS request. Its
+/// arguments are the ticket-granting ticket, the KDC's realm, the requested principal, and whether a referral is
+/// allowed.
 fn follow(
     granting: &Ticket,
     service: &str,
@@ -113,7 +115,8 @@ fn follow(
         } else if !realm.eq_ignore_ascii_case(target) {
             ask(&ticket, realm, &format!("krbtgt/{target}@{realm}"), false)?
         } else {
-            // The option for referrals also lets a KDC rename the service, and some KDCs reject it. So it comes second.
+            // The option for referrals also lets a KDC rename the service, and some KDCs reject it. The first request
+            // therefore omits it.
             match ask(&ticket, realm, service, false) {
                 Err(Failure::Denied(denial)) if denial.is_unknown_service() => {
                     is_referred = true;

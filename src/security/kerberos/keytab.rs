@@ -1,4 +1,4 @@
-//! The file with the keys of a principal.
+//! Reads the keys of a principal from a keytab file.
 
 use super::{Krb5Conf, without_file_type};
 use crate::config::{LoginModule, text};
@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-/// A keytab. Who changes the keys of a service writes them there, and nobody has to start a server again.
+/// A keytab. It is reloaded when the file changes, so rotating a service's keys needs no restart.
 pub(crate) struct Keytab {
     pub path: PathBuf,
-    /// Whose keys count.
+    /// The principal whose keys are used.
     pub principal: String,
-    /// The keys, and when the file was changed that they are from.
+    /// The file's modification time and keys at the last load.
     read: Mutex<Option<(SystemTime, Arc<[Key]>)>>,
 }
 
@@ -26,7 +26,7 @@ impl Keytab {
         Ok(keytab)
     }
 
-    /// Its keys, newest first.
+    /// The principal's keys, newest first.
     pub fn current(&self) -> Arc<[Key]> {
         self.load().unwrap_or_else(|why| {
             tracing::error!(why, "cannot reload the keytab; keeping the previous keys");
@@ -36,19 +36,19 @@ impl Keytab {
     }
 
     fn load(&self) -> Result<Arc<[Key]>, String> {
-        let flawed = |error: std::io::Error| format!("cannot read the keytab {}: {error}", self.path.display());
-        let changed = std::fs::metadata(&self.path).and_then(|file| file.modified()).map_err(flawed)?;
+        let unreadable = |error: std::io::Error| format!("cannot read the keytab {}: {error}", self.path.display());
+        let changed = std::fs::metadata(&self.path).and_then(|file| file.modified()).map_err(unreadable)?;
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, keys)) = read.as_ref().filter(|(at, _)| *at == changed) {
             return Ok(keys.clone());
         }
-        let keys = keys_in(&text::read_bytes(&self.path).map_err(flawed)?, &self.principal, &self.path)?;
+        let keys = keys_in(&text::read_bytes(&self.path).map_err(unreadable)?, &self.principal, &self.path)?;
         *read = Some((changed, keys.clone()));
         Ok(keys)
     }
 }
 
-/// The keys of a principal in a keytab, newest first. To Java it does not matter which letters are capitals.
+/// The keys of a principal in a keytab, newest first. As in Java, the principal is compared without regard to case.
 pub(super) fn keys_in(bytes: &[u8], principal: &str, path: &Path) -> Result<Arc<[Key]>, String> {
     let path = path.display();
     let entries = entries(bytes).ok_or_else(|| format!("{path} is not a keytab, or is damaged"))?;
@@ -70,43 +70,43 @@ struct Entry {
     key: Key,
 }
 
-/// The entries of a keytab of version 2, as MIT's documentation of the format has them.
+/// Parses a keytab in version 2 of MIT's format.
 fn entries(bytes: &[u8]) -> Option<Vec<Entry>> {
     let (mut rest, mut found) = (bytes.strip_prefix(&[5, 2])?, Vec::new());
-    while let Some((size, behind)) = rest.split_first_chunk() {
+    while let Some((size, after)) = rest.split_first_chunk() {
         let size = i32::from_be_bytes(*size);
-        let (entry, behind) = behind.split_at_checked(usize::try_from(size.unsigned_abs()).ok()?)?;
-        // A hole has a negative size.
+        let (entry, after) = after.split_at_checked(usize::try_from(size.unsigned_abs()).ok()?)?;
+        // A deleted entry has a negative size.
         if size > 0 {
             found.push(read_entry(entry)?);
         }
-        rest = behind;
+        rest = after;
     }
     Some(found)
 }
 
 fn read_entry(mut rest: &[u8]) -> Option<Entry> {
     fn take<'a, const N: usize>(rest: &mut &'a [u8]) -> Option<&'a [u8; N]> {
-        let (taken, behind) = rest.split_first_chunk()?;
-        *rest = behind;
+        let (taken, after) = rest.split_first_chunk()?;
+        *rest = after;
         Some(taken)
     }
     fn text<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
         let length = u16::from_be_bytes(*take(rest)?);
-        let (taken, behind) = rest.split_at_checked(length.into())?;
-        *rest = behind;
+        let (taken, after) = rest.split_at_checked(length.into())?;
+        *rest = after;
         Some(taken)
     }
     let parts = u16::from_be_bytes(*take(&mut rest)?);
     let realm = String::from_utf8_lossy(text(&mut rest)?);
     let words: Option<Vec<_>> = (0..parts).map(|_| text(&mut rest).map(String::from_utf8_lossy)).collect();
     let principal = format!("{}@{realm}", words?.join("/"));
-    // The kind of the name, and when it was written.
+    // Skip the name type and the timestamp.
     take::<8>(&mut rest)?;
     let [short] = *take(&mut rest)?;
     let kind = u16::from_be_bytes(*take(&mut rest)?).into();
     let bytes = text(&mut rest)?.to_vec();
-    // Its eight bits are not enough for long.
+    // An optional 32-bit key version overrides the 8-bit one.
     let wide = rest.first_chunk().map(|wide| u32::from_be_bytes(*wide)).filter(|wide| *wide != 0);
     Some(Entry { principal, version: wide.unwrap_or(short.into()), key: Key { kind, bytes } })
 }

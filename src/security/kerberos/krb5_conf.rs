@@ -1,5 +1,5 @@
-//! Reads krb5.conf. It accepts what either MIT's library or the JDK (`sun.security.krb5.Config`) accepts, and reports each
-//! line that it cannot use. Must not contact a KDC or a name server.
+//! Reads krb5.conf. It accepts what either MIT's library or the JDK (`sun.security.krb5.Config`) accepts, and reports
+//! each line that it cannot use. Must not contact a KDC or a name server.
 
 use crate::config::{Config, text};
 use crate::security::kerberos::protocol::{AES_ENCTYPES, ALL_ENCTYPES, RC4_HMAC, SKEW_S};
@@ -57,7 +57,8 @@ impl Krb5Source {
 #[derive(Default)]
 pub(crate) struct Krb5Conf {
     source: Krb5Source,
-    /// The relations of the sections that are used, in the order of the files: section, subsection and name, then the value.
+    /// The relations of the sections that are used, in the order of the files: section, subsection and name, then the
+    /// value.
     values: Vec<(Vec<String>, String)>,
     /// Files that could not be read, and lines that were ignored or look like mistakes.
     pub problems: Vec<String>,
@@ -92,12 +93,12 @@ impl Krb5Conf {
     }
 
     fn take_lines(&mut self, file: &Path, text: &str, include: &mut dyn FnMut(&mut Self, &Path)) {
-        let mut place: Vec<String> = Vec::new();
+        let mut section_path: Vec<String> = Vec::new();
         let lines = text.lines().map(str::trim).zip(1..);
         let mut lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with(['#', ';'])).peekable();
-        // The JDK accepts a relation behind an opening brace that begins a line.
-        let mut behind_brace = None;
-        while let Some((line, number)) = behind_brace.take().or_else(|| lines.next()) {
+        // The JDK accepts a relation after an opening brace that begins a line.
+        let mut after_brace = None;
+        while let Some((line, number)) = after_brace.take().or_else(|| lines.next()) {
             let directive = line.split_once(char::is_whitespace).map(|(word, rest)| (word, rest.trim()));
             let problem = match (directive.filter(|(_, rest)| !rest.starts_with('=')), line.split_once('=')) {
                 (Some(("include", file)), _) => {
@@ -109,21 +110,23 @@ impl Krb5Conf {
                     .err()
                     .map(|error| format!("cannot read {directory}: {error}")),
                 _ if line.starts_with('[') => {
-                    let is_open = place.len() > 1;
-                    place = line[1..].split(']').take(1).map(|name| name.trim().to_lowercase()).collect();
+                    let is_open = section_path.len() > 1;
+                    section_path = line[1..].split(']').take(1).map(|name| name.trim().to_lowercase()).collect();
                     is_open.then(|| "the subsection before this line lacks its closing brace".to_owned())
                 }
-                _ if line.starts_with('}') && place.len() > 1 => place.pop().and(None),
-                (_, Some((name, value))) if (1..DEPTH_MAX).contains(&place.len()) && name.len() <= NAME_BYTES_MAX => {
+                _ if line.starts_with('}') && section_path.len() > 1 => section_path.pop().and(None),
+                (_, Some((name, value)))
+                    if (1..DEPTH_MAX).contains(&section_path.len()) && name.len() <= NAME_BYTES_MAX =>
+                {
                     let (name, value) = (name.trim().trim_end_matches('*'), value.trim());
                     let brace = lines.next_if(|(next, _)| value.is_empty() && next.starts_with('{'));
                     if opens_subsection(value) || brace.is_some() {
-                        place.push(name.to_owned());
+                        section_path.push(name.to_owned());
                         let rest = brace.filter(|(line, _)| !opens_subsection(line));
-                        behind_brace = rest.map(|(line, number)| (line[1..].trim(), number));
+                        after_brace = rest.map(|(line, number)| (line[1..].trim(), number));
                         None
                     } else {
-                        self.take_relation(&place, name, value)
+                        self.take_relation(&section_path, name, value)
                     }
                 }
                 _ => Some("the line is ignored: expected `[section]`, or `name = value` inside a section".to_owned()),
@@ -135,8 +138,8 @@ impl Krb5Conf {
     }
 
     /// Stores a relation. Returns a warning if its value is a mistake.
-    fn take_relation(&mut self, place: &[String], name: &str, value: &str) -> Option<String> {
-        let name = match place {
+    fn take_relation(&mut self, section_path: &[String], name: &str, value: &str) -> Option<String> {
+        let name = match section_path {
             [section] if section == "domain_realm" => name.to_lowercase(),
             [section] if section == "libdefaults" => name.to_owned(),
             [section, _] if section == "realms" => name.to_owned(),
@@ -155,12 +158,12 @@ impl Krb5Conf {
             _ => None,
         };
         let problem = expected.map(|expected| format!("{name} = {value:?}: expected {expected}"));
-        self.values.push(([place, &[name]].concat(), value.to_owned()));
+        self.values.push(([section_path, &[name]].concat(), value.to_owned()));
         problem
     }
 
-    fn values(&self, place: &[&str]) -> Vec<&str> {
-        self.values.iter().filter(|(at, _)| at == place).map(|(_, value)| value.as_str()).collect()
+    fn values(&self, section_path: &[&str]) -> Vec<&str> {
+        self.values.iter().filter(|(at, _)| at == section_path).map(|(_, value)| value.as_str()).collect()
     }
 
     /// The first value of `[libdefaults]`.
@@ -181,7 +184,7 @@ impl Krb5Conf {
         self.source.realm.as_deref().or_else(|| self.default_of("default_realm"))
     }
 
-    /// A principal with the default realm, unless it has one.
+    /// Appends the default realm to a principal that has no realm.
     pub fn qualified(&self, principal: &str) -> Result<String, String> {
         match self.default_realm() {
             _ if principal.contains('@') => Ok(principal.to_owned()),
@@ -241,8 +244,8 @@ impl Krb5Conf {
         self.enctypes("permitted_enctypes")
     }
 
-    /// The supported encryption types of a list such as `default_tkt_enctypes`, in its order. As in Java 17, RC4 must be
-    /// allowed explicitly.
+    /// The supported encryption types of a list such as `default_tkt_enctypes`, in its order. As in Java 17, RC4 must
+    /// be allowed explicitly.
     pub fn enctypes(&self, name: &str) -> Vec<i64> {
         let list = self.default_of(name).or_else(|| self.default_of("permitted_enctypes")).unwrap_or("DEFAULT");
         let mut found = Vec::new();
@@ -263,7 +266,7 @@ impl Krb5Conf {
     }
 }
 
-/// Whether this is an opening brace, with at most a comment behind it.
+/// Whether this is an opening brace, followed by at most a comment.
 fn opens_subsection(text: &str) -> bool {
     text.strip_prefix('{').map(str::trim).is_some_and(|rest| rest.is_empty() || rest.starts_with(['#', ';']))
 }
@@ -295,8 +298,8 @@ fn seconds(value: &str) -> Option<u32> {
     integer(value).or_else(|| {
         let (mut rest, mut sum) = (value, 0);
         for (letter, unit) in [('d', 86_400), ('h', 3600), ('m', 60), ('s', 1)] {
-            if let Some((number, behind)) = rest.split_once([letter, letter.to_ascii_uppercase()]) {
-                (rest, sum) = (behind, add(sum, number, unit)?);
+            if let Some((number, after)) = rest.split_once([letter, letter.to_ascii_uppercase()]) {
+                (rest, sum) = (after, add(sum, number, unit)?);
             }
         }
         (rest.is_empty() && !value.is_empty()).then_some(sum)
@@ -313,7 +316,7 @@ fn kdc(text: &str) -> Option<(String, u16)> {
     (!host.is_empty() && !host.contains('/')).then(|| (host.trim_matches(['[', ']']).to_owned(), port))
 }
 
-/// The files of a directory that are included: not those that editors and packages leave behind.
+/// The files that `includedir` reads. Backup files of editors and package managers are skipped.
 fn included(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     let files = std::fs::read_dir(directory)?.flatten();
     let plain = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));

@@ -1,6 +1,5 @@
-//! The credentials that servers and clients read, and how they obtain Kerberos tickets: JAAS sections, krb5.conf, keytabs,
-//! ticket caches and KDCs. The messages and ciphers of Kerberos are in `security::auth`. Must not depend on the server or on
-//! the commands.
+//! Kerberos for servers and clients: krb5.conf, keytabs, ticket caches and requests to KDCs. The messages and ciphers
+//! are in `protocol`, and a server's credentials in `service`. Must not depend on the server or on the commands.
 
 mod dns;
 mod kdc;
@@ -52,7 +51,8 @@ fn without_file_type(name: &str) -> &str {
     name.split_once(':').filter(|(kind, _)| is_file(kind)).map_or(name, |(_, path)| path)
 }
 
-/// For the fuzzer: parses the bytes as Kerberos messages, a keytab, a ticket cache, a krb5.conf and a JAAS file. Opens no file.
+/// For the fuzzer: parses the bytes as Kerberos messages, a keytab, a ticket cache, a krb5.conf and a JAAS file. Opens
+/// no file.
 pub fn fuzz_logins(bytes: &[u8]) {
     kerberos::fuzz::messages(bytes);
     if let Ok(keys) = keytab::keys_in(bytes, "zookeeper/h@A.COM", "keytab".as_ref()) {

@@ -1,5 +1,5 @@
-//! Reads the ticket-granting ticket from a ticket cache that `kinit` has written: the type FILE, in versions 3 and 4 of MIT's
-//! format. Never writes the cache.
+//! Reads the ticket-granting ticket from a ticket cache that `kinit` has written: the type FILE, in versions 3 and 4 of
+//! MIT's format. Never writes the cache.
 
 use super::{Krb5Conf, now_s, realm_of, without_file_type};
 use crate::config::text;
@@ -56,11 +56,11 @@ pub(super) fn granting_ticket(bytes: &[u8]) -> Option<Option<Ticket>> {
     let (mut rest, (_header, owner)) = (cond(version == 4, length_data(be_u16)), principal).parse(rest).ok()?;
     let mut tickets = Vec::new();
     while !rest.is_empty() {
-        let (behind, ticket) = credential(rest, version).ok()?;
+        let (after, ticket) = credential(rest, version).ok()?;
         if ticket.client() == owner && ticket.granting_realm() == Some(realm_of(&owner)) {
             tickets.push(ticket);
         }
-        rest = behind;
+        rest = after;
     }
     Some(tickets.into_iter().max_by_key(|ticket| ticket.until_s))
 }
@@ -80,7 +80,7 @@ fn credential(input: &[u8], version: u8) -> Parsed<'_, Ticket> {
     // Version 3 has the type of the key twice.
     let (rest, (client, service, kind, _, key)) =
         (principal, principal, be_u16, cond(version == 3, be_u16), data).parse(input)?;
-    // The times of the login and of the start; then the time to renew by, and the flags.
+    // Skip the authentication time and the start time before the expiry, and the renewal time and the flags after it.
     let (rest, (_, until_s, _)) = (take(8usize), be_u32, take(9usize)).parse(rest)?;
     let typed_list = || length_count(be_u32, (be_u16, data));
     let (rest, (_addresses, _authorization, sealed, _second)) = (typed_list(), typed_list(), data, data).parse(rest)?;

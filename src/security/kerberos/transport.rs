@@ -1,4 +1,5 @@
-//! Sends one request over UDP or TCP and waits for its reply, for KDCs and name servers. Must not depend on either protocol.
+//! Sends one request over UDP or TCP and waits for its reply, for KDCs and name servers. Must not depend on either
+//! protocol.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};

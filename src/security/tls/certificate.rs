@@ -1,5 +1,5 @@
-//! What a single certificate says of itself: its name, its purposes and the strength of its algorithms. Must not depend on
-//! stores or on trust.
+//! The properties of a single certificate: its subject, its purposes and the strength of its algorithms. Must not
+//! depend on stores or on path validation.
 
 use super::rfc2253;
 use openssl::nid::Nid;

@@ -1,4 +1,5 @@
-//! TLS of programs that ask servers, with the properties of Java's clients (`org.apache.zookeeper.common.ClientX509Util`).
+//! TLS for the client library and the commands, configured by the Java client's properties
+//! (`org.apache.zookeeper.common.ClientX509Util`).
 
 use super::{Flaw, Rules, Settings, check_peer, explain};
 use crate::config::{Config, SystemProperties};
@@ -10,28 +11,29 @@ use std::sync::Arc;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Locks connections to servers.
+/// Runs the client side of the TLS handshake on connections to servers.
 #[derive(Debug, Clone)]
 pub struct Dialler {
     config: Arc<ClientConfig>,
     /// `ssl.hostnameVerification`
     checks_names: bool,
-    /// Without `fips-mode`, the address that was reached may stand in the certificate for the name (`ZKTrustManager`).
+    /// Without `fips-mode`, the certificate may name the server's IP address instead of its host name
+    /// (`ZKTrustManager`).
     fips_mode: bool,
-    /// `ssl.allowReverseDnsLookup`, which counts only without `fips-mode`.
+    /// `ssl.allowReverseDnsLookup`, which applies only without `fips-mode`.
     reverse_dns: bool,
-    /// Whom the certificate has to name.
+    /// The host that the server's certificate must name.
     host: String,
 }
 
 impl Dialler {
-    /// By a client's system properties.
+    /// Creates a dialler from a client's system properties.
     pub fn of(system: &SystemProperties) -> Result<Self, String> {
         let config = Config::of_client(system).map_err(|error| error.to_string())?;
-        Self::new(&config).map_err(|flaw| flaw.to_string())
+        Self::new(&config).map_err(|error| error.to_string())
     }
 
-    /// By `ssl.*` of a client's properties.
+    /// Creates a dialler from the `ssl.*` settings of a client.
     pub fn new(config: &Config) -> Result<Self, Flaw> {
         let settings = Settings::of_servers(config);
         let handshakes = settings.dialling(&settings.parts()?)?;
@@ -44,28 +46,28 @@ impl Dialler {
         })
     }
 
-    /// For connections to this host.
+    /// Returns a copy that expects the certificate of `host`.
     pub fn to(&self, host: &str) -> Self {
         Dialler { host: host.to_owned(), ..self.clone() }
     }
 
-    /// For four-letter words: the original looks at names there only without `fips-mode` (`FourLetterWordMain`), and `localhost` is
-    /// seldom one of them.
+    /// Adapts the dialler to four-letter words. For these, Java verifies the host name only without `fips-mode`
+    /// (`FourLetterWordMain`). They are usually sent to `localhost`, which few certificates name.
     pub fn for_words(self) -> Self {
         Dialler { checks_names: self.checks_names && !self.fips_mode, ..self }
     }
 
-    /// A new connection.
+    /// Runs the handshake on a new connection, and verifies the server's host name.
     pub async fn lock(&self, socket: tokio::net::TcpStream) -> io::Result<TlsStream<tokio::net::TcpStream>> {
         let address = socket.peer_addr()?.ip();
         let connector = TlsConnector::from(self.config.clone());
-        // Names are checked below; this one only has to be one.
+        // Rustls requires a server name, but our verifier ignores it. The host name is verified after the handshake.
         let stream = connector.connect(ServerName::IpAddress(address.into()), socket).await.map_err(explain)?;
         self.check(stream.get_ref().1, address)?;
         Ok(stream)
     }
 
-    /// The same, for who waits.
+    /// The blocking version of [`Self::lock`].
     pub fn lock_blocking(&self, mut socket: TcpStream) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
         let address = socket.peer_addr()?.ip();
         let connection = ClientConnection::new(self.config.clone(), ServerName::IpAddress(address.into()));
@@ -88,7 +90,7 @@ impl Dialler {
         }
     }
 
-    /// Whom the certificate may name.
+    /// The names of which the certificate must contain one.
     fn hosts(&self, address: IpAddr) -> Vec<String> {
         let address = (!self.fips_mode).then(|| address.to_canonical().to_string());
         [self.host.clone()].into_iter().chain(address).collect()
@@ -100,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_is_called_by_its_name_has_to_show_that_name() {
+    fn fips_mode_requires_the_host_name_in_the_certificate() {
         const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/tls/testdata/server.jks");
         let dialler = |fips_mode| {
             let system = SystemProperties::of([

@@ -85,7 +85,7 @@ fn exchange(uri: &Uri, ocsp_request: Option<&[u8]>, bytes_max: usize, deadline: 
     Err(io::Error::other(format!("the response is larger than {bytes_max} bytes")))
 }
 
-/// A URL and what is asked of it.
+/// The cache key: a URL, and the OCSP request or the CRL's issuer.
 type Request = (String, Vec<u8>);
 /// A result and the time at which it expires.
 type Slot<T> = Arc<OnceLock<(Result<T, String>, Instant)>>;
@@ -104,7 +104,7 @@ impl<T: Clone> Cache<T> {
     pub fn get(&self, url: &str, request: &[u8], fetch: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
         let slot = {
             let (mut slots, now) = (self.slots.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
-            // An empty slot without other owners was left by a thread that could not wait.
+            // An empty slot without other owners was left by a thread that exceeded `WAITING_MAX`.
             slots.retain(|_, slot| slot.get().map_or(Arc::strong_count(slot) > 1, |(_, expires)| now < *expires));
             if slots.len() >= ENTRIES_MAX {
                 slots.clear();

@@ -1,19 +1,19 @@
-//! Key stores in Java's own format (JKS, as `sun.security.provider.JavaKeyStore` writes it): certificates in plain, keys behind the
-//! password, a checksum over all of it.
+//! Reads Java's JKS format (`sun.security.provider.JavaKeyStore`): unencrypted certificates, password-protected keys,
+//! and a checksum of the whole file.
 
 use sha1::{Digest as _, Sha1};
 use x509_parser::asn1_rs::{Any, FromDer};
 
 const MAGIC: u32 = 0xfeed_feed;
-/// What the checksum is mixed with.
+/// A constant that Java hashes between the password and the content.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
-/// In front of an encrypted key: its salt; behind it: a checksum.
+/// The length of a SHA-1 hash: of the checksums, and of the salt that precedes an encrypted key.
 const HASH: usize = 20;
 
-/// What is in a store.
+/// An entry of a store.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// A private key (PKCS#8, still behind the password) and its certificates, the own one first.
+    /// A private key (PKCS8, still encrypted) and its certificate chain, leaf first.
     Key(Vec<u8>, Vec<Vec<u8>>),
     /// A certificate that is trusted.
     Trusted(Vec<u8>),
@@ -21,14 +21,14 @@ pub enum Entry {
 
 /// Why a store cannot be read.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Flaw {
-    /// It begins with other bytes.
+pub enum Error {
+    /// The magic number or the version is wrong.
     #[error("not a JKS file")]
-    NoStore,
-    /// It ends early, or says what cannot be.
+    NotJks,
+    /// The file is truncated or has an invalid field.
     #[error("the file is damaged")]
     Damaged,
-    /// The checksum does not fit.
+    /// The checksum does not match.
     #[error("the password is wrong, or the file is damaged")]
     Password,
 }
@@ -36,87 +36,87 @@ pub enum Flaw {
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
-    fn take(&mut self, count: usize) -> Result<&'a [u8], Flaw> {
-        let (taken, rest) = self.0.split_at_checked(count).ok_or(Flaw::Damaged)?;
+    fn take(&mut self, count: usize) -> Result<&'a [u8], Error> {
+        let (taken, rest) = self.0.split_at_checked(count).ok_or(Error::Damaged)?;
         self.0 = rest;
         Ok(taken)
     }
 
-    fn int(&mut self) -> Result<u32, Flaw> {
-        self.take(4)?.try_into().map(u32::from_be_bytes).map_err(|_| Flaw::Damaged)
+    fn int(&mut self) -> Result<u32, Error> {
+        self.take(4)?.try_into().map(u32::from_be_bytes).map_err(|_| Error::Damaged)
     }
 
-    fn text(&mut self) -> Result<&'a [u8], Flaw> {
+    fn text(&mut self) -> Result<&'a [u8], Error> {
         let length = self.take(2)?;
         self.take(usize::from(length[0]) << 8 | usize::from(length[1]))
     }
 
-    fn long(&mut self) -> Result<&'a [u8], Flaw> {
+    fn bytes(&mut self) -> Result<&'a [u8], Error> {
         let length = self.int()?;
         self.take(length as usize)
     }
 
-    fn certificate(&mut self, version: u32) -> Result<Vec<u8>, Flaw> {
-        // cert-manager calls it X509, which is another name of the same to Java.
+    fn certificate(&mut self, version: u32) -> Result<Vec<u8>, Error> {
+        // cert-manager writes X509, which Java accepts as an alias of X.509.
         if version == 2 && ![b"X.509", &b"X509"[..]].contains(&self.text()?) {
-            return Err(Flaw::Damaged);
+            return Err(Error::Damaged);
         }
-        Ok(self.long()?.to_vec())
+        Ok(self.bytes()?.to_vec())
     }
 }
 
 /// Passwords are hashed as UTF-16.
-fn wide(password: &str) -> Vec<u8> {
+fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// The entries of a store, in order. Without a password nobody checks whether it is whole.
-pub fn read(file: &[u8], password: Option<&str>) -> Result<Vec<Entry>, Flaw> {
-    let body = file.len().checked_sub(HASH).map(|end| &file[..end]).ok_or(Flaw::NoStore)?;
+/// The entries of a store, in order. Without a password, the checksum is not verified.
+pub fn read(file: &[u8], password: Option<&str>) -> Result<Vec<Entry>, Error> {
+    let body = file.len().checked_sub(HASH).map(|end| &file[..end]).ok_or(Error::NotJks)?;
     let mut cursor = Cursor(body);
     let (magic, version) = (cursor.int()?, cursor.int()?);
     if magic != MAGIC || !(1..=2).contains(&version) {
-        return Err(Flaw::NoStore);
+        return Err(Error::NotJks);
     }
     if let Some(password) = password {
-        let sum = Sha1::new().chain_update(wide(password)).chain_update(WHITENER).chain_update(body).finalize();
+        let sum = Sha1::new().chain_update(utf16(password)).chain_update(WHITENER).chain_update(body).finalize();
         if sum[..] != file[body.len()..] {
-            return Err(Flaw::Password);
+            return Err(Error::Password);
         }
     }
     let mut entries = Vec::new();
     for _ in 0..cursor.int()? {
         let kind = cursor.int()?;
-        let (_alias, _made) = (cursor.text()?, cursor.take(8)?);
+        let (_alias, _created) = (cursor.text()?, cursor.take(8)?);
         entries.push(match kind {
             1 => {
-                let key = cursor.long()?.to_vec();
+                let key = cursor.bytes()?.to_vec();
                 let count = cursor.int()?;
                 Entry::Key(key, (0..count).map(|_| cursor.certificate(version)).collect::<Result<_, _>>()?)
             }
             2 => Entry::Trusted(cursor.certificate(version)?),
-            _ => return Err(Flaw::Damaged),
+            _ => return Err(Error::Damaged),
         });
     }
     Ok(entries)
 }
 
-/// The PKCS#8 key behind a password (`sun.security.provider.KeyProtector`): the bytes are mixed with a chain of hashes.
-pub fn open_key(sealed: &[u8], password: &str) -> Result<Vec<u8>, Flaw> {
-    // An EncryptedPrivateKeyInfo of two parts: which method, and an octet string.
-    let (_, info) = Any::from_der(sealed).map_err(|_| Flaw::Damaged)?;
-    let (rest, _method) = Any::from_der(info.data).map_err(|_| Flaw::Damaged)?;
-    let (_, bytes) = <&[u8]>::from_der(rest).map_err(|_| Flaw::Damaged)?;
-    let salt = bytes.get(..HASH).ok_or(Flaw::Damaged)?;
-    let (hidden, sum) = bytes[HASH..].split_last_chunk::<HASH>().ok_or(Flaw::Damaged)?;
-    let password = wide(password);
-    let (mut link, mut key) = (salt.to_vec(), Vec::with_capacity(hidden.len()));
-    for part in hidden.chunks(HASH) {
+/// Decrypts a PKCS8 key (`sun.security.provider.KeyProtector`). The key stream is a chain of SHA-1 hashes.
+pub fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, Error> {
+    // An `EncryptedPrivateKeyInfo` has two fields: the algorithm and the ciphertext.
+    let (_, info) = Any::from_der(encrypted).map_err(|_| Error::Damaged)?;
+    let (rest, _method) = Any::from_der(info.data).map_err(|_| Error::Damaged)?;
+    let (_, bytes) = <&[u8]>::from_der(rest).map_err(|_| Error::Damaged)?;
+    let salt = bytes.get(..HASH).ok_or(Error::Damaged)?;
+    let (ciphertext, sum) = bytes[HASH..].split_last_chunk::<HASH>().ok_or(Error::Damaged)?;
+    let password = utf16(password);
+    let (mut link, mut key) = (salt.to_vec(), Vec::with_capacity(ciphertext.len()));
+    for part in ciphertext.chunks(HASH) {
         link = Sha1::new().chain_update(&password).chain_update(&link).finalize().to_vec();
-        key.extend(part.iter().zip(&link).map(|(hidden, mask)| hidden ^ mask));
+        key.extend(part.iter().zip(&link).map(|(ciphertext, mask)| ciphertext ^ mask));
     }
     let found = Sha1::new().chain_update(&password).chain_update(&key).finalize();
-    if found[..] == sum[..] { Ok(key) } else { Err(Flaw::Password) }
+    if found[..] == sum[..] { Ok(key) } else { Err(Error::Password) }
 }
 
 #[cfg(test)]
@@ -127,26 +127,26 @@ mod tests {
     const STORE: &[u8] = include_bytes!("testdata/server.jks");
 
     #[test]
-    fn a_store_of_keytools_is_read() {
+    fn a_store_from_keytool_is_read() {
         let entries = read(STORE, Some("password")).unwrap();
-        let [Entry::Trusted(trusted), Entry::Key(sealed, chain)] = &entries[..] else { panic!("other entries") };
+        let [Entry::Trusted(trusted), Entry::Key(encrypted, chain)] = &entries[..] else { panic!("other entries") };
         assert_eq!((chain.len(), &chain[0]), (1, trusted));
-        let key = open_key(sealed, "password").unwrap();
+        let key = decrypt_key(encrypted, "password").unwrap();
         openssl::pkey::PKey::private_key_from_der(&key).unwrap();
-        assert_eq!(open_key(sealed, "other"), Err(Flaw::Password));
-        assert_eq!(read(STORE, Some("other")), Err(Flaw::Password));
+        assert_eq!(decrypt_key(encrypted, "other"), Err(Error::Password));
+        assert_eq!(read(STORE, Some("other")), Err(Error::Password));
     }
 
     #[test]
-    fn torn_and_foreign_files_are_refused_wherever_they_end() {
+    fn truncated_and_foreign_files_are_rejected() {
         for end in 0..STORE.len() {
             assert!(read(&STORE[..end], Some("password")).is_err());
             let _ = read(&STORE[..end], None);
         }
-        let Entry::Key(sealed, _) = &read(STORE, None).unwrap()[1] else { panic!() };
-        for end in 0..sealed.len() {
-            assert!(open_key(&sealed[..end], "password").is_err());
+        let Entry::Key(encrypted, _) = &read(STORE, None).unwrap()[1] else { panic!() };
+        for end in 0..encrypted.len() {
+            assert!(decrypt_key(&encrypted[..end], "password").is_err());
         }
-        assert_eq!(read(&[0; 100], None), Err(Flaw::NoStore));
+        assert_eq!(read(&[0; 100], None), Err(Error::NotJks));
     }
 }

@@ -1,5 +1,5 @@
-//! The keys that this process presents: which of a store's keys fits a handshake, and when the certificates in use expire.
-//! Must not depend on trust.
+//! The keys that this process presents: chooses a key for each handshake, and reports when the certificates in use
+//! expire. Must not verify peers.
 
 use super::signatures::Key;
 use super::stores::{Identity, Store};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-/// All keys that were loaded and not dropped, oldest first. The keys of a failed reload drop out by themselves.
+/// All loaded keys, oldest first. The references are weak, so the keys of a failed reload disappear.
 static LOADED: Mutex<Vec<Weak<Keys>>> = Mutex::new(Vec::new());
 
 /// The usable keys of one store for one side of a handshake.
@@ -22,12 +22,12 @@ pub(super) struct Keys {
     setting: String,
     file: PathBuf,
     side: Side,
-    /// When the first certificate in the chain of the best key expires, in Unix time.
+    /// The earliest expiry in the chain of the preferred key, in Unix time.
     expiry_seconds: i64,
 }
 
 impl Keys {
-    /// Also returns why peers will reject the best key, if they will. They would give no reason.
+    /// Also returns the defect, if any, for which peers will reject the preferred key. The peers do not report it.
     pub fn load(
         store: &Store,
         side: Side,
@@ -35,7 +35,8 @@ impl Keys {
         allows_weak: bool,
     ) -> Result<(Arc<Keys>, Option<String>), String> {
         let mut identities = store.identities()?;
-        // As in Java's key manager. A renewed key may be in the store beside the old one.
+        // Prefer valid certificates for this side, as Java's key manager does: a store may hold both an expired key and
+        // its replacement.
         identities.sort_by_cached_key(|one| {
             (one.chain[0].forbids(side).is_some(), !one.chain[0].parsed().validity().is_valid())
         });
@@ -46,7 +47,7 @@ impl Keys {
                 Err(why) => refusal = refusal.or(Some(why)),
             }
         }
-        let Some(&(_, best)) = usable.first() else { return Err(store.flaw(refusal.unwrap_or_default())) };
+        let Some(&(_, best)) = usable.first() else { return Err(store.error(refusal.unwrap_or_default())) };
         let issuers = |one: &Identity| one.chain.iter().map(|one| one.parsed().issuer().as_raw().to_vec()).collect();
         let keys = Arc::new(Keys {
             all: usable.into_iter().map(|(key, identity)| (Arc::new(key), issuers(identity))).collect(),
@@ -104,7 +105,7 @@ fn defect(Identity { key, chain }: &Identity) -> Option<String> {
 pub(crate) fn expiries(files: &[PathBuf]) -> BTreeMap<String, i64> {
     let loaded: Vec<_> =
         LOADED.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect();
-    // Old connections may keep replaced keys alive, so the last ones count.
+    // Old connections may keep replaced keys alive, so only the most recently loaded keys are reported.
     let own = loaded.iter().filter(|keys| files.contains(&keys.file));
     let newest = BTreeMap::from_iter(own.map(|keys| ((&keys.setting, keys.side == Side::Client), keys.expiry_seconds)));
     let mut earliest = BTreeMap::new();

@@ -44,19 +44,19 @@ use trust::{Policy, Trust};
 /// The first byte of a TLS connection.
 pub const HANDSHAKE: u8 = 0x16;
 
-/// What is wrong with the settings of TLS or with their files.
+/// An error in the TLS settings or in the files that they name.
 #[derive(Debug, thiserror::Error)]
-#[error("TLS for {whom}: {why}")]
+#[error("TLS for {peers}: {why}")]
 pub struct Flaw {
-    whom: &'static str,
+    peers: &'static str,
     why: String,
 }
 
 /// The TLS settings for one kind of connection.
 pub struct Settings<'a> {
-    /// Who the peers are.
-    whom: &'static str,
-    /// What the names of the settings begin with.
+    /// The kind of peer, for messages.
+    peers: &'static str,
+    /// The prefix of the settings, such as `ssl.quorum.`.
     prefix: &'static str,
     key: Option<Store>,
     trust: Option<Store>,
@@ -81,7 +81,7 @@ impl<'a> Settings<'a> {
     /// `ssl.*`, for the server's port.
     pub fn of_clients(config: &'a Config) -> Self {
         Settings {
-            whom: "clients",
+            peers: "clients",
             prefix: "ssl.",
             key: Store::new(
                 "ssl.keyStore",
@@ -128,13 +128,13 @@ impl<'a> Settings<'a> {
 
     /// `ssl.*`, for a client command.
     fn of_servers(config: &'a Config) -> Self {
-        Settings { whom: "servers", server_trust: None, ..Self::of_clients(config) }
+        Settings { peers: "servers", server_trust: None, ..Self::of_clients(config) }
     }
 
     /// `ssl.quorum.*`.
     pub fn of_members(config: &'a Config) -> Self {
         Settings {
-            whom: "the quorum",
+            peers: "the quorum",
             prefix: "ssl.quorum.",
             key: Store::new(
                 "ssl.quorum.keyStore",
@@ -176,7 +176,7 @@ impl<'a> Settings<'a> {
     /// The admin server uses the quorum's settings, without revocation checking (`JettyAdminServer`).
     pub(crate) fn of_admin(config: &'a Config) -> Self {
         let auth = if config.admin_need_client_auth { ClientAuth::Need } else { ClientAuth::None };
-        Settings { whom: "the admin server", auth, revocation: None, client_key: None, ..Self::of_members(config) }
+        Settings { peers: "the admin server", auth, revocation: None, client_key: None, ..Self::of_members(config) }
     }
 
     /// `metricsProvider.ssl.*`.
@@ -189,7 +189,7 @@ impl<'a> Settings<'a> {
             config.metrics_trust_store_type(),
         );
         Settings {
-            whom: "the metrics port",
+            peers: "the metrics port",
             prefix: "metricsProvider.ssl.",
             key: Store::new(
                 "metricsProvider.ssl.keyStore",
@@ -214,8 +214,8 @@ impl<'a> Settings<'a> {
         }
     }
 
-    fn flawed(&self, why: impl std::fmt::Display) -> Flaw {
-        Flaw { whom: self.whom, why: why.to_string() }
+    fn error(&self, why: impl std::fmt::Display) -> Flaw {
+        Flaw { peers: self.peers, why: why.to_string() }
     }
 
     /// The files of all stores and passwords.
@@ -224,14 +224,14 @@ impl<'a> Settings<'a> {
         stores.into_iter().flatten().flat_map(Store::files).map(Path::to_path_buf).collect()
     }
 
-    /// The versions that are spoken; both without a list.
+    /// The enabled protocol versions. The default is TLS 1.3 and TLS 1.2.
     fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, Flaw> {
         let mut versions = Vec::new();
         for name in self.versions.iter() {
             match name.as_str() {
                 "TLSv1.3" => versions.push(&version::TLS13),
                 "TLSv1.2" => versions.push(&version::TLS12),
-                // Java's word for whatever it has.
+                // In Java, these names select all supported versions.
                 "TLS" | "Default" => versions.extend([&version::TLS13, &version::TLS12]),
                 other => tracing::warn!(
                     version = other,
@@ -243,24 +243,25 @@ impl<'a> Settings<'a> {
             (false, _) => Ok(versions),
             (true, true) => Ok(vec![&version::TLS13, &version::TLS12]),
             (true, false) => {
-                Err(self.flawed("none of the configured protocol versions is supported; enable TLSv1.3 or TLSv1.2"))
+                Err(self.error("none of the configured protocol versions is supported; enable TLSv1.3 or TLSv1.2"))
             }
         }
     }
 
-    /// The cipher suites of the operator's list that exist here, in its order; all without a list.
+    /// A provider with the configured cipher suites that are supported, in the configured order. The default is all
+    /// suites.
     fn provider(&self) -> Result<Arc<CryptoProvider>, Flaw> {
         let mut provider = algorithms();
         if !self.suites.is_empty() {
             let known = std::mem::take(&mut provider.cipher_suites);
-            // Java leaves the version out of the names of TLS 1.3.
+            // Java's names of the TLS 1.3 suites do not contain the version.
             let name = |suite: &SupportedCipherSuite| format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
             let find = |wanted: &String| known.iter().find(|suite| name(suite) == *wanted).copied();
             provider.cipher_suites = self.suites.iter().filter_map(find).collect();
             if provider.cipher_suites.is_empty() {
                 let known: Vec<String> = known.iter().map(name).collect();
                 let (prefix, known) = (self.prefix, known.join(", "));
-                return Err(self.flawed(format!(
+                return Err(self.error(format!(
                     "none of {prefix}ciphersuites is supported (CBC suites are not); choose from {known}"
                 )));
             }
@@ -268,7 +269,8 @@ impl<'a> Settings<'a> {
         Ok(Arc::new(provider))
     }
 
-    /// Loads what both sides of a handshake need. With `crl` or `ocsp`, a handshake that is built on it may block on a download.
+    /// Loads the trust stores and selects the algorithms. With `crl` or `ocsp`, a handshake that uses the result may
+    /// block on a download.
     pub fn parts(&self) -> Result<Parts, Flaw> {
         let load = |store: &Store| {
             let policy = Policy {
@@ -278,8 +280,8 @@ impl<'a> Settings<'a> {
                 allows_weak: self.allows_weak,
                 revocation: self.revocation,
             };
-            let trust = Trust::new(store.trusted().map_err(|why| self.flawed(why))?, policy);
-            trust.map(Arc::new).map_err(|error| self.flawed(store.flaw(error)))
+            let trust = Trust::new(store.trusted().map_err(|why| self.error(why))?, policy);
+            trust.map(Arc::new).map_err(|error| self.error(store.error(error)))
         };
         let (provider, versions) = (self.provider()?, self.versions()?);
         let trust_in_servers = self.trust.as_ref().map(load).transpose()?;
@@ -288,10 +290,10 @@ impl<'a> Settings<'a> {
     }
 
     fn keys(&self, store: &Store, side: Side) -> Result<Arc<Keys>, Flaw> {
-        let (keys, defect) = Keys::load(store, side, self.prefix, self.allows_weak).map_err(|why| self.flawed(why))?;
+        let (keys, defect) = Keys::load(store, side, self.prefix, self.allows_weak).map_err(|why| self.error(why))?;
         match defect {
-            Some(why) if self.is_reload => return Err(self.flawed(store.flaw(why))),
-            // The plain port works without it.
+            Some(why) if self.is_reload => return Err(self.error(store.error(why))),
+            // At startup this is only a warning, because the plain port works without a valid certificate.
             Some(why) => tracing::warn!(key = format!("{}.location", store.setting), file = ?store.file, "{why}"),
             None => {}
         }
@@ -307,30 +309,30 @@ impl<'a> Settings<'a> {
     pub fn accepting(&self, parts: &Parts) -> Result<Arc<ServerConfig>, Flaw> {
         let prefix = self.prefix;
         let store = self.key.as_ref().ok_or_else(|| {
-            self.flawed(format!(
+            self.error(format!(
                 "{prefix}keyStore.location is missing; set it to the file with this server's private key and certificate"
             ))
         })?;
         let keys = self.keys(store, Side::Server)?;
         let builder = ServerConfig::builder_with_provider(parts.provider.clone());
-        let builder = builder.with_protocol_versions(&parts.versions).map_err(|error| self.flawed(error))?;
+        let builder = builder.with_protocol_versions(&parts.versions).map_err(|error| self.error(error))?;
         let builder = match (self.auth, &parts.trust_in_clients) {
             (ClientAuth::None, _) => builder.with_no_client_auth(),
             (_, Some(trust)) => builder.with_client_cert_verifier(trust.clone()),
             (_, None) => {
-                let switch = match self.whom {
+                let switch = match self.peers {
                     "the admin server" => "admin.needClientAuth=false".into(),
                     "the metrics port" => format!("{prefix}need.client.auth=false"),
                     _ => format!("{prefix}clientAuth=none"),
                 };
-                return Err(self.flawed(format!(
+                return Err(self.error(format!(
                     "{prefix}trustStore.location is missing: it is needed to verify client certificates; set it, or \
                      set {switch}"
                 )));
             }
         };
         let mut config = builder.with_cert_resolver(keys);
-        // Of the suites that both sides have, the operator's list says which is best.
+        // If the operator has listed cipher suites, that order takes precedence over the client's.
         config.ignore_client_order = !self.suites.is_empty();
         // A resumed session would skip the check of a certificate that has expired or been revoked since.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -342,12 +344,12 @@ impl<'a> Settings<'a> {
     pub fn dialling(&self, parts: &Parts) -> Result<Arc<ClientConfig>, Flaw> {
         let prefix = self.prefix;
         let trust = parts.trust_in_servers.clone().ok_or_else(|| {
-            self.flawed(format!(
+            self.error(format!(
                 "{prefix}trustStore.location is missing; set it to the file with the trusted CA certificates"
             ))
         })?;
         let builder = ClientConfig::builder_with_provider(parts.provider.clone());
-        let builder = builder.with_protocol_versions(&parts.versions).map_err(|error| self.flawed(error))?;
+        let builder = builder.with_protocol_versions(&parts.versions).map_err(|error| self.error(error))?;
         let builder = builder.dangerous().with_custom_certificate_verifier(trust);
         let mut config = match self.client_key.as_ref().or(self.key.as_ref()) {
             Some(store) => builder.with_client_cert_resolver(self.keys(store, Side::Client)?),
@@ -365,7 +367,7 @@ pub(crate) fn server_files(config: &Config) -> Vec<PathBuf> {
         .concat()
 }
 
-/// What both sides of a handshake are made of.
+/// The algorithms, versions and trust stores that the configurations for incoming and outgoing connections share.
 pub struct Parts {
     provider: Arc<CryptoProvider>,
     versions: Vec<&'static SupportedProtocolVersion>,
@@ -373,12 +375,12 @@ pub struct Parts {
     trust_in_clients: Option<Arc<Trust>>,
 }
 
-/// What a handshake with a client of this server needs. A configuration that asks for the verification of client host names
-/// is refused, because the result cannot do that.
+/// The TLS configuration of the client port. Fails if `config` enables the verification of client host names, which a
+/// `ServerConfig` cannot do.
 pub fn for_clients(config: &Config) -> Result<Arc<ServerConfig>, Flaw> {
     let settings = Settings::of_clients(config);
     if config.ssl_client_hostname_verification && config.ssl_hostname_verification {
-        return Err(settings.flawed("ssl.clientHostnameVerification needs a call of check_host after the handshake"));
+        return Err(settings.error("ssl.clientHostnameVerification needs a call of check_host after the handshake"));
     }
     settings.accepting(&settings.parts()?)
 }

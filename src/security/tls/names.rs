@@ -10,8 +10,8 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Name};
 use x509_parser::x509::AttributeTypeAndValue;
 
-/// Attributes that have a word; the others are numbers.
-const WORDS: &[(&str, &str)] = &[
+/// The attribute types that have a keyword. Other types are written as object identifiers.
+const KEYWORDS: &[(&str, &str)] = &[
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
     ("2.5.4.7", "L"),
@@ -24,11 +24,11 @@ const WORDS: &[(&str, &str)] = &[
 ];
 /// Alternative names of a certificate that an error message lists.
 const NAMES_SHOWN: usize = 10;
-/// What a backslash stands before, besides blanks at both ends.
+/// The characters that are escaped with a backslash. Leading and trailing blanks are escaped too.
 const ESCAPED: &str = ",=+<>#;\"\\";
 
-/// The holder's, as Java writes it (`X500Principal.getName`, RFC 2253): access lists of the scheme x509 are compared with it letter by
-/// letter. The last part comes first.
+/// Formats a distinguished name as Java does (`X500Principal.getName`, RFC 2253), last component first. The result must
+/// be identical, because ACLs of the `x509` scheme are compared with it as strings.
 pub fn rfc2253(name: &X509Name<'_>) -> String {
     let parts: Vec<String> = name.iter().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+")).collect();
     parts.into_iter().rev().collect::<Vec<_>>().join(",")
@@ -36,19 +36,20 @@ pub fn rfc2253(name: &X509Name<'_>) -> String {
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let number = attribute.attr_type().to_id_string();
-    let word = WORDS.iter().find(|(known, _)| *known == number).map(|(_, word)| *word);
-    if let (Some(word), Some(text)) = (word, text(attribute)) {
-        return format!("{word}={}", escaped(&text));
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == number).map(|(_, keyword)| *keyword);
+    if let (Some(keyword), Some(text)) = (keyword, text(attribute)) {
+        return format!("{keyword}={}", escaped(&text));
     }
-    // As its bytes.
+    // Other values are written as hexadecimal DER.
     let bytes = attribute.attr_value().to_der_vec().unwrap_or_default();
-    bytes.iter().fold(format!("{}=#", word.unwrap_or(&number)), |mut hex, byte| {
+    bytes.iter().fold(format!("{}=#", keyword.unwrap_or(&number)), |mut hex, byte| {
         let _ = write!(hex, "{byte:02x}");
         hex
     })
 }
 
-/// The text of an attribute. Java 17 reads all as UTF-8; newer ones read old kinds of text as what they are, and so they are read here.
+/// The value of a string attribute. Java 17 decodes every string type as UTF-8. This follows later versions, which
+/// decode `T61String` and `BMPString` correctly.
 fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let bytes = attribute.as_slice();
     match attribute.attr_value().tag() {
@@ -73,20 +74,21 @@ fn escaped(text: &str) -> String {
     escaped
 }
 
-/// By which rules a name is one of a certificate's.
+/// The rules for matching a host name against a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rules {
-    /// Members and, without `fips-mode`, clients of the original (`ZKHostnameVerifier`).
+    /// ZooKeeper's rules (`ZKHostnameVerifier`). Java members use them, and so do Java clients without `fips-mode`.
     Own,
-    /// Java's check for HTTPS (`sun.security.util.HostnameChecker`): stars may be in every part but the last, and an address is no common
-    /// name.
+    /// Java's rules for HTTPS (`sun.security.util.HostnameChecker`): every label but the last may contain wildcards,
+    /// and an IP address never matches the common name.
     Https,
 }
 
-/// Refuses a certificate that is for none of these names and addresses; `key` is the setting that would not.
+/// Rejects a certificate that matches none of these host names and addresses. `key` is the setting that disables the
+/// check, for the error message.
 pub fn check_host(chain: Option<&[CertificateDer<'_>]>, hosts: &[String], rules: Rules, key: &str) -> io::Result<()> {
     let certificate = chain.and_then(<[_]>::first);
-    if certificate.is_some_and(|certificate| hosts.iter().any(|host| is_of(certificate, host, rules))) {
+    if certificate.is_some_and(|certificate| hosts.iter().any(|host| is_valid_for(certificate, host, rules))) {
         return Ok(());
     }
     let why = format!(
@@ -98,8 +100,8 @@ pub fn check_host(chain: Option<&[CertificateDer<'_>]>, hosts: &[String], rules:
     Err(io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-/// [`check_host`] for a connected peer. If no name fits, `reverse_dns` lets the name of its address count, provided that the
-/// name resolves to that address again. This may wait for a name server.
+/// [`check_host`] for a connected peer. If no host matches, tries the DNS name of the address `reverse_dns`, provided
+/// that the name resolves to that address again. This may wait for a name server.
 pub(crate) fn check_peer(
     chain: Option<&[CertificateDer<'_>]>,
     hosts: &[String],
@@ -136,7 +138,7 @@ fn describe(certificate: &CertificateDer<'_>) -> Option<String> {
 }
 
 /// Whether a certificate is for this host name or address.
-fn is_of(certificate: &CertificateDer<'_>, host: &str, rules: Rules) -> bool {
+fn is_valid_for(certificate: &CertificateDer<'_>, host: &str, rules: Rules) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
     let names = certificate.subject_alternative_name().ok().flatten();
     let names = names.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
@@ -150,23 +152,23 @@ fn is_of(certificate: &CertificateDer<'_>, host: &str, rules: Rules) -> bool {
     }
     let is_subject = || {
         let name = certificate.subject().iter_common_name().last().and_then(text);
-        name.is_some_and(|name| fits(&name, host, rules))
+        name.is_some_and(|name| name_matches(&name, host, rules))
     };
     match host.parse() {
         Ok(_) if rules == Rules::Own && hosts.is_empty() && addresses.is_empty() => is_subject(),
         Ok(IpAddr::V4(address)) => addresses.contains(&&address.octets()[..]),
         Ok(IpAddr::V6(address)) => addresses.contains(&&address.octets()[..]),
         Err(_) if hosts.is_empty() => is_subject(),
-        Err(_) => hosts.iter().any(|name| fits(name, host, rules)),
+        Err(_) => hosts.iter().any(|name| name_matches(name, host, rules)),
     }
 }
 
-/// A star stands for anything without a dot, wherever it is.
-fn fits(pattern: &str, host: &str, rules: Rules) -> bool {
+/// Whether `host` matches `pattern`. A `*` at any position matches any text without a dot.
+fn name_matches(pattern: &str, host: &str, rules: Rules) -> bool {
     let [pattern, host] = [pattern, host].map(|name| name.trim_end_matches('.').to_ascii_lowercase());
     match (pattern.split_once('*'), rules) {
         (None, _) => pattern == host,
-        // A second one is a letter (`ZKHostnameVerifier.matchIdentity`).
+        // A second `*` is a literal character (`ZKHostnameVerifier.matchIdentity`).
         (Some((start, end)), Rules::Own) => {
             let part = host.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
             part.is_some_and(|part| !part.contains('.'))
@@ -174,19 +176,21 @@ fn fits(pattern: &str, host: &str, rules: Rules) -> bool {
         (Some(_), Rules::Https) => {
             let ends_with_star = pattern.rsplit('.').next().is_some_and(|last| last.contains('*'));
             let (patterns, parts) = (pattern.split('.'), host.split('.'));
-            !ends_with_star && patterns.clone().count() == parts.clone().count() && patterns.zip(parts).all(part_fits)
+            !ends_with_star
+                && patterns.clone().count() == parts.clone().count()
+                && patterns.zip(parts).all(label_matches)
         }
     }
 }
 
-/// Whether the texts between the stars stand in a part of a name, in their order.
-fn part_fits((pattern, part): (&str, &str)) -> bool {
+/// Whether one label of a host name matches a pattern with any number of wildcards.
+fn label_matches((pattern, part): (&str, &str)) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == part };
     let Some(mut left) = part.strip_prefix(start) else { return false };
     let (between, end) = rest.rsplit_once('*').unwrap_or(("", rest));
     for text in between.split('*') {
-        let Some((_, behind)) = left.split_once(text) else { return false };
-        left = behind;
+        let Some((_, after)) = left.split_once(text) else { return false };
+        left = after;
     }
     left.ends_with(end)
 }
@@ -206,9 +210,9 @@ mod tests {
         }
     }
 
-    /// The last column is what `HostnameChecker` answers.
+    /// The last column is the result of Java's `HostnameChecker`.
     #[test]
-    fn a_star_stands_for_anything_without_a_dot() {
+    fn a_wildcard_matches_any_text_without_a_dot() {
         for (pattern, host, own, https) in [
             ("zk1.example.com", "ZK1.example.com.", true, true),
             ("*.example.com", "zk1.example.com", true, true),
@@ -227,17 +231,19 @@ mod tests {
             ("zk1.*", "zk1.internal", true, false),
             ("zk1", "zk2", false, false),
         ] {
-            let found = [Rules::Own, Rules::Https].map(|rules| fits(pattern, host, rules));
+            let found = [Rules::Own, Rules::Https].map(|rules| name_matches(pattern, host, rules));
             assert_eq!(found, [own, https], "{pattern} {host}");
         }
     }
 
-    /// Made by openssl: one for CN=10.0.0.1 and nothing else; CN=zk1 with the address 10.0.0.2; CN=zk1 with zk2 and zk*.example.com.
+    /// The file has three certificates: CN=10.0.0.1 without alternative names, CN=zk1 with the address 10.0.0.2, and
+    /// CN=zk1 with the names `zk2` and `zk*.example.com`.
     #[test]
-    fn a_common_name_counts_where_nothing_else_is_named() {
+    fn the_common_name_is_used_only_without_alternative_names() {
         let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(include_bytes!("testdata/hosts.pem")).collect();
         let hosts = ["10.0.0.1", "10.0.0.2", "zk1", "zk2", "zk3.example.com"];
-        let found = read.unwrap().iter().map(|one| hosts.map(|host| is_of(one, host, Rules::Own))).collect::<Vec<_>>();
+        let found =
+            read.unwrap().iter().map(|one| hosts.map(|host| is_valid_for(one, host, Rules::Own))).collect::<Vec<_>>();
         let expected =
             [[true, false, false, false, false], [false, true, true, false, false], [false, false, false, true, true]];
         assert_eq!(found, expected);

@@ -1,4 +1,4 @@
-//! The blocks of a PEM file, found as leniently as Java's `PemReader` finds them: any text may stand around them.
+//! Finds the blocks of a PEM file. Like Java's `PemReader`, it ignores any text around them.
 
 use crate::config::text;
 use base64::Engine;

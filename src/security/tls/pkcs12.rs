@@ -1,7 +1,7 @@
 //! PKCS12 stores and encrypted PKCS8 keys. Must not depend on files or settings.
 //!
-//! Two libraries read PKCS12. p12-keystore sees all keys and Java's mark on trusted certificates, but takes only DER and the
-//! usual ciphers. OpenSSL also takes the BER of Bouncy Castle and all old ciphers, but sees only the first key.
+//! Two libraries read PKCS12. p12-keystore sees all keys and Java's mark on trusted certificates, but takes only DER
+//! and the usual ciphers. OpenSSL also takes the BER of Bouncy Castle and all old ciphers, but sees only the first key.
 
 use super::certificate::{CHAIN_MAX, Certificate};
 use super::stores::{Contents, Identity, WRONG_PASSWORD};

@@ -1,5 +1,6 @@
-//! Certificate policies along a path (RFC 5280, 6.1). OpenSSL's own check refuses every path that requires an explicit policy
-//! unless it is given an initial policy set, which its bindings cannot set. Must not depend on stores or on trust.
+//! Certificate policies along a path (RFC 5280, 6.1). OpenSSL's own check refuses every path that requires an explicit
+//! policy unless it is given an initial policy set, which its bindings cannot set. Must not depend on stores or on
+//! trust.
 
 use super::certificate::Certificate;
 use std::collections::HashSet;
@@ -7,8 +8,8 @@ use x509_parser::extensions::ParsedExtension;
 
 const ANY_POLICY: &str = "2.5.29.32.0";
 
-/// Checks a path from the leaf up to, but without, the trust anchor. Any policy is acceptable, as in Java, so the set of
-/// expected policies can replace the RFC's tree.
+/// Checks a path from the leaf up to, but without, the trust anchor. Any policy is acceptable, as in Java, so the set
+/// of expected policies can replace the RFC's tree.
 pub(super) fn check(path: &[Certificate]) -> Result<(), String> {
     let mut expected = HashSet::from([ANY_POLICY.to_owned()]);
     let [mut explicit, mut mapping, mut any] = [u32::MAX; 3];

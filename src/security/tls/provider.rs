@@ -11,13 +11,14 @@ use rustls::crypto::{ActiveKeyExchange, CryptoProvider, SharedSecret, SupportedK
 use rustls::{CipherSuiteCommon, Error, NamedGroup, PeerMisbehaved, SupportedCipherSuite, Tls12CipherSuite};
 use std::sync::LazyLock;
 
-/// Records that one side may encrypt with AES-GCM in TLS 1.2, which never renews a key. Rustls closes the connection after
-/// 2^24, which busy members reach within hours. That keeps the chance to tell records of full length from noise below 2^-60
-/// (draft-irtf-cfrg-aead-limits, 5.1.1); here it is 2^-44, and less for short ones. NIST allows 2^32 even with random nonces,
-/// and sets no bound for counted ones, as here (SP 800-38D, 8.3).
+/// The number of records that one side may encrypt with AES-GCM in TLS 1.2, which never renews a key. By default,
+/// rustls closes the connection after 2^24 records, which busy members reach within hours. That default keeps the
+/// probability of distinguishing full-length records from random data below 2^-60 (draft-irtf-cfrg-aead-limits, 5.1.1).
+/// With this limit it is 2^-44, and lower for short records. NIST allows 2^32 records even with random nonces, and sets
+/// no limit for counter nonces, which rustls uses (SP 800-38D, 8.3).
 const RECORDS_MAX: u64 = 1 << 32;
 
-/// The cipher suites, best first. For TLS 1.2 that is ChaCha20-Poly1305, which has no such bound.
+/// The cipher suites in order of preference. For TLS 1.2, ChaCha20-Poly1305 is first, because it has no record limit.
 static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
     let mut suites = ring::DEFAULT_CIPHER_SUITES.to_vec();
     for suite in &mut suites {
@@ -28,8 +29,8 @@ static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
             *suite = SupportedCipherSuite::Tls12(Box::leak(Box::new(Tls12CipherSuite { common, ..*of })));
         }
     }
-    let wears_out = |suite: &SupportedCipherSuite| matches!(suite, SupportedCipherSuite::Tls12(of) if of.common.confidentiality_limit == RECORDS_MAX);
-    suites.sort_by_key(wears_out);
+    let has_record_limit = |suite: &SupportedCipherSuite| matches!(suite, SupportedCipherSuite::Tls12(of) if of.common.confidentiality_limit == RECORDS_MAX);
+    suites.sort_by_key(has_record_limit);
     suites
 });
 
@@ -94,9 +95,9 @@ impl ActiveKeyExchange for Exchange {
 mod tests {
     use super::*;
 
-    /// Rustls would end it after 2^24 records.
+    /// By default, rustls closes the connection after 2^24 records.
     #[test]
-    fn a_connection_of_tls_1_2_lasts_for_weeks_of_records_and_by_choice_for_ever() {
+    fn tls_1_2_prefers_suites_without_a_record_limit_and_raises_the_limit_of_the_others() {
         let suites = algorithms().cipher_suites;
         let of_tls12 = suites.iter().filter_map(|suite| match suite {
             SupportedCipherSuite::Tls12(of) => Some(of.common.confidentiality_limit),

@@ -1,5 +1,6 @@
-//! Checks certificates against CRLs and OCSP responders, as Java's `RevocationChecker` does: a certificate whose status is
-//! unknown is refused. It is given only validated paths, so every URL comes from a trusted CA. Must not depend on settings.
+//! Checks certificates against CRLs and OCSP responders, as Java's `RevocationChecker` does: a certificate whose status
+//! is unknown is refused. It is given only validated paths, so every URL comes from a trusted CA. Must not depend on
+//! settings.
 
 use super::certificate::Certificate;
 use super::download::{self, Cache};

@@ -41,8 +41,8 @@ const SCHEMES: &[Scheme] = &[
     Scheme(SignatureScheme::RSA_PKCS1_SHA512, Id::RSA, Method::Pkcs1, MessageDigest::sha512),
 ];
 
-/// The schemes that are offered to peers. SHA-1 is never accepted in a handshake signature. It is listed because a Java peer
-/// would otherwise withhold a certificate that is signed with it, and no log would give the reason.
+/// The schemes that are offered to peers. SHA-1 is never accepted in a handshake signature. It is listed because a Java
+/// peer would otherwise withhold a certificate that is signed with it, and no log would give the reason.
 pub(super) fn offered() -> Vec<SignatureScheme> {
     let for_certificates = [SignatureScheme::RSA_PKCS1_SHA1, SignatureScheme::ECDSA_SHA1_Legacy];
     SCHEMES.iter().map(|scheme| scheme.0).chain(for_certificates).collect()

@@ -1,4 +1,4 @@
-//! Reads key stores and trust stores in PEM, PKCS12 and JKS. Must not decide which key is used or whom to trust.
+//! Reads key stores and trust stores in PEM, PKCS12 and JKS. Must not choose a key or verify a peer.
 
 use super::certificate::Certificate;
 use super::{jks, pem, pkcs12};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 pub(super) const WRONG_PASSWORD: &str = "the password is wrong, or the file is damaged";
 const NO_BCFKS: &str = "BCFKS stores are not supported; convert the file to PKCS12 or PEM";
 
-/// Where a store is, and what opens it.
+/// The location, password and type of a store.
 #[derive(Debug, Clone)]
 pub(super) struct Store {
     /// The name of its settings, such as `ssl.keyStore`.
@@ -24,7 +24,7 @@ pub(super) struct Store {
     pub kind: Option<StoreType>,
 }
 
-/// A private key and its certificates, its own first.
+/// A private key and its certificate chain, leaf first.
 #[derive(Debug)]
 pub(super) struct Identity {
     pub key: PKey<Private>,
@@ -50,24 +50,24 @@ impl Store {
     }
 
     /// A message that names the setting and the file.
-    pub fn flaw(&self, why: impl std::fmt::Display) -> String {
+    pub fn error(&self, why: impl std::fmt::Display) -> String {
         format!("{}.location: cannot load {}: {why}", self.setting, self.file.display())
     }
 
-    /// The same for a store that was opened with this password, with its likely mistake if the password is the cause.
-    fn flaw_with(&self, why: String, password: &str) -> String {
+    /// Like [`Self::error`]. If the password is the cause, also names the likely mistake in the password file.
+    fn error_with_hint(&self, why: String, password: &str) -> String {
         let is_quoted = |quote| password.len() > 1 && password.starts_with(quote) && password.ends_with(quote);
         let Some(file) = self.password_file.as_ref().filter(|_| why.contains("password")) else {
-            return self.flaw(why);
+            return self.error(why);
         };
         let mistake = match password {
             _ if password.is_empty() => "is empty",
             _ if password.contains('\n') => "has several lines, and all of them count as the password",
             _ if password.trim() != password => "has blanks around the password, which count as part of it",
             _ if is_quoted('"') || is_quoted('\'') => "has quotes around the password, which count as part of it",
-            _ => return self.flaw(why),
+            _ => return self.error(why),
         };
-        self.flaw(format!("{why}; the password file {} {mistake}", file.display()))
+        self.error(format!("{why}; the password file {} {mistake}", file.display()))
     }
 
     fn kind(&self) -> Result<StoreType, String> {
@@ -80,7 +80,7 @@ impl Store {
             _ => None,
         };
         self.kind.or_else(by_name).ok_or_else(|| {
-            self.flaw(
+            self.error(
                 "unknown store type: use the extension .jks, .pem or .p12, or set keyStore.type or trustStore.type",
             )
         })
@@ -88,16 +88,16 @@ impl Store {
 
     fn open(&self) -> Result<(StoreType, Vec<u8>, String), String> {
         let kind = self.kind()?;
-        let bytes = text::read_bytes(&self.file).map_err(|error| self.flaw(error))?;
+        let bytes = text::read_bytes(&self.file).map_err(|error| self.error(error))?;
         let password = match &self.password_file {
             Some(file) => text::read(file)
-                .map_err(|error| self.flaw(format!("cannot read the password file {}: {error}", file.display())))?
+                .map_err(|error| self.error(format!("cannot read the password file {}: {error}", file.display())))?
                 .trim_end_matches('\n')
                 .to_owned(),
             None => self.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default(),
         };
-        // Java opens both formats under either name (`keystore.type.compat`), and since Java 9 keytool writes PKCS#12 whatever
-        // the file is called.
+        // Java opens both formats under either type (`keystore.type.compat`), and since Java 9 keytool writes PKCS12
+        // regardless of the file's extension.
         let kind = match (kind, bytes.first()) {
             (StoreType::Jks, Some(0x30)) => StoreType::Pkcs12,
             (StoreType::Pkcs12, Some(0xfe)) => StoreType::Jks,
@@ -115,10 +115,10 @@ impl Store {
             StoreType::Jks => jks_identities(&bytes, &password),
             StoreType::Bcfks => Err(NO_BCFKS.into()),
         };
-        match found.map_err(|why| self.flaw_with(why, &password))? {
-            found if found.is_empty() => Err(self.flaw("the store contains no private key")),
+        match found.map_err(|why| self.error_with_hint(why, &password))? {
+            found if found.is_empty() => Err(self.error("the store contains no private key")),
             found if found.iter().any(|identity| identity.chain.is_empty()) => {
-                Err(self.flaw("the store contains no certificate for its private key"))
+                Err(self.error("the store contains no certificate for its private key"))
             }
             found => Ok(found),
         }
@@ -133,15 +133,15 @@ impl Store {
             StoreType::Jks => jks_trusted(&bytes, &password),
             StoreType::Bcfks => Err(NO_BCFKS.into()),
         };
-        match found.map_err(|why| self.flaw_with(why, &password))? {
-            found if found.is_empty() => Err(self.flaw(
+        match found.map_err(|why| self.error_with_hint(why, &password))? {
+            found if found.is_empty() => Err(self.error(
                 "the store contains no trusted certificate (certificates of key entries do not count); add one with keytool -importcert",
             )),
             found => Ok(found),
         }
     }
 
-    /// The files that a change of the store shows in.
+    /// The files to watch for a reload.
     pub fn files(&self) -> impl Iterator<Item = &Path> {
         std::iter::once(self.file.as_path()).chain(self.password_file.as_deref())
     }
@@ -160,7 +160,7 @@ fn chain(certificates: &[Vec<u8>]) -> Result<Vec<Certificate>, String> {
     certificates.iter().map(|der| Certificate::from_der(der).ok_or_else(|| "a certificate is damaged".into())).collect()
 }
 
-/// Takes PKCS8, PKCS1 and SEC1.
+/// Accepts PKCS8, PKCS1 and SEC1.
 fn private_key(der: &[u8]) -> Result<PKey<Private>, String> {
     PKey::private_key_from_der(der).map_err(|_| "the private key is damaged, or of an unknown type".into())
 }
@@ -178,12 +178,12 @@ fn pem_identities(bytes: &[u8], password: &str) -> Result<Vec<Identity>, String>
 /// A key with a password of its own is skipped if another one can be read.
 fn jks_identities(bytes: &[u8], password: &str) -> Result<Vec<Identity>, String> {
     let (mut identities, mut failure) = (Vec::new(), None);
-    for entry in jks::read(bytes, Some(password)).map_err(|flaw| flaw.to_string())? {
+    for entry in jks::read(bytes, Some(password)).map_err(|error| error.to_string())? {
         let jks::Entry::Key(encrypted, certificates) = entry else { continue };
-        match jks::open_key(&encrypted, password) {
+        match jks::decrypt_key(&encrypted, password) {
             Ok(key) => identities.push(Identity { key: private_key(&key)?, chain: chain(&certificates)? }),
-            Err(flaw) => {
-                failure = Some(format!("cannot decrypt the private key, which needs the store's password: {flaw}"))
+            Err(error) => {
+                failure = Some(format!("cannot decrypt the private key, which needs the store's password: {error}"))
             }
         }
     }
@@ -193,7 +193,7 @@ fn jks_identities(bytes: &[u8], password: &str) -> Result<Vec<Identity>, String>
 /// As in Java, a trust store can be read without its password.
 fn jks_trusted(bytes: &[u8], password: &str) -> Result<Vec<Certificate>, String> {
     let entries = jks::read(bytes, Some(password).filter(|password| !password.is_empty()));
-    let trusted = entries.map_err(|flaw| flaw.to_string())?.into_iter().filter_map(|entry| match entry {
+    let trusted = entries.map_err(|error| error.to_string())?.into_iter().filter_map(|entry| match entry {
         jks::Entry::Trusted(certificate) => Some(certificate),
         jks::Entry::Key(..) => None,
     });
@@ -226,7 +226,7 @@ mod tests {
             (store.identities().unwrap().remove(0).chain, store.trusted().unwrap().len())
         };
         let expected = read("server.jks", StoreType::Jks);
-        assert_eq!(expected.1, 1, "the key in it is trusted by its other entry alone");
+        assert_eq!(expected.1, 1, "only the certificate entry is trusted");
         for (file, kind) in
             [("server.jks", StoreType::Pkcs12), ("server.p12", StoreType::Jks), ("server.p12", StoreType::Pkcs12)]
         {

@@ -12,12 +12,12 @@ pub const CA: &str = "basicConstraints=critical,CA:TRUE";
 
 /// A key and its chain.
 #[derive(Clone)]
-pub struct Holder {
+pub struct Credential {
     pub key: PKey<Private>,
     pub chain: Vec<X509>,
 }
 
-/// What a certificate is made of. The extensions are separated by blanks, in the syntax of OpenSSL's configuration.
+/// The fields of a certificate to generate. The extensions are separated by blanks, in OpenSSL's configuration syntax.
 pub struct Request<'a> {
     pub name: &'a str,
     pub extensions: &'a str,
@@ -31,13 +31,13 @@ pub fn request<'a>(name: &'a str, extensions: &'a str) -> Request<'a> {
 }
 
 impl Request<'_> {
-    pub fn self_signed(self) -> Holder {
+    pub fn self_signed(self) -> Credential {
         let key = self.key.clone();
-        self.by(&Holder { key, chain: Vec::new() })
+        self.by(&Credential { key, chain: Vec::new() })
     }
 
     /// Without extensions, the certificate has version 1.
-    pub fn by(self, issuer: &Holder) -> Holder {
+    pub fn by(self, issuer: &Credential) -> Credential {
         let (mut name, mut builder) = (X509NameBuilder::new().unwrap(), X509::builder().unwrap());
         name.append_entry_by_text("CN", self.name).unwrap();
         let name = name.build();
@@ -59,12 +59,12 @@ impl Request<'_> {
             builder.append_extension(extension.unwrap()).unwrap();
         }
         builder.sign(&issuer.key, self.hash).unwrap();
-        Holder { key: self.key, chain: [&[builder.build()][..], &issuer.chain].concat() }
+        Credential { key: self.key, chain: [&[builder.build()][..], &issuer.chain].concat() }
     }
 }
 
 /// Writes a key store and a trust store, and returns the lines of zoo.cfg that name them under a prefix such as `ssl.`.
-pub fn stores(directory: &Path, prefix: &str, own: &Holder, trusted: &[&Holder]) -> String {
+pub fn stores(directory: &Path, prefix: &str, own: &Credential, trusted: &[&Credential]) -> String {
     let chain = own.chain.iter().flat_map(|one| one.to_pem().unwrap());
     let key: Vec<u8> = own.key.private_key_to_pem_pkcs8().unwrap().into_iter().chain(chain).collect();
     let trust = trusted.iter().flat_map(|one| one.chain[0].to_pem().unwrap()).collect();
@@ -76,7 +76,7 @@ pub fn stores(directory: &Path, prefix: &str, own: &Holder, trusted: &[&Holder])
     [("keyStore", key), ("trustStore", trust)].map(line).concat()
 }
 
-/// The configuration that these lines give.
+/// Parses these lines as a zoo.cfg.
 pub fn config(lines: &str) -> crate::config::Config {
     let text = format!("dataDir=/nowhere\n{lines}");
     crate::config::Config::parse(text.as_bytes(), Path::new("zoo.cfg"), &Default::default()).unwrap()

@@ -1,7 +1,7 @@
-//! Handshakes in memory between configurations with generated certificates. `compat-tests/features/tls-matrix` compares the
-//! same kinds with Java.
+//! In-memory handshakes between configurations with generated certificates. `compat-tests/features/tls-matrix` runs the
+//! same kinds of certificates against the Java server.
 
-use super::testing::{CA, Holder, Request, config, request, stores};
+use super::testing::{CA, Credential, Request, config, request, stores};
 use super::*;
 use openssl::hash::MessageDigest;
 use openssl::pkey::{Id, PKey, Private};
@@ -14,7 +14,7 @@ use std::net::TcpListener;
 fn handshake(server: &str, client: &str) -> Result<(), String> {
     let (server, client) = (config(server), config(client));
     let (server, client) = (Settings::of_members(&server), Settings::of_members(&client));
-    let server = server.parts().and_then(|parts| server.accepting(&parts)).map_err(|flaw| flaw.to_string())?;
+    let server = server.parts().and_then(|parts| server.accepting(&parts)).map_err(|error| error.to_string())?;
     let client = client.dialling(&client.parts().unwrap()).unwrap();
     let client = ClientConnection::new(client, "localhost".try_into().unwrap()).unwrap();
     let (mut from, mut to) =
@@ -34,8 +34,9 @@ fn handshake(server: &str, client: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// What a server with these trusted certificates and these `ssl.quorum.*` settings makes of a client.
-fn verdict(trusted: &[&Holder], client: &Holder, settings: &str) -> Result<(), String> {
+/// The result of a handshake between `client` and a server with these trusted certificates and settings. In `settings`,
+/// `@` stands for `ssl.quorum.`.
+fn verdict(trusted: &[&Credential], client: &Credential, settings: &str) -> Result<(), String> {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let server = request("server", "").self_signed();
     let settings = settings.replace('@', "ssl.quorum.");
@@ -147,7 +148,7 @@ fn every_type_of_key_works_on_both_sides() {
 #[test]
 fn a_certificate_is_useless_without_its_key() {
     let root = request("root", CA).self_signed();
-    let client = Holder { key: PKey::ec_gen("P-256").unwrap(), ..request("client", "").by(&root) };
+    let client = Credential { key: PKey::ec_gen("P-256").unwrap(), ..request("client", "").by(&root) };
     for version in ["@enabledProtocols=TLSv1.2", "@enabledProtocols=TLSv1.3"] {
         assert_verdict(verdict(&[&root], &client, version), "BadSignature", version);
     }
@@ -187,7 +188,7 @@ fn each_direction_can_have_its_own_stores() {
     assert_verdict(handshake(&common, &split), "CN=client", "the common trust store");
 }
 
-/// The keys `client` and `server`, each for one side only.
+/// The store has the keys `client` and `server`, each restricted to one side of a handshake.
 #[test]
 fn each_side_presents_the_key_that_is_for_it() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/security/tls/testdata/roles.jks");
@@ -203,7 +204,7 @@ fn each_side_presents_the_key_that_is_for_it() {
 #[test]
 fn a_refused_reload_leaves_the_expiry_of_the_certificate_in_use() {
     let directory = tempfile::tempdir().unwrap();
-    let load = |own: &Holder| {
+    let load = |own: &Credential| {
         let config = config(&stores(directory.path(), "ssl.", own, &[own]));
         let settings = Settings::of_clients(&config).reloading(true);
         let context = settings.accepting(&settings.parts().unwrap());
@@ -213,7 +214,7 @@ fn a_refused_reload_leaves_the_expiry_of_the_certificate_in_use() {
     let valid_for = |days| Request { days, ..request("own", "") }.self_signed();
     let [first, renewed] = [5, 50].map(|days| load(&valid_for(days)));
     assert_eq!((first.1, renewed.1), (5, 50));
-    let mismatched = Holder { key: PKey::ec_gen("P-256").unwrap(), ..valid_for(9) };
+    let mismatched = Credential { key: PKey::ec_gen("P-256").unwrap(), ..valid_for(9) };
     for (own, why) in [(valid_for(-1), "expired"), (mismatched, "does not belong")] {
         let (refused, days) = load(&own);
         assert!(refused.unwrap_err().to_string().contains(why) && days == 50, "{why}");
@@ -241,7 +242,7 @@ fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
 
 const ECDSA_SHA256: &[u8] = b"\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02";
 
-fn signed(content: &[u8], signer: &Holder) -> Vec<u8> {
+fn signed(content: &[u8], signer: &Credential) -> Vec<u8> {
     let signature =
         openssl::sign::Signer::new(MessageDigest::sha256(), &signer.key).unwrap().sign_oneshot_to_vec(content);
     der(0x30, &[content, ECDSA_SHA256, &der(3, &[&[0], &signature.unwrap()])])
@@ -252,14 +253,14 @@ fn time(hours: i64) -> Vec<u8> {
     der(0x18, &[time.strftime("%Y%m%d%H%M%SZ").to_string().as_bytes()])
 }
 
-fn crl(signer: &Holder, revoked: &Holder, hours: i64) -> Vec<u8> {
+fn crl(signer: &Credential, revoked: &Credential, hours: i64) -> Vec<u8> {
     let serial = der(2, &[certificate::Certificate::of(&revoked.chain[0]).unwrap().parsed().raw_serial()]);
     let (issuer, entries) =
         (signer.chain[0].subject_name().to_der().unwrap(), der(0x30, &[&der(0x30, &[&serial, &time(-9)])]));
     signed(&der(0x30, &[ECDSA_SHA256, &issuer, &time(-9), &time(hours), &entries]), signer)
 }
 
-fn ocsp_response(request: &[u8], signer: &Holder, status: &[u8]) -> Vec<u8> {
+fn ocsp_response(request: &[u8], signer: &Credential, status: &[u8]) -> Vec<u8> {
     // The certificate's id is inside four sequences.
     let single = der(0x30, &[&request[8..], status, &time(0)]);
     let name = der(0xa1, &[&signer.chain[0].subject_name().to_der().unwrap()]);

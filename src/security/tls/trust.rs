@@ -1,5 +1,5 @@
-//! Decides whether a peer's certificate is trusted, by the rules of Java's `PKIXValidator`. OpenSSL builds and validates the
-//! path. Must not depend on host names, which are checked after the handshake.
+//! Decides whether a peer's certificate is trusted, by the rules of Java's `PKIXValidator`. OpenSSL builds and
+//! validates the path. Must not depend on host names, which are checked after the handshake.
 
 use super::certificate::{CHAIN_MAX, Certificate};
 use super::revocation::Revocation;
@@ -31,7 +31,7 @@ use x509_parser::x509::X509Version;
 pub(super) struct Policy {
     /// The setting and the file of the trust store, for messages.
     pub store: String,
-    /// What the names of the settings begin with.
+    /// The prefix of the settings, such as `ssl.quorum.`.
     pub prefix: &'static str,
     pub requires_certificate: bool,
     pub allows_weak: bool,
@@ -60,7 +60,7 @@ impl fmt::Debug for Rejection {
     }
 }
 
-/// The error of a handshake, in words that an operator can act on.
+/// Rewrites a handshake error so that an operator can act on it.
 pub(crate) fn explain(error: io::Error) -> io::Error {
     let why = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(Error::InvalidCertificate(CertificateError::Other(why))) => format!("invalid peer certificate: {why}"),
@@ -73,15 +73,16 @@ pub(crate) fn explain(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), why)
 }
 
-/// Certificates before version 3 cannot say whether they are CAs.
+/// Whether a trusted certificate may issue others. Before version 3, certificates have no CA flag, so all may.
 fn may_be_anchor(certificate: &Certificate) -> bool {
     let parsed = certificate.parsed();
     let may_sign = parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
     parsed.version() != X509Version::V3 || parsed.is_ca() && may_sign
 }
 
-/// For Java, a trust anchor is a name and a key (RFC 5280, 6.1.1), while OpenSSL would also enforce its dates and extensions.
-/// It therefore gets a copy with only the name constraints. It does not verify the signature of an anchor.
+/// For Java, a trust anchor is a name and a key (RFC 5280, 6.1.1), while OpenSSL would also enforce its dates and
+/// extensions. OpenSSL therefore gets a copy whose only restrictions are the name constraints. Any key can sign the
+/// copy, because OpenSSL does not verify the signature of an anchor.
 fn anchor(certificate: &Certificate, signer: &PKey<Private>) -> Result<X509, ErrorStack> {
     let (original, mut copy) = (&certificate.x509, X509::builder()?);
     copy.set_version(2)?;
@@ -112,11 +113,11 @@ pub(super) fn store_of(anchor: &X509, mut parameters: X509VerifyParam) -> Result
     Ok(store.build())
 }
 
-/// The valid path from the first certificate of `chain` to `anchor`, with both.
+/// Builds and validates the path from the first certificate of `chain` to `anchor`. The result includes both ends.
 fn path_to(anchor: &Certificate, chain: &[Certificate], now: UnixTime) -> Result<Vec<Certificate>, String> {
     let leaf = &chain[0];
-    // OpenSSL takes a certificate that has its issuer's name for a self-signed one, and would look no further.
-    let is_namesake = leaf.names_as_issuer(leaf)
+    // OpenSSL treats a certificate whose subject equals its issuer as self-signed, and would not search for the issuer.
+    let has_issuers_name = leaf.names_as_issuer(leaf)
         && leaf.names_as_issuer(anchor)
         && anchor.x509.public_key().and_then(|key| leaf.x509.verify(&key)).unwrap_or(false);
     let validate = || {
@@ -126,7 +127,7 @@ fn path_to(anchor: &Certificate, chain: &[Certificate], now: UnixTime) -> Result
         if !leaf.x509.subject_alt_names().iter().flatten().any(|name| name.dnsname().is_some()) {
             parameters.set_hostflags(X509CheckFlags::ALWAYS_CHECK_SUBJECT);
         }
-        let store = store_of(if is_namesake { &leaf.x509 } else { &anchor.x509 }, parameters)?;
+        let store = store_of(if has_issuers_name { &leaf.x509 } else { &anchor.x509 }, parameters)?;
         let mut issuers = Stack::new()?;
         chain[1..].iter().try_for_each(|issuer| issuers.push(issuer.x509.clone()))?;
         X509StoreContext::new()?.init(&store, &leaf.x509, &issuers, |context| {
@@ -139,13 +140,13 @@ fn path_to(anchor: &Certificate, chain: &[Certificate], now: UnixTime) -> Result
         })
     };
     let path = validate().map_err(|error| error.to_string())??;
-    Ok(if is_namesake { vec![leaf.clone(), anchor.clone()] } else { path })
+    Ok(if has_issuers_name { vec![leaf.clone(), anchor.clone()] } else { path })
 }
 
 impl Trust {
     pub fn new(trusted: Vec<Certificate>, policy: Policy) -> Result<Self, ErrorStack> {
         let signer = PKey::generate_ed25519()?;
-        // A CA with a key of an unknown type vouches for no certificate.
+        // A CA with a key of an unknown type is skipped.
         let anchors = trusted.iter().filter(|one| may_be_anchor(one)).filter_map(|one| anchor(one, &signer).ok());
         Ok(Trust {
             anchors: anchors.filter_map(|anchor| Certificate::of(&anchor)).collect(),

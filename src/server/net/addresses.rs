@@ -1,5 +1,4 @@
-//! Resolves names, binds and connects. A name is looked up each time, because a member may come back with another
-//! address; `names` has the fallback for a failing resolver. Must not depend on a protocol.
+//! Binds and connects sockets. Must not depend on a protocol.
 
 use crate::config::address_literal;
 use crate::server::net::names;
@@ -18,7 +17,7 @@ pub(crate) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
     look_up_within(host, port, names::LOOKUP_TIMEOUT)
 }
 
-/// The same for a failover, which a slow resolver must not delay. The caller tries again if an address is outdated.
+/// [`look_up`] for a failover, which a slow resolver must not delay. The caller retries if an address is outdated.
 pub(in crate::server) fn look_up_quickly(host: &str, port: u16) -> Vec<SocketAddr> {
     look_up_within(host, port, names::SHORT_TIMEOUT)
 }
@@ -49,12 +48,12 @@ fn with_interface(address: SocketAddr) -> SocketAddr {
     scoped.into()
 }
 
-/// All addresses of this machine: IPv6, which takes IPv4 too, or IPv4 where there is no other.
+/// The wildcard addresses, in the order to try: IPv6, which also accepts IPv4, then IPv4 for hosts without IPv6.
 pub(in crate::server) fn anywhere(port: u16) -> [SocketAddr; 2] {
     [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
 }
 
-/// A socket that is to listen there. As in Java, `0.0.0.0` and `::` mean all addresses of this machine, of either kind.
+/// Binds a socket, without listening yet. As in Java, `0.0.0.0` and `::` both mean all IPv4 and IPv6 addresses.
 pub(in crate::server) fn socket_at(address: SocketAddr) -> io::Result<Socket> {
     let open = |address: SocketAddr| {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
@@ -76,12 +75,12 @@ pub(in crate::server) fn socket_at(address: SocketAddr) -> io::Result<Socket> {
     }
 }
 
-/// Where a listener is, with its address as the operator wrote it.
+/// The configured IP address of a listener, with the port that it is bound to.
 pub(in crate::server) fn place_of(listener: &TcpListener, written: IpAddr) -> io::Result<SocketAddr> {
     listener.local_addr().map(|bound| SocketAddr::new(written, bound.port()))
 }
 
-/// Listens for other members, and for who asks for metrics.
+/// Opens a listener for a quorum, election or HTTP port.
 pub(in crate::server) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = socket_at(address)?;
     socket.listen(128)?;
@@ -102,7 +101,7 @@ pub(in crate::server) fn connect_to_any(found: Vec<SocketAddr>, timeout: Duratio
             Some(address) => {
                 let to = to.clone();
                 let dialing = thread("dial".into(), move || {
-                    // Nobody waits any more: another was faster.
+                    // Sending fails if another address has connected first.
                     let _ = to.send(TcpStream::connect_timeout(&address, timeout));
                 });
                 tried += usize::from(dialing.is_ok());
@@ -130,7 +129,7 @@ mod tests {
     const HOME: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
     #[test]
-    fn numbers_are_no_names_and_localhost_is_ipv4_first() {
+    fn literals_need_no_lookup_and_localhost_is_ipv4_first() {
         assert_eq!(look_up("::1", 7), ["[::1]:7".parse().unwrap()]);
         assert_eq!(look_up("localhost", 7)[0], "127.0.0.1:7".parse().unwrap());
     }
@@ -170,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn all_addresses_are_those_of_ipv4_too() {
+    fn the_wildcard_listener_accepts_ipv4() {
         let listener = anywhere(0).into_iter().find_map(|address| bind(address).ok()).unwrap();
         TcpStream::connect((HOME.ip(), listener.local_addr().unwrap().port())).unwrap();
     }

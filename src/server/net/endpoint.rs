@@ -17,7 +17,7 @@ pub(in crate::server) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Looks `host` up.
+    /// Resolves `host`, which may block.
     pub fn new(key: impl Into<String>, host: &str, port: u16, is_required: bool) -> Endpoint {
         Endpoint { key: key.into(), name: format!("{host}:{port}"), addresses: look_up(host, port), is_required }
     }

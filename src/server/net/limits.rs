@@ -1,5 +1,4 @@
-//! How many connections there may be: from one address (`maxClientCnxns`) and in all (`maxCnxns`), and as many as leave file
-//! descriptors for files.
+//! Connection limits: per address (`maxClientCnxns`), in total (`maxCnxns`), and by the remaining file descriptors.
 
 use crate::config::Config;
 use hashbrown::HashMap;
@@ -12,20 +11,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 const SPARES_OF_ADDRESS_MAX: usize = 8;
 const SPARES_MAX: usize = 64;
 
-/// Who takes file descriptors by connecting. The last ones are for logs and snapshots: a log that cannot be opened ends the server.
-/// Before these come those for members, and before them some for the pages by which an operator sees what is wrong.
+/// The kinds of connections, by their priority for file descriptors. The last descriptors are reserved for transaction
+/// logs and snapshots, because the server stops if it cannot open a log. Members have the next priority, then the HTTP
+/// ports, which an operator needs for diagnosis.
 #[derive(Debug, Clone, Copy)]
 pub enum Callers {
     Clients,
-    /// Of the admin server and the page of metrics.
+    /// Connections to the admin server and to the metrics port.
     Pages,
-    /// Whoever connects to the ports between members.
+    /// Connections to the quorum and election ports.
     Members,
 }
 
 impl Callers {
-    /// Descriptors that they leave to others.
-    const fn leave(self) -> u64 {
+    /// The number of descriptors that this kind must leave free.
+    const fn reserved(self) -> u64 {
         match self {
             Callers::Clients => 160,
             Callers::Pages => 128,
@@ -33,13 +33,14 @@ impl Callers {
         }
     }
 
-    /// Whether one of them may keep its socket. The system gives the lowest free number: all below it are taken.
+    /// Whether an accepted socket may stay open. The kernel assigns the lowest free descriptor, so all lower ones are
+    /// in use.
     pub fn may_keep(self, socket: &impl AsRawFd) -> bool {
         self.may_take(socket.as_raw_fd(), getrlimit(Resource::Nofile).current)
     }
 
     fn may_take(self, descriptor: i32, max: Option<u64>) -> bool {
-        max.is_none_or(|max| u64::try_from(descriptor).unwrap_or(0) + self.leave() < max)
+        max.is_none_or(|max| u64::try_from(descriptor).unwrap_or(0) + self.reserved() < max)
     }
 }
 
@@ -55,11 +56,11 @@ pub struct Connections {
     per_address_max: usize,
     total_max: usize,
     secure: bool,
-    /// Of regular and of spare connections.
+    /// The counts of regular and of spare connections.
     counts: Arc<[Mutex<Counts>; 2]>,
 }
 
-/// Holds a connection's place until it is dropped.
+/// A connection's permit. Dropping it releases the permit.
 #[derive(Debug)]
 pub struct Admitted {
     address: IpAddr,
@@ -68,18 +69,18 @@ pub struct Admitted {
 }
 
 impl Connections {
-    /// Limits; 0 is no limit.
+    /// A limit of 0 means unlimited.
     pub fn new(per_address_max: usize, total_max: usize) -> Self {
         Connections { per_address_max, total_max, secure: false, counts: Arc::default() }
     }
 
-    /// Those of one port for clients, `secureClientPort` or the plain one: each has its own, as in the original.
+    /// The limits of the secure or the plain client port. As in Java, each port counts its connections separately.
     pub fn of_port(config: &Config, secure: bool) -> Self {
         let max = |count: i32| usize::try_from(count).unwrap_or(0);
         Connections { secure, ..Self::new(max(config.max_client_cnxns), max(config.max_cnxns)) }
     }
 
-    /// Takes a place, if there is one; it is free again when that is dropped.
+    /// Returns a permit, unless a limit is reached.
     pub fn admit(&self, address: IpAddr) -> Option<Admitted> {
         self.admit_within(address, (self.per_address_max, self.total_max), false)
     }
@@ -108,12 +109,12 @@ impl Connections {
 }
 
 impl Admitted {
-    /// Whether it comes from [`Connections::admit_spare`].
+    /// Whether the permit is from [`Connections::admit_spare`].
     pub fn is_spare(&self) -> bool {
         self.is_spare
     }
 
-    /// Whether it is one at `secureClientPort`.
+    /// Whether the connection is on `secureClientPort`.
     pub fn is_secure(&self) -> bool {
         self.connections.secure
     }
@@ -138,14 +139,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_connects_leaves_descriptors_for_files_and_for_those_that_matter_more() {
+    fn descriptors_are_reserved_for_files_and_higher_priorities() {
         let last = |callers: Callers| (0..1024).rfind(|descriptor| callers.may_take(*descriptor, Some(1024)));
         assert_eq!([Callers::Clients, Callers::Pages, Callers::Members].map(last), [Some(863), Some(895), Some(959)]);
         assert!(Callers::Clients.may_take(i32::MAX, None));
     }
 
     #[test]
-    fn places_are_counted_by_address_and_in_all_and_given_back() {
+    fn permits_are_limited_per_address_and_in_total_and_released() {
         let limits = Connections::new(2, 3);
         let (a, b): (IpAddr, IpAddr) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
         let (first, _second) = (limits.admit(a).unwrap(), limits.admit(a).unwrap());

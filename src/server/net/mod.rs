@@ -1,5 +1,5 @@
-//! What all ports share: name resolution, binding, dialling, connection limits and rate limits for log lines.
-//! Must not depend on any other part of the server.
+//! Code that all ports share: binding, dialling, connection limits, and following changes of this server's addresses.
+//! Must not depend on a protocol.
 
 pub(crate) mod addresses;
 pub(super) mod endpoint;

@@ -1,7 +1,7 @@
-//! Looks host names up on separate threads, and remembers what to use while the resolver fails or hangs.
+//! Resolves host names on separate threads, and falls back to earlier addresses while the resolver fails or hangs.
 //!
-//! An answer always wins over a remembered address, which may belong to another server by now. Must not depend on a
-//! protocol.
+//! A name is looked up on every use, because a member may restart with another address. A fresh answer always takes
+//! precedence over a cached address, which may belong to another server by now. Must not depend on a protocol.
 
 use super::log_limit::LogLimit;
 use crate::server::{locked, thread};
@@ -10,21 +10,21 @@ use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long the resolver is waited for if the name has remembered addresses.
+/// How long to wait for the resolver if the name has cached addresses.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same during a failover, and after a failed lookup.
+/// The timeout during a failover, and after a failed lookup.
 pub(super) const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 /// [`refresh`] starts no lookup within this time after the previous one.
 const REFRESH_PAUSE: Duration = Duration::from_millis(1_500);
-/// Names that are remembered.
+/// The maximum number of cached names.
 const NAMES_MAX: usize = 1024;
 
-/// What is known about a name. All addresses have port 0.
+/// The cached lookups of a name. All addresses have port 0.
 #[derive(Default)]
 struct Entry {
     /// The last successful lookup.
     answer: Vec<SocketAddr>,
-    /// The last answer that differed from it.
+    /// The last result that differed from `answer`.
     previous: Vec<SocketAddr>,
     /// The last address that accepted a connection.
     worked: Option<SocketAddr>,
@@ -42,7 +42,8 @@ impl Entry {
         }
     }
 
-    /// The last answer may have been wrong, or may name a server that has not started yet.
+    /// The addresses to use while lookups fail. The last answer is not enough: it may have been wrong, or may name a
+    /// server that has not started yet.
     fn fallback(&self) -> Vec<SocketAddr> {
         let (first, second) = match self.worked {
             Some(_) => (self.worked.as_slice(), &self.answer),
@@ -56,8 +57,8 @@ static NAMES: LazyLock<Mutex<HashMap<String, Entry>>> = LazyLock::new(Mutex::def
 static ANSWERED: Condvar = Condvar::new();
 static WARNINGS: LazyLock<LogLimit<String>> = LazyLock::new(LogLimit::default);
 
-/// IPv4 comes before IPv6, as in Java, so that both mean the same by `localhost`.
-fn ask_system(host: &str) -> Vec<SocketAddr> {
+/// Sorts IPv4 before IPv6, as Java does, so that `localhost` means the same address to both servers.
+fn system_lookup(host: &str) -> Vec<SocketAddr> {
     let mut found: Vec<SocketAddr> = (host, 0).to_socket_addrs().into_iter().flatten().collect();
     found.sort_by_key(SocketAddr::is_ipv6);
     found.dedup();
@@ -88,7 +89,7 @@ fn begin<'a>(
 
 /// The addresses of a name. Only the first lookup of a name is waited for longer than `timeout`.
 pub(super) fn resolve(host: &str, timeout: Duration) -> Vec<SocketAddr> {
-    resolve_with(host, timeout, ask_system)
+    resolve_with(host, timeout, system_lookup)
 }
 
 fn resolve_with(
@@ -129,7 +130,7 @@ pub(in crate::server) fn previous(host: &str) -> Vec<SocketAddr> {
 
 /// Returns the last answer at once, and looks the name up again in the background.
 pub(in crate::server) fn refresh(host: &str) -> Vec<SocketAddr> {
-    begin(&mut locked(&NAMES), host, REFRESH_PAUSE, ask_system).answer.clone()
+    begin(&mut locked(&NAMES), host, REFRESH_PAUSE, system_lookup).answer.clone()
 }
 
 /// Makes the peer of a dialled socket the fallback of the names that resolve to it. A connection to this host proves

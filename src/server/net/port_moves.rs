@@ -1,4 +1,4 @@
-//! Turns changes of this server's line into moves of its client ports. Must not open a socket.
+//! Moves the client ports when a reconfiguration changes this server's `server.N` line. Must not open a socket.
 
 use crate::config::{ClientAddress, Config, Ensemble, Member};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 /// The addresses at which one port is to listen, in order. `None` closes it.
 pub(in crate::server) type Moves = Receiver<Option<ClientAddress>>;
 
-/// Tells the threads of the plain and of the secure port what a new configuration changes (`QuorumPeer.processReconfig`).
+/// Notifies the threads of the plain and the secure port of their new addresses (`QuorumPeer.processReconfig`).
 pub(in crate::server) struct PortMoves {
     me: Option<i64>,
     line: Option<Member>,
@@ -14,7 +14,7 @@ pub(in crate::server) struct PortMoves {
 }
 
 impl PortMoves {
-    /// With the moves of the plain and of the secure port.
+    /// Also returns the receivers for the plain and the secure port.
     pub fn new(config: &Config) -> (PortMoves, [Moves; 2]) {
         let ((plain, plain_moves), (secure, secure_moves)) = (channel(), channel());
         let moves = PortMoves { me: config.more.my_id, line: config.own_line().cloned(), ports: [plain, secure] };
@@ -28,7 +28,7 @@ impl PortMoves {
         // As in ZooKeeper 3.9, a line without any client address leaves the plain port open.
         let names_a_port = line.client.is_some() || line.secure_client().is_some();
         if names_a_port && line.client.as_ref() != before.as_ref().and_then(|before| before.client.as_ref()) {
-            // That thread ends only after this sender.
+            // Cannot fail: the plain port's thread outlives this sender.
             let _ = plain.send(line.client.clone());
         }
         let address = line.secure_client();

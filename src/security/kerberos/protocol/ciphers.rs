@@ -1,5 +1,5 @@
-//! The encryption types. AES with SHA-1 (RFC 3962) comes from `picky-krb`. AES with SHA-2 (RFC 8009) is composed here from the
-//! crates for AES, ciphertext stealing and HMAC.
+//! The encryption types. AES with SHA-1 (RFC 3962) comes from `picky-krb`. AES with SHA-2 (RFC 8009) is composed here
+//! from the crates for AES, ciphertext stealing and HMAC.
 
 use super::{RC4_HMAC, rc4_hmac};
 use crate::security::auth::digest_md5::same;
@@ -52,36 +52,36 @@ impl Cipher {
     }
 
     /// Opens what was sealed with this key for this use.
-    pub fn open(&self, key: &[u8], usage: i32, sealed: &[u8]) -> Option<Vec<u8>> {
+    pub fn decrypt(&self, key: &[u8], usage: i32, encrypted: &[u8]) -> Option<Vec<u8>> {
         let (hash, length, checksum) = match self {
-            Cipher::Sha1(suite) => return suite.cipher().decrypt(key, usage, sealed).ok(),
-            Cipher::Rc4 => return rc4_hmac::open(key, usage, sealed),
+            Cipher::Sha1(suite) => return suite.cipher().decrypt(key, usage, encrypted).ok(),
+            Cipher::Rc4 => return rc4_hmac::decrypt(key, usage, encrypted),
             Cipher::Sha2(hash, length, checksum) => (*hash, *length, *checksum),
         };
-        let (sealed, check) = sealed.split_at_checked(sealed.len().checked_sub(checksum)?)?;
-        let expected = tag(hash, &derive(hash, key, usage, CHECKING, checksum), &[&[0; BLOCK], sealed], checksum);
-        if sealed.len() < BLOCK || key.len() != length || !same(&expected, check) {
+        let (encrypted, check) = encrypted.split_at_checked(encrypted.len().checked_sub(checksum)?)?;
+        let expected = tag(hash, &derive(hash, key, usage, CHECKING, checksum), &[&[0; BLOCK], encrypted], checksum);
+        if encrypted.len() < BLOCK || key.len() != length || !same(&expected, check) {
             return None;
         }
-        let mut opened = decrypt(&derive(hash, key, usage, SEALING, length), sealed.to_vec())?;
-        opened.drain(..BLOCK);
-        Some(opened)
+        let mut decrypted = decrypt(&derive(hash, key, usage, SEALING, length), encrypted.to_vec())?;
+        decrypted.drain(..BLOCK);
+        Some(decrypted)
     }
 
     /// Seals with this key for this use.
-    pub fn seal(&self, key: &[u8], usage: i32, text: &[u8]) -> Option<Vec<u8>> {
+    pub fn encrypt(&self, key: &[u8], usage: i32, text: &[u8]) -> Option<Vec<u8>> {
         let (hash, length, checksum) = match self {
             Cipher::Sha1(suite) => return suite.cipher().encrypt(key, usage, text).ok(),
-            Cipher::Rc4 => return Some(rc4_hmac::seal(key, usage, text)),
+            Cipher::Rc4 => return Some(rc4_hmac::encrypt(key, usage, text)),
             Cipher::Sha2(hash, length, checksum) => (*hash, *length, *checksum),
         };
         let checking = derive(hash, key, usage, CHECKING, checksum);
         // What comes first hides whether two texts are the same. No two are: they tell the time.
         let first = tag(hash, &checking, &[text], BLOCK);
-        let mut sealed = encrypt(&derive(hash, key, usage, SEALING, length), [&first, text].concat())?;
-        let check = tag(hash, &checking, &[&[0; BLOCK], &sealed], checksum);
-        sealed.extend(check);
-        Some(sealed)
+        let mut encrypted = encrypt(&derive(hash, key, usage, SEALING, length), [&first, text].concat())?;
+        let check = tag(hash, &checking, &[&[0; BLOCK], &encrypted], checksum);
+        encrypted.extend(check);
+        Some(encrypted)
     }
 
     /// The checksum of a text with this key for this use.
@@ -158,24 +158,24 @@ mod tests {
     #[test]
     fn the_ciphertexts_of_the_standard_are_decrypted() {
         let key = bytes("3705D96080C17728A0E800EAB6E0D23C");
-        for (sealed, text) in [
+        for (encrypted, text) in [
             ("EF85FB890BB8472F4DAB20394DCA781DAD877EDA39D50C870C0D5A0A8E48C718", ""),
             ("84D7F30754ED987BAB0BF3506BEB09CFB55402CEF7E6877CE99E247E52D16ED4421DFDF8976C", "000102030405"),
         ] {
-            assert_eq!(Cipher::of(19).unwrap().open(&key, 2, &bytes(sealed)), Some(bytes(text)));
+            assert_eq!(Cipher::of(19).unwrap().decrypt(&key, 2, &bytes(encrypted)), Some(bytes(text)));
         }
     }
 
     #[test]
-    fn what_is_sealed_is_opened_with_the_same_key_for_the_same_use() {
+    fn decryption_needs_the_same_key_and_usage() {
         for (kind, length) in [(17, 16), (18, 32), (19, 16), (20, 32), (RC4_HMAC, 16)] {
             let (cipher, key) = (Cipher::of(kind).unwrap(), vec![5; length]);
             for text in (0..70).map(|length| vec![7; length]) {
-                let sealed = cipher.seal(&key, 12, &text).unwrap();
-                assert_eq!(cipher.open(&key, 12, &sealed).as_ref(), Some(&text), "{kind} {}", text.len());
-                assert!(cipher.open(&key, 11, &sealed).is_none());
-                assert!(cipher.open(&key[1..], 12, &sealed).is_none());
-                assert!((0..sealed.len()).all(|length| cipher.open(&key, 12, &sealed[..length]).is_none()));
+                let encrypted = cipher.encrypt(&key, 12, &text).unwrap();
+                assert_eq!(cipher.decrypt(&key, 12, &encrypted).as_ref(), Some(&text), "{kind} {}", text.len());
+                assert!(cipher.decrypt(&key, 11, &encrypted).is_none());
+                assert!(cipher.decrypt(&key[1..], 12, &encrypted).is_none());
+                assert!((0..encrypted.len()).all(|length| cipher.decrypt(&key, 12, &encrypted[..length]).is_none()));
             }
         }
     }

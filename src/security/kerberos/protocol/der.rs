@@ -1,4 +1,5 @@
-//! The shapes of Kerberos messages (RFC 4120, section 5), on top of the crate `der`: records whose fields have numbers.
+//! Encodes and decodes Kerberos messages (RFC 4120, section 5) with the crate `der`. A message is a SEQUENCE whose
+//! fields have numbered tags.
 
 use super::Key;
 use ::der::asn1::AnyRef;
@@ -8,15 +9,17 @@ use ::der::{Decode, Encode, Tag, TagNumber, Tagged};
 const TIME: &str = "%Y%m%d%H%M%SZ";
 
 pub fn der(tag: Tag, content: &[u8]) -> Vec<u8> {
-    AnyRef::new(tag, content).and_then(|value| value.to_der()).expect("files and replies are limited to far less")
+    AnyRef::new(tag, content)
+        .and_then(|value| value.to_der())
+        .expect("files and replies are far below the DER length limit")
 }
 
-/// The value that a text begins with, and what follows it.
+/// Splits off the first DER value.
 fn first(text: &[u8]) -> Option<(AnyRef<'_>, &[u8])> {
     AnyRef::from_der_partial(text).ok()
 }
 
-/// A content under an application tag.
+/// Wraps `content` in an application tag.
 pub fn tagged(tag: u32, content: &[u8]) -> Vec<u8> {
     der(TagNumber(tag).application(true), content)
 }
@@ -32,7 +35,7 @@ pub fn record(fields: &[(u8, &[u8])]) -> Vec<u8> {
     list(fields.map(|(number, text)| der(TagNumber((*number).into()).context_specific(true), text)))
 }
 
-/// The same as a message of Kerberos, of this type.
+/// A Kerberos message: a [`record`] in the application tag `kind`.
 pub fn message(kind: u8, fields: &[(u8, &[u8])]) -> Vec<u8> {
     tagged(kind.into(), &record(fields))
 }
@@ -60,13 +63,13 @@ pub fn referral_flags() -> Vec<u8> {
     der(Tag::BitString, &[0, 0, 1, 0, 0])
 }
 
-/// Of seconds since 1970.
+/// Encodes Unix time as `KerberosTime`.
 pub fn time(seconds: i64) -> Vec<u8> {
     let at = jiff::Timestamp::from_second(seconds).unwrap_or_default();
     der(Tag::GeneralizedTime, at.strftime(TIME).to_string().as_bytes())
 }
 
-/// The realm and the name, of this type, of `first/second@REALM`.
+/// Encodes `first/second@REALM` as a `Realm` and a `PrincipalName` of this name type.
 pub fn principal(kind: i64, principal: &str) -> (Vec<u8>, Vec<u8>) {
     let (name, realm) = principal.rsplit_once('@').unwrap_or((principal, ""));
     let word = |word: &str| der(Tag::GeneralString, word.as_bytes());
@@ -85,18 +88,18 @@ pub fn application(text: &[u8], tag: u32) -> Option<Fields<'_>> {
     sequence(untagged(text, tag)?)
 }
 
-/// What a SEQUENCE OF holds.
+/// The encoded elements of a SEQUENCE OF.
 pub fn elements(text: &[u8]) -> Option<Vec<&[u8]>> {
     let (mut rest, mut found) = (content(text)?, Vec::new());
     while !rest.is_empty() {
-        let (_, behind) = first(rest)?;
-        found.push(&rest[..rest.len() - behind.len()]);
-        rest = behind;
+        let (_, after) = first(rest)?;
+        found.push(&rest[..rest.len() - after.len()]);
+        rest = after;
     }
     Some(found)
 }
 
-/// What a string of any kind holds.
+/// The content of a value, without its tag and length.
 pub fn content(text: &[u8]) -> Option<&[u8]> {
     Some(first(text)?.0.value())
 }
@@ -118,14 +121,14 @@ impl<'a> Fields<'a> {
         Some(Key { kind: number(self.get(0)?)?, bytes: content(self.get(1)?)?.to_vec() })
     }
 
-    /// `first/second@REALM` of a realm and a name.
+    /// Formats the fields with these numbers as `first/second@REALM`.
     pub fn name(&self, realm: u32, name: u32) -> Option<String> {
         let word = |word| std::str::from_utf8(content(word)?).ok();
         let words: Option<Vec<&str>> = elements(self.within(name)?.get(1)?)?.into_iter().map(word).collect();
         Some(format!("{}@{}", words?.join("/"), word(self.get(realm)?)?))
     }
 
-    /// Seconds since 1970 of `YYYYMMDDhhmmssZ`.
+    /// Decodes a `KerberosTime` field to Unix time.
     pub fn time(&self, number: u32) -> Option<i64> {
         let text = std::str::from_utf8(content(self.get(number)?)?).ok()?;
         let at = jiff::civil::DateTime::strptime(TIME, text).ok()?;

@@ -1,5 +1,5 @@
-//! The fuzzer's entry to the Kerberos messages. A fuzzer cannot forge a checksum, so this module encrypts its input as a KDC
-//! and a client would. Nothing else may depend on it.
+//! The fuzzer's entry to the Kerberos messages. A fuzzer cannot forge a checksum, so this module encrypts its input as
+//! a KDC and a client would. Nothing else may depend on it.
 
 use super::der::{application, integer, message, no_flags, principal};
 use super::{ALL_ENCTYPES, Fresh, Initiator, Key, Request, Side, Surroundings, Ticket, VERSION, accept, frame};
@@ -24,9 +24,9 @@ static LOGIN: LazyLock<Request> = LazyLock::new(|| {
     Request::login_with(CLIENT, &KEYS, ALL_ENCTYPES, None, &FRESH).expect("every key has a supported type")
 });
 
-struct World;
+struct Environment;
 
-impl Surroundings for World {
+impl Surroundings for Environment {
     fn keys(&self) -> Arc<[Key]> {
         KEYS.clone()
     }
@@ -44,10 +44,10 @@ impl Surroundings for World {
     }
 }
 
-/// Reads the bytes as a client's token and as a KDC's reply. If they begin with the plain text of a ticket or of a reply, also
-/// runs the exchange with the encrypted form. Returns whether that exchange succeeded.
+/// Reads the bytes as a client's token and as a KDC's reply. If they begin with the plain text of a ticket or of a
+/// reply, also runs the exchange with the encrypted form. Returns whether that exchange succeeded.
 pub(crate) fn messages(bytes: &[u8]) -> bool {
-    let _ = (accept(bytes, &World), LOGIN.read(bytes));
+    let _ = (accept(bytes, &Environment), LOGIN.read(bytes));
     let mut parts = bytes.splitn(3, |byte| *byte == SEPARATOR);
     let [first, second, last] = std::array::from_fn(|_| parts.next().unwrap_or_default());
     let key = &KEYS[bytes.len() % KEYS.len()];
@@ -56,10 +56,10 @@ pub(crate) fn messages(bytes: &[u8]) -> bool {
 
 fn as_acceptor(key: &Key, ticket: &[u8], authenticator: &[u8], choice: &[u8]) -> Option<()> {
     let session = application(ticket, 3)?.within(1).and_then(|session| session.key());
-    let authenticator = session.and_then(|session| session.seal(AP_REQ_AUTHENTICATOR, authenticator).ok());
-    let ticket = message(1, &[(3, &key.seal(TICKET_REP, ticket).ok()?)]);
+    let authenticator = session.and_then(|session| session.encrypt(AP_REQ_AUTHENTICATOR, authenticator).ok());
+    let ticket = message(1, &[(3, &key.encrypt(TICKET_REP, ticket).ok()?)]);
     let fields = [(0, &integer(VERSION)[..]), (2, &no_flags()), (3, &ticket), (4, &authenticator.unwrap_or_default())];
-    let (mut context, _) = accept(&frame(AP_REQ_TOKEN_ID, &message(14, &fields)), &World).ok()?;
+    let (mut context, _) = accept(&frame(AP_REQ_TOKEN_ID, &message(14, &fields)), &Environment).ok()?;
     assert!(context.client.contains('@'));
     // Completes mutual authentication, if the authenticator has asked for it.
     let _ = context.receive(&[]);
@@ -70,10 +70,11 @@ fn as_acceptor(key: &Key, ticket: &[u8], authenticator: &[u8], choice: &[u8]) ->
 fn as_initiator(key: &Key, granting: &[u8], service: &[u8], offer: &[u8]) -> Option<()> {
     application(granting, 25)?;
     let (realm, name) = principal(1, CLIENT);
-    let reply = |kind, sealed: Vec<u8>| message(kind, &[(3, &realm), (4, &name), (5, &message(1, &[])), (6, &sealed)]);
-    let granting: Ticket = LOGIN.read(&reply(11, key.seal(AS_REP_ENC, granting).ok()?)).ok()?;
+    let reply =
+        |kind, encrypted: Vec<u8>| message(kind, &[(3, &realm), (4, &name), (5, &message(1, &[])), (6, &encrypted)]);
+    let granting: Ticket = LOGIN.read(&reply(11, key.encrypt(AS_REP_ENC, granting).ok()?)).ok()?;
     let request = Request::for_service(&granting, SERVICE, &FRESH).ok()?;
-    let ticket = request.read(&reply(13, granting.session.seal(TGS_REP_ENC_SESSION_KEY, service).ok()?)).ok()?;
+    let ticket = request.read(&reply(13, granting.session.encrypt(TGS_REP_ENC_SESSION_KEY, service).ok()?)).ok()?;
     let (initiator, _) = Initiator::begin(&ticket, &FRESH).ok()?;
     let _ = initiator.choose(offer);
     let own = Key { kind: ticket.session.kind, bytes: FRESH.bytes[..ticket.session.bytes.len()].into() };

@@ -1,5 +1,5 @@
-//! The side that has a ticket and shows it. As Java's, it asks for no proof of the server: the server's offer is one, for it is
-//! signed with a key that only who opens the ticket gets to see.
+//! The client side of GSSAPI. Like Java's, it does not request mutual authentication. The offer of security layers
+//! authenticates the server anyway: it is signed with a subkey that the server learns only by decrypting the ticket.
 
 use super::der::{integer, message, no_flags, octets, principal, record, time};
 use super::{Key, NO_LAYER, Refusal, Side, VERSION, frame};
@@ -8,48 +8,49 @@ use picky_krb::constants::key_usages::AP_REQ_AUTHENTICATOR;
 
 /// The type of the name of a user or a program (`NT-PRINCIPAL`).
 pub(super) const CLIENT: i64 = 1;
-/// What GSSAPI has in the place of a checksum (RFC 4121, 4.1.1), and its type: no channel binding; messages can be signed.
-const WISHES: (i64, [u8; 24]) = (0x8003, [16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x20, 0, 0, 0]);
+/// The type and the value of the GSSAPI checksum (RFC 4121, 4.1.1): no channel binding, and the integrity flag.
+const GSS_CHECKSUM: (i64, [u8; 24]) =
+    (0x8003, [16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x20, 0, 0, 0]);
 
-/// The time and chance that one message needs.
+/// The current time and the random values for one message.
 pub struct Fresh {
     /// Microseconds since 1970.
     pub now_us: i64,
-    /// Becomes a nonce or a sequence number.
+    /// The source of a nonce or a sequence number.
     pub number: u32,
-    /// Becomes a key.
+    /// The source of a subkey.
     pub bytes: [u8; 32],
 }
 
 impl Fresh {
-    /// The second, and the microsecond in it.
+    /// The encoded timestamp and its microseconds.
     pub(super) fn time(&self) -> (Vec<u8>, Vec<u8>) {
         (time(self.now_us.div_euclid(1_000_000)), integer(self.now_us.rem_euclid(1_000_000)))
     }
 
-    /// Some take it for a signed one, and count on from it.
+    /// A number of 30 bits, because some implementations treat it as signed and increment it.
     pub(super) fn small_number(&self) -> u32 {
         self.number >> 2
     }
 }
 
-/// What a KDC has given.
+/// A ticket from a KDC, with its session key.
 #[derive(Clone)]
 pub struct Ticket {
-    /// Who has it, as `name@REALM`.
+    /// The client's principal, as `name@REALM`.
     pub(super) client: String,
-    /// What it is for, as `name/host@REALM`.
+    /// The service's principal, as `name/host@REALM`.
     pub(super) service: String,
-    /// As it came: only its service can read it.
-    pub(super) sealed: Vec<u8>,
+    /// The encoded ticket, which only the service can decrypt.
+    pub(super) encrypted: Vec<u8>,
     pub(super) session: Key,
-    /// When it ends, seconds since 1970.
+    /// The expiry, in Unix time.
     pub until_s: i64,
 }
 
 impl Ticket {
-    pub(crate) fn new(client: String, service: String, sealed: Vec<u8>, session: Key, until_s: i64) -> Self {
-        Ticket { client, service, sealed, session, until_s }
+    pub(crate) fn new(client: String, service: String, encrypted: Vec<u8>, session: Key, until_s: i64) -> Self {
+        Ticket { client, service, encrypted, session, until_s }
     }
 
     pub(crate) fn client(&self) -> &str {
@@ -61,8 +62,9 @@ impl Ticket {
         Some(self.service.strip_prefix("krbtgt/")?.rsplit_once('@')?.0)
     }
 
-    /// AP-REQ: the ticket, and a proof for this use with a checksum of this type, and maybe a key and a sequence number.
-    pub(super) fn show(
+    /// Builds an AP-REQ: the ticket, and an authenticator that is encrypted for `usage`. With `own`, the authenticator
+    /// includes that initiator's subkey and sequence number.
+    pub(super) fn ap_request(
         &self,
         usage: i32,
         (kind, checksum): (i64, &[u8]),
@@ -88,8 +90,8 @@ impl Ticket {
                 (7, &sequence),
             ],
         );
-        let proof = self.session.seal(usage, &proof)?;
-        Ok(message(14, &[(0, &version), (1, &integer(14)), (2, &no_flags()), (3, &self.sealed), (4, &proof)]))
+        let proof = self.session.encrypt(usage, &proof)?;
+        Ok(message(14, &[(0, &version), (1, &integer(14)), (2, &no_flags()), (3, &self.encrypted), (4, &proof)]))
     }
 }
 
@@ -100,15 +102,15 @@ pub struct Initiator {
 }
 
 impl Initiator {
-    /// With the first token.
+    /// Starts an exchange. Also returns the initial token.
     pub fn begin(ticket: &Ticket, fresh: &Fresh) -> Result<(Self, Vec<u8>), Refusal> {
         let bytes = fresh.bytes.get(..ticket.session.bytes.len()).ok_or(Refusal::Malformed)?.to_vec();
         let own = Initiator { key: Key { kind: ticket.session.kind, bytes }, sequence: fresh.small_number() };
-        let request = ticket.show(AP_REQ_AUTHENTICATOR, (WISHES.0, &WISHES.1), Some(&own), fresh)?;
+        let request = ticket.ap_request(AP_REQ_AUTHENTICATOR, (GSS_CHECKSUM.0, &GSS_CHECKSUM.1), Some(&own), fresh)?;
         Ok((own, frame(AP_REQ_TOKEN_ID, &request)))
     }
 
-    /// The answer to the server's offer: no security layer, and no other name than that of the ticket.
+    /// Verifies the server's offer and builds the reply: no security layer, and no authorization id.
     pub fn choose(&self, offer: &[u8]) -> Result<Vec<u8>, Refusal> {
         match self.key.unwrap(Side::Acceptor, offer)?[..] {
             [layers, _, _, _] if layers & 1 != 0 => self.key.wrap(Side::Initiator, self.sequence, &NO_LAYER),

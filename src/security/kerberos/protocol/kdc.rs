@@ -1,5 +1,5 @@
-//! What is said to a KDC, and what its answers mean (RFC 4120, 3.1 and 3.3): a login with the keys of a keytab brings the ticket
-//! that grants others, and that one a ticket for each service of its realm.
+//! Encodes requests to a KDC and decodes its replies (RFC 4120, 3.1 and 3.3). The AS exchange uses the keys of a keytab
+//! to obtain a ticket-granting ticket. The TGS exchange uses that ticket to obtain a service ticket.
 
 use super::ciphers::Cipher;
 use super::der::{
@@ -15,11 +15,11 @@ use picky_krb::constants::key_usages::{
 
 /// The type of the name of a service (`NT-SRV-INST`).
 const SERVICE: i64 = 2;
-/// Types of messages; that of a reply is one more.
+/// Message types. The type of a reply is that of its request plus one.
 const AS_REQ: u8 = 10;
 const TGS_REQ: u8 = 12;
 const KRB_ERROR: u32 = 30;
-/// Types of what goes before a request, or comes with an error.
+/// Types of pre-authentication data, which requests and errors carry.
 const PA_TGS_REQ: i64 = 1;
 const PA_ENC_TIMESTAMP: i64 = 2;
 const PA_ETYPE_INFO2: i64 = 19;
@@ -28,7 +28,7 @@ const PREAUTH_REQUIRED: i64 = 25;
 /// Why there is no ticket.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
-    /// The login has to come again, proven with a key of one of these types.
+    /// The login must be repeated with pre-authentication, using a key of one of these encryption types.
     #[error(
         "the KDC requires pre-authentication with one of the encryption types {0:?}, and the keytab has no such key that krb5.conf permits"
     )]
@@ -36,23 +36,23 @@ pub enum Denial {
     /// An error of RFC 4120, 7.5.9.
     #[error("{} (Kerberos error {})", meaning(*.0), .0)]
     Refused(i64),
-    /// The reply is for somebody with another key.
+    /// None of our keys decrypts the reply.
     #[error(
         "no key in the keytab decrypts the KDC's reply: the KDC has newer keys, or the keytab was made with another salt"
     )]
     Unopened,
-    /// A key is of no cipher that is known here.
+    /// No key has a supported and permitted encryption type.
     #[error(
         "no key has an encryption type that is supported and that krb5.conf permits: use AES keys, or set allow_weak_crypto = true for RC4"
     )]
     OldCipher,
-    /// Garbage, or the reply to another request.
+    /// The reply is malformed, or belongs to another request.
     #[error("the KDC's reply is malformed or does not match the request")]
     Malformed,
 }
 
 impl Denial {
-    /// Whether the keys were tried and are wrong. A KDC may count that, and lock their owner out.
+    /// Whether the login failed because the keys are wrong. A KDC may count such failures and lock the account.
     pub fn is_of_keys(&self) -> bool {
         matches!(self, Denial::Unopened | Denial::Refused(24 | 31))
     }
@@ -62,7 +62,7 @@ impl Denial {
         *self == Denial::Refused(7)
     }
 
-    /// Whether this KDC is out of order, and another may know better.
+    /// Whether the failure is specific to this KDC or transport, so that another one may succeed.
     pub fn is_of_kdc(&self) -> bool {
         matches!(self, Denial::Malformed | Denial::Refused(29 | 52))
     }
@@ -88,24 +88,25 @@ fn meaning(code: i64) -> &'static str {
 
 /// A request that waits for its reply.
 pub struct Request {
-    /// What is to be sent.
+    /// The encoded request.
     pub message: Vec<u8>,
     kind: u8,
     nonce: u32,
     service: String,
     /// The reply may hold a ticket-granting ticket for another realm instead.
     allows_referral: bool,
-    /// One of them opens the reply.
+    /// The candidate keys for decrypting the reply.
     keys: Vec<Key>,
 }
 
 impl Request {
-    /// The login of `name@REALM`, whose keys these are, newest first. `wanted` is what [`Denial::WantsProof`] has said.
+    /// An AS-REQ for `name@REALM` with its keys, newest first. To pre-authenticate, pass the encryption types of
+    /// [`Denial::WantsProof`] as `wanted`.
     pub fn login(client: &str, keys: &[Key], wanted: Option<&[i64]>, fresh: &Fresh) -> Result<Self, Denial> {
         Self::login_with(client, keys, &AES_ENCTYPES, wanted, fresh)
     }
 
-    /// The same, with these encryption types only.
+    /// Like [`Self::login`], restricted to these encryption types.
     pub(crate) fn login_with(
         client: &str,
         keys: &[Key],
@@ -123,8 +124,8 @@ impl Request {
         if let Some(wanted) = wanted {
             let key = wanted.iter().find_map(key_of).ok_or_else(|| Denial::WantsProof(wanted.to_vec()))?;
             let (second, us) = fresh.time();
-            let sealed = key.seal(AS_REQ_TIMESTAMP, &record(&[(0, &second), (1, &us)]));
-            proof = Some((PA_ENC_TIMESTAMP, sealed.map_err(|_| Denial::OldCipher)?));
+            let encrypted = key.encrypt(AS_REQ_TIMESTAMP, &record(&[(0, &second), (1, &us)]));
+            proof = Some((PA_ENC_TIMESTAMP, encrypted.map_err(|_| Denial::OldCipher)?));
         }
         let realm = client.rsplit('@').next().unwrap_or_default();
         let (service, nonce) = (format!("krbtgt/{realm}@{realm}"), fresh.small_number());
@@ -139,12 +140,13 @@ impl Request {
         })
     }
 
-    /// For a ticket for `name/host@REALM`, by the one that the login has brought.
+    /// A TGS-REQ for the service `name/host@REALM`, authenticated by the ticket-granting ticket.
     pub fn for_service(granting: &Ticket, service: &str, fresh: &Fresh) -> Result<Self, Denial> {
         Self::for_service_with(granting, service, &AES_ENCTYPES, false, fresh)
     }
 
-    /// The same, for a session key of one of these encryption types. With `refers`, the KDC may refer to another realm.
+    /// Like [`Self::for_service`], for a session key of one of these encryption types. With `refers`, the KDC may
+    /// return a referral to another realm.
     pub(crate) fn for_service_with(
         granting: &Ticket,
         service: &str,
@@ -156,8 +158,9 @@ impl Request {
         let body = body(&if refers { referral_flags() } else { no_flags() }, &[], service, nonce, kinds);
         let cipher = Cipher::of(session.kind).ok_or(Denial::OldCipher)?;
         let checksum = cipher.sign(&session.bytes, CHECKSUM, &body).ok_or(Denial::Malformed)?;
-        let proof =
-            granting.show(PROOF, (cipher.checksum_kind(), &checksum), None, fresh).map_err(|_| Denial::Malformed)?;
+        let proof = granting
+            .ap_request(PROOF, (cipher.checksum_kind(), &checksum), None, fresh)
+            .map_err(|_| Denial::Malformed)?;
         let message = request(TGS_REQ, Some((PA_TGS_REQ, proof)), &body);
         // A KDC without a direct trust to the wanted realm grants a ticket for a realm on the way.
         let allows_referral = refers || service.starts_with("krbtgt/");
@@ -165,7 +168,7 @@ impl Request {
         Ok(Request { message, kind: TGS_REQ, nonce, service, allows_referral, keys })
     }
 
-    /// What the KDC has answered.
+    /// Decodes the KDC's reply to this request.
     pub fn read(&self, reply: &[u8]) -> Result<Ticket, Denial> {
         if let Some(error) = application(reply, KRB_ERROR) {
             return Err(match error.get(6).and_then(number).ok_or(Denial::Malformed)? {
@@ -174,28 +177,35 @@ impl Request {
             });
         }
         let reply = application(reply, u32::from(self.kind) + 1).ok_or(Denial::Malformed)?;
-        let sealed = reply.within(6).and_then(|sealed| Some((number(sealed.get(0)?)?, content(sealed.get(2)?)?)));
-        let (kind, sealed) = sealed.ok_or(Denial::Malformed)?;
+        let encrypted =
+            reply.within(6).and_then(|encrypted| Some((number(encrypted.get(0)?)?, content(encrypted.get(2)?)?)));
+        let (kind, encrypted) = encrypted.ok_or(Denial::Malformed)?;
         let cipher = Cipher::of(kind).ok_or(Denial::OldCipher)?;
         let usage = if self.kind == AS_REQ { AS_REP_ENC } else { TGS_REP_ENC_SESSION_KEY };
         let mut fitting = self.keys.iter().filter(|key| key.kind == kind);
-        let opened = fitting.find_map(|key| cipher.open(&key.bytes, usage, sealed)).ok_or(Denial::Unopened)?;
-        self.ticket(&reply, &opened).ok_or(Denial::Malformed)
+        let decrypted = fitting.find_map(|key| cipher.decrypt(&key.bytes, usage, encrypted)).ok_or(Denial::Unopened)?;
+        self.ticket(&reply, &decrypted).ok_or(Denial::Malformed)
     }
 
-    fn ticket(&self, reply: &Fields<'_>, opened: &[u8]) -> Option<Ticket> {
-        // Some give both replies the second type.
-        let part = application(opened, 25).or_else(|| application(opened, 26))?;
+    fn ticket(&self, reply: &Fields<'_>, decrypted: &[u8]) -> Option<Ticket> {
+        // Some KDCs use the tag of `EncTGSRepPart` (26) in an AS-REP too.
+        let part = application(decrypted, 25).or_else(|| application(decrypted, 26))?;
         let service = part.name(9, 10)?;
         let is_referral = self.allows_referral && service.starts_with("krbtgt/");
         let answers = number(part.get(2)?)? == i64::from(self.nonce)
             && (is_referral || service.eq_ignore_ascii_case(&self.service));
-        let (client, sealed) = (reply.name(3, 4)?, reply.get(5)?.to_vec());
-        answers.then_some(Ticket { client, service, sealed, session: part.within(0)?.key()?, until_s: part.time(7)? })
+        let (client, encrypted) = (reply.name(3, 4)?, reply.get(5)?.to_vec());
+        answers.then_some(Ticket {
+            client,
+            service,
+            encrypted,
+            session: part.within(0)?.key()?,
+            until_s: part.time(7)?,
+        })
     }
 }
 
-/// `KDC-REQ-BODY`, for a ticket that lasts as long as it may.
+/// A `KDC-REQ-BODY` that requests the maximum ticket lifetime.
 fn body(options: &[u8], client: &[u8], service: &str, nonce: u32, kinds: &[i64]) -> Vec<u8> {
     let ((realm, service), kinds) = (principal(SERVICE, service), list(kinds.iter().copied().map(integer)));
     let nonce = integer(nonce.into());
@@ -207,7 +217,7 @@ fn request(kind: u8, proof: Option<(i64, Vec<u8>)>, body: &[u8]) -> Vec<u8> {
     message(kind, &[(1, &integer(VERSION)), (2, &integer(kind.into())), (3, &proof.unwrap_or_default()), (4, body)])
 }
 
-/// The types of keys that an error names.
+/// The encryption types that a `PREAUTH_REQUIRED` error lists.
 fn wanted(error: &Fields<'_>) -> Option<Vec<i64>> {
     let mut methods = elements(content(error.get(12)?)?)?.into_iter().filter_map(sequence);
     let kinds = methods.find(|method| method.get(1).and_then(number) == Some(PA_ETYPE_INFO2))?;

@@ -1,4 +1,5 @@
-//! The encryption type rc4-hmac of Active Directory, and its GSSAPI tokens (RFC 4757). It is weak: krb5.conf must allow it.
+//! The encryption type rc4-hmac of Active Directory, and its GSSAPI tokens (RFC 4757). It is weak: krb5.conf must allow
+//! it.
 
 use super::ciphers::mac;
 use super::{Side, frame, framed};
@@ -9,13 +10,13 @@ use rc4::{KeyInit, Rc4, StreamCipher};
 const CHECKSUM: usize = 16;
 const CONFOUNDER: usize = 8;
 const WRAP_TOKEN_ID: [u8; 2] = [2, 1];
-/// Behind the id of a token: signed with HMAC, not encrypted, and two filler bytes.
+/// The bytes after the token id: signed with HMAC, not encrypted, and two filler bytes.
 const ALGORITHMS: [u8; 6] = [0x11, 0, 0xff, 0xff, 0xff, 0xff];
 const WRAP_USAGE: i32 = 13;
 
-/// A key usage as this type numbers it.
+/// Translates a key usage to the message type of RFC 4757.
 fn salt(usage: i32) -> [u8; 4] {
-    // The reply to a login has the number of the other replies.
+    // An AS-REP uses the same number as a TGS-REP.
     i32::to_le_bytes(if usage == 3 { 8 } else { usage })
 }
 
@@ -25,17 +26,18 @@ fn rc4(key: &[u8], bytes: &[u8]) -> Vec<u8> {
     bytes
 }
 
-pub(super) fn seal(key: &[u8], usage: i32, text: &[u8]) -> Vec<u8> {
+pub(super) fn encrypt(key: &[u8], usage: i32, text: &[u8]) -> Vec<u8> {
     let key = mac::<Md5>(key, &[&salt(usage)]);
-    // The confounder hides whether two texts are equal. No two are, because each contains the time.
+    // A random confounder would hide that two plaintexts are equal. Ours contain the time and never repeat, so the
+    // confounder can be derived.
     let text = [&mac::<Md5>(&key, &[b"confounder", text])[..CONFOUNDER], text].concat();
     let checksum = mac::<Md5>(&key, &[&text]);
     [&checksum[..], &rc4(&mac::<Md5>(&key, &[&checksum]), &text)].concat()
 }
 
-pub(super) fn open(key: &[u8], usage: i32, sealed: &[u8]) -> Option<Vec<u8>> {
-    let (key, (checksum, sealed)) = (mac::<Md5>(key, &[&salt(usage)]), sealed.split_at_checked(CHECKSUM)?);
-    let text = rc4(&mac::<Md5>(&key, &[checksum]), sealed);
+pub(super) fn decrypt(key: &[u8], usage: i32, encrypted: &[u8]) -> Option<Vec<u8>> {
+    let (key, (checksum, encrypted)) = (mac::<Md5>(key, &[&salt(usage)]), encrypted.split_at_checked(CHECKSUM)?);
+    let text = rc4(&mac::<Md5>(&key, &[checksum]), encrypted);
     text.get(CONFOUNDER..).filter(|_| same(&mac::<Md5>(&key, &[&text]), checksum)).map(<[u8]>::to_vec)
 }
 

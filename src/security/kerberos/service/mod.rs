@@ -1,5 +1,5 @@
-//! What Kerberos needs of this machine: the keytab, the default realm, the clock, and which proofs have come before. A member
-//! that logs in to others also needs a KDC (`tickets`).
+//! A server's Kerberos state: the keytab, the default realm, the clock and the replay cache. A member that
+//! authenticates to other members also needs service tickets (`tickets`).
 
 mod tickets;
 
@@ -16,7 +16,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Hosts of which something is remembered: who greets may name any as its own.
+/// Bounds the caches that have an entry per host. A peer can claim any host name in its initial election message.
 const HOSTS_MAX: usize = 512;
 
 fn refused(why: impl std::fmt::Display) -> ServerError {
@@ -32,7 +32,8 @@ fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, Krb5Conf), Se
     if conf.default_realm().is_none() && config.require_kerberos_config {
         return Err(refused(format!("{} has no default_realm, which requireKerberosConfig requires", file.display())));
     }
-    // Without one, a ticket for any other service that has a key here would do. The login of Apache ZooKeeper fails.
+    // Without a principal, a ticket for any other service in the keytab would be accepted. The login fails in Apache
+    // ZooKeeper too.
     let principal = module.options.get("principal").filter(|principal| *principal != "*");
     let unnamed = || refused("the JAAS option principal must name the service, for example zookeeper/host@REALM");
     let principal = conf.qualified(principal.ok_or_else(unnamed)?).map_err(refused)?;
@@ -49,7 +50,7 @@ fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, Krb5Conf), Se
     Ok((keytab, conf))
 }
 
-/// The mechanism for clients that a `Krb5LoginModule` asks for.
+/// The SASL mechanism of the client port, configured by a `Krb5LoginModule`.
 pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, ServerError> {
     let (keytab, conf) = login(config, module)?;
     let (removes_host, removes_realm) = (config.kerberos_remove_host, config.kerberos_remove_realm);
@@ -60,17 +61,18 @@ pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, Ser
     let names = NameRules::new(&config.kerberos_auth_to_local, realm, removes_host, removes_realm)
         .map_err(|rule| refused(format!("invalid rule in security.auth_to_local, starting at: {rule}")))?;
     tracing::info!(keytab = %keytab.path.display(), keys = keytab.current().len(), "Kerberos authentication is enabled");
-    Ok(Mechanism::Kerberos { world: Arc::new(World::new(keytab, &conf)), names })
+    Ok(Mechanism::Kerberos { world: Arc::new(Environment::new(keytab, &conf)), names })
 }
 
-/// What the tickets of members are checked with.
+/// The keys and the replay cache for verifying the tickets of other members.
 pub fn of_members(config: &Config, module: &LoginModule) -> Result<Box<dyn Surroundings>, ServerError> {
     let (keytab, conf) = login(config, module)?;
-    Ok(Box::new(World::new(keytab, &conf)))
+    Ok(Box::new(Environment::new(keytab, &conf)))
 }
 
-/// The name that the address of a host has, if that name has the address (`InetAddress.getCanonicalHostName`); else the host. One
-/// that was found stays, as in the original: members need not find a name server to find each other again.
+/// The reverse DNS name of the host's address if it resolves to that address again, otherwise `host`
+/// (`InetAddress.getCanonicalHostName`). As in Java, a found name is cached forever, so members can reconnect during a
+/// DNS outage.
 pub fn canonical(host: &str) -> String {
     static FOUND: LazyLock<Mutex<HashMap<String, String>>> = LazyLock::new(Mutex::default);
     let found = || FOUND.lock().unwrap_or_else(PoisonError::into_inner);
@@ -88,31 +90,32 @@ pub fn canonical(host: &str) -> String {
     name
 }
 
-struct World {
+struct Environment {
     keytab: Keytab,
     skew_s: i64,
     permitted: Vec<i64>,
 }
 
-impl World {
+impl Environment {
     fn new(keytab: Keytab, conf: &Krb5Conf) -> Self {
-        World { keytab, skew_s: conf.clock_skew_s(), permitted: conf.permitted_enctypes() }
+        Environment { keytab, skew_s: conf.clock_skew_s(), permitted: conf.permitted_enctypes() }
     }
 }
 
-/// One for all ports: clients and members may come to the same principal, and what was overheard at one port must not count at another.
-static SEEN: LazyLock<Mutex<Seen>> = LazyLock::new(Mutex::default);
+/// All ports share one replay cache. Clients and members may use the same service principal, and an authenticator
+/// captured on one port must not be accepted on another.
+static REPLAY_CACHE: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
 
-/// Proofs of this period and of the one before; a period is as long as one may count. Not by the wall clock: set back, it would end none,
-/// and set forward, all of them.
+/// The authenticators of the current and the previous period. A period is as long as an authenticator can be valid.
+/// Periods use the monotonic clock, because a step of the wall clock would keep entries too long or drop them early.
 #[derive(Default)]
-struct Seen {
+struct ReplayCache {
     since: Option<Instant>,
     now: HashSet<[u8; 32]>,
     before: HashSet<[u8; 32]>,
 }
 
-impl Surroundings for World {
+impl Surroundings for Environment {
     fn keys(&self) -> Arc<[Key]> {
         self.keytab.current()
     }
@@ -122,7 +125,7 @@ impl Surroundings for World {
     }
 
     fn is_new(&self, proof: [u8; 32]) -> bool {
-        SEEN.lock().unwrap_or_else(PoisonError::into_inner).is_new(proof, self.skew_s, Instant::now())
+        REPLAY_CACHE.lock().unwrap_or_else(PoisonError::into_inner).is_new(proof, self.skew_s, Instant::now())
     }
 
     fn skew_s(&self) -> i64 {
@@ -134,7 +137,7 @@ impl Surroundings for World {
     }
 }
 
-impl Seen {
+impl ReplayCache {
     fn is_new(&mut self, proof: [u8; 32], skew_s: i64, now: Instant) -> bool {
         let period = Duration::from_secs(2 * skew_s.unsigned_abs());
         if self.since.is_none_or(|since| now.duration_since(since) > period) {
@@ -149,12 +152,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_counts_at_one_port_only() {
+    fn all_ports_share_the_replay_cache() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, [&[5, 2][..], &crate::security::kerberos::keytab_entry(&["zk", "h"], 1, None)].concat())
             .unwrap();
         let config = Config::embedded(&crate::config::SystemProperties::default()).unwrap();
-        // As Java reads them.
+        // Java accepts the prefix `file:`, and ignores the case of the principal.
         let options = [("keyTab", format!("file:{}", file.path().display())), ("principal", "ZK/H@A.COM".into())];
         let module =
             LoginModule { class: String::new(), options: options.map(|(name, value)| (name.into(), value)).into() };
@@ -164,8 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_counts_once_as_long_as_it_could() {
-        let (mut seen, begin) = (Seen::default(), Instant::now());
+    fn a_replay_is_detected_while_the_authenticator_is_valid() {
+        let (mut seen, begin) = (ReplayCache::default(), Instant::now());
         assert!(seen.is_new([1; 32], 300, begin) && !seen.is_new([1; 32], 300, begin));
         assert!(!seen.is_new([1; 32], 300, begin + Duration::from_secs(601)));
         assert!(seen.is_new([2; 32], 300, begin + Duration::from_secs(1203)));

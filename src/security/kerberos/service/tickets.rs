@@ -1,6 +1,6 @@
-//! The tickets that this member shows to others. It gets them for all members before it needs them, and anew when half of their
-//! time is over, so that a fail-over does not need the KDC. Members dial each other again and again: what the KDC has refused
-//! is not asked for at once.
+//! Caches the service tickets with which this member authenticates to the others. They are fetched in advance and
+//! renewed at half their lifetime, so that a failover does not need the KDC. Members retry connections often, so failed
+//! requests to the KDC are rate-limited.
 
 use super::{HOSTS_MAX, login, refused};
 use crate::config::{Config, LoginModule};
@@ -12,33 +12,33 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// Between two requests for the same ticket, when it is needed.
+/// The minimum time between two requests for the same ticket.
 const PAUSE: Duration = Duration::from_secs(2);
-/// The same at most, when nobody waits for it: the pause doubles with each failure.
+/// The maximum time between two attempts at a background renewal. The pause doubles with each failure.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// What there is for a service.
+/// The cache entry of one service.
 #[derive(Clone)]
-struct Kept {
-    /// When the KDC was asked last, and how long it is left alone behind that while nobody waits.
+struct CachedTicket {
+    /// The time of the last request to the KDC. A background renewal waits for `pause` after it.
     asked: Instant,
     pause: Duration,
-    /// The last good one while it lasts; else why there is none.
+    /// The last ticket that was obtained, or the error if no valid ticket remains.
     ticket: Result<Ticket, String>,
-    /// From when on another one is wanted, seconds since 1970.
+    /// When the renewal is due, in Unix time.
     due_s: i64,
-    /// The service has not taken it: it may have new keys.
+    /// The service has rejected the ticket, perhaps because it has new keys.
     refused: bool,
 }
 
-/// What one has who talks to the KDC.
+/// The state of the KDC client. Its mutex serializes the requests.
 struct Login {
-    /// When the KDC has not taken which keys, and why.
+    /// The time, the keys and the error of the last login that failed because of wrong keys.
     denied: Option<(Instant, Arc<[Key]>, Denial)>,
     kdcs: Kdcs,
 }
 
-/// Those of one principal.
+/// The service tickets of one principal.
 pub struct Tickets {
     keytab: Keytab,
     conf: Krb5Conf,
@@ -46,8 +46,8 @@ pub struct Tickets {
     service: String,
     /// `kerberos.minReLoginTimeMs`.
     login_pause: Duration,
-    /// Never held while a KDC is waited for.
-    kept: Mutex<HashMap<String, Kept>>,
+    /// Never locked during a request to a KDC.
+    cached: Mutex<HashMap<String, CachedTicket>>,
     login: Mutex<Login>,
 }
 
@@ -56,7 +56,7 @@ fn is_valid(ticket: &Ticket) -> bool {
 }
 
 impl Tickets {
-    /// As a `Krb5LoginModule` says. No KDC is asked yet.
+    /// Reads the settings of a `Krb5LoginModule`. Does not contact a KDC.
     pub fn new(config: &Config, module: &LoginModule) -> Result<Self, ServerError> {
         let (keytab, conf) = login(config, module)?;
         let realm = realm_of(&keytab.principal);
@@ -71,17 +71,17 @@ impl Tickets {
             keytab,
             conf,
             login_pause: Duration::from_millis(config.kerberos_min_re_login_time_ms.try_into().unwrap_or(0)),
-            kept: Mutex::default(),
+            cached: Mutex::default(),
             login: Mutex::new(Login { denied: None, kdcs: Kdcs::new(Krb5Source::new(config), look_up) }),
         })
     }
 
-    /// Who this member is.
+    /// This member's principal.
     pub fn principal(&self) -> &str {
         &self.keytab.principal
     }
 
-    /// Who the member at this host is.
+    /// The service principal of the member on `host`.
     pub fn service_at(&self, host: &str) -> String {
         let (name, realm) =
             self.service.split_once('@').map_or((&*self.service, None), |(name, realm)| (name, Some(realm)));
@@ -92,43 +92,44 @@ impl Tickets {
         format!("{name}/{}@{realm}", host.to_lowercase())
     }
 
-    /// A ticket for this service, from the KDC if it has to be.
+    /// A ticket for this service, from the cache or else from the KDC.
     pub fn ticket(&self, service: &str) -> Result<Ticket, String> {
-        let will_do =
-            |kept: &Kept| kept.asked.elapsed() < PAUSE || !kept.refused && kept.ticket.as_ref().is_ok_and(is_valid);
-        self.fetch_unless(service, will_do)
+        let is_usable = |cached: &CachedTicket| {
+            cached.asked.elapsed() < PAUSE || !cached.refused && cached.ticket.as_ref().is_ok_and(is_valid)
+        };
+        self.fetch_unless(service, is_usable)
     }
 
-    /// Sees to it that there is one when it is needed.
+    /// Fetches a ticket in advance if none is cached or its renewal is due.
     pub fn renew(&self, service: &str) {
-        // What fails is said there.
-        let _ = self.fetch_unless(service, |kept| kept.asked.elapsed() < kept.pause || now_s() < kept.due_s);
+        // `fetch_unless` logs failures.
+        let _ = self.fetch_unless(service, |cached| cached.asked.elapsed() < cached.pause || now_s() < cached.due_s);
     }
 
-    /// The service has not taken its ticket.
+    /// Records that the service has rejected its ticket.
     pub fn refused(&self, service: &str) {
-        if let Some(kept) = locked(&self.kept).get_mut(service) {
-            kept.refused = true;
+        if let Some(cached) = locked(&self.cached).get_mut(service) {
+            cached.refused = true;
         }
     }
 
-    fn fetch_unless(&self, service: &str, will_do: impl Fn(&Kept) -> bool) -> Result<Ticket, String> {
-        let look = || locked(&self.kept).get(service).cloned();
-        if let Some(kept) = look().filter(&will_do) {
-            return kept.ticket;
+    fn fetch_unless(&self, service: &str, is_usable: impl Fn(&CachedTicket) -> bool) -> Result<Ticket, String> {
+        let look = || locked(&self.cached).get(service).cloned();
+        if let Some(cached) = look().filter(&is_usable) {
+            return cached.ticket;
         }
         let mut login = locked(&self.login);
-        // Who had it before may have wanted the same.
+        // The previous holder of the lock may have fetched the same ticket.
         let before = match look() {
-            Some(kept) if will_do(&kept) => return kept.ticket,
+            Some(cached) if is_usable(&cached) => return cached.ticket,
             before => before,
         };
         let own = self.principal();
-        let kept = match self.grant(&mut login, service) {
+        let cached = match self.grant(&mut login, service) {
             Ok(ticket) => {
                 tracing::info!(seconds = ticket.until_s - now_s(), "{own} obtained a ticket for {service}");
                 let due_s = now_s().midpoint(ticket.until_s);
-                Kept { asked: Instant::now(), pause: PAUSE, ticket: Ok(ticket), due_s, refused: false }
+                CachedTicket { asked: Instant::now(), pause: PAUSE, ticket: Ok(ticket), due_s, refused: false }
             }
             Err(failure) => {
                 let why = format!("{own} cannot obtain a ticket for {service}: {failure}");
@@ -138,18 +139,18 @@ impl Tickets {
                 }
                 let refused = before.as_ref().is_some_and(|before| before.refused);
                 let ticket = before.and_then(|before| before.ticket.ok()).filter(is_valid).ok_or(why);
-                Kept { asked: Instant::now(), pause, ticket, due_s: 0, refused }
+                CachedTicket { asked: Instant::now(), pause, ticket, due_s: 0, refused }
             }
         };
-        let mut all = locked(&self.kept);
+        let mut all = locked(&self.cached);
         if all.len() >= HOSTS_MAX {
-            all.retain(|_, kept| kept.ticket.as_ref().is_ok_and(is_valid));
+            all.retain(|_, cached| cached.ticket.as_ref().is_ok_and(is_valid));
         }
-        all.insert(service.to_owned(), kept.clone());
-        kept.ticket
+        all.insert(service.to_owned(), cached.clone());
+        cached.ticket
     }
 
-    /// With a login of its own: a ticket lasts no longer than the one that has granted it.
+    /// Logs in again for each ticket, because a service ticket expires no later than its ticket-granting ticket.
     fn grant(&self, login: &mut Login, service: &str) -> Result<Ticket, Failure> {
         let granting = self.log_in(login)?;
         login.kdcs.service_ticket(&granting, service)
