@@ -29,7 +29,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// To be called before a start. Purges if space is short and autopurge is on. After [`start_over`](super::start_over)
 /// for a full disk, blocks until a start is worth trying.
 pub fn wait_for_space(config: &Config) {
-    disk_threads::give_up::wait_for_space(config, || Responder::start(config).map_err(warn));
+    disk_threads::restart::wait_for_space(config, || Responder::start(config).map_err(warn));
 }
 
 fn warn(error: ServerError) {

@@ -8,11 +8,11 @@ mod admin;
 mod clients;
 mod disk_threads;
 mod driver;
+mod dry_run;
 mod full_disk;
 pub(crate) mod net;
 mod pause_monitor;
 mod peers;
-mod rehearsal;
 #[cfg(test)]
 mod sasl_tests;
 mod start;
@@ -22,9 +22,9 @@ mod tls;
 mod tree_lock;
 
 pub use admin::http::AdminRefused;
-pub use disk_threads::give_up::start_over;
+pub use disk_threads::restart::start_over;
+pub(crate) use dry_run::{rehearse_recovery, rehearse_settings};
 pub use full_disk::wait_for_space;
-pub(crate) use rehearsal::{rehearse_recovery, rehearse_settings};
 
 use crate::config::Config;
 use crate::disk::{FolderLock, StoreError};
@@ -33,7 +33,7 @@ use crate::telemetry::audit::{Operation, Result as AuditResult};
 use crate::telemetry::metrics::Provider;
 use admin::http::AdminServer;
 use disk_threads::audit_log::AuditLog;
-use disk_threads::rescue::Rescue;
+use disk_threads::lost_files::Rescue;
 use driver::Driver;
 use std::io;
 use std::net::SocketAddr;
@@ -123,7 +123,7 @@ impl Server {
         let started = Self::try_start(config);
         // Every configuration that a unit test sees refused must also be refused by `oxkeeper check`.
         #[cfg(test)]
-        rehearsal::assert_foreseen(config, started.as_ref().err());
+        dry_run::assert_foreseen(config, started.as_ref().err());
         started
     }
 

@@ -1,7 +1,7 @@
 //! `jvm.pause.monitor`: a thread that sleeps, and reports by how much it overslept (`JvmPauseMonitor`). It only
 //! reports; no timeout may depend on it.
 
-use super::disk_threads::measures::Measures;
+use super::disk_threads::disk_metrics::Measures;
 use super::{ServerError, thread};
 use crate::config::Config;
 use crate::telemetry::metrics;

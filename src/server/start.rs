@@ -1,15 +1,15 @@
 //! Starts a server: loads the data, opens the ports, and connects the threads to the driver.
 //! Nothing but `Server` may depend on this module.
 
+use super::admin::command_runner::{TRACE_MASK, Words};
 use super::admin::http::{AdminServer, Running};
 use super::admin::monitor::Monitor;
 use super::admin::scrape;
-use super::admin::words::{TRACE_MASK, Words};
 use super::clients::{self, Ports};
 use super::disk_threads::audit_log::AuditLog;
+use super::disk_threads::disk_metrics::Measures;
 use super::disk_threads::log_thread::Log;
-use super::disk_threads::measures::Measures;
-use super::disk_threads::rescue::Rescue;
+use super::disk_threads::lost_files::Rescue;
 use super::disk_threads::snapshots::Snapshotter;
 use super::driver::{Driver, REACTORS_MAX};
 use super::{Server, ServerError, disk_threads, net, provider_of, thread};

@@ -1,11 +1,11 @@
 //! Operator interfaces: the admin server, four-letter words and the metrics endpoint. They query the driver and the
 //! reactors, and must not depend on `clients`.
 
+pub(super) mod command_runner;
 mod health;
 pub(super) mod http;
 pub(super) mod monitor;
 pub(super) mod scrape;
-pub(super) mod words;
 
 /// An HTTP port, and its TLS side if it has one.
 pub(super) type HttpEndpoint = (super::net::endpoint::Endpoint, Option<std::sync::Arc<super::tls::Https>>);

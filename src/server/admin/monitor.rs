@@ -2,13 +2,13 @@
 //! the admin server. A reactor copies its own counters on request, and the others are behind locks that are taken once
 //! per batch. So the request path updates no shared metric.
 
-use super::words::{Output, Worker, listing};
+use super::command_runner::{Output, Worker, listing};
 use crate::config::Config;
 use crate::disk::procedures::LoadTimes;
 use crate::member::{Member, Mode};
 use crate::reactor::{CatchUps, Reactor, ReactorStats};
 use crate::server::admin::health::HealthView;
-use crate::server::disk_threads::measures::Measures;
+use crate::server::disk_threads::disk_metrics::Measures;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
 use crate::state::tree::{SEQUENCE_RESERVE, Tree};

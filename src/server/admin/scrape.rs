@@ -2,8 +2,8 @@
 //! other requests as Apache ZooKeeper does. It runs on one thread, and limits the number of connections.
 
 use super::HttpEndpoint;
+use super::command_runner::Output;
 use super::monitor::Monitor;
-use super::words::Output;
 use crate::config::Config;
 use crate::server::net::addresses::{bind, look_up, place_of};
 use crate::server::net::endpoint::Endpoint;

@@ -9,7 +9,7 @@ mod secure_port;
 
 pub(super) use secure_port::first_context;
 
-use super::admin::words::Words;
+use super::admin::command_runner::Words;
 use super::driver::Driver;
 use super::net::endpoint::Endpoint;
 use super::net::limits::Connections;

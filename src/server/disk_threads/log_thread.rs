@@ -2,7 +2,7 @@
 //! connections may write a single entry itself, which saves two thread switches. Must not decide how entries are
 //! grouped or when a snapshot is due: [`TxnLog`] does.
 
-use super::measures::Measures;
+use super::disk_metrics::Measures;
 use super::snapshots::Snapshotter;
 use super::{Host, LogWork};
 use crate::disk::procedures::{Group, LogEntry, TxnLog};

@@ -4,10 +4,10 @@
 
 pub(super) mod audit_log;
 pub(super) mod autopurge;
-pub(super) mod give_up;
+pub(super) mod disk_metrics;
 pub(super) mod log_thread;
-pub(super) mod measures;
-pub(super) mod rescue;
+pub(super) mod lost_files;
+pub(super) mod restart;
 pub(super) mod scrubber;
 pub(super) mod snapshots;
 

@@ -2,8 +2,8 @@
 //! memory. Must not decide what is damaged: [`crate::disk::procedures`] does.
 
 use super::Host;
+use super::disk_metrics::Measures;
 use super::log_thread::Log;
-use super::measures::Measures;
 use super::snapshots::{NICENESS, Snapshotter};
 use crate::disk::StoreError;
 use crate::disk::procedures::{Damage, Findings};

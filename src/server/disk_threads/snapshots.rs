@@ -4,7 +4,7 @@
 use super::Host;
 use crate::disk::procedures::{Snapshot, Storage};
 use crate::disk::{LiveFiles, Loss, RealDisk, StoreError};
-use crate::server::disk_threads::measures::Measures;
+use crate::server::disk_threads::disk_metrics::Measures;
 use crate::state::tree::Tree;
 use crate::telemetry::log_output;
 use crate::telemetry::metrics;

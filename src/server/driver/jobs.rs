@@ -7,7 +7,7 @@ use crate::disk::StoreError;
 use crate::disk::markers::Committed;
 use crate::disk::procedures::{Loaded, Receive};
 use crate::member::{Done, Input, Job, MembershipChange};
-use crate::server::disk_threads::give_up::give_up;
+use crate::server::disk_threads::restart::give_up;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::locked;
 use crate::server::peers::Link;

@@ -8,7 +8,7 @@ use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::disk::procedures::{NODES_PER_STEP, SnapshotStream};
 use crate::member::{Disconnect, Input, Output, Transfer};
-use crate::server::disk_threads::give_up::give_up;
+use crate::server::disk_threads::restart::give_up;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
 use crate::telemetry::metrics;

@@ -6,7 +6,7 @@
 //!
 //! The driver makes no protocol decision. It must not depend on `admin` or `clients`, nor on Zab or the election.
 
-mod census;
+mod health;
 mod jobs;
 mod lifecycle;
 mod links;
@@ -15,10 +15,10 @@ mod mailbox;
 mod step;
 #[cfg(test)]
 pub(super) mod tests;
-mod vitals;
+mod watch_totals;
 
+pub(super) use health::Vitals;
 pub(super) use mailbox::Arrival;
-pub(super) use vitals::Vitals;
 
 use super::disk_threads::audit_log::AuditLog;
 use super::disk_threads::log_thread::Log;
@@ -37,7 +37,6 @@ use crate::reactor::{Delivery, Reactor, Submission};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics::{self, Counter, Readings};
 use crate::wire::proto::Zxid;
-use census::WatchCensus;
 use hashbrown::HashMap;
 use links::Network;
 use log_queue::LogQueue;
@@ -45,6 +44,7 @@ use mailbox::Mailbox;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
+use watch_totals::WatchCensus;
 
 /// The most reactors that a server has.
 pub(super) const REACTORS_MAX: usize = u64::BITS as usize;

@@ -5,7 +5,7 @@ use super::{Driver, State};
 use crate::disk::procedures::LogEntry;
 use crate::member::{Fatal, Input, Job, Output};
 use crate::server::ServerError;
-use crate::server::disk_threads::give_up::give_up;
+use crate::server::disk_threads::restart::give_up;
 use crate::server::peers::Link;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};

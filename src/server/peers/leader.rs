@@ -1,9 +1,9 @@
 //! The accepting side of quorum connections: a leader's quorum port, or a follower's `observerMasterPort`. Each
 //! learner gets one thread that reads and one that sends. Must not depend on the state of the protocol.
 
-use super::allowance::Allowances;
 use super::handshakes::Handshakes;
 use super::link::{Link, PacketReader};
+use super::packet_budget::Allowances;
 use super::{Peers, ports};
 use crate::consensus::zab::{Packet, ServerId, kind};
 use crate::member::{Disconnect, Port};

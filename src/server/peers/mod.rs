@@ -3,14 +3,14 @@
 //! Nothing here decides about the protocol. Received messages are passed to a [`Host`], which decides what to send,
 //! dial and listen on. Must not depend on `driver`, `disk_threads`, `admin` or `clients`.
 
-mod allowance;
+mod address_book;
 pub(super) mod authentication;
-mod directory;
 mod election;
 mod handshakes;
 mod leader;
 mod learner;
 mod link;
+mod packet_budget;
 mod ports;
 
 pub(super) use election::Election;
@@ -26,8 +26,8 @@ use crate::consensus::election::Notification;
 use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::{Disconnect, Transfer};
+use address_book::Directory;
 use authentication::Credentials;
-use directory::Directory;
 use link::Backlog;
 use std::io;
 use std::net::TcpStream;

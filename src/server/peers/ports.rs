@@ -1,6 +1,6 @@
 //! The addresses on which a member listens for other members. Must not depend on a socket.
 
-use super::directory::{Directory, HostPort};
+use super::address_book::{Directory, HostPort};
 use crate::config::Config;
 use crate::consensus::zab::ServerId;
 use crate::member::Port;

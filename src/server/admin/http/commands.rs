@@ -1,9 +1,9 @@
 //! Handles requests below `admin.commandURL`: looks the command up, authorizes the caller, runs the command, and sends
 //! its fields as JSON (`org.apache.zookeeper.server.admin.Commands`, `JettyAdminServer`).
 
-use super::super::words::Viewer;
+use super::super::command_runner::Viewer;
 use super::routes::{ASTRAY, Peer, body, is_led_astray, text};
-use super::{Running, Shared, log_level, move_leader, query, restore, shed, snapshot};
+use super::{Running, Shared, log_level, move_leader, query, restore, shed_connections, snapshot};
 use crate::security::auth::{self, AuthOutcome};
 use crate::telemetry::admin::commands::{COMMANDS, named};
 use crate::telemetry::admin::json::{self, Fields};
@@ -60,7 +60,7 @@ pub(super) fn document(status: StatusCode, fields: &Fields) -> Response {
 }
 
 async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -> Response {
-    if called == move_leader::NAME || shed::NAMES.contains(&called) {
+    if called == move_leader::NAME || shed_connections::NAMES.contains(&called) {
         return run_action(shared, called, post, request).await;
     }
     if called == log_level::NAME {
@@ -108,7 +108,7 @@ async fn run_action(shared: &Shared, called: &str, post: bool, request: Request)
         return not_allowed("POST");
     }
     if called != move_leader::NAME {
-        return shed::run(running, request.into_body()).await;
+        return shed_connections::run(running, request.into_body()).await;
     }
     let parameters = query::parameters(request.uri().query());
     let refuse = |status, why| document(status, &json::refusal(move_leader::NAME, why));

@@ -6,16 +6,16 @@ mod address;
 mod commands;
 mod connection;
 mod history;
-mod insights;
 mod liveness;
 mod log_level;
 mod move_leader;
 mod page;
+mod page_statistics;
 mod probes;
 mod query;
 mod restore;
 mod routes;
-mod shed;
+mod shed_connections;
 mod snapshot;
 mod upload;
 
@@ -27,11 +27,11 @@ pub use history::Row;
 pub(in crate::server) use probes::serve_probes;
 
 use super::HttpEndpoint;
+use super::command_runner::Words;
 use super::monitor::Monitor;
-use super::words::Words;
 use crate::config::Config;
 use crate::security::auth::Policy;
-use crate::server::disk_threads::measures::Measures;
+use crate::server::disk_threads::disk_metrics::Measures;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::driver::Driver;
 use crate::server::net::endpoint::Endpoint;
@@ -72,7 +72,7 @@ pub struct Settings {
     log_level_enabled: bool,
     accepts_http: bool,
     accepts_https: bool,
-    ensemble: insights::EnsembleView,
+    ensemble: page_statistics::EnsembleView,
     /// `admin.restore.enabled`.
     restore_enabled: bool,
     /// `serializeLastProcessedZxid.enabled`. As in Apache ZooKeeper, `snapshot` and `restore` require it.
@@ -278,7 +278,10 @@ impl Settings {
             log_level_enabled: config.admin_log_level_enabled(),
             accepts_http: !config.admin_force_https,
             accepts_https: config.admin_force_https || config.admin_port_unification,
-            ensemble: insights::EnsembleView::new(Prober { tls: peer_dialler(config), timeout: RESPONSE_TIMEOUT }),
+            ensemble: page_statistics::EnsembleView::new(Prober {
+                tls: peer_dialler(config),
+                timeout: RESPONSE_TIMEOUT,
+            }),
             snapshot_enabled: config.admin_snapshot_enabled,
             restore_enabled: config.admin_restore_enabled,
             last_zxid: config.serialize_last_processed_zxid_enabled,

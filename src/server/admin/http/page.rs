@@ -1,10 +1,10 @@
 //! The read-only web page at the root of the admin port, and its JSON routes below `/api`. All assets are embedded in
 //! the binary. Znodes are shown with the permissions of the identity that the request authenticates.
 
-use super::super::words::Viewer;
+use super::super::command_runner::Viewer;
 use super::commands::{proven, viewer};
 use super::routes::{ASTRAY, body, is_led_astray, text};
-use super::{Running, Shared, insights, query};
+use super::{Running, Shared, page_statistics, query};
 use crate::security::auth;
 use crate::server::admin::health::HealthView;
 use crate::state::tree::{AclList, Node, Owner, Tree};
@@ -197,7 +197,7 @@ async fn ensemble(State(shared): State<Arc<Shared>>) -> Response {
 }
 
 async fn latency(State(shared): State<Arc<Shared>>, request: Request) -> Response {
-    report(&shared, request, vec![Part::Metrics], |view| insights::latencies(&view.metrics)).await
+    report(&shared, request, vec![Part::Metrics], |view| page_statistics::latencies(&view.metrics)).await
 }
 
 /// The server and the caller, if the caller may look at znodes.
@@ -224,7 +224,7 @@ async fn subtrees(State(shared): State<Arc<Shared>>, request: Request) -> Respon
     let path = query::parameters(request.uri().query()).remove("path").unwrap_or_else(|| "/".into());
     let driver = running.driver.clone();
     let output = running.words.reports.run_with(async move {
-        let found = insights::largest_subtrees(&driver.tree, &path, &viewer);
+        let found = page_statistics::largest_subtrees(&driver.tree, &path, &viewer);
         (found.is_some(), found.as_ref().map(json_text).unwrap_or_default())
     });
     match output.await {

@@ -1,7 +1,7 @@
 //! The routing table of the admin server: the commands below `admin.commandURL`, probes, metrics and the web page.
 
+use super::super::command_runner::Output;
 use super::super::scrape;
-use super::super::words::Output;
 use super::probes::{live, ready};
 use super::{Shared, commands, page};
 use crate::telemetry::admin::environment::host_name;

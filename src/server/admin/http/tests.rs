@@ -1,6 +1,6 @@
 //! The admin server as its callers see it: real sockets on loopback, a real server behind it.
 
-use super::super::words::Viewer;
+use super::super::command_runner::Viewer;
 use super::{AdminServer, upload};
 use crate::client::{Client, CreateMode, Options};
 use crate::config::{Config, SystemProperties};
@@ -21,8 +21,8 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 mod exposure;
-mod newer;
 mod page;
+mod since_3_9_7;
 
 fn config(data: &Path, more: &str) -> Config {
     let text = format!(

@@ -11,7 +11,7 @@ use crate::member::Input;
 use crate::policy::throttle::LogLimiter;
 use crate::reactor::{Linearizable, Number, Reactor, Settings, TURN_WORK};
 use crate::security::auth::Policy;
-use crate::server::admin::words::{Viewer, Words};
+use crate::server::admin::command_runner::{Viewer, Words};
 use crate::server::driver::Arrival;
 use crate::server::driver::Driver;
 use crate::server::locked;

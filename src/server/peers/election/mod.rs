@@ -7,7 +7,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::directory::HostPort;
+use super::address_book::HostPort;
 use super::handshakes::Handshakes;
 use super::{Peers, millis};
 use crate::consensus::election::{NOTIFICATION_MAX, Notification};

@@ -18,7 +18,7 @@ use crate::consensus::zab::ServerId;
 use crate::disk::{Dirs, size_below};
 use crate::member::{Member, Mode as Role};
 use crate::reactor::{Reactor, ReactorStats};
-use crate::server::disk_threads::measures::Measures;
+use crate::server::disk_threads::disk_metrics::Measures;
 use crate::server::driver::Driver;
 use crate::server::peers::Link;
 use crate::survey::{AdminEndpoint, REPORT_REQUEST};

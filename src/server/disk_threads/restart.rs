@@ -2,7 +2,7 @@
 //! exits with the code that Apache ZooKeeper uses.
 
 use super::autopurge;
-use super::rescue::USE_LOST_FILE;
+use super::lost_files::USE_LOST_FILE;
 use crate::config::Config;
 use crate::disk::procedures::Storage;
 use crate::disk::{self, Dirs, Disk, FolderLock, RealDisk, SPACE_TO_RESTART, StoreError, WRITE_SNAPSHOT};

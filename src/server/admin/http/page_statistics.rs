@@ -1,7 +1,7 @@
 //! Computes the expensive parts of the web page: the status of the whole ensemble, latency percentiles, and the largest
 //! subtrees. Each has a bounded cost.
 
-use super::super::words::Viewer;
+use super::super::command_runner::Viewer;
 use super::Running;
 use crate::server::tree_lock::TreeLock;
 use crate::state::tree::{Node, Tree};
