@@ -6,6 +6,7 @@ use crate::client::{Client, CreateMode, Options};
 use crate::config::{Config, SystemProperties};
 use crate::disk::{Compression, Dirs, RealDisk, SnapshotWriter};
 use crate::security::auth::Policy;
+use crate::server::tests::await_that;
 use crate::server::{Server, ServerError};
 use crate::state::tree::OwnerRules;
 use crate::telemetry::admin::commands::named;
@@ -13,6 +14,7 @@ use crate::telemetry::admin::{Part, View};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::StatPersisted;
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -497,22 +499,26 @@ fn hostile_requests_are_refused_and_bounded() {
 
 #[test]
 fn no_more_connections_than_allowed() {
-    let fixture = Fixture::start("");
-    let held: Vec<TcpStream> =
-        (0..super::CONNECTIONS_OF_ADDRESS_MAX).map(|_| TcpStream::connect(fixture.admin).unwrap()).collect();
-    // The accepting thread is not the one that connects: the last of these may still be on its way.
-    let mut refused = 0;
-    while refused < 3 {
+    let fixture = Fixture::start("admin.idleTimeout=0");
+    // Returns the open connection if the server responds on it, and `None` if the server closes it.
+    let connect = || {
         let mut socket = TcpStream::connect(fixture.admin).unwrap();
-        let _ = socket.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-        let mut answer = Vec::new();
-        let _ = socket.read_to_end(&mut answer);
-        refused += usize::from(answer.is_empty());
-    }
-    drop(held);
-    while exchange(fixture.admin, b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").is_empty() {
-        std::thread::sleep(Duration::from_millis(10));
-    }
+        socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let mut version = [0; 8];
+        let sent = socket.write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        if let Err(error) = sent.and_then(|()| socket.read_exact(&mut version)) {
+            assert!(matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe), "not closed: {error}");
+            return None;
+        }
+        assert_eq!(&version, b"HTTP/1.1");
+        Some(socket)
+    };
+    let limit = super::CONNECTIONS_OF_ADDRESS_MAX;
+    let mut held = Vec::from_iter((0..limit).filter_map(|_| connect()));
+    assert_eq!(held.len(), limit, "every connection within the limit is served");
+    assert!((0..3).all(|_| connect().is_none()), "a connection beyond the limit is closed without a response");
+    held.pop();
+    await_that("a closed connection frees its permit", || connect().is_some());
 }
 
 #[test]
