@@ -13,10 +13,10 @@ mod load;
 mod membership;
 mod mistakes;
 mod properties;
+mod redacted;
 mod rules;
 mod sample;
 mod servers;
-mod shown;
 mod system;
 mod table;
 pub(crate) mod text;
@@ -25,7 +25,7 @@ mod tls_table;
 mod value;
 
 #[cfg(test)]
-mod java_answers;
+mod java_tests;
 #[cfg(test)]
 mod manual;
 #[cfg(test)]

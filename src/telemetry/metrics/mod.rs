@@ -13,19 +13,19 @@ macro_rules! constants {
 }
 
 mod distribution;
+mod extensions;
 mod histogram;
-mod own;
-mod readings;
 mod table;
 mod unused;
+mod values;
 
 pub use distribution::{Distribution, Spread};
+pub use extensions::*;
 pub use histogram::Histogram;
-pub use own::*;
-pub(crate) use readings::key_of;
-pub use readings::{KEYS_MAX, Number, Readings, WINDOW_MS};
 pub use table::*;
 pub use unused::UNUSED;
+pub(crate) use values::key_of;
+pub use values::{KEYS_MAX, Number, Readings, WINDOW_MS};
 
 /// Which metrics provider is configured: it decides what is kept of a summary and how readings are shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -5,13 +5,13 @@
 //! caller supplies the time. Must not depend on any layer but `wire`.
 
 mod ledger;
-mod places;
 mod prefix;
+mod prefix_counters;
 mod sketch;
 
 pub use ledger::{Ledger, Settings};
-pub use places::{PLACES_MAX, Place, Places};
 pub use prefix::{path_bytes, path_of, prefix};
+pub use prefix_counters::{PLACES_MAX, Place, Places};
 pub use sketch::{Entry, Sketch, merged};
 
 use crate::wire::proto::OpCode;
