@@ -135,7 +135,12 @@ impl Reactor {
             connection.tally.bytes += frame.len() as u64;
             connection.stats.sent += 1;
             self.stats.sent += 1;
-            super::counts::count_event(&mut self.readings, &mut self.stats, frame, connection.stats.last_response_ms);
+            super::statistics::count_event(
+                &mut self.readings,
+                &mut self.stats,
+                frame,
+                connection.stats.last_response_ms,
+            );
             if self.limits.has_too_many_events(connection) {
                 self.evict(*number, "it does not read its watch events", now_ms, turn);
             }

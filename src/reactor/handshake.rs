@@ -99,7 +99,7 @@ impl Reactor {
                 let latency = connection.replied(OpCode::CREATE_SESSION, -1, 0, since_ms, now_ms);
                 self.stats.count(latency);
                 self.readings.record(metrics::UPDATELATENCY, latency);
-                super::counts::count_operation(&mut self.readings, OpCode::CREATE_SESSION);
+                super::statistics::count_operation(&mut self.readings, OpCode::CREATE_SESSION);
             }
             // An old one that is back is no request (`ZooKeeperServer.finishSessionInit`).
             None => {

@@ -6,7 +6,7 @@ use super::limits::{Limits, Resource, SMALL_REQUEST, TIGHT_INPUT};
 use super::oversize::{Oversize, Verdict};
 use super::set_watches::is_set_watches;
 use super::work::{self, PROBE_WORK, REQUEST_WORK, SOCKET_WORK, TURN_WORK};
-use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, counts, op_of, travels};
+use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, op_of, statistics, travels};
 use crate::policy::throttle::{Entry, pauses_reading};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -299,7 +299,7 @@ impl Reactor {
                 break;
             }
             let waited_ms = connection.stalled_ms.take().map_or(0, |since_ms| now_ms - since_ms);
-            if entry != Entry::Drop && counts::passes_the_throttle(connection, frame) {
+            if entry != Entry::Drop && statistics::passes_the_throttle(connection, frame) {
                 self.readings.record(metrics::REQUEST_THROTTLE_QUEUE_TIME_MS, waited_ms);
                 self.readings.add(metrics::THROTTLED_OPS, i64::from(entry == Entry::SubmitThrottled));
                 let stale = self.settings.throttle.stale_latency_check && waited_ms > i64::from(connection.timeout_ms);

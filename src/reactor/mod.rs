@@ -5,15 +5,14 @@
 //! The catch-up rule: a turn runs under shared access to the tree, works off everything that was delivered up to the
 //! tree's zxid, and only then reads, also for connections whose reads a delivered answer sets free. Deliveries are made under exclusive access, so nothing can be missing (WATCH-1, WATCH-3).
 
+mod admission;
 mod auditing;
 mod buffer;
 mod catch_up;
+mod client_log;
 mod closing;
-mod complaints;
 mod connection;
-mod counts;
 mod events;
-mod guarding;
 mod handshake;
 mod identities;
 mod input;
@@ -33,7 +32,8 @@ mod reply;
 mod send_queue;
 mod set_watches;
 mod slow;
-mod talking;
+mod statistics;
+mod top_talkers;
 mod watched_paths;
 mod watchers;
 mod watches;
@@ -41,12 +41,12 @@ mod work;
 
 pub use buffer::Buffer;
 pub use connection::{Connection, ConnectionStats, WaitingRead};
-pub use counts::{ReactorStats, Sizes, count_namespace};
 pub use input::{INPUT_MAX, INPUT_OF_ALL_MAX};
 pub use listing::Listings;
 pub use messages::{Delivery, Item, Submission, Turn, Wanted};
 pub use read::{ReadRequest, WatchAction, event, execute, put_event};
 pub use reply::put_write_reply;
+pub use statistics::{ReactorStats, Sizes, count_namespace};
 pub use watches::{Number, WatchKind, WatcherType, Watches};
 
 pub(crate) use catch_up::CatchUps;
@@ -76,7 +76,7 @@ use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{Class, ErrorCode, OpCode, Zxid};
 use auditing::{Audited, Departed};
 use catch_up::Batch;
-use complaints::Complaints;
+use client_log::Complaints;
 use connection::{Running, State, Waiting};
 use hashbrown::HashMap;
 use input::Frame;
@@ -254,7 +254,7 @@ impl Reactor {
             slow: Slow::default(),
             large_replies: Default::default(),
             complaints: Complaints::default(),
-            anyone: talking::ANYONE.into(),
+            anyone: top_talkers::ANYONE.into(),
             reads: 0,
             send_queue: SendQueue::default(),
             set_watches_max: 0,
@@ -431,9 +431,9 @@ impl Reactor {
                         self.send_queue.write_done(number, connection, work);
                         let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
                         self.stats.count(latency);
-                        counts::count_reply(&mut self.readings, &mut self.stats, op, reply.len(), latency, now_ms);
-                        if counts::is_good(reply) {
-                            counts::count_operation(&mut self.readings, op);
+                        statistics::count_reply(&mut self.readings, &mut self.stats, op, reply.len(), latency, now_ms);
+                        if statistics::is_good(reply) {
+                            statistics::count_operation(&mut self.readings, op);
                         }
                         if let Some(ledger) = &mut self.ledger {
                             let time_us = latency.unsigned_abs() * 1_000;
@@ -471,7 +471,7 @@ impl Reactor {
                     self.slow.waited(&self.settings, connection, op, xid, None, latency, now_ms);
                     self.large_replies.check(connection, Some(op), answer.len(), || None, now_ms);
                     if !answer.is_empty() {
-                        counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
+                        statistics::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
                     }
                     turn.flush.push(number);
                     self.act(number, zxid, actions, now_ms);
@@ -679,7 +679,7 @@ impl Reactor {
                     self.limits.wait(number, connection, Resource::Output, bytes);
                 }
                 _ => {
-                    counts::count_events(&mut self.readings, &mut self.stats, answer, now_ms);
+                    statistics::count_events(&mut self.readings, &mut self.stats, answer, now_ms);
                     self.work += TURN_WORK;
                 }
             }
@@ -687,8 +687,8 @@ impl Reactor {
             self.actions = actions;
             return false;
         }
-        counts::count_namespace(&mut self.readings, &request, answer);
-        if op == OpCode::GET_CHILDREN2 && counts::is_good(answer) {
+        statistics::count_namespace(&mut self.readings, &request, answer);
+        if op == OpCode::GET_CHILDREN2 && statistics::is_good(answer) {
             let found = listings.found > found_before;
             self.readings.add(if found { CACHE_HITS } else { CACHE_MISSES }, 1);
         }
@@ -709,7 +709,7 @@ impl Reactor {
         }
         if size > 0 {
             let answer = &connection.output.waiting()[start..];
-            counts::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
+            statistics::count_answer(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
         }
         if size > SMALL_REPLY {
             self.large_replies.check(connection, Some(op), size, path, now_ms);
@@ -745,8 +745,8 @@ impl Reactor {
                         let size = connection.reply(xid, zxid.0, error);
                         let latency = connection.stats.last_latency_ms;
                         let op = if remove { OpCode::REMOVE_WATCHES } else { OpCode::CHECK_WATCHES };
-                        counts::count_operation(&mut self.readings, op);
-                        counts::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);
+                        statistics::count_operation(&mut self.readings, op);
+                        statistics::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);
                     }
                 }
             }
@@ -785,7 +785,7 @@ impl Reactor {
             let size = connection.reply(xid, zxid, error);
             let latency = connection.replied(op, xid, zxid, since_ms, now_ms);
             self.stats.count(latency);
-            counts::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);
+            statistics::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);
         }
         ran
     }
