@@ -24,12 +24,13 @@ pub(crate) struct ConnectArgs {
     /// Client properties for TLS and SASL; they override the -D flags in CLIENT_JVMFLAGS
     #[arg(long, value_name = "FILE")]
     client_configuration: Option<PathBuf>,
-    /// Authenticate, for example with digest:user:password. Other users can read a command line, so prefer $OXKEEPER_AUTH
+    /// Authenticate, for example with digest:user:password. Other users can read a command line, so prefer
+    /// $OXKEEPER_AUTH
     #[arg(long, value_name = "SCHEME:CREDENTIALS")]
     auth: Option<String>,
 }
 
-/// Opens connections as the options say.
+/// Opens connections according to [`ConnectArgs`].
 #[derive(Clone)]
 pub(crate) struct Connector {
     /// Each as `host:port`. Never empty.

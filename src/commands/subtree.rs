@@ -1,5 +1,5 @@
-//! Writes znodes to a server, for `import`, `cp` and `undelete`: [`inspect`], [`check_permissions`], [`write_nodes`] and
-//! [`write_acls`], in this order. Only the last two change anything, and a new run completes an interrupted one.
+//! Writes znodes to a server, for `import`, `cp` and `undelete`: [`inspect`], [`check_permissions`], [`write_nodes`]
+//! and [`write_acls`], in this order. Only the last two change anything, and a new run completes an interrupted one.
 //!
 //! Must depend only on the client and the wire records. Prints nothing.
 
@@ -20,7 +20,7 @@ pub(crate) struct Step<'a> {
     data: Option<&'a [u8]>,
     acl: &'a [Acl],
     mode: CreateMode,
-    /// What [`inspect`] found.
+    /// The result of [`inspect`].
     pub found: Found,
     /// Whether to replace the data of the existing znode.
     pub set_data: bool,
@@ -36,7 +36,7 @@ pub(crate) enum Found {
     Unfinished {
         data_differs: bool,
     },
-    /// What cannot be read counts as different.
+    /// Data or an ACL that cannot be read counts as different.
     Present {
         data_differs: bool,
         acl_differs: bool,
@@ -141,10 +141,10 @@ pub(crate) async fn inspect(client: &Client, steps: &mut [Step<'_>], advance: &d
     .await
 }
 
-/// Fails if the server would refuse a write to an existing znode, or a create below one. The server's own checks decide:
-/// each write is sent with an impossible version, so it changes nothing.
+/// Fails if the server would refuse a write to an existing znode, or a create below one. The server's own checks
+/// decide: each write is sent with an impossible version, so it changes nothing.
 pub(crate) async fn check_permissions(client: &Client, steps: &mut [Step<'_>]) -> Result<(), Failed> {
-    // A new parent will allow the create. For an existing one, the first child stands for all.
+    // A new parent will allow the create. For an existing parent, probing the first child is enough.
     let missing = || steps.iter().filter(|step| step.found == Found::Missing);
     let mut covered: HashSet<&str> = missing().map(|step| step.path.as_str()).collect();
     let is_probed = |step: &Step| step.set_data || step.set_acl;
@@ -182,7 +182,7 @@ pub(crate) async fn check_permissions(client: &Client, steps: &mut [Step<'_>]) -
     for_each(steps, probe, |_, result| result).await
 }
 
-/// An ACL entry that gives this session all permissions, if the server says who it is.
+/// An ACL entry that gives this session all permissions; `None` if whoAmI returns no identity.
 async fn own_entry(client: &Client) -> Option<Acl> {
     let identities = client.who_am_i().await.ok()?;
     if identities.iter().any(|(scheme, _)| scheme != "ip") {

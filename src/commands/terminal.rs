@@ -40,8 +40,8 @@ impl<W: Write> Write for TerminalSafe<W> {
     }
 }
 
-/// Replaces control characters other than tabs and line ends with `\u001b` and the like. JSON uses the same notation, so a
-/// JSON document keeps its meaning.
+/// Replaces control characters other than tabs and line ends with `\u001b` and the like. JSON uses the same notation,
+/// so a JSON document keeps its meaning.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {

@@ -3,7 +3,7 @@
 use clap::{Parser, ValueEnum};
 use std::time::Duration;
 
-/// What is done to the server.
+/// The type of load to generate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Workload {
     /// getData of random keys
@@ -45,7 +45,7 @@ pub enum Workload {
 }
 
 impl Workload {
-    /// Its name on the command line.
+    /// The workload's name on the command line.
     pub fn name(self) -> String {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }

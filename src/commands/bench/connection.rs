@@ -1,5 +1,5 @@
-//! One session of the load generator: a non-blocking socket, the requests under way in their order, frames parsed where
-//! they were read. Knows no workload; the loop that drives it is `engine`.
+//! One session of the load generator: a non-blocking socket and its queue of outstanding requests. Frames are parsed in
+//! place in the read buffer. Must not depend on a workload; `engine` drives it.
 
 use crate::client::{Login, Options, Session, connect_request, session_of};
 use crate::wire::jute::{Decode, Encode, Reader};
@@ -11,7 +11,7 @@ use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The longest answer that is believed.
+/// The longest accepted response frame.
 const FRAME_MAX: usize = 1 << 30;
 /// The longest reply to a handshake or a SASL token.
 const HANDSHAKE_MAX: usize = 4096;
@@ -20,21 +20,20 @@ const REPLY_HEAD: usize = 20;
 const XID_NOTIFICATION: i32 = -1;
 const XID_PING: i32 = -2;
 
-/// What a workload writes on a request to know its reply by.
+/// A workload's label for a request. The engine passes it back with the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tag {
     /// Index into the workload's classes.
     pub class: u8,
-    /// The workload's own number.
+    /// Defined by the workload, for example the index of a key.
     pub number: u32,
 }
 
-/// A request that is under way.
+/// An outstanding request.
 #[derive(Debug, Clone, Copy)]
 pub struct Request {
-    /// Its tag.
     pub tag: Tag,
-    /// When it was due, ns since the run's beginning.
+    /// The scheduled send time, in ns since the start of the run.
     pub start_ns: u64,
 }
 
@@ -43,14 +42,12 @@ pub struct Request {
 pub enum Frame<'a> {
     /// The reply to a request.
     Reply {
-        /// The request.
         request: Request,
-        /// The error code.
         err: i32,
-        /// The record.
+        /// The reply record, without its header.
         body: &'a [u8],
     },
-    /// A watch event: the path.
+    /// A watch event, with the path of the znode.
     Event(&'a [u8]),
 }
 
@@ -59,13 +56,12 @@ pub enum Frame<'a> {
 pub struct Connection {
     /// The socket, registered with the engine's poller.
     pub socket: TcpStream,
-    /// The session.
     pub session: Session,
-    /// Requests under way, oldest first.
+    /// Outstanding requests, oldest first.
     pub pending: VecDeque<Request>,
-    /// When something was sent last, ns.
+    /// The time of the last write to the socket, in ns since the start of the run.
     pub sent_ns: u64,
-    /// False once the server or the network ended it.
+    /// False once the connection is lost.
     pub alive: bool,
     out: Vec<u8>,
     written: usize,
@@ -114,7 +110,7 @@ fn log_in(socket: &mut std::net::TcpStream, login: &Login) -> io::Result<()> {
 }
 
 impl Connection {
-    /// Connects, shakes hands, logs in and leaves the socket non-blocking.
+    /// Connects, opens a session and authenticates. The socket is non-blocking afterwards.
     pub(crate) fn open(address: SocketAddr, options: &Options, login: Option<&Login>) -> io::Result<Self> {
         let mut socket = std::net::TcpStream::connect_timeout(&address, options.connect_timeout)?;
         socket.set_nodelay(true)?;
@@ -140,7 +136,7 @@ impl Connection {
         })
     }
 
-    /// Appends a request that `encode` writes (opcode and record), or nothing when it has none.
+    /// Queues the request whose opcode and record `encode` writes. Returns false if `encode` has no request.
     pub fn put(&mut self, start_ns: u64, encode: impl FnOnce(&mut Vec<u8>) -> Option<Tag>) -> bool {
         let start = self.out.len();
         let xid = next_xid(self.xid_sent);
@@ -166,7 +162,7 @@ impl Connection {
         self.put_bare(XID_PING, OpCode::PING);
     }
 
-    /// Appends the request that ends the session.
+    /// Appends a closeSession request.
     pub fn put_close(&mut self) {
         let xid = next_xid(self.xid_sent);
         self.put_bare(xid, OpCode::CLOSE_SESSION);
@@ -178,7 +174,7 @@ impl Connection {
         self.out.extend_from_slice(&op.0.to_be_bytes());
     }
 
-    /// Writes what the socket takes.
+    /// Writes queued bytes until the socket would block.
     pub fn flush(&mut self, now_ns: u64) -> io::Result<()> {
         while self.written < self.out.len() {
             match self.socket.write(&self.out[self.written..]) {
@@ -215,7 +211,7 @@ impl Connection {
         let done = self.frames(&scratch[..kept + count], &mut each)?;
         self.partial.clear();
         self.partial.extend_from_slice(&scratch[done..kept + count]);
-        // A short read has emptied a stream socket (epoll(7)); the poller tells about what comes later.
+        // A short read has drained a stream socket (epoll(7)), so the poller reports any later input.
         Ok(count == room)
     }
 
@@ -239,7 +235,7 @@ impl Connection {
     fn frame(&mut self, frame: &[u8], each: &mut impl FnMut(Frame<'_>)) -> io::Result<()> {
         match int(frame) {
             XID_PING => Ok(()),
-            // type, state and the length of the path
+            // The path follows three ints: the event type, the state and the length of the path.
             XID_NOTIFICATION if frame.len() >= REPLY_HEAD - 4 + 12 => {
                 each(Frame::Event(&frame[REPLY_HEAD - 4 + 12..]));
                 Ok(())
@@ -257,12 +253,12 @@ impl Connection {
         }
     }
 
-    /// Bytes that wait for the socket.
+    /// The number of bytes that are queued but not yet written.
     pub fn unsent(&self) -> usize {
         self.out.len() - self.written
     }
 
-    /// True when the server must hear something soon or will drop the session.
+    /// True if nothing was sent for a third of the session timeout.
     pub fn wants_ping(&self, now_ns: u64) -> bool {
         let quiet = Duration::from_nanos(now_ns.saturating_sub(self.sent_ns));
         quiet.as_millis() as i64 * 3 > i64::from(self.session.timeout_ms)

@@ -1,5 +1,5 @@
-//! Request records written straight into the output buffer, without a path string in between: what makes the generator
-//! cheap. Agrees with `proto::records`, which the tests compare it with.
+//! Encodes requests directly into the output buffer. Not building path strings keeps the generator's CPU use low. The
+//! tests compare the bytes with those of `proto::records`.
 
 use crate::wire::jute::{Encode, put_bytes, put_text};
 use crate::wire::proto::OpCode;
@@ -21,27 +21,27 @@ pub fn path(out: &mut Vec<u8>, prefix: &[u8], number: u64) {
     out.extend_from_slice(&digits);
 }
 
-/// The number at the end of such a path.
+/// Parses the number at the end of a path that [`path`] wrote.
 pub fn number(path: &[u8]) -> Option<u64> {
     let digits = path.last_chunk::<DIGITS>()?;
     digits.iter().try_fold(0, |sum, digit| digit.is_ascii_digit().then(|| sum * 10 + u64::from(digit - b'0')))
 }
 
-/// getData and its like: opcode, path, watch.
+/// Appends a read such as getData: the opcode, the path and the watch flag.
 pub fn read(out: &mut Vec<u8>, op: OpCode, prefix: &[u8], number: u64, watch: bool) {
     op.0.encode(out);
     path(out, prefix, number);
     watch.encode(out);
 }
 
-/// The record of setData, any version.
+/// Appends a setData record that matches any version.
 pub fn set(out: &mut Vec<u8>, prefix: &[u8], number: u64, data: &[u8]) {
     path(out, prefix, number);
     put_bytes(out, data);
     (-1i32).encode(out);
 }
 
-/// The record of create, open to everybody.
+/// Appends a create record with the ACL `world:anyone`.
 pub fn create(out: &mut Vec<u8>, prefix: &[u8], number: u64, data: &[u8], flags: i32) {
     path(out, prefix, number);
     put_bytes(out, data);
@@ -52,7 +52,7 @@ pub fn create(out: &mut Vec<u8>, prefix: &[u8], number: u64, data: &[u8], flags:
     flags.encode(out);
 }
 
-/// The record of delete, any version.
+/// Appends a delete record that matches any version.
 pub fn delete(out: &mut Vec<u8>, prefix: &[u8], number: u64) {
     path(out, prefix, number);
     (-1i32).encode(out);

@@ -1,5 +1,5 @@
-//! The loop of a generator thread: one poller, many sessions, all requests that are due written with one call, replies
-//! parsed in place. Knows no workload but through [`Workload`], and no output; `run` starts it and reads its outcome.
+//! The event loop of a generator thread: one poller drives many sessions, and writes all due requests of a session with
+//! one system call. It uses workloads only through [`Workload`] and prints nothing; `run` starts it.
 
 use super::connection::{Connection, Frame, Tag};
 use super::run::Place;
@@ -11,36 +11,36 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Room for one read; grows when an answer is longer.
+/// The initial size of the read buffer, which grows for a longer reply.
 const READ_BYTES: usize = 256 * 1024;
 /// Events taken from the poller at once.
 const EVENTS: usize = 1024;
-/// How often idle sessions are looked after.
+/// The interval at which idle sessions are checked and pinged.
 const SWEEP: Duration = Duration::from_secs(1);
-/// How long replies may take after the end before they are given up.
+/// How long to wait for outstanding replies after the end of the run.
 const DRAIN: Duration = Duration::from_secs(30);
-/// How long a blocking read may last before the end of the run is looked for.
+/// The timeout of a blocking read, so that the loop notices the end of the run.
 const BLOCKED: Duration = Duration::from_millis(50);
-/// Bytes a session may have waiting for its socket before it gets no new requests.
+/// Backpressure: a session with this many unsent bytes gets no new requests.
 const UNSENT_MAX: usize = 1 << 20;
 
-/// What the sessions ask for.
+/// Generates the requests of all sessions of one thread.
 pub trait Workload: Send {
-    /// What is counted apart.
+    /// The classes of operations that are measured separately.
     fn classes(&self) -> &'static [Class];
 
     /// Writes opcode and record of the next request of session `index`; `None` when it has none now.
     fn next(&mut self, index: usize, now_ns: u64, out: &mut Vec<u8>) -> Option<Tag>;
 
-    /// The error a reply carries where its header says Ok.
+    /// The error code in the body of a reply whose header reports success, as for a failed multi; otherwise 0.
     fn hidden_error(&self, _tag: Tag, _body: &[u8]) -> i32 {
         0
     }
 
-    /// A reply came. Sessions that have something to ask because of it go to `wake`.
+    /// Handles a reply. Adds the sessions that now have a request to send to `wake`.
     fn answered(&mut self, _index: usize, _tag: Tag, _wake: &mut Vec<usize>) {}
 
-    /// An event came; gives the class and the instant it is to be measured from.
+    /// Handles a watch event. Returns its class and the time from which its latency is measured.
     fn notified(&mut self, _index: usize, _path: &[u8], _wake: &mut Vec<usize>) -> Option<(u8, u64)> {
         None
     }
@@ -72,20 +72,20 @@ impl<W: Workload + ?Sized> Workload for Box<W> {
     }
 }
 
-/// When to measure, and how hard to drive.
+/// The schedule and the load of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// The run's beginning; all times count from it.
+    /// The start of the run. All times are relative to it.
     pub begin: Instant,
     /// Replies before this are not counted.
     pub warmup: Duration,
-    /// How long to measure, or for ever.
+    /// How long to measure; `None` for no time limit.
     pub duration: Option<Duration>,
-    /// How many requests to send, or any number.
+    /// How many requests to send; `None` for no limit.
     pub requests: Option<u64>,
-    /// Requests per second of this thread, or as fast as replies come.
+    /// Requests per second of this thread (open loop). With `None`, each reply triggers the next request.
     pub rate: Option<f64>,
-    /// Requests under way in each session.
+    /// The maximum number of outstanding requests per session.
     pub depth: usize,
     /// Counted operations of all threads, for the progress bar.
     pub progress: Arc<AtomicU64>,
@@ -103,7 +103,6 @@ impl Plan {
     }
 }
 
-/// The sessions of one generator thread.
 pub struct Engine {
     poll: Poll,
     connections: Vec<Connection>,
@@ -124,7 +123,7 @@ impl Engine {
         Ok(Engine { poll, connections })
     }
 
-    /// Drives the workload to the plan's end, waits for what is under way and closes the sessions.
+    /// Runs the workload to the end of the plan, waits for outstanding replies and closes the sessions.
     pub fn run<W: Workload>(mut self, workload: &mut W, plan: &Plan) -> Outcome {
         let mut drive = Drive::new(workload, plan);
         for index in 0..self.connections.len() {
@@ -163,8 +162,8 @@ impl Engine {
         outcome
     }
 
-    /// Waits for the sockets. mio rounds a timeout up to whole milliseconds, which would count as latency in an open loop.
-    /// An `exact` timeout costs one more system call.
+    /// Waits for the sockets. mio rounds a timeout up to whole milliseconds, which would count as latency in an open
+    /// loop. An `exact` timeout costs one more system call.
     fn wait(&mut self, events: &mut Events, timeout: Duration, exact: bool) -> io::Result<()> {
         if !exact {
             return self.poll.poll(events, Some(timeout));
@@ -177,8 +176,8 @@ impl Engine {
         }
     }
 
-    /// A lone request under way can be waited for in the read itself: a system call less, which shows in the latency
-    /// of a fast server.
+    /// Switches between blocking and non-blocking sockets. With a single outstanding request, a blocking read saves one
+    /// system call, which is measurable in the latency of a fast server.
     fn block(&self, blocking: bool) -> io::Result<()> {
         for connection in &self.connections {
             let socket = socket2::SockRef::from(&connection.socket);
@@ -188,7 +187,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Ends the sessions, so that the server need not wait for their timeouts. Nobody waits for the answers.
+    /// Closes the sessions, so that the server need not expire them. Waits only briefly for the replies.
     fn close(&mut self) {
         for connection in self.connections.iter_mut().filter(|connection| connection.alive) {
             connection.put_close();
@@ -204,7 +203,7 @@ impl Engine {
             }
             for event in &events {
                 let connection = &mut self.connections[event.token().0];
-                // The answer to closeSession is no reply that is waited for, so it ends the reading as the close does.
+                // closeSession is not in `pending`, so its reply fails the read, as the end of the stream does.
                 if connection.alive && connection.read(&mut scratch, |_| {}).is_err() {
                     connection.alive = false;
                     open -= 1;
@@ -267,7 +266,7 @@ impl<'a, W: Workload> Drive<'a, W> {
         self.plan.rate.filter(|_| self.may_issue()).map(|rate| (self.issued as f64 * 1e9 / rate) as u64)
     }
 
-    /// How long to wait for the sockets. An overdue request needs no timer: it waits for a reply to make room.
+    /// How long to wait for the sockets. An overdue request needs no timer: it is sent when a reply frees a slot.
     fn timeout(&self, sweep_ns: u64) -> Duration {
         let until = if self.now_ns < self.end_ns { sweep_ns.min(self.end_ns) } else { sweep_ns };
         match self.next_due_ns().filter(|due_ns| *due_ns > self.now_ns) {
@@ -276,7 +275,7 @@ impl<'a, W: Workload> Drive<'a, W> {
         }
     }
 
-    /// The poller says that a socket can be read or written.
+    /// Handles a readiness event of one socket.
     fn ready(&mut self, index: usize, connections: &mut [Connection]) {
         let connection = &mut connections[index];
         if !connection.alive {
@@ -330,7 +329,7 @@ impl<'a, W: Workload> Drive<'a, W> {
         }
     }
 
-    /// Fills a session up to the depth and writes it all at once.
+    /// In a closed loop, queues requests up to the depth. Then flushes the session's output.
     fn refill(&mut self, index: usize, connections: &mut [Connection]) {
         if self.plan.rate.is_none() {
             let connection = &mut connections[index];
@@ -367,8 +366,8 @@ impl<'a, W: Workload> Drive<'a, W> {
         }
     }
 
-    /// With a rate: sends what is due by now, in turn over the sessions. A request that finds all sessions full waits,
-    /// and its waiting counts as latency.
+    /// In an open loop, sends the due requests round-robin over the sessions. If all sessions are at their depth, a
+    /// request waits, and that time counts as latency.
     fn pace(&mut self, connections: &mut [Connection]) {
         if self.plan.rate.is_none() {
             return;

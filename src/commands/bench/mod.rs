@@ -68,7 +68,7 @@ pub fn measure(workload: Workload, args: &Args) -> Result<Report, Error> {
     }
     let (system, _) = SystemProperties::collect([], "CLIENT_JVMFLAGS", |name| std::env::var(name).ok());
     let mut login = Login::or_warn(Login::of(&system));
-    // Of several servers, each is known by the name of its address.
+    // With several servers, each Kerberos principal is derived from the host name of the server's address.
     if !args.server.contains(',') {
         let (host, _) = split(args.server.trim())?;
         login = login.map(|login| login.to(host));
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn a_rate_is_kept() {
         let report = against_null(Workload::Get, "get --duration 0.5 --rate 2000 --sessions 4");
-        // Less only where the machine stands still for long; never more.
+        // A stalled machine can lower the count, but nothing can raise it.
         assert!((1..=1010).contains(&report.total.ops), "{} operations", report.total.ops);
     }
 

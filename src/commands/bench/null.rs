@@ -1,5 +1,5 @@
-//! A server that does nothing: it takes every session and answers every request at once, getData with a hundred bytes.
-//! Shows what the generator and the machine's sockets can do at all; knows no trees and keeps no promises.
+//! A no-op server: it accepts every session and replies to every request at once, to getData with 100 bytes. It
+//! measures the limits of the generator and of the machine's network stack, and stores no data.
 
 use super::replicas::Replicas;
 use crate::wire::jute::{Encode, Reader, put_bytes};
@@ -18,21 +18,21 @@ const LISTENER: Token = Token(0);
 const STOP: Token = Token(1);
 /// Requests longer than this end the connection.
 const FRAME_MAX: usize = 1 << 20;
-/// Bytes of data in each getData's answer.
+/// Bytes of data in each getData reply.
 const DATA_BYTES: usize = 100;
 
-/// A running null server; ends when it is dropped.
+/// A running no-op server. It stops when it is dropped.
 #[derive(Debug)]
 pub struct NullServer {
-    /// Where it listens.
+    /// The client port.
     pub address: SocketAddr,
     stop: Arc<Waker>,
     thread: Option<JoinHandle<io::Result<()>>>,
 }
 
 impl NullServer {
-    /// Starts one on a free port of the loopback. With replicas, it has them write down what came along together before it
-    /// answers.
+    /// Starts a server on a free loopback port. With `replicas`, each batch of requests is logged by a quorum before
+    /// the replies are sent.
     pub fn start(replicas: Option<Replicas>) -> io::Result<Self> {
         let mut listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0)))?;
         let address = listener.local_addr()?;
@@ -47,7 +47,7 @@ impl NullServer {
 
 impl Drop for NullServer {
     fn drop(&mut self) {
-        // Waking fails only where the thread is gone already.
+        // Waking fails only if the thread has already exited.
         let _ = self.stop.wake();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();

@@ -1,5 +1,4 @@
-//! A process of this machine seen through `/proc`: CPU time, whole and by thread, and resident memory.
-//! Knows nothing of what the process is.
+//! Samples a local process through `/proc`: CPU time, in total and by thread, and resident memory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -43,7 +42,7 @@ impl Sample {
         Ok(Sample { user_ms, system_ms, threads, rss_bytes, rss_peak_bytes: kilobytes(&status, "VmHWM:") * 1024 })
     }
 
-    /// The sum of several processes; `None` of none.
+    /// The sum over several processes; `None` if `pids` is empty.
     pub fn of_all(pids: &[u32]) -> io::Result<Option<Self>> {
         let mut sum: Option<Sample> = None;
         for pid in pids {
@@ -68,8 +67,8 @@ impl Sample {
         self.user_ms + self.system_ms
     }
 
-    /// CPU time since `before` by thread name, most first; numbers at the end of names are dropped, so that pools stand
-    /// as one.
+    /// CPU time since `before` by thread name, highest first. Numeric suffixes are dropped, so that a thread pool is
+    /// one entry.
     pub fn threads_since(&self, before: &Sample) -> Vec<(String, u64)> {
         let mut by_name: BTreeMap<&str, u64> = BTreeMap::new();
         for (id, (name, ms)) in &self.threads {
@@ -86,7 +85,8 @@ fn family(name: &str) -> &str {
     name.trim_end_matches(|c: char| c.is_ascii_digit() || matches!(c, '-' | '#' | ':' | ' '))
 }
 
-/// Name, user and system time in ms of a `stat` line. The name stands in parentheses and may hold any character.
+/// Parses the name and the user and system times (ms) of a `stat` line. The name is in parentheses and may contain any
+/// character.
 fn times(stat: &str) -> Option<(String, u64, u64)> {
     let (head, tail) = stat.rsplit_once(')')?;
     let (_, name) = head.split_once('(')?;

@@ -1,4 +1,4 @@
-//! The progress bar on a terminal: a thread that looks at the shared counter now and then.
+//! The progress bar on a terminal. A thread polls the shared operation counter.
 
 use super::args::Args;
 use super::engine::Plan;
@@ -20,7 +20,8 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Shows a bar, unless nobody looks: over `expected` operations, or else over the time.
+    /// Shows the progress towards `expected` operations, or else the elapsed time. Shows nothing with `--quiet` or
+    /// without a terminal.
     pub fn start(name: &str, args: &Args, plan: &Plan, expected: Option<u64>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         if args.quiet || !std::io::stderr().is_terminal() {
@@ -52,7 +53,6 @@ impl Drop for Progress {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It only draws.
             let _ = thread.join();
         }
     }

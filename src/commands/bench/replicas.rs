@@ -1,6 +1,6 @@
-//! The least that three servers do for a write, whoever made them: the leader sends it to two followers, each writes it
-//! down and syncs, one of them answers, and both hear that it stands. Behind [`super::null`] it shows what this machine and
-//! its disk leave for a server to win.
+//! The minimum work of any three-member ensemble for a write: the leader sends a proposal to two followers, all three
+//! log and fsync it, and the leader sends COMMIT after the first ACK. With [`super::null_server`], this measures the
+//! best write performance that the machine and its disk allow.
 
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
@@ -10,25 +10,25 @@ use std::net::TcpListener;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Bytes of a proposal of 100 bytes of data, and of an answer or a commit.
+/// The size of a proposal with 100 bytes of data, and the size of an ACK or a COMMIT.
 const PROPOSAL: usize = 207;
 const ANSWER: usize = 20;
-/// The files are written over from their beginning again when they are full.
+/// The size of a log file. Writes wrap around to its start.
 const FILE: usize = 4 << 20;
 
-/// A leader's log and its followers, which end with it.
+/// The leader's log and its connections to the followers. The follower threads exit when it is dropped.
 #[derive(Debug)]
 pub struct Replicas {
     log: Log,
     poll: Poll,
     followers: Vec<TcpStream>,
-    /// What each has answered, in bytes.
+    /// The ACK bytes received from each follower.
     answered: [usize; 2],
     writes: usize,
 }
 
 impl Replicas {
-    /// Three logs in this folder, without names there.
+    /// Starts the followers. The three logs are unlinked files in `dir`.
     pub fn start(dir: &Path) -> io::Result<Self> {
         let (poll, listener, mut followers) = (Poll::new()?, TcpListener::bind("127.0.0.1:0")?, Vec::new());
         for id in 0..2 {
@@ -40,13 +40,13 @@ impl Replicas {
             let mut near = TcpStream::from_std(near);
             poll.registry().register(&mut near, Token(id), Interest::READABLE)?;
             followers.push(near);
-            // Ends with the connection.
+            // The thread exits when the connection closes.
             std::thread::Builder::new().name("null-follower".into()).spawn(move || follow(far, log))?;
         }
         Ok(Replicas { log: Log::new(dir)?, poll, followers, answered: [0; 2], writes: 0 })
     }
 
-    /// Returns once two of the three logs have a write.
+    /// Proposes one write, and returns once the leader and one follower have fsynced it.
     pub fn write(&mut self) -> io::Result<()> {
         self.followers.iter_mut().try_for_each(|follower| follower.write_all(&[1; PROPOSAL]))?;
         self.log.append()?;
@@ -69,7 +69,7 @@ impl Replicas {
         Ok(())
     }
 
-    /// Tells the followers that the write stands.
+    /// Sends COMMIT to both followers.
     pub fn commit(&mut self) -> io::Result<()> {
         self.followers.iter_mut().try_for_each(|follower| follower.write_all(&[2; ANSWER]))
     }

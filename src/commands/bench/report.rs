@@ -1,4 +1,4 @@
-//! The result of a workload, as a JSON object or a table for people. Knows the numbers, not where they came from.
+//! The result of a workload, as a JSON object or a text table. Must not depend on how it was measured.
 
 use super::process::Sample;
 use super::stats::{Class, Latencies, Outcome};
@@ -6,7 +6,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// Threads shown.
+/// The number of thread names in the table.
 const THREADS_SHOWN: usize = 6;
 
 /// Latencies in microseconds.
@@ -14,38 +14,38 @@ const THREADS_SHOWN: usize = 6;
 pub struct Latency {
     /// Arithmetic mean.
     pub mean: f64,
-    /// Least.
+    /// Minimum.
     pub min: f64,
     /// Median.
     pub p50: f64,
-    /// 95 of 100 are not above.
+    /// 95th percentile.
     pub p95: f64,
-    /// 99 of 100 are not above.
+    /// 99th percentile.
     pub p99: f64,
-    /// 999 of 1000 are not above.
+    /// 99.9th percentile.
     #[serde(rename = "p99.9")]
     pub p999: f64,
-    /// Greatest.
+    /// Maximum.
     pub max: f64,
 }
 
-/// One kind of operation.
+/// The throughput and latency of one class of operations.
 #[derive(Debug, Clone, Serialize)]
 pub struct Row {
     /// Operations that succeeded.
     pub ops: u64,
-    /// The same by second.
+    /// Successful operations per second.
     pub ops_per_s: f64,
-    /// How long they took, µs.
+    /// The latency of the successful operations, in µs.
     pub latency_us: Latency,
 }
 
 /// CPU time and memory of a process over the measured time.
 #[derive(Debug, Clone, Serialize)]
 pub struct Process {
-    /// CPU time for each operation of the headline, µs.
+    /// CPU time per operation in [`Report::total`], in µs.
     pub cpu_us_per_op: f64,
-    /// The part of it in user mode, µs.
+    /// User-mode CPU time per operation, in µs.
     pub user_us_per_op: f64,
     /// CPU time, in cores.
     pub cpu_cores: f64,
@@ -53,7 +53,7 @@ pub struct Process {
     pub rss_before_bytes: u64,
     /// Resident memory after, bytes.
     pub rss_bytes: u64,
-    /// Highest resident memory of its life, bytes.
+    /// Peak resident memory since the process started, in bytes.
     pub rss_peak_bytes: u64,
     /// Share of a core by thread name.
     pub threads: BTreeMap<String, f64>,
@@ -62,34 +62,34 @@ pub struct Process {
 /// A workload's result.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
-    /// The workload.
+    /// The name of the workload.
     pub workload: String,
-    /// Where.
+    /// The value of `--server`.
     pub server: String,
-    /// Sessions.
+    /// The number of sessions.
     pub sessions: u32,
-    /// Requests under way in each.
+    /// Outstanding requests per session.
     pub depth: u32,
-    /// Bytes of data.
+    /// Bytes of data per znode.
     pub size: usize,
     /// Measured time, s.
     pub seconds: f64,
-    /// All classes of the headline together.
+    /// The sum of the workload's main classes of operations.
     #[serde(flatten)]
     pub total: Row,
-    /// Each class.
+    /// The result of each class of operations, by name.
     pub classes: BTreeMap<String, Row>,
-    /// Error codes.
+    /// The number of failed requests, by error.
     pub errors: BTreeMap<String, u64>,
     /// Connections that were lost, or never made.
     pub connections_lost: u64,
-    /// Why, for the first.
+    /// The reason for the first lost connection.
     pub connection_error: Option<String>,
-    /// The server, if its process is known.
+    /// The resource use of the server processes, if `--pid` names them.
     pub server_process: Option<Process>,
-    /// This program.
+    /// The resource use of the load generator.
     pub generator: Option<Process>,
-    /// What only this workload knows.
+    /// Results that are specific to the workload.
     #[serde(flatten)]
     pub more: BTreeMap<String, serde_json::Value>,
 }
@@ -129,7 +129,7 @@ pub fn process(before: &Sample, after: &Sample, seconds: f64, ops: u64) -> Proce
     }
 }
 
-/// The headline row and the row of each class.
+/// The row of the total, and the row of each class.
 pub fn rows(classes: &[Class], outcome: &mut Outcome, seconds: f64) -> (Row, BTreeMap<String, Row>) {
     let mut all = Latencies::default();
     let mut each = BTreeMap::new();
@@ -143,12 +143,12 @@ pub fn rows(classes: &[Class], outcome: &mut Outcome, seconds: f64) -> (Row, BTr
 }
 
 impl Report {
-    /// True when nothing went wrong.
+    /// True if no request failed and no connection was lost.
     pub fn clean(&self) -> bool {
         self.errors.is_empty() && self.connections_lost == 0
     }
 
-    /// A few lines for people.
+    /// Formats the result as a text table.
     pub fn table(&self) -> String {
         let mut out = String::new();
         let Report { workload, sessions, depth, size, seconds, .. } = self;

@@ -1,5 +1,5 @@
-//! Runs one workload: nodes, threads, samples of the server's process, report. Knows all other files of the room;
-//! nothing of the server's.
+//! Runs one workload: creates its znodes, starts the threads, samples the server's process and builds the report. Must
+//! not depend on the server's modules.
 
 use super::args::{Args, Workload as Kind};
 use super::engine::{Engine, Plan, Workload};
@@ -20,12 +20,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-/// Reads per second beside snapshots, without `--rate`.
+/// The read rate of the snapshot workload without `--rate`.
 const SNAPSHOT_READS_PER_S: f64 = 10_000.0;
 /// Deletes without `--ops`.
 const DELETES: u64 = 100_000;
 
-/// Where a run takes place.
+/// The servers under test, and how to connect to them.
 #[derive(Debug, Clone)]
 pub struct Place {
     /// Addresses of the servers.
@@ -37,20 +37,20 @@ pub struct Place {
 }
 
 impl Place {
-    /// Does something with a client of its own, on a small runtime.
+    /// Runs `work` in a new session, on a single-threaded runtime.
     pub fn with_client<T>(&self, work: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> Result<T, Error> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
             let (client, _events) = Client::connect_as(&self.addresses, &self.options, self.login.clone()).await?;
             let result = work(&client).await;
-            // The outcome of the work matters more than that of the farewell.
+            // A failure to close the session must not hide the result of the work.
             let _ = client.close().await;
             result
         })
     }
 }
 
-/// Makes the nodes of a workload, runs it and removes them.
+/// Creates the znodes of a workload, runs the workload and deletes them.
 pub fn run(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
     check(kind, args)?;
     prepare(kind, args, place)?;
@@ -61,7 +61,7 @@ pub fn run(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
     report
 }
 
-/// Runs a workload whose nodes are there, or which needs none.
+/// Runs a workload without setup or cleanup.
 pub fn bare(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
     match kind {
         Kind::Connect => connect(args, place),
@@ -91,7 +91,7 @@ fn check(kind: Kind, args: &Args) -> io::Result<()> {
     Ok(())
 }
 
-/// The node a workload lives below: its own, so that its end leaves the nodes of others alone.
+/// The parent znode of a workload. Each workload has its own, so that its cleanup deletes no other's znodes.
 fn home(kind: Kind, args: &Args) -> String {
     format!("{}/{}", args.root, kind.name())
 }
@@ -185,7 +185,7 @@ fn workload(kind: Kind, args: &Args, first: usize, sessions: usize, taken: &Arc<
 
 fn measure(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
     let watch = matches!(kind, Kind::Watch | Kind::WatchRecursive);
-    // The writer of a fan-out must see what its watchers got: one thread.
+    // The writer of a watch workload shares state with its watchers, so all run on one thread.
     let threads = if watch { 1 } else { args.threads.min(args.sessions) as usize };
     let sessions = args.sessions as usize + usize::from(watch);
     let counted = args.ops.is_some() || matches!(kind, Kind::Fill | Kind::Delete);
@@ -243,7 +243,7 @@ fn measure(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
     Ok(report)
 }
 
-/// Sessions opened and closed.
+/// Runs the `connect` workload, which opens and closes sessions.
 fn connect(args: &Args, place: &Place) -> Result<Report, Error> {
     let plan = Plan {
         begin: Instant::now(),
@@ -267,7 +267,7 @@ fn connect(args: &Args, place: &Place) -> Result<Report, Error> {
     Ok(reported(Kind::Connect, args, storm::CYCLE_CLASSES, outcome, &samples, seconds))
 }
 
-/// Sessions opened and held.
+/// Runs the `idle` workload, which opens sessions and keeps them open.
 fn idle(args: &Args, place: &Place) -> Result<Report, Error> {
     let plan = Plan {
         begin: Instant::now(),
@@ -340,7 +340,7 @@ fn snapshot(args: &Args, place: &Place) -> Result<Report, Error> {
     Ok(report)
 }
 
-/// Puts a report together.
+/// Builds the report from the counters and the process samples.
 pub fn reported(
     kind: Kind,
     args: &Args,
@@ -376,15 +376,15 @@ pub fn reported(
 /// Samples of both processes at the beginning and at the end of the measured time.
 #[derive(Debug, Clone, Default)]
 pub struct Samples {
-    /// The server's.
+    /// The server processes, summed.
     pub server: Option<(Sample, Sample)>,
-    /// The generator's.
+    /// The load generator.
     pub own: Option<(Sample, Sample)>,
-    /// Time between them.
+    /// The time between the two samples.
     pub seconds: f64,
 }
 
-/// A pair of samples of which the first is taken.
+/// Holds the first samples until the measurement ends.
 #[derive(Debug)]
 pub struct Watcher {
     pids: Vec<u32>,
@@ -424,7 +424,7 @@ impl Watcher {
         })
     }
 
-    /// Takes the last samples, unless that is done.
+    /// Takes the final samples, unless they were already taken.
     pub fn finish(mut self) -> io::Result<Samples> {
         match self.done.take() {
             Some(samples) => Ok(samples),

@@ -1,4 +1,4 @@
-//! The nodes a workload needs, made before and removed after it, not measured. Uses the asynchronous client.
+//! Creates the znodes of a workload before the measurement, and deletes them after it. Uses the asynchronous client.
 
 use crate::client::{Client, CreateMode, Error, Op, OpResult};
 use crate::wire::jute::Encode;
@@ -7,7 +7,7 @@ use crate::wire::proto::records::{CreateRequest, SetDataRequest};
 use crate::wire::proto::{ErrorCode, OpCode, acl::AclEntry};
 use std::borrow::Cow;
 
-/// Requests under way at once.
+/// The maximum number of outstanding requests.
 const WINDOW: usize = 1000;
 /// Deletes of one multi.
 const DELETES: usize = 100;
@@ -24,7 +24,7 @@ pub async fn ensure(client: &Client, path: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Sees to it that `prefix` + ten digits exist with this data, for so many numbers.
+/// Creates or overwrites `count` znodes with `data`. Their paths are `prefix` followed by ten digits.
 pub async fn numbered(client: &Client, prefix: &str, count: u64, data: &[u8]) -> Result<(), Error> {
     let name = |number: u64| format!("{prefix}{number:010}");
     for first in (0..count).step_by(WINDOW) {
@@ -55,14 +55,14 @@ pub async fn numbered(client: &Client, prefix: &str, count: u64, data: &[u8]) ->
     Ok(())
 }
 
-/// Removes a node and all below it, and then `root`, if nothing else is there. Nodes that vanish meanwhile are fine.
+/// Deletes the subtree at `path`, and then `root` if it has no other children. Tolerates concurrent deletes.
 pub async fn remove(client: &Client, path: &str, root: &str) -> Result<(), Error> {
     remove_all(client, path).await?;
     delete_one(client, root).await.map(drop)
 }
 
 async fn remove_all(client: &Client, path: &str) -> Result<(), Error> {
-    // Parents are met first and deleted last.
+    // Parents are visited first and deleted last.
     let mut parents = vec![path.to_owned()];
     let mut at = 0;
     while at < parents.len() {
@@ -92,7 +92,7 @@ async fn delete_together(client: &Client, paths: &[String]) -> Result<bool, Erro
     Ok(results.iter().all(|result| *result == OpResult::Done))
 }
 
-/// Deletes one by one and gives those that have children.
+/// Deletes the znodes one by one. Returns those that could not be deleted because they have children.
 async fn delete_leaves(client: &Client, paths: &[String]) -> Result<Vec<String>, Error> {
     let mut full = Vec::new();
     for path in paths {

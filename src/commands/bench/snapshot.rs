@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How often the directory is looked at.
+/// The interval at which the directory is listed.
 const LOOK: Duration = Duration::from_millis(10);
-/// A file that did not grow for so long is finished.
+/// A snapshot file that has not grown for this long counts as complete.
 const QUIET: Duration = Duration::from_millis(200);
-/// Where a data directory keeps its files.
+/// The subdirectory of `dataDir` that holds the snapshots.
 const VERSION_DIRECTORY: &str = "version-2";
 
 /// The classes of reads.
@@ -30,7 +30,7 @@ pub const WRITES: &[Class] = &[Class::aside("set usual"), Class::aside("set in s
 /// Requests outside of and during snapshots.
 #[derive(Debug)]
 pub struct Requests {
-    /// What is requested.
+    /// Generates the requests.
     pub keyed: Keyed,
     /// [`READS`] or [`WRITES`].
     pub classes: &'static [Class],
@@ -55,14 +55,14 @@ pub struct Lookout {
     /// True while a snapshot is written.
     pub during: Arc<AtomicBool>,
     directory: PathBuf,
-    /// Snapshots that were there before.
+    /// The complete snapshots that existed at the start.
     before: BTreeSet<PathBuf>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Lookout {
-    /// Watches the data directory the arguments name.
+    /// Starts watching the directory of `--data-dir`.
     pub fn start(args: &Args) -> io::Result<Self> {
         let missing = || {
             io::Error::new(io::ErrorKind::InvalidInput, "the snapshot workload needs --data-dir, the server's dataDir")
@@ -82,10 +82,10 @@ impl Lookout {
             let mut grew: Option<Instant> = None;
             while !stop.load(Ordering::Relaxed) {
                 std::thread::sleep(LOOK);
-                // The directory may be away for a moment, or for good once the server is gone.
+                // The directory may be missing briefly, or permanently after the server has stopped.
                 let Ok(now) = snapshots(&directory) else { continue };
                 let growing = now.iter().any(|(path, size)| sizes.get(path).is_none_or(|before| before < size));
-                // The last rename gives a finished file a new name and no new size: that is no growth of its own.
+                // Renaming a complete snapshot adds a new name but no bytes, and must not count as growth.
                 let renamed = now.len() == sizes.len() && now.values().sum::<u64>() == sizes.values().sum::<u64>();
                 if growing && !renamed {
                     grew = Some(Instant::now());
@@ -99,7 +99,7 @@ impl Lookout {
         Ok(lookout)
     }
 
-    /// Snapshots that were finished since the beginning.
+    /// The number of snapshots completed since the start.
     pub fn written(&self) -> io::Result<usize> {
         Ok(finished(&snapshots(&self.directory)?).difference(&self.before).count())
     }
@@ -109,13 +109,12 @@ impl Drop for Lookout {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It only looks.
             let _ = thread.join();
         }
     }
 }
 
-/// The finished ones of them.
+/// The snapshot files that do not end in `.tmp`.
 fn finished(sizes: &BTreeMap<PathBuf, u64>) -> BTreeSet<PathBuf> {
     sizes.keys().filter(|path| path.extension().is_none_or(|end| end != "tmp")).cloned().collect()
 }

@@ -1,28 +1,27 @@
-//! Numbers of a run: a histogram for each class of operation, errors by code. Knows neither sockets nor output.
+//! The counters of a run: a latency histogram for each class of operations, and errors by code. No I/O.
 
 use crate::wire::proto::ErrorCode;
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 
-/// Latencies above this are counted as this: ten minutes.
+/// Latencies are capped at ten minutes.
 const LATENCY_MAX_NS: u64 = 600_000_000_000;
 
-/// A kind of operation a workload counts apart.
+/// A class of operations that a workload measures separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Class {
-    /// Its name in reports.
     pub name: &'static str,
-    /// Whether it is part of the workload's headline; a phase of another class is not.
+    /// Whether the class counts towards the workload's total. A phase of another operation does not.
     pub headline: bool,
 }
 
 impl Class {
-    /// A class of the headline.
+    /// A class that counts towards the total.
     pub const fn new(name: &'static str) -> Self {
         Class { name, headline: true }
     }
 
-    /// A class beside the headline.
+    /// A class that is reported but does not count towards the total.
     pub const fn aside(name: &'static str) -> Self {
         Class { name, headline: false }
     }
@@ -44,7 +43,7 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Counts one. Replies of one read have equal latencies often: those are gathered.
+    /// Records one latency. The replies of one socket read often have equal latencies, so repeats are batched.
     pub fn record(&mut self, ns: u64) {
         if ns == self.last_ns {
             self.repeats += 1;
@@ -54,7 +53,7 @@ impl Latencies {
         }
     }
 
-    /// Puts gathered repeats into the histogram.
+    /// Adds the batched repeats to the histogram.
     pub fn settle(&mut self) {
         if self.repeats > 0 {
             self.histogram.saturating_record_n(self.last_ns.max(1), self.repeats);
@@ -62,37 +61,37 @@ impl Latencies {
         }
     }
 
-    /// Takes in those of another thread.
+    /// Merges the latencies of another thread.
     pub fn add(&mut self, mut other: Latencies) {
         self.settle();
         other.settle();
         self.histogram.add(&other.histogram).expect("all histograms have the same bounds");
     }
 
-    /// The settled histogram.
+    /// The histogram, including the batched repeats.
     pub fn histogram(&mut self) -> &Histogram<u64> {
         self.settle();
         &self.histogram
     }
 }
 
-/// What one generator thread saw.
+/// The counters of one generator thread.
 #[derive(Debug, Clone, Default)]
 pub struct Outcome {
     /// By index of the class.
     pub latencies: Vec<Latencies>,
-    /// Error codes and how often they came.
+    /// The number of failed requests, by error code.
     pub errors: BTreeMap<i32, u64>,
-    /// Connections that were lost, with the reason of the first.
+    /// The number of lost connections.
     pub lost: u64,
-    /// The reason.
+    /// The reason for the first lost connection.
     pub lost_why: Option<String>,
-    /// When the last counted reply came, ns since the beginning.
+    /// The time of the last counted reply, in ns since the start of the run.
     pub last_ns: u64,
 }
 
 impl Outcome {
-    /// Room for `classes`.
+    /// Empty counters for this number of classes.
     pub fn new(classes: usize) -> Self {
         Outcome { latencies: vec![Latencies::default(); classes], ..Outcome::default() }
     }
@@ -108,7 +107,7 @@ impl Outcome {
         self.lost_why.get_or_insert_with(|| why.to_string());
     }
 
-    /// Takes in what another thread saw of the same classes.
+    /// Merges the counters of another thread that has the same classes.
     pub fn add(&mut self, other: Outcome) {
         for (mine, theirs) in self.latencies.iter_mut().zip(other.latencies) {
             mine.add(theirs);

@@ -1,5 +1,5 @@
-//! Sessions that come and go, and sessions that only stay: connect, open, close as fast as the server allows, or open
-//! many and hold them with pings. Has a loop of its own, since its connections do not outlive a request or two.
+//! The session workloads: `connect` opens and closes sessions as fast as the server allows (a connection storm), and
+//! `idle` keeps many open with pings. They do not use `engine`, because a connection carries only a request or two.
 
 use super::engine::Plan;
 use super::stats::{Class, Outcome};
@@ -12,16 +12,16 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Classes of a storm.
+/// The classes of the `connect` workload.
 pub const CYCLE_CLASSES: &[Class] = &[Class::new("session"), Class::aside("open"), Class::aside("close")];
-/// Classes of held sessions.
+/// The classes of the `idle` workload.
 pub const HOLD_CLASSES: &[Class] = &[Class::new("open")];
 const OPEN_OF_CYCLE: usize = 1;
 const CLOSE_OF_CYCLE: usize = 2;
 
-/// How long sessions that are on their way may take after the end.
+/// How long to wait, after the end of the run, for sessions that are still opening or closing.
 const DRAIN: Duration = Duration::from_secs(10);
-/// No frame that is expected here is longer.
+/// The longest accepted response frame.
 const FRAME_MAX: usize = 1024;
 const EVENTS: usize = 1024;
 
@@ -29,13 +29,13 @@ const EVENTS: usize = 1024;
 enum State {
     /// No connection.
     Free,
-    /// The connection is on its way.
+    /// The TCP connection is being established.
     Connecting,
-    /// The session is asked for.
+    /// The connect request was sent.
     Opening,
-    /// The session is there and idle.
+    /// The session is open and idle.
     Held,
-    /// The session's end is asked for.
+    /// closeSession was sent.
     Closing,
     /// The session is over; the server will close the connection.
     Ended,
@@ -46,7 +46,7 @@ struct Slot {
     state: State,
     socket: Option<TcpStream>,
     input: Vec<u8>,
-    /// When the connection was begun, ns.
+    /// The start of the connection attempt, in ns since the start of the run.
     begun_ns: u64,
     /// When the last request was sent, ns.
     asked_ns: u64,
@@ -63,14 +63,14 @@ pub struct Storm<'a> {
     slots: Vec<Slot>,
     outcome: Outcome,
     now_ns: u64,
-    /// Connections begun.
+    /// The number of connection attempts.
     begun: u64,
-    /// Slots between [`State::Free`] and the end of what they do.
+    /// The number of slots that are neither [`State::Free`] nor [`State::Held`].
     busy: usize,
 }
 
 impl<'a> Storm<'a> {
-    /// `slots` sessions at a time; with `hold`, they stay.
+    /// Prepares `slots` concurrent sessions. With `hold`, they stay open.
     pub fn new(
         addresses: &'a [SocketAddr],
         options: &Options,
@@ -110,7 +110,7 @@ impl<'a> Storm<'a> {
         self.outcome
     }
 
-    /// Opens all sessions, `depth` at a time, holds them for the plan's duration, calls `held`, and closes them.
+    /// Opens all sessions, `depth` at a time, keeps them open for `duration`, calls `held`, and closes them.
     pub fn hold<T>(mut self, duration: Duration, held: impl FnOnce() -> T) -> (Outcome, T) {
         let mut next = 0;
         let mut until: Option<Instant> = None;
@@ -180,13 +180,13 @@ impl<'a> Storm<'a> {
         self.slots[index].socket = None;
         self.slots[index].state = State::Free;
         match state {
-            // As it should be.
+            // The server is expected to disconnect after closeSession.
             State::Ended => {}
             State::Held => return self.outcome.lose(error),
             _ => self.outcome.lose(error),
         }
         self.busy -= 1;
-        // A server that refuses everything is not asked for ever: a lost session has no successor.
+        // A failed slot is not reused, so the run ends if the server refuses all connections.
         if state == State::Ended {
             self.begin(index);
         }
@@ -200,18 +200,18 @@ impl<'a> Storm<'a> {
             if let Some(error) = socket.take_error()? {
                 return Err(error);
             }
-            // Not connected yet: the poller tells again.
+            // Not connected yet: the poller will report the socket again.
             if socket.peer_addr().is_err() {
                 return Ok(());
             }
             socket.set_nodelay(true)?;
-            // A fresh socket has room for these few bytes.
+            // The send buffer of a new socket always takes the whole request.
             socket.write_all(&self.request)?;
             slot.state = State::Opening;
             slot.asked_ns = now_ns;
         }
         let mut scratch = [0; FRAME_MAX];
-        // The last answer and the end of the connection may come together: the answer counts first.
+        // The last reply and the end of the stream may arrive together. The reply is handled first.
         let mut gone = false;
         loop {
             match socket.read(&mut scratch) {
@@ -261,7 +261,7 @@ impl<'a> Storm<'a> {
                     self.plan.progress.fetch_add(1, Ordering::Relaxed);
                 }
             }
-            // Answers to pings.
+            // Ping replies.
             _ => {}
         }
         Ok(())
@@ -301,7 +301,7 @@ impl<'a> Storm<'a> {
             }
         }
         let until = Instant::now() + DRAIN;
-        // `begin` would open new ones: the held come to their end here.
+        // The usual event loop would open a new session for each closed one, so closing has its own loop.
         self.slots.iter_mut().for_each(|slot| slot.input.clear());
         while self.busy > 0 && Instant::now() < until {
             let mut events = Events::with_capacity(EVENTS);
@@ -327,7 +327,7 @@ fn send(slot: &mut Slot, xid: i32, op: OpCode) -> io::Result<()> {
     socket.write_all(&frame)
 }
 
-/// The first whole frame, taken out.
+/// Removes and returns the first complete frame.
 fn take_frame(input: &mut Vec<u8>) -> io::Result<Option<Vec<u8>>> {
     let Some((head, rest)) = input.split_first_chunk::<4>() else { return Ok(None) };
     let length = u32::from_be_bytes(*head) as usize;

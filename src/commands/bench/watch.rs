@@ -1,5 +1,5 @@
-//! Watch fan-out: one session writes, all others are notified; a key is written again once the last of them knows.
-//! Measures from the writing of the setData to each notification. Knows the engine's trait, nothing of output.
+//! Watch fan-out: one session writes, and all others watch. A key is written again once every watcher has received its
+//! event. Latency is measured from sending the setData to receiving each event.
 
 use super::connection::Tag;
 use super::encode;
@@ -19,7 +19,7 @@ const RECURSIVE: i32 = 1;
 /// The kind of watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatchKind {
-    /// getData with a watch, set anew after each event, as clients do.
+    /// getData with a watch, which is registered again after each event.
     OneShot,
     /// One persistent recursive watch on the parent.
     Recursive,
@@ -33,7 +33,7 @@ pub struct Fanout {
     prefix: Vec<u8>,
     data: Vec<u8>,
     watchers: usize,
-    /// By key: watchers that are not ready for the next write of it.
+    /// By key: the number of watchers that are not ready for the next write.
     missing: Vec<usize>,
     /// By key: when it was written, ns.
     written_ns: Vec<u64>,
@@ -44,7 +44,7 @@ pub struct Fanout {
 }
 
 impl Fanout {
-    /// `sessions` counts the writer; `keys` below `parent` are written at the same time.
+    /// `sessions` includes the writer. `keys` znodes below `parent` are written concurrently.
     pub fn new(kind: WatchKind, parent: &str, name: &str, sessions: usize, keys: usize, data: Vec<u8>) -> Self {
         let arms = if kind == WatchKind::OneShot { keys } else { 1 };
         let watchers = sessions - 1;
@@ -64,7 +64,7 @@ impl Fanout {
     }
 
     fn have(&mut self, key: usize, wake: &mut Vec<usize>) {
-        // A server that tells twice must not confuse the count.
+        // A duplicate event must not make the count underflow.
         if self.missing[key] == 0 {
             return;
         }

@@ -1,5 +1,5 @@
-//! What sessions ask for: reads and writes over a set of keys, nodes that come and go, multis, listings. Knows the
-//! nodes that `setup` made and the engine's trait; watches have their own file.
+//! The request generators: reads and writes of random keys, creates and deletes, multis and getChildren. They use the
+//! znodes that `setup` created. The watch workloads are in `watch`.
 
 use super::connection::Tag;
 use super::encode;
@@ -11,17 +11,15 @@ use crate::wire::proto::records::{MULTI_END, MultiHeader};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A small generator of numbers (SplitMix64): the same seed, the same run.
+/// A seeded pseudorandom generator (SplitMix64), which makes runs reproducible.
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 
 impl Random {
-    /// Starts at a seed.
     pub fn new(seed: u64) -> Self {
         Random(seed)
     }
 
-    /// The next number.
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -30,12 +28,12 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// A number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// So many bytes that do not compress.
+    /// `count` incompressible bytes.
     pub fn bytes(&mut self, count: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(count + 8);
         while bytes.len() < count {
@@ -53,30 +51,26 @@ fn tag(class: u8, number: u64) -> Option<Tag> {
 /// getData and setData on random keys.
 #[derive(Debug)]
 pub struct Keyed {
-    /// Where the keys are.
+    /// The path of a key without its number.
     pub prefix: Vec<u8>,
-    /// How many.
+    /// The number of keys.
     pub keys: u64,
-    /// What is set.
+    /// The data of each setData.
     pub data: Vec<u8>,
-    /// Which reads and writes.
+    /// The operations to send.
     pub kind: KeyedKind,
-    /// Which keys.
     pub random: Random,
 }
 
 /// The operations of [`Keyed`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyedKind {
-    /// getData.
     Get,
-    /// exists.
     Exists,
-    /// setData.
     Set,
-    /// getData, and so many of a hundred setData.
+    /// getData, with this percentage of setData.
     Mixed(u64),
-    /// So many setData in one transaction.
+    /// A multi with this many setData operations.
     Multi(usize),
 }
 
@@ -128,7 +122,6 @@ impl Workload for Keyed {
 /// getChildren of one node.
 #[derive(Debug)]
 pub struct Listing {
-    /// The parent.
     pub path: Vec<u8>,
 }
 
@@ -145,29 +138,28 @@ impl Workload for Listing {
     }
 }
 
-/// What happens to the nodes of [`Nodes`].
+/// The operations of [`Nodes`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodesKind {
-    /// Created and left.
+    /// Create znodes and keep them.
     Create,
-    /// Deleted, so many of each session, which exist.
+    /// Delete this many existing znodes per session.
     Delete(u64),
-    /// Created and deleted again.
+    /// Create a znode, then delete it.
     CreateDelete,
-    /// Created as ephemeral and deleted again.
+    /// Create an ephemeral znode, then delete it.
     Ephemeral,
 }
 
-/// Nodes that come and go, each session below a parent of its own.
+/// Creates and deletes znodes. Each session uses its own parent.
 #[derive(Debug)]
 pub struct Nodes {
-    /// Where each session's nodes are.
+    /// By session: the path of a znode without its number.
     pub prefixes: Vec<Vec<u8>>,
     /// How many requests each session has sent.
     pub sent: Vec<u64>,
-    /// What is in the nodes.
+    /// The data of each new znode.
     pub data: Vec<u8>,
-    /// What happens.
     pub kind: NodesKind,
 }
 
@@ -206,21 +198,21 @@ impl Workload for Nodes {
     }
 }
 
-/// Nodes of one filled directory.
+/// The number of children per parent in the `fill` workload.
 pub const FILL_DIRECTORY: u64 = 1000;
 
-/// Creates a given number of nodes, one by one or with multis, in directories of a thousand.
+/// Creates a given number of znodes, one by one or with multis, [`FILL_DIRECTORY`] per parent.
 #[derive(Debug)]
 pub struct Fill {
-    /// Where the directories are.
+    /// The path of a parent without its number.
     pub prefix: String,
-    /// The first node nobody has taken yet; shared by all threads.
+    /// The number of the next znode to create. All threads share it.
     pub taken: Arc<AtomicU64>,
-    /// How many nodes in all.
+    /// The total number of znodes.
     pub nodes: u64,
-    /// Nodes of one multi; with 1, plain creates.
+    /// Creates per multi. With 1, plain creates are sent.
     pub batch: u64,
-    /// What is in them.
+    /// The data of each new znode.
     pub data: Vec<u8>,
 }
 
@@ -258,8 +250,8 @@ impl Workload for Fill {
     }
 }
 
-/// The error of a multi, whose header always says Ok: a failed one answers each part with type -1, false, the code, and
-/// the code again.
+/// The first error in the reply to a multi, or 0. The reply header reports success even if the multi failed. Each
+/// result then consists of a `MultiHeader` (type -1, not done, the code) and the code again.
 fn multi_error(body: &[u8]) -> i32 {
     const PART: usize = 13;
     let code = |part: &[u8]| i32::from_be_bytes([part[5], part[6], part[7], part[8]]);

@@ -1,5 +1,5 @@
-//! The command line of `oxkeeper cli`, which is that of zkCli.sh (`ZooKeeperMain.MyCommandOptions`), connect strings and
-//! the file of -client-configuration. Opens nothing but that file.
+//! Parses the command line of `oxkeeper cli` as zkCli.sh does (`ZooKeeperMain.MyCommandOptions`), the connect string,
+//! and the `-client-configuration` file. Opens no session.
 
 use super::console::Format;
 use super::path::check;
@@ -10,7 +10,7 @@ use crate::security::tls::Dialler;
 use std::path::Path;
 use std::time::Duration;
 
-/// What is shown for --help.
+/// The output of `--help`.
 pub const HELP: &str = "\
 Usage: oxkeeper cli [-server host:port[,host:port...][/chroot]] [-timeout ms] [-r] [-waitforconnection]
                     [-client-configuration file] [-Dkey=value ...] [--auth scheme:credentials] [--format text|json] [-q]
@@ -35,9 +35,9 @@ commands from the terminal or from standard input. The command `help` lists all 
 Exit codes: 0 success, 1 the command failed, 2 invalid configuration, 127 unknown command.
 ";
 
-/// The server that zkCli.sh takes without a word.
+/// The default server of zkCli.sh.
 const SERVER: &str = "localhost:2181";
-/// The session timeout that zkCli.sh takes without a word, ms.
+/// The default session timeout of zkCli.sh, in ms.
 const TIMEOUT: &str = "30000";
 
 /// A command line.
@@ -45,13 +45,13 @@ const TIMEOUT: &str = "30000";
 pub struct Arguments {
     /// The connect string.
     pub server: String,
-    /// Session timeout as written.
+    /// The session timeout, not yet parsed.
     timeout: String,
-    /// Whether a server that only reads will do.
+    /// Whether a server in read-only mode is acceptable.
     read_only: bool,
     /// Whether to wait until connected.
     pub wait: bool,
-    /// A properties file.
+    /// The file of `-client-configuration`.
     configuration: Option<String>,
     /// The `-Dkey=value` arguments, without `-D`.
     properties: Vec<String>,
@@ -59,18 +59,18 @@ pub struct Arguments {
     pub auth: Vec<String>,
     /// How results are printed.
     pub format: Format,
-    /// No news of the connection.
+    /// Suppresses the banner and connection state changes.
     pub quiet: bool,
-    /// Only the help is wanted.
+    /// Whether `--help` was given.
     pub help: bool,
     /// The command, if one is given.
     pub command: Vec<String>,
-    /// What is wrong with the line; the rest counts all the same, as in the original.
+    /// A parse error to print. As in zkCli.sh, the shell still runs with the other arguments.
     pub mistake: Option<String>,
 }
 
 impl Arguments {
-    /// Reads a command line. As in the original, options that nobody knows are skipped.
+    /// Parses a command line. As in zkCli.sh, unknown options are ignored.
     pub fn parse(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> Self {
         let variable = |name| variable(name).filter(|value| !value.is_empty());
         let mut found = Arguments {
@@ -136,7 +136,7 @@ impl Arguments {
         found
     }
 
-    /// How long a session may be silent.
+    /// The session timeout to request.
     pub fn timeout(&self) -> Result<Duration, String> {
         let number = self.timeout.parse::<i32>().map_err(|_| format!("For input string: \"{}\"", self.timeout))?;
         u64::try_from(number)
@@ -145,11 +145,11 @@ impl Arguments {
     }
 }
 
-/// What the file of -client-configuration and the system properties say.
+/// The client settings from the `-client-configuration` file and the system properties.
 #[derive(Debug, Clone, Default)]
 pub struct Configuration {
     request_timeout: Option<Duration>,
-    /// `zookeeper.client.secure`
+    /// The TLS settings, if `zookeeper.client.secure` is true.
     pub tls: Option<Dialler>,
     /// A JAAS file is given, and SASL is not turned off.
     pub wants_sasl: bool,
@@ -158,7 +158,7 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Reads the file, which overrules the system properties.
+    /// Loads the settings. The `-client-configuration` file overrides the system properties.
     pub fn load(arguments: &Arguments, mut system: SystemProperties) -> Result<Self, String> {
         for property in &arguments.properties {
             let (key, value) = property.split_once('=').unwrap_or((property, ""));
@@ -180,7 +180,7 @@ impl Configuration {
         Ok(())
     }
 
-    /// By these properties alone.
+    /// Loads the settings from system properties only.
     pub fn of(system: &SystemProperties) -> Result<Self, String> {
         let value = |key: &str| system.get(key).map(|property| property.value.as_str());
         let tls = match value("zookeeper.client.secure").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
@@ -205,7 +205,7 @@ impl Configuration {
         Login::or_warn(self.login.clone().transpose())
     }
 
-    /// What a session to `server`, a connect string, is opened with (`ConnectStringParser`).
+    /// The settings for a session to `server`, which is a connect string (`ConnectStringParser`).
     pub fn settings(&self, arguments: &Arguments, server: &str) -> Result<Settings, String> {
         let (hosts, chroot) = server.split_at(server.find('/').unwrap_or(server.len()));
         let chroot = if chroot == "/" { "" } else { chroot };

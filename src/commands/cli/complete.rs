@@ -1,5 +1,4 @@
-//! Completion at the terminal: commands, their options, and paths, which the server is asked for
-//! (`JLineZNodeCompleter`). Knows no command's meaning.
+//! Tab completion of commands, options and paths (`JLineZNodeCompleter`). Paths are read from the server.
 
 use super::commands::{COMMANDS, find};
 use super::path::child;
@@ -13,16 +12,16 @@ use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
 use std::time::Duration;
 
-/// How long a person who pressed Tab waits for the server.
+/// How long completion waits for getChildren.
 const PATIENCE: Duration = Duration::from_millis(800);
 
-/// What completes a line.
+/// The completer for the line editor.
 pub struct Completion {
     sessions: Current,
 }
 
 impl Completion {
-    /// Asks the session of the moment.
+    /// Paths are read through the shell's current session.
     pub fn new(sessions: Current) -> Self {
         Completion { sessions }
     }
@@ -55,7 +54,7 @@ fn options(before: &str, word: &str) -> Vec<String> {
     names.filter(|name| name.starts_with(word)).collect()
 }
 
-/// Children of the node that the word names up to its last slash.
+/// The existing paths that complete the last component of `word`.
 fn paths(session: &Session, word: &str) -> Vec<String> {
     let (parent, prefix) = word.rsplit_once('/').unwrap_or(("", word));
     let parent = if parent.is_empty() { "/" } else { parent };

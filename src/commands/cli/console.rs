@@ -1,5 +1,5 @@
-//! Where the shell prints: standard output and error, or above the line that is being edited. Watch events come from
-//! another thread at any time; they never cut into what a command prints. Knows no command.
+//! The shell's output: standard output, standard error, or the terminal above the line being edited. Another thread
+//! prints watch events; a mutex keeps them from splitting a result. Must not depend on any command.
 
 use super::datum::Datum;
 use super::error::Failure;
@@ -23,7 +23,7 @@ pub enum Format {
     Json,
 }
 
-/// Events that may wait for a command that reads them.
+/// The maximum number of events queued for the `watch` command.
 const TAPPED_MAX: usize = 65_536;
 
 struct Streams {
@@ -31,16 +31,16 @@ struct Streams {
     err: TerminalSafe<Stderr>,
     /// Prints above the line that is being edited.
     printer: Option<Box<dyn ExternalPrinter + Send>>,
-    /// A command that wants the events instead.
+    /// If set, events are sent to this channel instead of being printed.
     tap: Option<mpsc::Sender<Notice>>,
 }
 
 /// The streams of the shell.
 pub struct Console {
     format: Format,
-    /// No news of the connection.
+    /// Suppresses the banner, prompts and connection state changes.
     quiet: bool,
-    /// Whether watch events are shown at all (`printwatches`); read and written on its own.
+    /// The `printwatches` setting. It is not ordered with any other access.
     print_watches: AtomicBool,
     streams: Mutex<Streams>,
 }
@@ -57,17 +57,15 @@ impl Console {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How results are printed.
     pub fn format(&self) -> Format {
         self.format
     }
 
-    /// Whether watch events are shown.
     pub fn prints_watches(&self) -> bool {
         self.print_watches.load(Ordering::Relaxed)
     }
 
-    /// Shows watch events, or not.
+    /// Turns the printing of watch events on or off.
     pub fn print_watches(&self, on: bool) {
         self.print_watches.store(on, Ordering::Relaxed);
     }
@@ -77,7 +75,7 @@ impl Console {
         self.streams().printer = Some(printer);
     }
 
-    /// Says something that a command has found out.
+    /// Prints a result in the selected format.
     pub fn say(&self, datum: &Datum) -> Result<(), Failure> {
         match self.format {
             Format::Text => {
@@ -99,7 +97,7 @@ impl Console {
         Ok(())
     }
 
-    /// Greetings and prompts, which only people want.
+    /// Prints a banner or a prompt, unless the console is quiet.
     pub fn greet(&self, text: &str) {
         if !self.quiet {
             let mut streams = self.streams();
@@ -108,7 +106,7 @@ impl Console {
         }
     }
 
-    /// Says a line on standard error, after all that was said before.
+    /// Flushes standard output, then prints a line on standard error.
     pub fn remark(&self, line: &str) {
         self.complain(&format!("{line}\n"));
     }
@@ -119,7 +117,7 @@ impl Console {
         let _ = streams.err.write_all(text.as_bytes());
     }
 
-    /// Says why a command failed.
+    /// Prints the error of a failed command.
     pub fn failed(&self, failure: &Failure) {
         if matches!(failure, Failure::Output(_)) {
             return;
@@ -135,17 +133,16 @@ impl Console {
         }
     }
 
-    /// Everything said so far is out.
     pub fn flush(&self) -> Result<(), Failure> {
         Ok(self.streams().out.flush()?)
     }
 
-    /// Shows an event, or news of the session.
+    /// Prints a watch event or a session state change.
     pub fn notice(&self, notice: &Notice) {
         let mut streams = self.streams();
         let news = notice.kind == "None";
         if let Some(tap) = &streams.tap {
-            // Whoever reads too slowly sees the end of the stream rather than a gap.
+            // If the queue is full, close it: a slow reader must see the end of the stream rather than a gap.
             if tap.try_send(notice.clone()).is_err() {
                 streams.tap = None;
             }

@@ -1,4 +1,4 @@
-//! What commands say, as values: `text` and `json` are two renderings of them. Knows no stream.
+//! The results of shell commands as values, which `text` and `json` render. No I/O.
 
 use super::error::Failure;
 use super::kind::Kind;
@@ -10,7 +10,7 @@ use crate::wire::proto::records::Stat;
 /// How data is shown in text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// As it is.
+    /// As UTF-8 text.
     Plain,
     /// In base64.
     Base64,
@@ -31,93 +31,59 @@ pub struct Usage {
     pub bytes: u64,
 }
 
-/// One thing that a command says.
+/// One item of a command's output. An optional `stat` is present if the user gave `-s`.
 #[derive(Debug)]
 pub enum Datum<'a> {
     /// A node was created.
     Created {
-        /// The path it got.
+        /// The actual path, including any sequence number.
         path: &'a str,
     },
     /// A node was changed or deleted.
-    Done {
-        /// The node.
-        path: &'a str,
-        /// Its new bookkeeping, where the user wants it.
-        stat: Option<&'a Stat>,
-    },
+    Done { path: &'a str, stat: Option<&'a Stat> },
     /// A subtree was deleted.
     TreeDeleted {
-        /// Its root.
         path: &'a str,
-        /// Whether all of it is gone.
+        /// Whether all its znodes were deleted.
         whole: bool,
     },
     /// The children of a node.
     Children {
-        /// The node.
         path: &'a str,
         /// Their names, sorted.
         names: &'a [String],
-        /// Bookkeeping of the node, where the user wants it.
         stat: Option<&'a Stat>,
     },
-    /// A node among many.
-    Path {
-        /// Which.
-        path: &'a str,
-    },
+    /// One path of a recursive listing.
+    Path { path: &'a str },
     /// Data of a node.
     Data {
-        /// The node.
         path: &'a str,
-        /// The data; none is null.
+        /// `None` is null data.
         data: Option<&'a [u8]>,
-        /// How text shows it.
+        /// The encoding in text output.
         form: Form,
-        /// Bookkeeping, where the user wants it.
         stat: Option<&'a Stat>,
     },
-    /// Bookkeeping of a node.
-    Stat {
-        /// The node.
-        path: &'a str,
-        /// Its bookkeeping.
-        stat: &'a Stat,
-    },
-    /// An access list.
-    Acl {
-        /// The node.
-        path: &'a str,
-        /// Its list.
-        acl: &'a [Acl],
-        /// Bookkeeping, where the user wants it.
-        stat: Option<&'a Stat>,
-    },
-    /// The access list of a node in a subtree could not be set.
+    /// The result of `stat`.
+    Stat { path: &'a str, stat: &'a Stat },
+    /// The result of `getAcl`.
+    Acl { path: &'a str, acl: &'a [Acl], stat: Option<&'a Stat> },
+    /// `setAcl -R` failed for one znode.
     AclRefused {
-        /// Why, in the words of the original.
+        /// The error text of zkCli.sh.
         message: &'a str,
     },
-    /// How many nodes are below a node.
-    Count {
-        /// The node.
-        path: &'a str,
-        /// How many.
-        count: i32,
-    },
+    /// The number of descendants of a znode.
+    Count { path: &'a str, count: i32 },
     /// Ephemeral nodes of the session.
-    Ephemerals {
-        /// Their paths.
-        paths: &'a [String],
-    },
-    /// A quota and what it counts.
+    Ephemerals { paths: &'a [String] },
+    /// The result of `listquota`.
     Quota {
-        /// The node.
         path: &'a str,
-        /// What is allowed.
+        /// The content of `zookeeper_limits`.
         limits: &'a Limits,
-        /// What there is.
+        /// The content of `zookeeper_stats`.
         usage: &'a Limits,
     },
     /// Identities of the connection.
@@ -127,74 +93,59 @@ pub enum Datum<'a> {
     },
     /// The configuration of the ensemble.
     Configuration {
-        /// What stands in front of it in text.
+        /// The heading in text output.
         title: &'a str,
-        /// Its text.
         text: &'a str,
-        /// Bookkeeping of the node it lives in, where the user wants it.
         stat: Option<&'a Stat>,
     },
-    /// The server has caught up, or not.
+    /// The result of `sync`.
     Synced {
-        /// 0, or a code.
+        /// The error code, or 0.
         code: i32,
     },
     /// The version of this program.
-    Version {
-        /// Its text.
-        text: &'a str,
-    },
-    /// An event of a watch, or news of the session.
+    Version { text: &'a str },
+    /// A watch event or a session state change.
     Notice(&'a Notice),
-    /// A node in the picture of a tree.
+    /// One line of `tree`.
     Branch {
-        /// The lines in front of it.
+        /// The tree lines before the name.
         lines: &'a str,
-        /// Its path.
         path: &'a str,
-        /// How far below the top it is.
+        /// The depth below the root of the subtree.
         depth: usize,
-        /// Its bookkeeping and kind; without them, why it cannot be seen.
+        /// The stat and the type, or the error of reading the znode.
         seen: Result<(&'a Stat, Kind), &'a Failure>,
-        /// Children that the picture leaves out.
+        /// The number of children that the depth limit omits.
         hidden: usize,
     },
-    /// What a picture of a tree holds.
+    /// The totals that end the output of `tree`.
     TreeSize {
-        /// Nodes.
         nodes: u64,
         /// Bytes of data.
         bytes: u64,
     },
-    /// A node that was looked for.
-    Found {
-        /// Its path.
-        path: &'a str,
-        /// Its bookkeeping.
-        stat: &'a Stat,
-        /// Its kind.
-        kind: Kind,
-    },
-    /// An event, with the time it came.
+    /// A znode that `find` matched.
+    Found { path: &'a str, stat: &'a Stat, kind: Kind },
+    /// An event of the `watch` command.
     Seen {
-        /// When, ms since the Unix epoch.
+        /// The time of arrival, in ms since the Unix epoch.
         unix_ms: i64,
-        /// The event.
         notice: &'a Notice,
     },
-    /// What an import has done, or would do.
+    /// The summary of `import` or `cp`.
     Imported {
-        /// Where to.
+        /// The root of the target subtree.
         path: &'a str,
         /// Nodes created.
         created: usize,
         /// Nodes overwritten.
         overwritten: usize,
-        /// Nodes that were there and stayed as they are.
+        /// Existing znodes that were left unchanged.
         kept: usize,
         /// Ephemeral nodes, which no import creates.
         ephemeral: usize,
-        /// Whether nothing was done.
+        /// Whether this was a dry run.
         dry: bool,
     },
     /// The size of a subtree.
@@ -205,11 +156,11 @@ pub enum Datum<'a> {
         left: Option<&'a str>,
         /// Its path in the second subtree.
         right: Option<&'a str>,
-        /// What differs if both have it.
+        /// The fields that differ, if both subtrees have the znode.
         fields: &'a [&'static str],
     },
-    /// A piece of a document that has its own form.
+    /// Part of an export file, printed verbatim in both formats.
     Document(&'a str),
-    /// A line of words.
+    /// A line of text.
     Line(&'a str),
 }

@@ -1,5 +1,5 @@
-//! The document of export and import: a subtree as JSON, a node on each line, parents in front of their children.
-//! Judges a foreign document as a whole. Knows no server.
+//! The file format of `export` and `import`: a subtree as JSON, one znode per line, parents before their children.
+//! Reading validates the whole file. Must not depend on a connection.
 
 use super::json;
 use super::kind::Kind;
@@ -14,9 +14,9 @@ use serde_json::{Map, Value};
 use std::collections::HashSet;
 use std::io::{self, BufRead, BufReader, Read};
 
-/// What the document says it is.
+/// The value of the field `format`.
 pub const FORMAT: &str = "oxkeeper-export";
-/// The version of its form.
+/// The value of the field `version`.
 pub const VERSION: u32 = 1;
 /// The longest text of one znode. The whole document has no limit, because a tree has none.
 const ZNODE_BYTES_MAX: usize = 1 << 30;
@@ -24,22 +24,19 @@ const ZNODE_BYTES_MAX: usize = 1 << 30;
 /// A node of the document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Path below the top of the document; empty for the top itself.
+    /// The path relative to the root of the subtree; empty for the root itself.
     pub path: String,
-    /// Its kind.
     pub kind: Kind,
-    /// Its access list.
     pub acl: Vec<Acl>,
-    /// Its data; none is null.
+    /// `None` is null data.
     pub data: Option<Vec<u8>>,
 }
 
 /// A whole document.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Document {
-    /// Where it came from.
+    /// The path from which the subtree was exported.
     pub path: String,
-    /// Its nodes.
     pub nodes: Vec<Entry>,
 }
 
@@ -115,7 +112,7 @@ impl<R: Read> Read for Bounded<R> {
 }
 
 impl Document {
-    /// Reads a document, or says what is wrong with it. It stops at the first byte that is not JSON.
+    /// Parses and validates a document. It stops at the first byte that is not JSON.
     pub fn read(input: impl BufRead) -> Result<Self, String> {
         Self::read_within(input, ZNODE_BYTES_MAX)
     }

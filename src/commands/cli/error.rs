@@ -1,4 +1,4 @@
-//! Why a command failed, with the words that `org.apache.zookeeper.cli.CliWrapperException` has for it.
+//! The errors of shell commands, with the messages of `org.apache.zookeeper.cli.CliWrapperException`.
 
 use crate::wire::proto::ErrorCode;
 use std::io;
@@ -6,32 +6,31 @@ use std::io;
 /// A command that failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// The server, or the connection, said no.
+    /// An error of the server or the connection (`KeeperException`).
     Keeper {
-        /// What it said.
         code: ErrorCode,
-        /// The path it was asked about, if any.
+        /// The path of the request, if it has one.
         path: Option<String>,
         /// Why there is no connection.
         trouble: Option<String>,
     },
-    /// A mistake of the user or of the input, in words.
+    /// Any other error, such as invalid input, with its message.
     Said(String),
     /// There is no such command.
     NoCommand(String),
     /// Ctrl-C.
     Interrupted,
-    /// Nobody reads what is printed.
+    /// Writing the output failed, for example on a closed pipe.
     Output(io::Error),
 }
 
 impl Failure {
-    /// The server's answer about a path.
+    /// The error `code` for a request on `path`.
     pub fn keeper(code: ErrorCode, path: Option<&str>) -> Self {
         Failure::Keeper { code, path: path.map(str::to_owned), trouble: None }
     }
 
-    /// The server's code, where there is one.
+    /// The ZooKeeper error code, if there is one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Failure::Keeper { code, .. } => Some(*code),
@@ -49,7 +48,7 @@ impl Failure {
         }
     }
 
-    /// What the shell prints.
+    /// The message that the shell prints.
     pub fn message(&self) -> String {
         match self {
             Failure::Keeper { code, path, .. } => keeper_message(*code, path.as_deref()),

@@ -1,5 +1,5 @@
-//! `oxkeeper 4lw`: asks a server one of the four-letter words and prints the answer
-//! (`org.apache.zookeeper.client.FourLetterWordMain`). zkServer.sh and health checks use it, which so need no netcat.
+//! `oxkeeper 4lw`: sends a four-letter word and prints the response (`org.apache.zookeeper.client.FourLetterWordMain`).
+//! zkServer.sh and health checks use it, so they do not need netcat.
 
 use crate::config::SystemProperties;
 use crate::security::tls::Dialler;
@@ -7,14 +7,14 @@ use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// What is printed when the words make no sense.
+/// Printed for invalid arguments.
 const USAGE: &str = "Usage: oxkeeper 4lw <host> <port> <command> [secure: true|false]";
-/// How long each step may take, as in the original.
+/// The connect, read and write timeout, as in `FourLetterWordMain`.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The longest answer: a dump of very many watches.
+/// The response is cut off here. The limit allows for a dump of very many watches.
 const ANSWER_MAX: u64 = 1 << 30;
 
-/// Asks, and returns the exit code. `variable` looks a variable of the environment up.
+/// Runs the command and returns its exit code. `variable` looks up an environment variable.
 pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
     let words: Vec<_> = words.into_iter().collect();
     let complain = |what: &str, code| {
@@ -41,12 +41,12 @@ pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> O
     }
 }
 
-/// The system properties of a program that asks servers, from the variables that the original reads.
+/// A client's system properties, from the environment variables that Apache ZooKeeper's scripts read.
 pub fn properties(variable: impl Fn(&str) -> Option<String>) -> SystemProperties {
     SystemProperties::collect([], "CLIENT_JVMFLAGS", variable).0
 }
 
-/// One question, to the first address of the host that answers. IPv6 addresses may stand in brackets.
+/// Sends a four-letter word to each address of `host` until one responds. An IPv6 address may be in brackets.
 pub fn ask(host: &str, port: u16, word: &str, tls: Option<&Dialler>) -> std::io::Result<Vec<u8>> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let tls = tls.map(|tls| tls.to(host));
@@ -91,7 +91,7 @@ mod tests {
             stream.write_all(b"Mode: standalone\n").unwrap();
             word
         });
-        // In brackets, as zoo.cfg may have IPv6 addresses, which not every machine has.
+        // zoo.cfg puts IPv6 addresses in brackets. The test uses IPv4, because not every machine has IPv6.
         assert_eq!(ask("[127.0.0.1]", port, "srvr", None).unwrap(), b"Mode: standalone\n");
         assert_eq!(&told.join().unwrap(), b"srvr");
         assert_eq!(run(["127.0.0.1".to_owned()], |_| None), 2);

@@ -1,6 +1,5 @@
-//! What commands say, as JSON: one object a line, so that `jq` and a `while read` loop can take what comes.
-//! 64-bit ids are texts in hexadecimal, since many readers of JSON know no integer above 2^53.
-//! Next room: `text`, the other rendering.
+//! Renders the results of commands as JSON, one object per line, for `jq` or a `while read` loop. 64-bit ids are
+//! hexadecimal strings, because many JSON parsers lose precision above 2^53. `text` is the other renderer.
 
 use super::datum::Datum;
 use super::error::Failure;
@@ -12,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-/// A datum as an object; `None` for a document, which is JSON already.
+/// Renders a result as an object. Returns `None` for part of an export file, which is JSON already.
 pub fn render(datum: &Datum) -> Option<Value> {
     Some(match datum {
         Datum::Created { path } => json!({"path": path, "created": true}),
@@ -83,12 +82,12 @@ pub fn failure(failure: &Failure) -> Value {
     }
 }
 
-/// A zxid or a session.
+/// Formats a zxid or a session id.
 pub fn hex(number: i64) -> String {
     format!("{number:#x}")
 }
 
-/// Data as text where it is text, else in base64.
+/// Adds the field `data` for UTF-8 or null data, and the field `base64` otherwise.
 pub fn data(object: &mut Map<String, Value>, bytes: Option<&[u8]>) {
     match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => object.insert("data".into(), Value::Null),
@@ -97,7 +96,7 @@ pub fn data(object: &mut Map<String, Value>, bytes: Option<&[u8]>) {
     };
 }
 
-/// An access list, permissions as letters.
+/// Renders an ACL, with the permissions as letters.
 pub fn acl(list: &[Acl]) -> Value {
     let each = list
         .iter()
@@ -105,7 +104,7 @@ pub fn acl(list: &[Acl]) -> Value {
     Value::Array(each.collect())
 }
 
-/// Bookkeeping, with the names of the text form.
+/// Renders a stat, with the field names of the text output.
 pub fn stat(stat: &Stat) -> Value {
     json!({
         "cZxid": hex(stat.czxid),

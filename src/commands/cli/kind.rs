@@ -1,6 +1,6 @@
-//! Kinds of nodes, as the owner field of a node's bookkeeping tells them (`org.apache.zookeeper.server.EphemeralType`).
-//! A server shows its clients that field of ephemeral nodes only. An Oxkeeper tells it all who ask for it; a server of
-//! the original would close the session, so a session of its own finds out which server this is.
+//! Znode types, as encoded in `ephemeralOwner` (`org.apache.zookeeper.server.EphemeralType`). In a stat, servers expose
+//! that field only for ephemeral znodes. Oxkeeper has an extra request that returns it for any znode. A Java server
+//! would close the session on that request, so a separate session probes for support.
 
 use crate::client::{Client, CreateMode, Error};
 use crate::wire::proto::ErrorCode;
@@ -13,21 +13,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// How long a node lives.
+/// The type of a znode, which determines its lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Until deleted.
     Persistent,
-    /// As long as this session.
+    /// Until the session with this id ends.
     Ephemeral(i64),
     /// Until its last child is gone.
     Container,
-    /// Until so many ms have passed without change.
+    /// Until it has no children and was not modified for this many ms.
     Ttl(i64),
 }
 
 impl Kind {
-    /// The kind that an owner field tells. A session of server 255 looks like a time to live, here as in Java.
+    /// Decodes `ephemeralOwner`. As in Java, a session id of server 255 can be mistaken for a TTL.
     pub fn of(owner: i64) -> Self {
         match owner {
             0 => Kind::Persistent,
@@ -37,7 +37,6 @@ impl Kind {
         }
     }
 
-    /// Its name.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Persistent => "persistent",
@@ -47,7 +46,7 @@ impl Kind {
         }
     }
 
-    /// How to create such a node; an ephemeral one is a matter of sessions.
+    /// The mode that creates a znode of this type; `None` for an ephemeral znode, which belongs to its session.
     pub fn mode(self) -> Option<CreateMode> {
         match self {
             Kind::Persistent => Some(CreateMode::Persistent),
@@ -58,24 +57,24 @@ impl Kind {
     }
 }
 
-/// How long finding out may take.
+/// How long the probe for support may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Asks for kinds, of servers that tell them.
+/// Reads znode types, and caches which servers support that.
 #[derive(Debug, Clone, Default)]
 pub struct Kinds {
     tell: Arc<Mutex<HashMap<SocketAddr, bool>>>,
-    /// Read after all questions were answered.
+    /// Set by the request tasks (`Release`), and read after they have completed (`Acquire`).
     untold: Arc<AtomicBool>,
 }
 
 impl Kinds {
-    /// Whether a server was asked that does not tell containers and TTL nodes from others.
+    /// Whether any server could not distinguish container and TTL znodes from persistent ones.
     pub fn untold(&self) -> bool {
         self.untold.load(Ordering::Acquire)
     }
 
-    /// The kind of a node whose bookkeeping is known.
+    /// The type of the znode at `path`. Sends a request only if `stat` does not show the type.
     pub async fn of(&self, client: &Client, path: &str, stat: &Stat) -> Result<Kind, Error> {
         if stat.ephemeral_owner != 0 {
             return Ok(Kind::of(stat.ephemeral_owner));

@@ -1,10 +1,10 @@
 //! `oxkeeper cli`: the ZooKeeper shell. It has the commands, options, messages and exit codes of zkCli.sh 3.9.7
 //! (`org.apache.zookeeper.ZooKeeperMain` and `org.apache.zookeeper.cli`), and some additions. Must not depend on the
-//! server, the data tree or `store`.
+//! server, the data tree or `disk`.
 //!
-//! `shell` reads a line, `words` splits it, `options` parses it and `commands` runs it. `zookeeper` implements the
-//! operations, `session` reconnects and `watches` tracks the registered watches. Each result is a `datum`, which `text`
-//! or `json` renders for the `console`.
+//! `shell` reads a line, `tokenize` splits it, `options` parses it and `commands` runs it. `operations` sends the
+//! requests, `session` reconnects and `watches` tracks the registered watches. `output` defines the results, which
+//! `text` or `json` renders for the `console`.
 
 mod arguments;
 mod commands;
@@ -38,7 +38,7 @@ pub(crate) use text::permissions;
 /// Exit code of a wrong configuration (`ExitCode.INVALID_INVOCATION`).
 const INVALID_INVOCATION: u8 = 2;
 
-/// Runs the shell and returns its exit code. `variable` looks a variable of the environment up.
+/// Runs the shell and returns its exit code. `variable` looks up an environment variable.
 pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
     let arguments = Arguments::parse(words, &variable);
     let mut err = std::io::stderr();

@@ -1,16 +1,16 @@
-//! Options of one command, sorted out as `org.apache.commons.cli.DefaultParser` 1.5 does it, its error texts included.
-//! Knows no command. Next room: `commands`, where each command declares what it takes.
+//! Parses the options of a shell command like `org.apache.commons.cli.DefaultParser` 1.5, including its error messages.
+//! Must not depend on any command; each declares its options in `commands`.
 
 use std::fmt::Write;
 
 /// An option of a command.
 #[derive(Debug, Clone, Copy)]
 pub struct Opt {
-    /// Its name, which stands behind one dash.
+    /// The name, without the dash.
     pub name: &'static str,
     /// Whether a value follows.
     pub valued: bool,
-    /// What it is for.
+    /// The help text.
     pub text: &'static str,
 }
 
@@ -19,36 +19,31 @@ pub const fn flag(name: &'static str, text: &'static str) -> Opt {
     Opt { name, valued: false, text }
 }
 
-/// An option that a value follows.
+/// An option with a value.
 pub const fn valued(name: &'static str, text: &'static str) -> Opt {
     Opt { name, valued: true, text }
 }
 
-/// Which of the options may stand together.
+/// How many different options of a command may be given (`OptionGroup`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Together {
-    /// Any.
     Any,
-    /// At most one.
     AtMostOne,
-    /// Exactly one.
     One,
 }
 
-/// What a command takes.
+/// The options that a command accepts.
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// The options.
     pub all: &'static [Opt],
-    /// Which of them may stand together.
     pub together: Together,
 }
 
-/// A command line whose options are sorted out.
+/// A parsed command line.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Parsed {
     given: Vec<(&'static str, Option<String>)>,
-    /// What is no option: the command itself first.
+    /// The positional arguments, starting with the command name.
     pub words: Vec<String>,
 }
 
@@ -58,17 +53,17 @@ impl Parsed {
         self.given.iter().any(|(given, _)| *given == name)
     }
 
-    /// The value of an option; of several the first.
+    /// The value of the first occurrence of an option.
     pub fn value(&self, name: &str) -> Option<&str> {
         self.given.iter().find(|(given, _)| *given == name)?.1.as_deref()
     }
 
-    /// The first word behind the command.
+    /// The first positional argument after the command name.
     pub fn path(&self) -> &str {
         self.word(1).unwrap_or_default()
     }
 
-    /// A word; the command itself is number 0.
+    /// A positional argument. Index 0 is the command name.
     pub fn word(&self, at: usize) -> Option<&str> {
         self.words.get(at).map(String::as_str)
     }
@@ -78,7 +73,7 @@ impl Options {
     /// No options.
     pub const NONE: Options = Options::any(&[]);
 
-    /// Options of which any may stand together.
+    /// Options that may be combined freely.
     pub const fn any(all: &'static [Opt]) -> Self {
         Options { all, together: Together::Any }
     }
@@ -87,7 +82,7 @@ impl Options {
         self.all.iter().find(|option| option.name == name)
     }
 
-    /// Sorts `words`, or says with the parser's words what is wrong.
+    /// Separates options from positional arguments. Errors have the messages of commons-cli.
     pub fn parse(&self, words: &[String]) -> Result<Parsed, String> {
         let mut parser = Parser { options: self, parsed: Parsed::default(), open: None };
         let mut plain = false;
@@ -108,7 +103,8 @@ impl Options {
         Ok(parser.parsed)
     }
 
-    /// Whether a word would be an option where a value is expected. Negative numbers never are: no option is a digit.
+    /// Whether a token counts as an option where a value is expected. A negative number does not, because no option is
+    /// a digit.
     fn is_option(&self, word: &str) -> bool {
         let Some(name) = word.strip_prefix('-').filter(|name| !name.is_empty()) else { return false };
         let name = name.split_once('=').map_or(name, |(name, _)| name);
@@ -116,7 +112,7 @@ impl Options {
             || name.chars().next().is_some_and(|first| self.find(first.encode_utf8(&mut [0; 4])).is_some())
     }
 
-    /// The options with what they are for, a line each, as `HelpFormatter` prints them.
+    /// One line of help for each option, as `HelpFormatter` prints it.
     pub fn help(&self) -> String {
         let mut sorted: Vec<_> = self.all.iter().collect();
         sorted.sort_by_key(|option| option.name.to_lowercase());
@@ -137,7 +133,7 @@ struct Parser<'o> {
 }
 
 impl Parser<'_> {
-    /// One word that begins with a dash: an option, several in one, or one with its value.
+    /// Parses a token that begins with a dash: one option, combined flags, or an option with its value.
     fn option(&mut self, word: &str) -> Result<(), String> {
         let name = &word[1..];
         if let Some((name, value)) = name.split_once('=') {
@@ -228,7 +224,7 @@ mod tests {
         Ok(format!("{} | {}", given.collect::<Vec<_>>().join(" "), parsed.words.join(" ")))
     }
 
-    /// Asked of commons-cli 1.5.
+    /// The expected results were recorded from commons-cli 1.5.
     #[test]
     fn options_stand_anywhere_together_and_with_their_values() {
         let rows = [
@@ -252,7 +248,7 @@ mod tests {
         assert_eq!(parse(&RECONFIG, "reconfig -file a -s").as_deref(), Ok("file=a s | reconfig"));
     }
 
-    /// Asked of commons-cli 1.5.
+    /// The expected messages were recorded from commons-cli 1.5.
     #[test]
     fn mistakes_have_the_words_of_the_original() {
         let p = "org.apache.commons.cli.";

@@ -1,7 +1,7 @@
-//! Paths as the Java client judges them before it asks a server (`org.apache.zookeeper.common.PathUtils`), with its
-//! words. Knows no server. The server's own judgement, without words, is `proto::path`.
+//! Client-side path validation, with the rules and messages of `org.apache.zookeeper.common.PathUtils`. The server's
+//! validation, which has no messages, is in `proto::path`.
 
-/// Says what is wrong with a path. A sequential node is judged with a number at its end.
+/// Validates a path. The path of a sequential znode is validated with a digit appended.
 pub fn check(path: &str, sequential: bool) -> Result<(), String> {
     if sequential { judge(&format!("{path}1")) } else { judge(path) }
 }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Asked of Java.
+    /// The expected messages were recorded from the Java client.
     #[test]
     fn the_words_are_those_of_the_original() {
         let rows = [

@@ -1,24 +1,24 @@
-//! Limits and statistics of a quota as the Java client writes them (`org.apache.zookeeper.StatsTrack`): any keys, each
-//! with a number. The server's own reading, which is more lenient, is `tree::quota`.
+//! The limits or the usage of a quota in the Java client's format (`org.apache.zookeeper.StatsTrack`): arbitrary keys
+//! with numeric values. The server's parser, which is more lenient, is in `tree::quota`.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Nodes.
+/// The number of znodes, or its soft limit.
 pub const COUNT: &str = "count";
-/// Bytes.
+/// The number of bytes, or its soft limit.
 pub const BYTES: &str = "bytes";
-/// Nodes, enforced.
+/// The hard limit on znodes.
 pub const COUNT_HARD: &str = "countHardLimit";
-/// Bytes, enforced.
+/// The hard limit on bytes.
 pub const BYTES_HARD: &str = "byteHardLimit";
 
-/// Numbers by key; what is not there is -1.
+/// Values by key. A missing key reads as -1.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Limits(BTreeMap<String, i64>);
 
 impl Limits {
-    /// Reads `count=N,bytes=M=;byteHardLimit=X;countHardLimit=Y`; what is no number is left out.
+    /// Parses `count=N,bytes=M=;byteHardLimit=X;countHardLimit=Y`. Skips values that are not numbers.
     pub fn parse(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);
         let pairs = text.split([',', ';']).filter_map(|pair| {
@@ -30,22 +30,21 @@ impl Limits {
         Limits(pairs.collect())
     }
 
-    /// All four at -1.
+    /// All four limits set to -1, which means unlimited.
     pub fn unset() -> Self {
         Limits([COUNT, BYTES, COUNT_HARD, BYTES_HARD].map(|key| (key.to_owned(), -1)).into())
     }
 
-    /// A number, or -1.
+    /// The value of `key`, or -1.
     pub fn get(&self, key: &str) -> i64 {
         self.0.get(key).copied().unwrap_or(-1)
     }
 
-    /// Sets a number.
     pub fn set(&mut self, key: &str, value: i64) {
         self.0.insert(key.to_owned(), value);
     }
 
-    /// The numbers that are there.
+    /// The entries, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i64)> {
         self.0.iter().map(|(key, value)| (key.as_str(), *value))
     }
@@ -54,7 +53,7 @@ impl Limits {
 impl fmt::Display for Limits {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{COUNT}={},{BYTES}={}", self.get(COUNT), self.get(BYTES))?;
-        // The stray `=` keeps readers of old releases from what follows.
+        // The extra `=` makes the parser of older ZooKeeper releases ignore the remaining keys.
         let mut separator = "=;";
         for (key, value) in self.iter().filter(|(key, _)| ![COUNT, BYTES].contains(key)) {
             write!(out, "{separator}{key}={value}")?;

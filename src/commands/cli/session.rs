@@ -1,6 +1,6 @@
-//! A session that outlives its connections: it reconnects, leaves its watches and identities anew, and tells of its
-//! states (`org.apache.zookeeper.ClientCnxn`). Knows no command and no chroot beyond adding it. Next room:
-//! `zookeeper`, the operations on it; below: `crate::client`, one connection.
+//! A session that outlives its connections (`org.apache.zookeeper.ClientCnxn`): it reconnects, sends its credentials
+//! and watches again, and reports state changes. Must not depend on any command. `crate::client` implements one
+//! connection, and `operations` the requests.
 
 use super::error::Failure;
 use super::watches::{Received, Watches, event_name, lists};
@@ -19,21 +19,20 @@ use tokio::time::{sleep, timeout};
 
 /// Longest pause between two rounds over all servers.
 const PAUSE_MAX_MS: u64 = 1_000;
-/// How long a session is given to say goodbye.
+/// How long to wait for the reply to closeSession.
 const CLOSE_MAX: Duration = Duration::from_secs(2);
 
 /// `ZooKeeper.States`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// On its way to a server.
+    /// Connecting or reconnecting.
     Connecting,
-    /// Connected.
     Connected,
-    /// Connected to a server that only reads.
+    /// Connected to a server in read-only mode.
     ConnectedReadOnly,
     /// Closed by us, or expired.
     Closed,
-    /// An identity was refused.
+    /// The server rejected the credentials.
     AuthFailed,
 }
 
@@ -49,7 +48,7 @@ impl State {
         }
     }
 
-    /// Whether requests make sense.
+    /// Whether the session can still send requests, now or after it reconnects.
     pub fn is_alive(self) -> bool {
         !matches!(self, State::Closed | State::AuthFailed)
     }
@@ -59,48 +58,48 @@ impl State {
     }
 }
 
-/// What the shell shows of watches and of the session (`WatchedEvent`).
+/// A watch event or a session state change (`WatchedEvent`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notice {
     /// `SyncConnected`, `Disconnected`, ...
     pub state: &'static str,
     /// `None`, `NodeCreated`, ...
     pub kind: &'static str,
-    /// The node, of events of nodes.
+    /// `None` for a state change.
     pub path: Option<String>,
-    /// The transaction, or -1.
+    /// The zxid of the change, or -1.
     pub zxid: i64,
 }
 
-/// Where notices go.
+/// The callback for events (`Watcher`).
 pub type Listener = Box<dyn Fn(&Notice) + Send + Sync>;
 
-/// What a session is opened with.
+/// The settings of a session.
 pub struct Settings {
-    /// `host:port,host:port`, without a chroot.
+    /// Each server as `host:port`.
     pub servers: Vec<String>,
-    /// The subtree that this session takes for the whole; empty for all.
+    /// The chroot path; empty if there is none.
     pub chroot: String,
     /// The schemes and credentials to authenticate with before the first request.
     pub identities: Vec<(String, String)>,
-    /// Session timeout to ask for.
+    /// The session timeout to request.
     pub timeout: Duration,
-    /// Whether a server that only reads will do.
+    /// Whether a server in read-only mode is acceptable.
     pub read_only: bool,
     /// Longest wait for one reply, if limited.
     pub request_timeout: Option<Duration>,
-    /// What locks its connections, if anything does.
+    /// The TLS settings, if TLS is enabled.
     pub tls: Option<Dialler>,
     /// The SASL login for each connection.
     pub(crate) login: Option<Login>,
 }
 
-/// The present of a session.
+/// The current state and connection of a session.
 #[derive(Debug)]
 struct Life {
     state: State,
     client: Option<Client>,
-    /// Rounds over all servers in which none could be reached: whoever waits gives up after one.
+    /// The number of rounds over all servers in which none was reachable. A waiting request fails after one more.
     failed_rounds: u64,
     trouble: Option<String>,
 }
@@ -110,9 +109,9 @@ struct Shared {
     life: watch::Sender<Life>,
     watches: Mutex<Watches>,
     identities: Mutex<Vec<(String, Option<Vec<u8>>)>>,
-    /// Identities on which the server's word is still out.
+    /// The tasks that wait for the replies to auth requests.
     judged: Mutex<Vec<JoinHandle<()>>>,
-    /// The last state that was told, so that nothing is told twice.
+    /// The last state reported to the listener, to suppress duplicates.
     told: Mutex<&'static str>,
     listener: Listener,
 }
@@ -124,13 +123,13 @@ pub struct Session {
     interrupts: Arc<Notify>,
 }
 
-/// The threads that all sessions of a shell share: one for the connection, beside the caller's.
+/// The runtime that all sessions of a shell share. Its one worker thread serves the connection.
 pub fn runtime() -> std::io::Result<Arc<Runtime>> {
     Builder::new_multi_thread().worker_threads(1).max_blocking_threads(2).enable_all().build().map(Arc::new)
 }
 
 impl Session {
-    /// Begins to connect, and returns at once. `interrupts` ends a wait.
+    /// Starts connecting in the background. A notification on `interrupts` aborts a blocking call.
     pub fn open(runtime: &Arc<Runtime>, settings: Settings, interrupts: &Arc<Notify>, listener: Listener) -> Self {
         let life = Life { state: State::Connecting, client: None, failed_rounds: 0, trouble: None };
         let identities =
@@ -148,33 +147,32 @@ impl Session {
         Session { shared, runtime: runtime.clone(), interrupts: interrupts.clone() }
     }
 
-    /// How it is.
     pub fn state(&self) -> State {
         self.shared.life.borrow().state
     }
 
-    /// The watches it has left.
+    /// The registered watches.
     pub fn watches(&self) -> MutexGuard<'_, Watches> {
         locked(&self.shared.watches)
     }
 
-    /// Tells what was decided here, not by a server.
+    /// Reports an event that the client generates itself, such as the removal of a watch.
     pub fn tell(&self, kind: &'static str, path: &str) {
         let state = *locked(&self.shared.told);
         (self.shared.listener)(&Notice { state, kind, path: Some(path.to_owned()), zxid: -1 });
     }
 
-    /// A path as the server knows it.
+    /// Prepends the chroot to a path.
     pub fn server_path(&self, path: &str) -> String {
         self.shared.server_path(path)
     }
 
-    /// A path that the server named, as this session knows it.
+    /// Strips the chroot from a path that the server returned.
     pub fn own_path(&self, path: &str) -> String {
         self.shared.own_path(path)
     }
 
-    /// Waits until connected; false when that took longer than `most`, or will never be.
+    /// Waits until the session is connected. Returns false on a timeout, or if the session has ended.
     pub fn wait_connected(&self, most: Duration) -> bool {
         let mut life = self.shared.life.subscribe();
         let connected =
@@ -183,7 +181,7 @@ impl Session {
         self.state().is_connected()
     }
 
-    /// Waits until every server was tried once, or one is there.
+    /// Waits until the session is connected or every server was tried once.
     pub fn wait_first_round(&self, most: Duration) {
         let mut life = self.shared.life.subscribe();
         let tried =
@@ -191,7 +189,7 @@ impl Session {
         let _ = self.wait(async { timeout(most, tried).await });
     }
 
-    /// Runs something that waits; Ctrl-C ends it where the shell wants that.
+    /// Blocks on `work`. In an interactive shell, Ctrl-C aborts it.
     pub fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
         self.runtime.block_on(async {
             tokio::select! {
@@ -202,7 +200,7 @@ impl Session {
         })
     }
 
-    /// A client to ask, as soon as there is a connection.
+    /// Waits for a connection. Fails if the session has ended, or after a round in which no server was reachable.
     pub async fn client(&self) -> Result<Client, Failure> {
         let mut life = self.shared.life.subscribe();
         let failed_before = life.borrow().failed_rounds;
@@ -224,7 +222,7 @@ impl Session {
         }
     }
 
-    /// Asks the server, about a path where there is one.
+    /// Sends a request and waits for the reply. `path` is only used in the error.
     pub fn ask<T>(
         &self,
         path: Option<&str>,
@@ -246,22 +244,22 @@ impl Session {
         answer.map_err(|failure| about(failure, path))
     }
 
-    /// The threads, for work beside the caller's.
+    /// The runtime, for spawning concurrent requests.
     pub fn runtime(&self) -> &Runtime {
         &self.runtime
     }
 
-    /// Adds an identity, now and to each later connection. The server's refusal ends the session.
+    /// Sends credentials now and on each later connection. If the server rejects them, the session ends.
     pub fn add_identity(&self, scheme: &str, auth: Option<Vec<u8>>) -> Result<(), Failure> {
         if !self.state().is_alive() {
             return Ok(());
         }
         locked(&self.shared.identities).push((scheme.to_owned(), auth.clone()));
         let client = self.shared.life.borrow().client.clone();
-        // Without a connection the next one will bring it.
+        // Without a connection, the credentials are sent after the next handshake.
         let Some(client) = client else { return Ok(()) };
         let shared = self.shared.clone();
-        // Sent before this returns: what is asked next is asked with it.
+        // Send before returning, so that the next request is authenticated.
         let Ok(pending) = self.wait(async { client.send_auth(scheme, auth.as_deref()).await })? else { return Ok(()) };
         let judged = self.runtime.spawn(async move { shared.judge(pending).await });
         locked(&self.shared.judged).push(judged);
@@ -282,12 +280,12 @@ impl Session {
     }
 }
 
-/// A lock that a panic elsewhere does not make useless.
+/// Locks a mutex, ignoring poisoning.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// What an error of the connection is for a command.
+/// Converts a client error to the failure of a command.
 pub fn failure(error: Error, path: Option<&str>) -> Failure {
     let (code, trouble) = match error {
         Error::Server(code) => (code, None),
@@ -299,7 +297,7 @@ pub fn failure(error: Error, path: Option<&str>) -> Failure {
     Failure::Keeper { code, path: path.map(str::to_owned), trouble }
 }
 
-/// The same failure, about this path.
+/// Adds `path` to a ZooKeeper error that has none.
 fn about(failure: Failure, path: Option<&str>) -> Failure {
     match failure {
         Failure::Keeper { code, path: None, trouble } => {
@@ -328,7 +326,7 @@ impl Shared {
 
     fn become_state(&self, state: State, client: Option<Client>) {
         self.life.send_modify(|life| {
-            // What has ended stays ended.
+            // `Closed` and `AuthFailed` are final.
             if life.state.is_alive() {
                 life.state = state;
                 life.client = client;
@@ -347,7 +345,7 @@ impl Shared {
         self.life.borrow().state.is_alive()
     }
 
-    /// Waits for the server's word on an identity.
+    /// Waits for the reply to an auth request, and ends the session on AuthFailed.
     async fn judge(&self, pending: client::Pending) {
         if let Err(Error::Server(ErrorCode::AUTH_FAILED)) = pending.reply().await {
             self.become_state(State::AuthFailed, None);
@@ -372,12 +370,13 @@ impl Shared {
             match self.round(&order, &options).await {
                 Ok((client, events)) => {
                     pause_ms = 50;
-                    // A session of a server that only reads means nothing to the others.
+                    // The session of a read-only server is local and cannot be resumed on another server.
                     if !client.read_only() {
                         options.resume = Some(*client.session());
                     }
                     self.serve(&client, events, options.last_zxid, &mut received).await;
-                    // A server that refuses an identity hangs up behind its word: the word counts.
+                    // A server disconnects after it replies AuthFailed. Handle that reply first, so that the session
+                    // does not reconnect.
                     let judged = std::mem::take(&mut *locked(&self.judged));
                     for one in judged {
                         let _ = one.await;
@@ -415,14 +414,14 @@ impl Shared {
         }
     }
 
-    /// The server's certificate and its Kerberos principal depend on the name by which the user calls it.
+    /// Connects to one server. Its certificate and Kerberos principal must match the host name in the connect string.
     async fn connect(&self, server: &str, found: &[SocketAddr], options: &Options) -> Result<(Client, Events), Error> {
         let host = client::split(server).map_or(server, |(host, _)| host);
         let options = Options { tls: self.settings.tls.as_ref().map(|tls| tls.to(host)), ..options.clone() };
         Client::connect_as(found, &options, self.settings.login.as_ref().map(|login| login.to(host))).await
     }
 
-    /// The first of the servers that takes us.
+    /// Tries the servers in order, and returns the first connection that succeeds.
     async fn round(&self, order: &[String], options: &Options) -> Result<(Client, Events), Error> {
         let mut last = Error::Closed;
         for server in order {
@@ -439,7 +438,7 @@ impl Shared {
         Err(last)
     }
 
-    /// One connection from its first moment to its last.
+    /// Restores the credentials and watches on a new connection, then delivers its events until it closes.
     async fn serve(&self, client: &Client, mut events: Events, last_zxid: i64, received: &mut Received) {
         let identities = locked(&self.identities).clone();
         let mut judged = Vec::new();
@@ -460,7 +459,7 @@ impl Shared {
             true => (State::ConnectedReadOnly, "ConnectedReadOnly"),
             false => (State::Connected, "SyncConnected"),
         };
-        // Told first: what a command prints comes after the news of the connection.
+        // Report the state before releasing the waiting commands, so that it is printed before their output.
         if self.is_alive() {
             self.tell_state(told);
             if self.settings.login.is_some() {

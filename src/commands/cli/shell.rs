@@ -1,5 +1,5 @@
-//! The loop of the shell: prompt, history, redo, and the commands that are about the shell itself (`ZooKeeperMain`).
-//! Next room: `commands`, all the others.
+//! The shell's main loop and built-in commands, such as `history`, `redo` and `connect` (`ZooKeeperMain`). The other
+//! commands are in `commands`.
 
 use super::arguments::{Arguments, Configuration};
 use super::commands::{Context, find, help, original_usage};
@@ -19,22 +19,21 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
-/// Lines that the history of the shell shows, the present one beside them.
+/// The number of earlier lines that `history` prints before the current one.
 const HISTORY_SHOWN: usize = 10;
 /// Lines that the history file keeps.
 const HISTORY_FILE_MAX: usize = 1_000;
 /// How long the prompt waits for a connection.
 const PROMPT_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The session that completion and commands share; `connect` puts another in its place.
+/// The session that completion and commands share. `connect` replaces it.
 pub type Current = Arc<Mutex<Arc<Session>>>;
 
-/// The session of the moment.
+/// The current session.
 pub fn current(sessions: &Current) -> Arc<Session> {
     sessions.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// The shell.
 pub struct Shell {
     arguments: Arguments,
     configuration: Configuration,
@@ -43,21 +42,21 @@ pub struct Shell {
     interrupts: Arc<Notify>,
     sessions: Current,
     host: String,
-    /// A line for each command so far, the present one last.
+    /// The command lines so far, ending with the current one.
     history: Vec<String>,
     exit_code: u8,
     quit: bool,
-    /// Commands come from standard input, which no command may read then.
+    /// The shell reads commands from standard input, so a command must not read from it.
     scripted: bool,
 }
 
 impl Shell {
-    /// Begins to connect. The error is for the user, with the exit code.
+    /// Creates the shell and starts connecting.
     pub fn new(arguments: Arguments, configuration: Configuration) -> Result<Self, Failure> {
         let console = Arc::new(Console::new(arguments.format, arguments.quiet));
         console.greet(&format!("Connecting to {}\n", arguments.server));
         let runtime = runtime()?;
-        // The process ends when the shell does; nobody waits for a name that is being looked up.
+        // Dropping the runtime would wait for a DNS lookup in progress. Leak it: the process exits with the shell.
         std::mem::forget(runtime.clone());
         let interrupts = Arc::new(Notify::new());
         let settings = configuration.settings(&arguments, &arguments.server).map_err(Failure::Said)?;
@@ -92,7 +91,7 @@ impl Shell {
         current(&self.sessions)
     }
 
-    /// -waitforconnection.
+    /// Implements `-waitforconnection`.
     fn wait_as_told(&self) -> Result<(), Failure> {
         let timeout = self.arguments.timeout().map_err(Failure::Said)?;
         if self.arguments.wait && !self.session().wait_connected(timeout) {
@@ -102,7 +101,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Runs the command of the command line, or asks for commands; returns the exit code.
+    /// Runs the command in the arguments, or else reads commands from standard input. Returns the exit code.
     pub fn run(mut self) -> u8 {
         if !self.arguments.command.is_empty() {
             let words = std::mem::take(&mut self.arguments.command);
@@ -122,7 +121,7 @@ impl Shell {
         format!("[zk: {}({}) {}] ", self.host, self.session().state().name(), self.history.len())
     }
 
-    /// Lines from a file or a pipe. What stands around the results is that of zkCli.sh on a dumb terminal.
+    /// Reads commands from a file or a pipe. The banner and prompts are those of zkCli.sh on a dumb terminal.
     fn read_lines(&mut self) {
         self.console.greet("JLine support is enabled\n");
         self.session().wait_first_round(PROMPT_PATIENCE);
@@ -142,7 +141,7 @@ impl Shell {
         }
     }
 
-    /// Lines from a person at a terminal: editing, history, completion; Ctrl-C ends a command, not the shell.
+    /// Reads commands from a terminal, with editing, history and completion. Ctrl-C aborts only the running command.
     fn converse(&mut self) {
         let config = Config::builder().completion_type(CompletionType::List).max_history_size(HISTORY_FILE_MAX);
         let Ok(config) = config.map(rustyline::config::Builder::build) else { return self.read_lines() };
@@ -164,7 +163,7 @@ impl Shell {
         while !self.quit {
             match editor.readline(&self.prompt()) {
                 Ok(line) => {
-                    // Passwords do not belong into a file.
+                    // Keep passwords out of the history file.
                     if !line.trim_start().starts_with("addauth") {
                         let _ = editor.add_history_entry(line.as_str());
                     }
@@ -185,7 +184,7 @@ impl Shell {
         }
     }
 
-    /// Runs a command and says what went wrong.
+    /// Runs a command, prints its error and sets the exit code.
     fn execute(&mut self, words: &[String]) {
         let done = self.command(words).and_then(|()| self.console.flush());
         self.exit_code = match done {
@@ -277,7 +276,7 @@ fn listener(console: &Arc<Console>) -> super::session::Listener {
     Box::new(move |notice| console.notice(notice))
 }
 
-/// Where lines are kept between two shells, so that they can be found again.
+/// The file that keeps the history between runs. An empty `OXKEEPER_CLI_HISTORY` disables it.
 fn history_file() -> Option<PathBuf> {
     match std::env::var_os("OXKEEPER_CLI_HISTORY") {
         Some(file) if file.is_empty() => None,

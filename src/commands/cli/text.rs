@@ -1,5 +1,5 @@
-//! What commands say, as the text of zkCli.sh. Java's forms: a list is `[a, b]`, a date is that of `Date.toString`.
-//! Next room: `json`, the other rendering.
+//! Renders the results of commands as the text of zkCli.sh, in Java's formats: `[a, b]` for a list and `Date.toString`
+//! for a date. `json` is the other renderer.
 
 use super::datum::{Datum, Form};
 use super::kind::Kind;
@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::fmt::Write;
 
-/// Where a text goes.
+/// The destination of rendered text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stream {
     /// Standard output.
@@ -21,7 +21,7 @@ pub enum Stream {
     Err,
 }
 
-/// A datum as text, end of line included, and the stream that zkCli.sh prints it on.
+/// Renders a result, including its line end, and returns the stream on which zkCli.sh prints it.
 pub fn render(datum: &Datum) -> (Stream, String) {
     let mut text = String::new();
     match datum {
@@ -151,7 +151,7 @@ fn date_in(unix_ms: i64, zone: TimeZone) -> String {
     }
 }
 
-/// What stands behind a node in the picture of a tree: its kind, its size, and children that are left out.
+/// The annotations after a name in `tree`: the znode type, the data size and the number of omitted children.
 fn marks(stat: &Stat, kind: Kind, hidden: usize) -> String {
     let kind = match kind {
         Kind::Persistent => None,

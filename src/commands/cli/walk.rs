@@ -1,5 +1,5 @@
-//! A subtree node by node, with questions asked ahead: what a command sees has the order of one question after the
-//! other, but most answers are there already. Knows no command.
+//! Walks a subtree with pipelined requests. Znodes are visited in the order of a sequential walk, but the next ones are
+//! prefetched. Must not depend on any command.
 
 use super::error::Failure;
 use super::kind::{Kind, Kinds};
@@ -11,19 +11,19 @@ use crate::wire::proto::records::Stat;
 use std::collections::VecDeque;
 use tokio::task::JoinHandle;
 
-/// Questions under way for the nodes that come next.
+/// The number of znodes to prefetch.
 pub const AHEAD: usize = 64;
 
-/// Which nodes come first.
+/// The traversal order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// A node, then everything below it.
+    /// Depth-first, with a parent before its children.
     Depth,
-    /// A node, then its neighbours.
+    /// Breadth-first.
     Breadth,
 }
 
-/// What is asked about each node.
+/// The state that a walk fetches for each znode.
 pub trait Answer: Send + 'static {
     /// The names of its children.
     fn names(&self) -> &[String];
@@ -32,7 +32,6 @@ pub trait Answer: Send + 'static {
 /// Names of children, sorted.
 #[derive(Debug)]
 pub struct Children {
-    /// The names.
     pub names: Vec<String>,
 }
 
@@ -42,21 +41,18 @@ impl Answer for Children {
     }
 }
 
-/// The question that most commands ask.
+/// Fetches only the names of the children.
 pub async fn children(client: Client, path: String) -> Result<Children, Error> {
     let (mut names, _) = client.children(&path, false).await?;
     sort(&mut names);
     Ok(Children { names })
 }
 
-/// Names of children, sorted, bookkeeping and kind.
+/// The sorted child names, the stat and the type of a znode.
 #[derive(Debug)]
 pub struct Known {
-    /// The names.
     pub names: Vec<String>,
-    /// The bookkeeping.
     pub stat: Stat,
-    /// The kind.
     pub kind: Kind,
 }
 
@@ -66,7 +62,7 @@ impl Answer for Known {
     }
 }
 
-/// The question of commands that show kinds.
+/// Fetches the children, the stat and the type.
 pub async fn known(client: Client, path: String, kinds: Kinds) -> Result<Known, Error> {
     let (mut names, stat) = client.children(&path, false).await?;
     sort(&mut names);
@@ -74,18 +70,18 @@ pub async fn known(client: Client, path: String, kinds: Kinds) -> Result<Known, 
     Ok(Known { names, stat, kind })
 }
 
-/// Names in the order of Java's strings, which is that of UTF-16.
+/// Sorts by UTF-16 code units, as Java's `String.compareTo` does.
 pub fn sort(names: &mut [String]) {
     names.sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
 }
 
-/// A node on the way.
+/// A visited znode.
 pub struct Node<T> {
-    /// Its path, as the session names it.
+    /// The path without the chroot.
     pub path: String,
-    /// How far below the first node it is.
+    /// The depth below the root of the walk.
     pub depth: usize,
-    /// What was answered. A node that went away meanwhile does not come at all, unless it is the first.
+    /// The fetched state. A znode that was deleted during the walk is not visited, unless it is the root.
     pub answer: Result<T, Failure>,
 }
 
@@ -95,7 +91,7 @@ struct Next<T> {
     answer: Option<JoinHandle<Result<T, Error>>>,
 }
 
-/// Visits a node and all below it. `visit` says whether to go below.
+/// Visits `root` and its descendants. `visit` returns the fetched state to descend, or `None` to skip the children.
 pub fn walk<T: Answer, F: Future<Output = Result<T, Error>> + Send + 'static>(
     session: &Session,
     root: &str,

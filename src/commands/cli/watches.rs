@@ -1,5 +1,5 @@
-//! The watches this session has left, as the Java client keeps them (`org.apache.zookeeper.ZKWatchManager`): which
-//! event is for whom, what removewatches may remove, and what a new connection must leave again. Knows no connection.
+//! The client-side table of watches (`org.apache.zookeeper.ZKWatchManager`). It determines which events are delivered,
+//! which watches can be removed, and which are registered again after a reconnect. No I/O.
 
 use crate::client;
 pub use crate::wire::proto::records::WatchKind as Kind;
@@ -14,18 +14,13 @@ pub fn event_name(kind: i32) -> Option<&'static str> {
     EVENT_KINDS.iter().find(|(number, _)| *number == kind).map(|(_, name)| *name)
 }
 
-/// What removewatches removes (`Watcher.WatcherType`).
+/// The type of watches to remove (`Watcher.WatcherType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Removal {
-    /// Child watches.
     Children = 1,
-    /// Data watches.
     Data = 2,
-    /// All of them.
     Any = 3,
-    /// Persistent ones.
     Persistent = 4,
-    /// Persistent recursive ones.
     Recursive = 5,
 }
 
@@ -39,7 +34,8 @@ pub struct Watches {
     recursive: BTreeSet<String>,
 }
 
-/// The newest events that the shell has received. A server repeats those after the last reply when the watches are restored.
+/// The newest events that the shell has received. A server repeats those after the last reply when the watches are
+/// restored.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Received {
     zxid: i64,
@@ -74,24 +70,24 @@ impl Watches {
         }
     }
 
-    /// Remembers a watch; false when it was there already.
+    /// Records a watch. Returns false if it was already recorded.
     pub fn add(&mut self, kind: Kind, path: &str) -> bool {
         self.of(kind).insert(path.to_owned())
     }
 
-    /// Forgets a watch that the server did not leave.
+    /// Removes a watch whose request failed.
     pub fn forget(&mut self, kind: Kind, path: &str) {
         self.of(kind).remove(path);
     }
 
-    /// An exists watch whose node turned out to be there is a data watch, unless it has fired meanwhile.
+    /// Turns the exists watch of an existing znode into a data watch, unless it has already fired.
     pub fn found(&mut self, path: &str) {
         if self.exist.remove(path) {
             self.data.insert(path.to_owned());
         }
     }
 
-    /// Whether an event is for somebody; watches that fire once are gone then.
+    /// Returns whether any watch matches the event, and removes the matching one-shot watches.
     pub fn fire(&mut self, event: i32, path: &str) -> bool {
         let mut wanted = match event {
             1 | 3 => self.data.remove(path) | self.exist.remove(path),
@@ -100,7 +96,7 @@ impl Watches {
             _ => return false,
         };
         wanted |= self.persistent.contains(path);
-        // Events of children are not for recursive watches: those hear of the children themselves.
+        // Recursive watches do not get NodeChildrenChanged: they get the events of the children themselves.
         wanted | (event != 4 && ancestors(path).any(|above| self.recursive.contains(above)))
     }
 
@@ -117,7 +113,7 @@ impl Watches {
         }
     }
 
-    /// Removes watches and returns the names of the events that tell of it.
+    /// Removes watches and returns the names of the resulting events.
     pub fn remove(&mut self, removal: Removal, path: &str) -> Vec<&'static str> {
         let mut told = Vec::new();
         let any = removal == Removal::Any;
@@ -135,7 +131,7 @@ impl Watches {
         told
     }
 
-    /// What a new connection must leave again, in pieces of a bounded size; `server_path` adds the chroot.
+    /// The watches to register on a new connection, in batches of bounded size. `server_path` adds the chroot.
     pub fn pieces(&self, server_path: impl Fn(&str) -> String) -> Vec<Vec<(Kind, String)>> {
         /// `ClientCnxn.SET_WATCHES_MAX_LENGTH`.
         const PIECE_BYTES: usize = 128 * 1024;
@@ -160,7 +156,7 @@ impl Watches {
     }
 }
 
-/// One piece as the request wants it.
+/// Converts a batch to the lists of a setWatches request.
 pub fn lists(piece: &[(Kind, String)]) -> client::Watches<'_> {
     let of = |wanted| piece.iter().filter(|(kind, _)| *kind == wanted).map(|(_, path)| path.as_str()).collect();
     client::Watches {
@@ -172,7 +168,7 @@ pub fn lists(piece: &[(Kind, String)]) -> client::Watches<'_> {
     }
 }
 
-/// A path and all above it, the root last.
+/// A path and its ancestors, ending with the root.
 fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     let parent = |path: &&'_ str| match path.rfind('/') {
         _ if path.len() <= 1 => None,

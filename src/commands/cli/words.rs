@@ -1,7 +1,7 @@
-//! A line of the shell as words, as ZooKeeperMain cuts it: blanks separate, a quote at the beginning of a word keeps
-//! blanks. Knows no command. Next room: `options`, which sorts the words.
+//! Splits a shell line into tokens as `ZooKeeperMain` does. Whitespace separates tokens, except within quotes that open
+//! at the start of a token. `options` then parses the tokens.
 
-/// The words of a line. A quote that is never closed is dropped.
+/// The tokens of a line. A quote that is never closed is dropped.
 pub fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start_matches(blank);
@@ -22,7 +22,7 @@ pub fn split(line: &str) -> Vec<String> {
     words
 }
 
-/// What a regular expression of Java calls `\s`.
+/// Whether `c` matches `\s` in a Java regular expression.
 fn blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\x0b' | '\x0c' | '\r')
 }

@@ -1,5 +1,5 @@
-//! The operations of a session, with the checks and the path of the chroot that the Java client adds
-//! (`org.apache.zookeeper.ZooKeeper`). Knows no command and prints nothing. Below: `session`.
+//! The operations of a `session`, with the argument checks and chroot handling of the Java client
+//! (`org.apache.zookeeper.ZooKeeper`). Must not depend on any command, and prints nothing.
 
 use super::error::Failure;
 use super::path::check;
@@ -11,25 +11,24 @@ use crate::wire::proto::acl::Acl;
 use crate::wire::proto::path::CONFIG;
 use crate::wire::proto::records::Stat;
 
-/// A path that may be asked about.
 fn valid(path: &str) -> Result<(), Failure> {
     check(path, false).map_err(Failure::Said)
 }
 
-/// The Java client refuses an empty list itself, and then names no path.
+/// The Java client rejects an empty ACL itself, with an error that has no path.
 fn some(acl: &[Acl]) -> Result<(), Failure> {
     if acl.is_empty() { Err(Failure::keeper(ErrorCode::INVALID_ACL, None)) } else { Ok(()) }
 }
 
 impl Session {
-    /// Asks about a path, leaving a watch or not.
+    /// Sends a request, and records the watch of type `kind` that it sets.
     fn ask_watching<T>(
         &self,
         path: &str,
         kind: Option<Kind>,
         question: impl AsyncFnOnce(&Client) -> Result<T, Error>,
     ) -> Result<T, Failure> {
-        // Remembered before it is left: its event may come before the reply is read.
+        // Record the watch before sending: its event may be handled before the reply is.
         let fresh = kind.filter(|kind| self.watches().add(*kind, path));
         let answer = self.ask(Some(path), question);
         if let (Some(kind), Err(_)) = (fresh, &answer) {
@@ -38,7 +37,7 @@ impl Session {
         answer
     }
 
-    /// Creates a node and returns the path it got.
+    /// Creates a znode and returns its path, including any sequence number.
     pub fn create(&self, path: &str, data: Option<&[u8]>, acl: &[Acl], mode: CreateMode) -> Result<String, Failure> {
         let sequential = matches!(
             mode,
@@ -51,15 +50,14 @@ impl Session {
         Ok(self.own_path(&created))
     }
 
-    /// Deletes a node.
     pub fn delete(&self, path: &str, version: i32) -> Result<(), Failure> {
         valid(path)?;
-        // The root of a chroot is not ours to delete: asked for, the server says what it says of the root.
+        // A client must not delete its chroot. "/" is sent unchanged, so the server rejects it as the real root.
         let server = if path == "/" { path.to_owned() } else { self.server_path(path) };
         self.ask(Some(path), async |client| client.delete(&server, version).await)
     }
 
-    /// The bookkeeping of a node, if it is there.
+    /// The stat of a znode, or `None` if it does not exist.
     pub fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, Failure> {
         valid(path)?;
         let server = self.server_path(path);
@@ -71,48 +69,45 @@ impl Session {
         Ok(found)
     }
 
-    /// Data, which may be null, and bookkeeping.
+    /// The data, which may be null, and the stat.
     pub fn data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Failure> {
         valid(path)?;
         let (server, kind) = (self.server_path(path), watch.then_some(Kind::Data));
         self.ask_watching(path, kind, async |client| client.get_data(&server, watch).await)
     }
 
-    /// Sets data.
     pub fn set_data(&self, path: &str, data: &[u8], version: i32) -> Result<Stat, Failure> {
         valid(path)?;
         let server = self.server_path(path);
         self.ask(Some(path), async |client| client.set_data(&server, data, version).await)
     }
 
-    /// Names of children in the server's order, and bookkeeping.
+    /// The names of the children in the server's order, and the stat.
     pub fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Failure> {
         valid(path)?;
         let (server, kind) = (self.server_path(path), watch.then_some(Kind::Child));
         self.ask_watching(path, kind, async |client| client.children(&server, watch).await)
     }
 
-    /// How many nodes are below a node.
+    /// The number of descendants of a znode.
     pub fn all_children_number(&self, path: &str) -> Result<i32, Failure> {
         valid(path)?;
         let server = self.server_path(path);
         self.ask(Some(path), async |client| client.all_children_number(&server).await)
     }
 
-    /// The ephemeral nodes of this session. As in Java the chroot counts on neither side.
+    /// The ephemeral znodes of this session. As in Java, the chroot applies to neither the prefix nor the result.
     pub fn ephemerals(&self, prefix: &str) -> Result<Vec<String>, Failure> {
         valid(prefix)?;
         self.ask(None, async |client| client.ephemerals(prefix).await)
     }
 
-    /// The access list.
     pub fn acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), Failure> {
         valid(path)?;
         let server = self.server_path(path);
         self.ask(Some(path), async |client| client.acl(&server).await)
     }
 
-    /// Sets the access list.
     pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Result<Stat, Failure> {
         valid(path)?;
         some(acl)?;
@@ -120,7 +115,7 @@ impl Session {
         self.ask(Some(path), async |client| client.set_acl(&server, acl, version).await)
     }
 
-    /// Waits until this server has what was committed before; 0, or the code of what went wrong.
+    /// Waits until the server has applied all earlier commits. Returns the ZooKeeper error code, or OK.
     pub fn sync(&self, path: &str) -> Result<ErrorCode, Failure> {
         valid(path)?;
         let server = self.server_path(path);
@@ -131,12 +126,12 @@ impl Session {
         }
     }
 
-    /// Who we are.
+    /// The scheme and user of each identity of the connection (whoAmI).
     pub fn identities(&self) -> Result<Vec<(String, String)>, Failure> {
         self.ask(None, async |client| client.who_am_i().await)
     }
 
-    /// Leaves a watch that stays.
+    /// Sets a persistent watch.
     pub fn add_watch(&self, path: &str, mode: WatchMode) -> Result<(), Failure> {
         valid(path)?;
         let server = self.server_path(path);
@@ -147,7 +142,7 @@ impl Session {
         self.ask_watching(path, Some(kind), async |client| client.add_watch(&server, mode).await)
     }
 
-    /// Removes watches and tells of it; `local` also when the server cannot be asked.
+    /// Removes watches and reports the removal events. With `local`, they are removed even if the request fails.
     pub fn remove_watches(&self, path: &str, removal: Removal, local: bool) -> Result<(), Failure> {
         valid(path)?;
         let server = self.server_path(path);
@@ -164,7 +159,7 @@ impl Session {
         Ok(())
     }
 
-    /// The configuration of the ensemble, which no chroot hides.
+    /// Reads `/zookeeper/config`, ignoring the chroot.
     pub fn configuration(&self, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Failure> {
         let kind = watch.then_some(Kind::Data);
         self.ask_watching(CONFIG, kind, async |client| client.get_data(CONFIG, watch).await)

@@ -8,7 +8,7 @@ use super::{Failure, Output};
 use crate::commands::cli::four_letter;
 use crate::commands::connect::{self, ConnectArgs, Connector};
 
-/// The words whose response is a list of names and values.
+/// The four-letter words whose response is a list of names and values.
 const WORDS_WITH_FIELDS: [&str; 5] = ["conf", "dirs", "envi", "mntr", "srvr"];
 
 #[derive(Debug, clap::Args)]
@@ -49,7 +49,7 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
     Ok(code)
 }
 
-/// The servers to ask, and the word.
+/// The servers to query, and the four-letter word.
 fn target(args: &Args) -> Result<(Connector, &str), String> {
     let mut connector = args.connection.connector()?;
     match args.arguments.as_slice() {

@@ -72,7 +72,7 @@ fn every_command_with_a_result_takes_format_json() {
         let found = command.split_whitespace().fold(tree(), |outer, name| outer.find_subcommand(name).unwrap().clone());
         !found.has_subcommands() && found.get_arguments().all(|arg| arg.get_id() != "format")
     });
-    // The first writes a log, and the others write files of a fixed format.
+    // `server` writes a log, and the others write files of a fixed format.
     assert_eq!(Vec::from_iter(without), ["server ", "sample-config ", "completions ", "man "]);
 }
 

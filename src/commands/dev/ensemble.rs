@@ -1,4 +1,4 @@
-//! The members together: started, watched, started again, ended.
+//! Supervises the member processes: starts, monitors, restarts and stops them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,21 +13,21 @@ use super::plan::{Place, Plan};
 use super::report::{Console, Known, State, state, table};
 use super::{Args, Refusal};
 
-/// Between two looks at the processes.
+/// The interval at which the processes are checked for exits.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A member that has died is started again after so long.
+/// The delay before an exited member is restarted.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
-/// Members have so long to end before they are killed.
+/// The time between SIGTERM and SIGKILL.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 enum Event {
-    /// A member says that it is something else now.
+    /// The member with this id reports a new role; `None` if it is not serving.
     Role(u8, Option<String>),
-    /// This program is asked to end.
+    /// A termination signal arrived. The value is the exit code.
     Signal(u8),
 }
 
-/// A member's place, its process, and what it is.
+/// A member's layout, process and last reported role.
 struct Slot {
     place: Place,
     process: Option<Member>,
@@ -35,7 +35,7 @@ struct Slot {
     role: Option<String>,
 }
 
-/// An ensemble that runs.
+/// A running ensemble.
 pub struct Ensemble {
     plan: Plan,
     program: PathBuf,
@@ -44,7 +44,7 @@ pub struct Ensemble {
     events: Receiver<Event>,
     restart: bool,
     verbose: bool,
-    /// What was told last.
+    /// The last reported state.
     told: Option<(State, Vec<Known>)>,
     was_whole: bool,
 }
@@ -93,7 +93,7 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Until a signal comes or nobody is left; the result is the exit code.
+    /// Runs until a signal arrives or all members have exited. Returns the exit code.
     pub fn run(mut self) -> u8 {
         loop {
             match self.events.recv_timeout(LOOK_EVERY) {
@@ -116,7 +116,7 @@ impl Ensemble {
         }
     }
 
-    /// Takes note of members that have ended by themselves.
+    /// Reaps the members that have exited, and schedules their restart with `--restart`.
     fn bury(&mut self) {
         for slot in &mut self.slots {
             let Some(status) = slot.process.as_mut().and_then(Member::ended) else { continue };
@@ -149,7 +149,7 @@ impl Ensemble {
         }
     }
 
-    /// Says how the ensemble is, where that has changed.
+    /// Prints the state of the ensemble if it has changed.
     fn tell(&mut self) {
         let known: Vec<_> = self.slots.iter().map(Slot::known).collect();
         let now = state(&known);
@@ -181,7 +181,7 @@ impl Ensemble {
         self.told = Some((now, known));
     }
 
-    /// Ends all members; a second signal does not wait for them.
+    /// Stops all members with SIGTERM. After a second signal or the timeout, kills them.
     fn end(&mut self, code: u8) -> u8 {
         self.console.say("stopping", "stopping the members", &[]);
         self.signal(Signal::TERM);
@@ -192,7 +192,7 @@ impl Ensemble {
             for slot in &mut self.slots {
                 let Some(status) = slot.process.as_mut().and_then(Member::ended) else { continue };
                 slot.process = None;
-                // 143: it has ended in order, because it was asked to.
+                // 143 is the exit code of a clean shutdown after SIGTERM.
                 if status.code() != Some(143) {
                     let text = format!("member {} exited: {}", slot.place.id, member::how(status));
                     self.console.say("exited", &text, &[("member", json!(slot.place.id))]);

@@ -1,4 +1,4 @@
-//! One member: its process, the lines that it writes, and the role that it tells.
+//! The process of one member: starts it, forwards its log and polls its role.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -13,11 +13,11 @@ use super::plan::Place;
 use super::report::Console;
 use crate::commands::cli::four_letter;
 
-/// Tells a server that it belongs to a `dev`, and which.
+/// The environment variable that passes the process id of `oxkeeper dev` to its members.
 pub const PARENT: &str = "OXKEEPER_DEV_PARENT";
 /// A longer line is shown in parts.
 const LINE_BYTES_MAX: u64 = 64 << 10;
-/// Between two questions for the role.
+/// The interval between `srvr` requests.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 
 /// A member's process.
@@ -26,10 +26,11 @@ pub struct Member {
 }
 
 impl Member {
-    /// Starts it. Must be called by the thread that lives as long as the program: the system ends the process with it.
+    /// Starts the process. The calling thread must live as long as the program, because the kernel sends the
+    /// parent-death signal when that thread exits.
     pub fn start(program: &Path, place: &Place, verbose: bool, console: &Arc<Console>) -> io::Result<Self> {
         let mut command = Command::new(program);
-        // A group of its own: Ctrl-C is for `dev`, which ends its members itself.
+        // A separate process group keeps Ctrl-C from reaching the member; `dev` stops it instead.
         command.arg("server").arg(place.config()).current_dir(&place.home).process_group(0);
         command.env(PARENT, std::process::id().to_string());
         if !verbose {
@@ -45,26 +46,26 @@ impl Member {
         Ok(Member { child })
     }
 
-    /// The number of its process.
+    /// The process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// How it has ended, if it has.
+    /// The exit status, if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// Asks it to end, or with `Signal::KILL` ends it.
+    /// Sends a signal to the process.
     pub fn signal(&self, signal: Signal) {
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
-            // Until it was waited for, the number belongs to nobody else.
+            // The process id cannot be reused until the child is reaped.
             let _ = kill_process(pid, signal);
         }
     }
 }
 
-/// The end of a process in words.
+/// Describes an exit status.
 pub fn how(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
@@ -74,7 +75,7 @@ pub fn how(status: ExitStatus) -> String {
     }
 }
 
-/// Shows what comes out of a process, in a thread of its own, until its end.
+/// Starts a thread that copies a member's output to the console.
 fn show(id: u8, stream: impl Read + Send + 'static, console: Arc<Console>) {
     std::thread::spawn(move || {
         let mut reader = BufReader::new(stream);
@@ -86,7 +87,8 @@ fn show(id: u8, stream: impl Read + Send + 'static, console: Arc<Console>) {
     });
 }
 
-/// Tells each change of what the server behind a port says that it is, in a thread of its own, until nobody listens.
+/// Starts a thread that polls the role of the server on `port`. It passes each change to the callback, until that
+/// returns false.
 pub fn watch(port: u16, tell: impl Fn(Option<String>) -> bool + Send + 'static) {
     std::thread::spawn(move || {
         let mut last = None;
@@ -103,7 +105,7 @@ pub fn watch(port: u16, tell: impl Fn(Option<String>) -> bool + Send + 'static) 
     });
 }
 
-/// `Mode:` of `srvr`; nothing while the server does not serve.
+/// The `Mode:` line of `srvr`; `None` while the server is not serving.
 fn role(port: u16) -> Option<String> {
     let answer = four_letter::ask("127.0.0.1", port, "srvr", None).ok()?;
     let answer = String::from_utf8(answer).ok()?;

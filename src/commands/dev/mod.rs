@@ -32,7 +32,8 @@ pub struct Args {
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=15))]
     observers: u8,
     /// Client port of the first member; the other members use the next ports. A member's quorum port is its client port
-    /// plus 707, its election port plus 1707, its admin port plus 5899 [default: 2181; if a port is in use, 2281, and so on]
+    /// plus 707, its election port plus 1707, its admin port plus 5899 [default: 2181; if a port is in use, 2281, and
+    /// so on]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// Base directory, with a subdirectory for each member's zoo.cfg and data. Existing data is reused
@@ -52,8 +53,8 @@ pub struct Args {
     json: bool,
 }
 
-/// Runs until a signal comes or no member is left. The exit code is that of the signal, 1 when the members are gone, and
-/// 2 when the ensemble cannot be started as it was asked for.
+/// Runs until a signal arrives or all members have exited. The exit code is 128 plus the signal number, 1 if all
+/// members have exited, or 2 if the ensemble cannot be started.
 pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
     execute(&Args::parse_from(arguments))
 }
@@ -80,8 +81,8 @@ impl Refusal {
     }
 }
 
-/// A member's part of the bargain: called first in a server's process, it makes the process end with the `dev` that
-/// started it, however that ends. Does nothing elsewhere.
+/// Makes a server that `oxkeeper dev` started exit when its parent does, even if the parent is killed. Call it first in
+/// the server's process. It has no effect in other processes.
 pub fn end_with_parent() {
     let Ok(parent) = std::env::var(member::PARENT) else { return };
     #[cfg(target_os = "linux")]
@@ -90,7 +91,7 @@ pub fn end_with_parent() {
         let asked = set_parent_process_death_signal(Some(Signal::TERM));
         let still = getppid().is_some_and(|pid| pid.as_raw_nonzero().to_string() == parent);
         if asked.is_ok() && !still {
-            // It ended before it could be watched.
+            // The parent exited before the parent-death signal was set.
             std::process::exit(143);
         }
     }

@@ -1,4 +1,4 @@
-//! Who is where: folders, ports and the zoo.cfg of each member, checked by the code that a server reads it with.
+//! Assigns each member its directory and ports, and writes its zoo.cfg. The server's own code validates the files.
 
 use std::fs::{self, File, TryLockError};
 use std::net::TcpListener;
@@ -8,30 +8,28 @@ use super::{Args, Refusal};
 use crate::config::{Config, SystemProperties};
 use crate::server;
 
-/// From the client port to the others: 2181 goes with 2888 for the quorum, 3888 for elections, 8080 for the admin server.
+/// The offsets from the client port: 2181 maps to the quorum port 2888, the election port 3888 and the admin port 8080.
 const QUORUM: u16 = 707;
 const ELECTION: u16 = 1707;
 const ADMIN: u16 = 5899;
-/// Client ports of the first member that are tried, in these steps.
+/// The first member's client port is searched from `FIRST` upwards, in increments of `STEP`.
 const FIRST: u16 = 2181;
 const STEP: u16 = 100;
 const TRIES: u16 = 100;
 
-/// A member and where it lives.
+/// The id, directory and client port of a member.
 #[derive(Debug, Clone)]
 pub struct Place {
-    /// Its number.
     pub id: u8,
-    /// Its folder: zoo.cfg, and dataDir in `data`.
+    /// Contains zoo.cfg, and `dataDir` as the subdirectory `data`.
     pub home: PathBuf,
-    /// Where clients connect.
+    /// The client port.
     pub port: u16,
-    /// Whether it votes.
     pub votes: bool,
 }
 
 impl Place {
-    /// Its configuration.
+    /// The path of the member's zoo.cfg.
     pub fn config(&self) -> PathBuf {
         self.home.join("zoo.cfg")
     }
@@ -49,16 +47,16 @@ impl Place {
 /// An ensemble that can be started.
 #[derive(Debug)]
 pub struct Plan {
-    /// Its folder.
+    /// The base directory.
     pub folder: PathBuf,
-    /// Its members, voters first, in the order of their numbers.
+    /// The members by ascending id. The voters have the lowest ids.
     pub members: Vec<Place>,
-    /// Keeps others of its kind away.
+    /// Keeps another `oxkeeper dev` from using the directory.
     _lock: File,
 }
 
 impl Plan {
-    /// Chooses ports, makes the folders and writes the configurations.
+    /// Chooses ports, creates the directories and writes the configurations.
     pub fn make(args: &Args) -> Result<Self, Refusal> {
         let failed = |path: &Path, error: std::io::Error| Refusal::new(format!("{}: {error}", path.display()));
         fs::create_dir_all(&args.data).map_err(|error| failed(&args.data, error))?;
@@ -90,7 +88,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// As clients write it.
+    /// The connect string for clients.
     pub fn connection_string(&self) -> String {
         let all: Vec<_> = self.members.iter().map(|member| format!("127.0.0.1:{}", member.port)).collect();
         all.join(",")
@@ -114,7 +112,7 @@ impl Plan {
     }
 }
 
-/// A word `key=value`.
+/// Parses the `key=value` of `--set`.
 pub fn setting(word: &str) -> Result<(String, String), String> {
     match word.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().into(), value.trim().into())),
@@ -122,7 +120,7 @@ pub fn setting(word: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Text as a properties file takes it, on one line.
+/// Escapes text for one line of a properties file.
 fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
 }
@@ -140,11 +138,11 @@ fn lock(folder: &Path) -> Result<File, Refusal> {
     }
 }
 
-/// Members that come empty beside members that know something could outvote them.
+/// Rejects a change in the number of members: new, empty members could outvote those that have data.
 fn same_ensemble(folder: &Path, count: u16) -> Result<(), Refusal> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let members = entries.filter(|entry| entry.file_name().to_str().is_some_and(|name| name.parse::<u8>().is_ok()));
-    // A folder without data is left of an ensemble that was refused.
+    // A rejected configuration leaves directories without data, which do not count.
     let there = members.filter(|entry| entry.path().join("data/version-2").is_dir()).count();
     if there == 0 || there == usize::from(count) {
         return Ok(());
@@ -155,7 +153,7 @@ fn same_ensemble(folder: &Path, count: u16) -> Result<(), Refusal> {
     )))
 }
 
-/// All ports of members that begin with this one.
+/// Checks that all ports of `count` members are free, if the first client port is `first`.
 fn free(first: u16, count: u16) -> Result<(), String> {
     if u32::from(first) + u32::from(ADMIN) + u32::from(count) > u32::from(u16::MAX) {
         return Err(format!(
@@ -171,7 +169,7 @@ fn free(first: u16, count: u16) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses what a server would refuse, before any is started, and settings that undo the plan.
+/// Rejects a configuration that a server would reject, or in which `--set` overrides the assigned layout.
 fn check(member: &Place, members: usize) -> Result<(), Refusal> {
     let (system, _) = SystemProperties::collect([], "SERVER_JVMFLAGS", |name| std::env::var(name).ok());
     let refused = |why: String| Refusal::new(format!("member {}: {why}", member.id));

@@ -1,11 +1,11 @@
-//! What is shown: the members' own lines with their number in front, and what becomes of the ensemble.
+//! The output of `oxkeeper dev`: the members' log lines, prefixed with their ids, and the state of the ensemble.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::Mutex;
 
 use serde_json::{Value, json};
 
-/// Colours of the members' numbers, in turn: what a dark and a light terminal both show well.
+/// The ANSI colours of the member ids. They are readable on dark and light terminals.
 const COLOURS: [u8; 6] = [36, 35, 33, 32, 34, 31];
 
 /// Standard output, a line at a time.
@@ -23,7 +23,7 @@ impl Console {
         Console { out: Mutex::new(out), coloured, is_json }
     }
 
-    /// A line of a member.
+    /// Prints a log line of a member.
     pub fn member(&self, id: u8, line: &str) {
         if self.is_json {
             return self.write(&format!("{}\n", json!({"event": "log", "member": id, "message": line})));
@@ -32,7 +32,7 @@ impl Console {
         self.line(&id.to_string(), colour, line);
     }
 
-    /// An event: `text`, or as JSON its name, the first line of `text`, and `fields`.
+    /// Prints an event as `text`. The JSON form has the event's name, the first line of `text`, and `fields`.
     pub fn say(&self, event: &str, text: &str, fields: &[(&str, Value)]) {
         if !self.is_json {
             return text.lines().for_each(|line| self.line("dev", 1, line));
@@ -50,45 +50,43 @@ impl Console {
         self.write(&line);
     }
 
-    /// The ensemble keeps running if the reader has gone.
+    /// Ignores write errors: the ensemble keeps running if standard output is closed.
     fn write(&self, line: &str) {
         let mut out = self.out.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
     }
 }
 
-/// To standard error.
+/// Prints a line on standard error.
 pub fn complain(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }
 
-/// A member as it is known now.
+/// The last observed state of a member.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Known {
-    /// Its number.
     pub id: u8,
-    /// Where clients connect.
+    /// The client port.
     pub port: u16,
-    /// Whether it votes.
     pub votes: bool,
-    /// Its process, while there is one.
+    /// The process id, while the member is running.
     pub process: Option<u32>,
-    /// What it says that it is, while it serves.
+    /// The mode that `srvr` reports, while the member is serving.
     pub role: Option<String>,
 }
 
-/// How the ensemble is.
+/// The health of the ensemble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// Everybody serves.
+    /// All members are serving.
     Whole,
-    /// Clients are served, not by everybody.
+    /// A quorum is serving, but not all members are.
     Partly,
-    /// No leader with enough voters behind it.
+    /// There is no single leader with a quorum.
     Down,
 }
 
-/// The state that members make together.
+/// Derives the health of the ensemble from its members.
 pub fn state(members: &[Known]) -> State {
     let serving = |member: &&Known| member.process.is_some() && member.role.is_some();
     let leads = |member: &Known| matches!(member.role.as_deref(), Some("leader" | "standalone"));

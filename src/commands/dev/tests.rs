@@ -74,7 +74,7 @@ fn a_plan_that_cannot_work_is_refused_before_anything_starts() {
     assert!(said.contains("65000"), "{said}");
 }
 
-/// Folders alone are no data.
+/// Member directories without data do not fix the size of the ensemble.
 #[test]
 fn a_refused_ensemble_leaves_nothing_in_the_way() {
     let folder = tempfile::tempdir().unwrap();
@@ -83,7 +83,7 @@ fn a_refused_ensemble_leaves_nothing_in_the_way() {
     assert!(Plan::make(&args(folder.path(), &["--servers", "3"])).is_ok());
 }
 
-/// What a server cannot do yet is said by the code that knows, and before a member runs.
+/// The server's own validation reports the error, before any member starts.
 #[test]
 fn what_servers_refuse_is_refused_for_the_ensemble() {
     let folder = tempfile::tempdir().unwrap();

@@ -64,7 +64,7 @@ pub(super) fn move_leader(args: &MoveLeader, target: &mut Target) -> Result<Outc
     };
     let command = args.id.map_or("move_leader".into(), |id| format!("move_leader?id={id}"));
     let after = send(target, &url, "POST", &command)?["leader_id"].as_i64().unwrap_or(-1);
-    // The next command of a script must not find the members in their sync.
+    // Wait until the members have synced with the new leader, so that a script's next command finds them serving.
     let is_settled = |now: Status| {
         now.leader == Some(after) && status.members.iter().all(|one| !one.healthy || now.is_healthy(one.id))
     };
@@ -97,7 +97,7 @@ pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome,
             .map(|url| Ok(json!({"admin": url.server, "filter": send(target, url, method, command)?["filter"]})))
             .collect()
     };
-    // Reading first shows that every server takes the command, before any of them is changed.
+    // The GET verifies that every server accepts the command before any server is changed.
     let mut servers = run_on_all("GET", "log_level")?;
     if let Some(filter) = &args.filter {
         let encoded: String = filter.bytes().map(|byte| format!("%{byte:02x}")).collect();

@@ -16,7 +16,7 @@ use crate::wire::proto::{ErrorCode, path};
 const RECONFIG_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a server that has just been started may take to open its client port.
 const START_GRACE: Duration = Duration::from_secs(3);
-/// The data version of no znode.
+/// A data version that no znode has.
 const IMPOSSIBLE_VERSION: i32 = i32::MIN;
 const EXIT_CODES: &str = "Exit code 0: done, 1: refused, failed or timed out, 2: invalid arguments or no response.\n\
                           After an interruption, run the same command again.";
@@ -48,7 +48,8 @@ pub(super) struct Joiner {
     /// Its server id
     #[arg(value_parser = clap::value_parser!(i64).range(0..=255))]
     pub id: i64,
-    /// Its server line, host:quorumPort:electionPort[;[clientPort][;securePort]]. The default client port is that of --server
+    /// Its server line, host:quorumPort:electionPort[;[clientPort][;securePort]]. The default client port is that of
+    /// --server
     address: String,
 }
 
@@ -116,7 +117,7 @@ fn list(status: &Status) -> Outcome {
 }
 
 impl Joiner {
-    /// Its server line, always with a client address.
+    /// The new member's server line, always with a client address.
     pub(super) fn member(&self, target: &Target) -> Result<Member, Failure> {
         let parse = |line: &str| Member::parse(self.id, line).map_err(|flaw| invalid(flaw.to_string()));
         if self.address.contains(|c: char| c == ',' || c == '=' || c == '\\' || c.is_whitespace() || c.is_control()) {
@@ -228,7 +229,7 @@ fn converge(
                 done.extend(obstacle.is_none().then(|| changes[0].to_string()));
                 obstacle.unwrap_or_else(|| "the members take the new configuration".into())
             }
-            // Members that follow a change may be out of sync for a moment.
+            // Members may be out of sync briefly after a reconfiguration.
             Err(failure) if is_started && failure.code == super::REFUSED => failure.text,
             Err(failure) => return Err(with_state(failure)),
         };
@@ -250,7 +251,8 @@ fn converge(
     }
 }
 
-/// Changes the configuration that has this version. Returns an obstacle if the state must be read again to know more.
+/// Applies `change` if the active configuration has this version. Returns a reason if the failure is transient or the
+/// outcome unknown; the caller must then read the state again.
 fn reconfig(target: &Target, change: &Change, version: i64) -> Result<Option<String>, Failure> {
     let (joining, leaving) = match change {
         Change::Join(member) => (Some(format!("server.{}={member}", member.id)), None),

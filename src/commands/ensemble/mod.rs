@@ -1,5 +1,5 @@
-//! The commands that operate a running ensemble: `status`, `move-leader`, `member` and `log-level`. They act as a client
-//! does, on the client port and the admin port. Must not depend on the server's modules.
+//! The commands that operate a running ensemble: `status`, `move-leader`, `member` and `log-level`. They act as a
+//! client does, on the client port and the admin port. Must not depend on the server's modules.
 
 mod admin;
 mod member;
@@ -24,7 +24,7 @@ use crate::wire::proto::path;
 const REFUSED: u8 = 1;
 /// The exit code for invalid arguments, and when no named server responds.
 const INVALID: u8 = 2;
-/// The time between two looks at the ensemble.
+/// The interval between status requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long it may take to read the server list through a session.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -68,7 +68,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
     seconds.map(Duration::from_secs_f64).ok_or_else(|| "expected a number of seconds from 0.01 to 1000000".into())
 }
 
-/// What a command prints.
+/// The exit code and the output of a command.
 struct Outcome {
     code: u8,
     text: String,
@@ -150,7 +150,7 @@ impl Target {
     }
 }
 
-/// Does `work` in a session of its own.
+/// Runs `work` in a new session.
 fn in_session<T>(
     connector: &Connector,
     server: &str,
@@ -201,7 +201,7 @@ impl Waiter {
     }
 }
 
-/// Rows as aligned columns. The cells come from the network.
+/// Formats rows as aligned columns. The cells are escaped, because they come from the network.
 fn table(rows: &[Vec<String>]) -> String {
     let escape = |row: &Vec<String>| row.iter().map(|cell| crate::wire::printable::escape(cell).into_owned()).collect();
     let rows: Vec<Vec<String>> = rows.iter().map(escape).collect();

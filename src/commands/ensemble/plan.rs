@@ -7,9 +7,9 @@ use crate::survey::{Report, Role, Status, failures_tolerated};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The membership is as wanted.
+    /// The membership is as requested.
     Done,
-    /// Not yet, for this reason.
+    /// The change must wait, for this reason.
     Wait(String),
     /// Run these reconfigurations in order. After the first, the state is read again.
     Reconfig(Vec<Change>),
@@ -31,7 +31,7 @@ impl std::fmt::Display for Change {
     }
 }
 
-/// What every change needs. Returns a step if it is not met yet.
+/// Checks the preconditions of any change. Returns [`Step::Wait`] if one is not met yet.
 fn preconditions(status: &Status) -> Result<Option<Step>, Failure> {
     if status.ensemble.members.is_empty() {
         return Err(invalid("this is a standalone server; to grow from one server, set standaloneEnabled=false"));
@@ -53,13 +53,13 @@ fn unhealthy_voters(status: &Status) -> String {
     unhealthy.map(|member| format!("server.{}", member.id)).collect::<Vec<_>>().join(", ")
 }
 
-/// Whether a server that is no member yet serves without telling its id and ports.
+/// Whether a server that is not yet a member is serving without reporting its id and ports.
 pub(super) fn is_unverified(status: &Status, id: i64, joiner: &Report) -> bool {
     let is_learner = matches!(joiner.role, Role::Follower | Role::Observer);
     is_learner && joiner.id.and(joiner.peer_ports).is_none() && !status.ensemble.members.contains_key(&id)
 }
 
-/// `joiner` is what the new server reports, or why it cannot be asked.
+/// The next step of adding a member. `joiner` is the new server's report, or the error of requesting it.
 pub(super) fn add(status: &Status, wanted: &Member, joiner: Result<&Report, &str>) -> Result<Step, Failure> {
     if let Some(step) = preconditions(status)? {
         return Ok(step);
@@ -108,7 +108,7 @@ pub(super) fn add(status: &Status, wanted: &Member, joiner: Result<&Report, &str
     }
 }
 
-/// Why a server that is no member yet is not ready to become one. It is an error if waiting does not help.
+/// Why the new server is not ready to join yet. Returns an error if waiting would not help.
 fn joiner_obstacle(status: &Status, wanted: &Member, joiner: Result<&Report, &str>) -> Result<Option<String>, Failure> {
     let id = wanted.id;
     if let Some(other) = status.ensemble.members.values().find(|other| other.addresses == wanted.addresses) {
@@ -134,7 +134,7 @@ fn joiner_obstacle(status: &Status, wanted: &Member, joiner: Result<&Report, &st
             format!("has the ports {}:{}", own.0, own.1)
         }
         _ if !report.role.serves() => {
-            // Further sentences advise a member after quorum loss, which a new server is not.
+            // The remaining sentences are advice for quorum loss, which does not apply to a new server.
             let reason = report.reason.as_deref().and_then(|reason| reason.split(". ").next());
             return Ok(Some(reason.unwrap_or("it is syncing").into()));
         }

@@ -1,4 +1,4 @@
-//! `oxkeeper status`: one table for the ensemble, and the two questions of a rolling restart.
+//! `oxkeeper status`: a table of all members, and `--can-stop` and `--wait` for rolling restarts.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What is wrong with log files, frame by frame: for `txnlog verify` and for the doctor. Reads, and changes nothing.
+//! Checks transaction logs frame by frame, for `txnlog verify` and `doctor`. Changes no file.
 
 use std::path::{Path, PathBuf};
 
@@ -11,22 +11,22 @@ use crate::disk::{
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnRecord;
 
-/// All that is known about a torn tail. The files cannot prove that its transactions were never acknowledged.
+/// The description of a torn tail. The files cannot prove that its transactions were never acknowledged.
 pub(super) const TORN_TAIL: &str = "a torn tail, as a crash leaves it; nothing shows that it had been synced";
 
-/// How bad something is.
+/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// As it should be.
+    /// No problem.
     Fine,
-    /// Worth a look; nothing acknowledged is lost.
+    /// Needs attention, but no acknowledged transaction is lost.
     Warning,
     /// Transactions are lost or changed, or a server would not start.
     Risk,
 }
 
 impl Level {
-    /// For people.
+    /// The name in reports.
     pub fn word(self) -> &'static str {
         match self {
             Level::Fine => "healthy",
@@ -35,7 +35,7 @@ impl Level {
         }
     }
 
-    /// For scripts.
+    /// The exit code of a tool whose worst finding has this level.
     pub fn exit_code(self) -> u8 {
         match self {
             Level::Fine => 0,
@@ -45,73 +45,68 @@ impl Level {
     }
 }
 
-/// Something that was found.
+/// A problem or a note that a check reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// How bad it is.
     pub level: Level,
-    /// What and where.
+    /// The description, including the location.
     pub text: String,
-    /// What to do about it; empty where nothing is to do.
+    /// The recommended action; empty if none is needed.
     pub remedy: String,
-    /// What it depends on whether this is a fault at all.
+    /// Lets a later check lower the level if it finds a harmless cause.
     pub sort: Sort,
 }
 
-/// What else a finding may come of.
+/// The category of a finding, by its possible causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sort {
-    /// It is about the configuration, and says nothing of the data.
+    /// It concerns the configuration, not the data.
     Configuration,
-    /// Nothing else.
+    /// It has no harmless explanation.
     Fault,
-    /// The end of what a server writes: a crash leaves the same as a look at the wrong moment.
+    /// An incomplete write. A crash and a server that is still writing look the same.
     Unfinished,
-    /// Transactions are missing behind this one: so it is where a member got a copy from its leader.
+    /// Transactions after this zxid are missing, which is normal after a SNAP sync.
     Gap(Zxid),
 }
 
 impl Finding {
-    /// A finding.
     pub fn new(level: Level, text: impl Into<String>) -> Self {
         Finding { level, text: text.into(), remedy: String::new(), sort: Sort::Fault }
     }
 
-    /// The same, with what to do.
+    /// Sets the recommended action.
     pub fn remedy(mut self, remedy: impl Into<String>) -> Self {
         self.remedy = remedy.into();
         self
     }
 
-    /// The same, where it may have come of something else.
+    /// Sets the category.
     pub fn sort(mut self, sort: Sort) -> Self {
         self.sort = sort;
         self
     }
 
-    /// For programs.
     pub fn to_json(&self) -> Value {
         let level = if self.level == Level::Fine { "note" } else { self.level.word() };
         json!({"level": level, "what": self.text, "do": self.remedy})
     }
 }
 
-/// What a log file holds.
+/// The result of checking one log file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogReport {
-    /// The file.
     pub path: PathBuf,
-    /// Good records, up to the place where a server stops.
+    /// The number of valid records before the offset at which recovery stops.
     pub records: u64,
-    /// The first and the last of them.
+    /// The zxids of the first and the last valid record.
     pub range: Option<(Zxid, Zxid)>,
-    /// When the last of them was made, ms since the Unix epoch.
+    /// The time of the last valid record, in ms since the Unix epoch.
     pub last_time_ms: Option<i64>,
-    /// Where they end.
+    /// The offset after the last valid record.
     pub end: u64,
     /// Bytes of the file, padding included.
     pub bytes: u64,
-    /// What is wrong.
     pub findings: Vec<Finding>,
 }
 
@@ -121,7 +116,7 @@ impl LogReport {
         self.findings.iter().map(|finding| finding.level).max().unwrap_or(Level::Fine)
     }
 
-    /// One line for people.
+    /// One line for the text report.
     pub fn summary(&self) -> String {
         let range = match self.range {
             Some((first, last)) => format!("{first} to {last}"),
@@ -130,7 +125,6 @@ impl LogReport {
         format!("{}: {} records, {range}, {} of {} bytes used", self.path.display(), self.records, self.end, self.bytes)
     }
 
-    /// For programs.
     pub fn to_json(&self) -> Value {
         json!({
             "file": self.path.display().to_string(),
@@ -144,19 +138,20 @@ impl LogReport {
     }
 }
 
-/// True when a transaction may stand behind another: the next of its epoch, or the first of a later one.
+/// Whether `zxid` may directly follow `after`: as the next zxid of its epoch, or the first of a later epoch.
 pub fn follows(after: Zxid, zxid: Zxid) -> bool {
     zxid == after.next() || (zxid.epoch() > after.epoch() && zxid.counter() <= 1)
 }
 
-/// Checks files; `together` when they are all the logs of one folder, oldest first, so that gaps between them count.
+/// Checks log files. With `together`, they are all logs of one directory, oldest first, and gaps between them are
+/// reported.
 pub fn logs(paths: &[PathBuf], together: bool) -> Vec<LogReport> {
     let dir = paths.first().map(|path| folder_of(path)).unwrap_or_default();
     let dirs = Dirs { snapshots: dir.clone(), logs: dir };
     logs_in(&dirs, &Watermark::read(&RealDisk, &dirs), paths, together)
 }
 
-/// The same for logs in `dirs`, whose watermark was read before they were listed.
+/// Like [`logs`], for logs in `dirs`. The watermark must have been read before they were listed.
 pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], together: bool) -> Vec<LogReport> {
     let mut reports = Vec::new();
     let mut previous: Option<Zxid> = None;
@@ -165,7 +160,7 @@ pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], tog
         let next = paths.get(at + 1).filter(|_| together).and_then(|path| start_of(path));
         let writer = start_of(path).map_or(Writer::Unknown, |first| watermark.writer_of(first));
         let mut walk = Walk { report: empty_report(path), next, last: at + 1 == paths.len(), writer, time_ms };
-        // What cannot be read may hold anything.
+        // An unreadable log may hold acknowledged transactions.
         if let Err(failure) = read(&mut walk, previous.filter(|_| together)) {
             walk.say(Level::Risk, failure.text);
         }
@@ -293,7 +288,7 @@ impl Walk {
         self.report.findings.push(Finding::new(Level::Warning, text).sort(Sort::Unfinished));
     }
 
-    /// Takes a good frame; `None` when its body cannot be a transaction.
+    /// Checks the order of a frame with a valid checksum. Returns its zxid, or `None` if it cannot be decoded.
     fn good(&mut self, frame: &Frame<'_>, seen: Option<Zxid>) -> Option<Zxid> {
         let offset = frame.offset;
         let record = match TxnRecord::decode(frame.body) {
@@ -314,7 +309,7 @@ impl Walk {
                     format!("offset {offset}: transaction {zxid} is out of order: it comes after {before}"),
                 );
             }
-            // Between files the caller looks.
+            // `logs_in` checks for gaps between files.
             Some(before) if self.report.range.is_some() && !follows(before, zxid) => {
                 self.say(Level::Risk, format!("offset {offset}: transactions between {before} and {zxid} are missing"));
             }

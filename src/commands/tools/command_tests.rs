@@ -1,4 +1,4 @@
-//! Each command once, with what it refuses.
+//! Tests of each tool's normal use and of the input that it rejects.
 
 use std::path::Path;
 
@@ -37,7 +37,7 @@ fn logs_are_verified_one_by_one_and_together() {
         ("log-flip-magic", "", 2, "not a transaction log"),
         ("log-len-minus1", "", 2, "claims the length -1"),
         ("log-missing-middle", "", 2, "transactions between 0x24 and 0x4c are missing"),
-        // A file by itself does not know what came before.
+        // A single file does not show a gap before its first record.
         ("log-missing-middle", "/version-2/log.4c", 0, "healthy"),
     ] {
         let folder = golden(case);
@@ -60,7 +60,7 @@ fn a_mended_copy_is_written_only_where_the_operator_says_yes() {
     let folder = golden("log-flip-crc");
     let log = folder.path().join("data/version-2/log.4c");
     let original = std::fs::read(&log).unwrap();
-    // What is left of the file: nothing, a copy as damaged as before, a mended one.
+    // The expected exit code of verifying the output: no file, still damaged (2), or repaired (0).
     for (answers, expected) in [("a\n", None), ("", None), ("maybe\nno\n", Some(2)), ("q\nYes\n", Some(0))] {
         let copy = folder.path().join("copy");
         let args = Recover { file: log.clone(), yes: false, verbose: false, output: Some(copy.clone()), json: false };
@@ -76,7 +76,7 @@ fn a_mended_copy_is_written_only_where_the_operator_says_yes() {
     }
 }
 
-/// Apache's toolkit ends so, too: with exit code 1, and what it could read in the copy.
+/// `TxnLogToolkit` also exits with 1 and keeps the readable records in the output file.
 #[test]
 fn a_mended_copy_of_a_torn_log_has_what_is_in_front_of_the_tear() {
     for (case, records) in [("log-torn-marker", 19), ("log-trunc-marker", 19), ("log-len-minus1", 10)] {
@@ -95,7 +95,7 @@ fn a_log_is_chopped_behind_a_transaction_that_it_holds() {
     let folder = golden("small");
     let log = path(folder.path(), "data/version-2/log.4c");
     let (code, printed, _) = text(&["txnlog", "chop", &log, "-z", "80"]);
-    // 551 bytes and these words are the original's.
+    // The size and the message were recorded from `TxnLogToolkit`.
     assert!(code == 0 && printed.ends_with("Chopping at 50 new log has 5 records\n"), "{printed}");
     assert_eq!(std::fs::metadata(format!("{log}.chopped80")).unwrap().len(), 551);
     let json = |words: &[&str]| {
@@ -143,16 +143,16 @@ fn nothing_is_written_where_a_server_holds_the_folder() {
         assert_eq!(code, 1, "{words:?}");
         assert!(complaint.contains("a server holds this directory") && complaint.contains("locked"), "{complaint}");
     }
-    // Looking is allowed.
+    // Reading is allowed.
     assert_eq!(text(&["txnlog", "verify", &data]).0, 0);
     assert!(before == contents(folder.path()));
-    // What no server needs may go while one runs: scheduled clean-ups do that.
+    // Purging is allowed beside a running server, because scheduled cleanups rely on it.
     assert_eq!(text(&["purge", &data, "-n", "3"]).0, 0);
     assert!(before != contents(folder.path()));
     drop(lock);
 }
 
-/// Apache's server takes no lock; what gives it away is the log that it has open to write.
+/// A Java server takes no lock. It is detected by the log that it has open for writing.
 #[test]
 fn a_file_that_another_process_may_write_to_counts_as_held() {
     let folder = golden("kinds");
@@ -205,7 +205,7 @@ fn init_makes_a_member_and_removes_nothing_unasked() {
 fn files_that_are_none_are_refused_with_a_word() {
     let folder = tempfile::tempdir().unwrap();
     let file = path(folder.path(), "snapshot.1");
-    // Counts and lengths that promise more than there is.
+    // Counts and lengths that exceed the size of the file.
     let mut hostile = b"ZKSN\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff".to_vec();
     hostile.extend([0x7f, 0xff, 0xff, 0xff]);
     let mut hostile_log = b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0".to_vec();

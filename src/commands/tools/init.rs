@@ -1,5 +1,5 @@
-//! `oxkeeper init`: makes the folders of a new member, as `zkServer-initialize.sh` does: `version-2`, `myid`, and the
-//! marker `initialize`, which allows the member to begin an empty database.
+//! `oxkeeper init`: prepares the data directories of a new member, as `zkServer-initialize.sh` does. It creates
+//! `version-2`, `myid`, and the marker `initialize`, which allows the member to start with an empty database.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,7 @@ pub struct Init {
     json: bool,
 }
 
-/// Makes them.
+/// Creates the directories and files. Returns the exit code.
 pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     let (data_dir, log_dir) = places(args)?;
     let dirs = Dirs::new(&data_dir, Some(&log_dir));
@@ -47,7 +47,7 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
         let hint = "it may hold data. Use --force to remove it";
         return Err(Failure::new(format!("{}: the directory exists, and {hint}", dir.display())));
     }
-    // One of them may be new in the configuration.
+    // Lock only the directories that exist: dataDir or dataLogDir may be new in the configuration.
     let held = match full[..] {
         [first, ..] => Some(live::hold(&Dirs { snapshots: first.clone(), logs: full[full.len() - 1].clone() })?),
         [] => None,
@@ -69,7 +69,7 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     if !args.no_initialize {
         write(&marker, "")?;
     } else if marker.is_file() {
-        // An earlier `init` has left it, and it would let the empty member vote.
+        // The marker of an earlier `init` would let the empty member vote.
         let removed = RealDisk.remove(&marker).and_then(|()| RealDisk.sync_dir(&data_dir));
         removed.map_err(|error| Failure::new(format!("{}: cannot remove: {error}", marker.display())))?;
     }
@@ -99,7 +99,7 @@ fn places(args: &Init) -> Result<(PathBuf, PathBuf), Failure> {
     Ok((data_dir, log_dir))
 }
 
-/// Removes the files of the store, and the folder when nothing else is in it.
+/// Durably removes the files in `dir`.
 fn remove(dir: &Path) -> Result<(), Failure> {
     let failed =
         |error: std::io::Error| Failure::new(format!("{}: cannot remove the old data: {error}", dir.display()));

@@ -1,4 +1,4 @@
-//! The tools against the answers of Apache's, for every golden log and snapshot.
+//! Compares the tools with the recorded output of Apache ZooKeeper's tools, for every golden log and snapshot.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ fn every_golden_file_is_shown_as_the_original_shows_it() {
                     let data = if what == "data" { Some("--data") } else { None };
                     let words: Vec<_> = ["snapshot", "dump"].into_iter().chain(data).chain([path]).collect();
                     let (code, printed, complaint) = tool(&words);
-                    // The original shows damaged snapshots without a word.
+                    // `SnapshotFormatter` prints a damaged snapshot without an error.
                     let told = complaint.contains("damaged");
                     (if told { 0 } else { code }, sorted_dump(&printed), complaint)
                 }
@@ -95,8 +95,8 @@ fn trimmed(bytes: &[u8]) -> Vec<u8> {
     bytes[..end].to_vec()
 }
 
-/// Odd transactions made with the original's classes, and what its toolkit prints: null and empty lists, dates before
-/// 1970 and after 2099, negative numbers, malformed text, names with commas and line feeds.
+/// Unusual transactions, written with Apache ZooKeeper's classes and printed by `TxnLogToolkit`: null and empty lists,
+/// dates before 1970 and after 2099, negative numbers, malformed text, and names with commas and line feeds.
 #[test]
 fn odd_transactions_are_shown_as_the_original_shows_them() {
     let log = concat!(env!("CARGO_MANIFEST_DIR"), "/src/commands/tools/testdata/craft.log");
@@ -104,7 +104,7 @@ fn odd_transactions_are_shown_as_the_original_shows_them() {
     assert_eq!((code, String::from_utf8(printed).unwrap()), (0, include_str!("testdata/craft.txt").to_owned()));
 }
 
-/// Asked of `SnapshotComparer` and kept without its times.
+/// The expected output was recorded from `SnapshotComparer`, without its timings.
 #[test]
 fn two_snapshots_are_compared_as_the_original_compares_them() {
     let (left, right) = (golden("kinds"), golden("small"));

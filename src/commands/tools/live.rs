@@ -1,21 +1,21 @@
-//! Whether a server holds a data folder. Asked before anything is written there, and said aloud when the answer is yes.
+//! Detects whether a server is using a data directory. Tools check this before they write there.
 //!
-//! Four signs are looked at: the lock that an Oxkeeper server keeps on its folders for its lifetime; a process that has
-//! a file in them open, as any server has once it has written; a running server of Apache's whose configuration names
-//! them; and a pid file of zkServer.sh. A server on another machine, on a shared file system, shows none of them.
+//! There are four kinds of evidence: the lock that an Oxkeeper server holds for its lifetime; a process with an open
+//! file in the directory, as any server has after its first write; a running Java server whose configuration names the
+//! directory; and the pid file of zkServer.sh. None detects a server on another machine that shares the file system.
 
 use std::path::Path;
 
 use super::output::Failure;
 use crate::disk::{Dirs, FolderLock, RealDisk, folder_of, holder as processes, markers};
 
-/// What shows that a folder is in use; `None` when nothing does.
+/// Describes the evidence that the directories are in use; `None` if there is none.
 pub fn holder(dirs: &Dirs) -> Option<String> {
     let locked = [&dirs.snapshots, &dirs.logs].into_iter().find_map(|dir| locked(dir));
     locked.or_else(|| pid_file(dirs)).or_else(|| processes::writer(dirs)).or_else(|| processes::apache_server(dirs))
 }
 
-/// Takes the folders for a tool that changes them, or says which server holds them.
+/// Locks the directories for a tool that changes them. Fails if a server is using them.
 pub fn hold(dirs: &Dirs) -> Result<FolderLock, Failure> {
     refuse_if_held(dirs)?;
     Ok(FolderLock::take(dirs)?)
@@ -32,7 +32,7 @@ pub fn refuse_if_held(dirs: &Dirs) -> Result<(), Failure> {
     }
 }
 
-/// An exclusive lock is in somebody's hands.
+/// Reports an exclusive lock on `dir`.
 fn locked(dir: &Path) -> Option<String> {
     FolderLock::is_taken(dir).then(|| format!("{} is locked by a running server or tool", dir.display()))
 }

@@ -1,8 +1,8 @@
 //! Tools for data directories written by Oxkeeper or Apache ZooKeeper: inspect snapshots and transaction logs, check,
-//! purge, back up, restore and recover. Inspection never writes. A tool that writes first checks whether a server is using the
-//! directory (`live`).
+//! purge, back up, restore and recover. Inspection never writes. A tool that writes first checks whether a server is
+//! using the directory (`in_use`).
 //!
-//! Must not depend on reactors, nor on the server, except for its rehearsal of a start.
+//! Must not depend on reactors, nor on the server, except for its dry run of startup.
 
 mod backup;
 mod check;
@@ -70,8 +70,8 @@ pub(crate) enum Command {
     History(history::History),
     /// Put a deleted or changed subtree back into the running ensemble.
     ///
-    /// Without --time or --zxid, this undoes the last deletion of the znode, such as a deleteall. It deletes nothing, and can
-    /// be interrupted and run again. Exit code 0: done, 1: failed.
+    /// Without --time or --zxid, this undoes the last deletion of the znode, such as a deleteall. It deletes nothing,
+    /// and can be interrupted and run again. Exit code 0: done, 1: failed.
     Undelete(history::Undelete),
     /// Delete old snapshots and transaction logs that recovery no longer needs.
     Purge(purge::Purge),
@@ -85,7 +85,7 @@ pub(crate) enum Command {
     Recover(recover::Recover),
 }
 
-/// A zxid as the original's tools take it: decimal, or hexadecimal behind 0x.
+/// Parses a zxid as Apache ZooKeeper's tools do: decimal, or hexadecimal after `0x`.
 fn parse_zxid(text: &str) -> Result<Zxid, String> {
     let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(hex) => i64::from_str_radix(hex, 16),
@@ -94,7 +94,7 @@ fn parse_zxid(text: &str) -> Result<Zxid, String> {
     number.map(Zxid).map_err(|_| format!("{text} is not a zxid: use decimal (31) or hexadecimal (0x1f)"))
 }
 
-/// What a zoo.cfg says. The configuration of a member cannot be loaded as a whole before there is a myid.
+/// The raw properties of a zoo.cfg. A member's full configuration cannot be loaded before its myid exists.
 fn settings(file: &Path) -> Result<Properties, Failure> {
     let failed =
         |why: &dyn std::fmt::Display| Failure::new(format!("{}: cannot read the configuration: {why}", file.display()));
@@ -102,16 +102,16 @@ fn settings(file: &Path) -> Result<Properties, Failure> {
         .map_err(|error| failed(&error))
 }
 
-/// The folders that a zoo.cfg names: dataDir, and dataLogDir where there is one.
+/// The dataDir of a zoo.cfg, and its dataLogDir if that is set.
 fn named_folders(file: &Path) -> Result<(PathBuf, Option<PathBuf>), Failure> {
     let config = settings(file)?;
     let named = |key| config.get(key).map(|entry| PathBuf::from(&entry.value));
     let data_dir = named("dataDir").ok_or_else(|| Failure::new(format!("{}: dataDir is not set", file.display())))?;
-    // Left empty, it is dataDir.
+    // An empty dataLogDir defaults to dataDir.
     Ok((data_dir, named("dataLogDir").filter(|dir| !dir.as_os_str().is_empty())))
 }
 
-/// The folders that an operator means by a path: dataDir, the folder version-2 itself, or a zoo.cfg that names both.
+/// Resolves an argument to the data directories. It may name dataDir, its `version-2`, or a zoo.cfg.
 fn folders(path: &Path, log_dir: Option<&Path>) -> Result<Dirs, Failure> {
     let (data_dir, named_log_dir) = if path.is_file() { named_folders(path)? } else { (path.to_owned(), None) };
     let inner = |dir: &Path| {
@@ -122,7 +122,7 @@ fn folders(path: &Path, log_dir: Option<&Path>) -> Result<Dirs, Failure> {
     Ok(Dirs { snapshots: inner(&data_dir)?, logs })
 }
 
-/// False only where there is nothing: what may not be looked at is not missing.
+/// Whether `path` exists. An inaccessible path is an error, so that it is not mistaken for a missing one.
 fn is_there(path: &Path) -> Result<bool, Failure> {
     path.try_exists().map_err(|error| unreadable(path, &error))
 }
@@ -131,15 +131,15 @@ fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(format!("{}: cannot read: {error}", path.display()))
 }
 
-/// What to say where there is no log, and nobody has said where the logs are with this option.
+/// The advice for a directory without logs. `option` is the flag that names the log directory.
 fn no_log(option: &str) -> String {
     format!(
         "if zoo.cfg has a dataLogDir, pass it with {option}, or pass zoo.cfg instead of the directory; otherwise pass this directory with {option}"
     )
 }
 
-/// Refuses a folder without any log, unless somebody, or a zoo.cfg, has said where the logs are: what they hold would be left out in
-/// silence.
+/// Rejects a directory without logs, unless `option` or a zoo.cfg has named the log directory. Otherwise the
+/// transactions in a separate dataLogDir would be omitted silently.
 fn refuse_without_log(named: &Path, dirs: &Dirs, log_dir: Option<&Path>, option: &str) -> Result<(), Failure> {
     if log_dir.is_none()
         && named.is_dir()
@@ -156,13 +156,13 @@ fn holds_data(dir: &Path) -> Result<bool, Failure> {
     Ok(names.iter().any(|name| LogName::parse(name).is_some() || SnapshotName::parse(name).is_some()))
 }
 
-/// True for the first word of a command line that belongs here.
+/// Whether `word` is the name of one of these tools.
 pub fn knows(word: &str) -> bool {
     use clap::CommandFactory;
     Cli::command().get_subcommands().any(|command| command.get_name() == word)
 }
 
-/// Runs the program's arguments, the program's name first.
+/// Runs the tool that the command line names. The first argument is the program's name.
 pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
     let cli = match Cli::try_parse_from(arguments) {
         Ok(cli) => cli,
@@ -179,7 +179,7 @@ pub(crate) fn finish(command: impl FnOnce(&mut Output) -> Result<u8, Failure>) -
     match result {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            // What was shown before the failure belongs in front of it.
+            // Flush the results first, so that they appear before the error.
             let _ = out.flush();
             failure.tell();
             ExitCode::from(failure.code)

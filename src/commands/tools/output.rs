@@ -1,5 +1,5 @@
-//! What the tools say and how they fail: results to standard output, everything else to standard error, and an exit
-//! code for scripts. A reader that went away is the end of the work, not an error.
+//! The output and errors of the tools. Results go to standard output, and diagnostics to standard error. A closed pipe
+//! ends a tool without an error.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -10,7 +10,7 @@ use crate::disk::StoreError;
 /// Why a tool ends without a result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// For the operator; empty when everything is said already.
+    /// The message for the operator; empty if there is nothing more to print.
     pub text: String,
     /// The exit code.
     pub code: u8,
@@ -27,12 +27,12 @@ impl Failure {
         Failure { text: text.into(), code }
     }
 
-    /// The same where the exit code is a verdict: what cannot be judged may be lost.
+    /// Sets exit code 2, for tools whose exit code is a verdict: data that cannot be checked counts as at risk.
     pub fn at_risk(self) -> Self {
         Failure { code: 2, ..self }
     }
 
-    /// Says it on standard error.
+    /// Prints the message on standard error.
     pub fn tell(&self) {
         if !self.text.is_empty() {
             complain(&self.text);
@@ -56,29 +56,29 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// A line on standard error.
+/// Prints a line on standard error.
 pub fn complain(text: &str) {
-    // Nobody is left to tell when this fails.
+    // A failure to write to standard error cannot be reported.
     let _ = writeln!(crate::commands::terminal::stderr(), "{text}");
 }
 
-/// Where results go.
+/// The destination of a tool's results.
 pub struct Output {
     sink: Box<dyn Write>,
 }
 
 impl Output {
-    /// To the terminal or the pipe behind standard output.
+    /// Writes to standard output, with buffering.
     pub fn to_stdout() -> Self {
         Output { sink: Box::new(crate::commands::terminal::stdout()) }
     }
 
-    /// Elsewhere, for tests.
+    /// Writes to `sink`, for example in tests.
     pub fn to(sink: impl Write + 'static) -> Self {
         Output { sink: Box::new(sink) }
     }
 
-    /// Pushes everything out.
+    /// Flushes the buffered output.
     pub fn flush(&mut self) -> Result<(), Failure> {
         Ok(self.sink.flush()?)
     }
@@ -94,7 +94,7 @@ impl Write for Output {
     }
 }
 
-/// A time for programs and people: RFC 3339 in UTC.
+/// Formats a time as RFC 3339 in UTC.
 pub fn rfc3339(unix_ms: i64) -> String {
     let (year, month, day) = crate::telemetry::admin::java_text::civil(unix_ms.div_euclid(86_400_000));
     let ms = unix_ms.rem_euclid(86_400_000);
@@ -135,14 +135,14 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
     let ms = format!("{fraction:0<3}").get(..3)?.parse::<i64>().ok()?;
     let [hour, minute, second] = time.split(':').collect::<Vec<_>>().try_into().ok()?;
     let (hour, minute, second) = (number(hour, 0, 23)?, number(minute, 0, 59)?, number(second, 0, 59)?);
-    // Days from 1970 on: years count from March, so that the day of the leap year is the last.
+    // Days since 1970. Years are counted from March, so that the leap day is the last day of a year.
     let (y, m) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let days = 365 * y + y / 4 - y / 100 + y / 400 + (153 * m + 2) / 5 + day - 1 - 719_468;
     (crate::telemetry::admin::java_text::civil(days) == (year, month, day))
         .then_some((((days * 24 + hour) * 60 + minute - offset_min) * 60 + second) * 1_000 + ms)
 }
 
-/// A bar over so many bytes, drawn only where somebody looks.
+/// A progress bar over `bytes`. It is drawn only on a terminal.
 pub fn bar(what: &str, bytes: u64) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
@@ -159,7 +159,7 @@ pub(super) fn count_bar(what: &str, count: usize) -> ProgressBar {
         .with_style(ProgressStyle::with_template(template).expect("the template is a constant that parses"))
 }
 
-/// What is read with a bar that follows.
+/// A reader that advances a progress bar.
 pub struct Watched<R> {
     inner: R,
     bar: ProgressBar,

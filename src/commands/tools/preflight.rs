@@ -1,5 +1,5 @@
 //! `oxkeeper check`: whether a server would start with a zoo.cfg, what would differ from the running Java server, and
-//! what would be exposed. The server's own code decides; this module collects what it says. It changes nothing.
+//! what would be exposed. It runs the server's own checks and collects their messages. It changes nothing.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -98,7 +98,7 @@ fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option
     progress.enable_steady_tick(std::time::Duration::from_millis(200));
     let (loaded, mut logged) = with_warnings(|| rehearse_recovery(config, is_in_use));
     progress.finish_and_clear();
-    // What a running server is writing looks like the remains of a crash.
+    // A file that a running server is still writing looks like the remains of a crash.
     let is_unfinished =
         |text: &str| is_in_use && ["torn tail", "invalid snapshot"].iter().any(|part| text.contains(part));
     logged.dedup();

@@ -31,7 +31,7 @@ pub struct Purge {
     json: bool,
 }
 
-/// Removes them, and says which in the original's words: mails of cron and tools that look for changes go by them.
+/// Purges, and lists the removed files in the format of `PurgeTxnLog`, on which cron jobs and scripts rely.
 pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
     let count = usize::try_from(args.count).ok().filter(|count| *count >= RETAIN_MIN);
     let Some(count) = count else {
@@ -43,8 +43,8 @@ pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
             return Err(Failure::new(format!("{}: no such directory", dir.display())));
         }
     }
-    // Also beside a running server, as scheduled jobs do it with the original's zkCleanup.sh: what goes is older than anything
-    // a server reads or writes.
+    // A server may be running, as with a scheduled zkCleanup.sh: the purged files are older than any that it reads or
+    // writes.
     let changed = changes(&dirs);
     let purged = disk::purge(&RealDisk, &dirs, count)?;
     let logs = purged.logs.iter().map(|name| dirs.logs.join(name));
@@ -61,7 +61,7 @@ pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// When the files were changed last, as Java shows it.
+/// The modification time of each file, in Java's format.
 fn changes(dirs: &Dirs) -> HashMap<PathBuf, String> {
     let read = |dir: &PathBuf| std::fs::read_dir(dir).ok();
     let files = [&dirs.snapshots, &dirs.logs].into_iter().filter_map(read).flatten().flatten();

@@ -1,4 +1,4 @@
-//! Golden folders on a real disk, and tools run in this process.
+//! Test helpers that unpack the golden data directories and run tools in this process.
 
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::output::{Failure, Output};
 
-/// The folder of a case, unpacked: `data`, and `datalog` where there is one.
+/// Unpacks a case into a temporary directory, which then contains `data` and possibly `datalog`.
 pub(super) fn golden(name: &str) -> TempDir {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/disk/testdata/golden/{name}.tar.gz"));
     let folder = tempfile::tempdir().unwrap();
@@ -27,7 +27,7 @@ pub(super) fn cases() -> Vec<String> {
     cases
 }
 
-/// Every file below a folder with its content, to prove that nothing was changed.
+/// Every file below `dir` with its content, to prove that nothing was changed.
 pub(super) fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     let mut stack = vec![dir.to_owned()];
@@ -47,7 +47,7 @@ pub(super) fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     found
 }
 
-/// A sink that remembers.
+/// A writer that captures its output.
 #[derive(Clone, Default)]
 pub(super) struct Shared(Arc<Mutex<Vec<u8>>>);
 
@@ -62,13 +62,13 @@ impl Write for Shared {
 }
 
 impl Shared {
-    /// What was written.
+    /// The captured output.
     pub(super) fn text(&self) -> String {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 }
 
-/// Runs a tool: exit code, what it printed, and what it complained of at the end.
+/// Runs a tool. Returns its exit code, its output and its final error message.
 pub(super) fn tool<S: AsRef<str>>(words: &[S]) -> (u8, Vec<u8>, String) {
     let words = std::iter::once("oxkeeper").chain(words.iter().map(AsRef::as_ref));
     let cli = super::Cli::try_parse_from(words).unwrap();
@@ -82,7 +82,7 @@ pub(super) fn tool<S: AsRef<str>>(words: &[S]) -> (u8, Vec<u8>, String) {
     (code, printed, text)
 }
 
-/// The same, with text.
+/// Like [`tool`], with the output as a string.
 pub(super) fn text<S: AsRef<str>>(words: &[S]) -> (u8, String, String) {
     let (code, printed, complaint) = tool(words);
     (code, String::from_utf8(printed).unwrap(), complaint)

@@ -1,4 +1,4 @@
-//! Gets the datum from a server: by its four-letter word, or from its admin server.
+//! Fetches a sample from a server, with the four-letter word `otop` or from its admin server.
 
 use crate::commands::cli::four_letter;
 use crate::commands::http::{AdminUrl, Request};
@@ -8,31 +8,25 @@ use crate::wire::printable;
 use std::io;
 use std::time::Duration;
 
-/// How long the admin server may be silent.
+/// The timeout for the admin server.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why there is no datum.
+/// Why a sample could not be fetched.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
     /// The server cannot be reached.
     #[error("{server}: {error}")]
-    Connection {
-        /// Which.
-        server: String,
-        /// Why not.
-        error: io::Error,
-    },
-    /// It answered with something else: that it does not serve, that the word is not allowed.
+    Connection { server: String, error: io::Error },
+    /// The response is not a sample, for example because the server is not serving or `otop` is not whitelisted.
     #[error("unexpected response from {server}: {text}")]
     Answer {
-        /// Which.
         server: String,
-        /// The beginning of what it said.
+        /// The start of the response.
         text: String,
     },
 }
 
-/// By the word `otop`.
+/// Fetches a sample with the four-letter word `otop`.
 pub fn word(server: &str, tls: Option<&Dialler>) -> Result<Top, AskError> {
     let connection = |error| AskError::Connection { server: server.into(), error };
     let address = server.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
@@ -45,7 +39,7 @@ pub fn word(server: &str, tls: Option<&Dialler>) -> Result<Top, AskError> {
     parse(server, &answer)
 }
 
-/// By the admin server's command `top`. `authorization` is the value of that header.
+/// Fetches a sample with the admin command `top`. `authorization` is the value of the HTTP header.
 pub fn admin(server: &str, authorization: Option<&str>, tls: Option<&Dialler>) -> Result<Top, AskError> {
     let request = Request { method: "GET", command: "top", authorization, tls, timeout: TIMEOUT };
     let sent = AdminUrl::parse(server).send(&request);
@@ -70,7 +64,7 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::TcpListener;
 
-    /// A server that reads something, answers this and closes.
+    /// Starts a server that reads one request, sends a fixed response and disconnects. Returns its address.
     fn answering(answer: &'static [u8]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();

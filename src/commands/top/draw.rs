@@ -1,4 +1,5 @@
-//! The screen, and the same as text. Knows the model and nothing of terminals: a test draws into memory.
+//! Renders the model as a screen or as plain text. Must not use the terminal itself, so that tests can draw into
+//! memory.
 
 use super::model::{Dimension, Model, Step};
 use crate::telemetry::admin::top::{Ranked, Row, Top};
@@ -100,7 +101,7 @@ fn figure_lines(top: &Top, step: Step) -> [String; 3] {
 fn draw_chart(model: &Model, step: Step, frame: &mut Frame<'_>, area: Rect) {
     let block = Block::bordered().title(format!(" requests per second: {} ", amount(step.received_per_s)));
     let width = usize::from(block.inner(area).width);
-    // The newest at the right edge.
+    // Put the newest value at the right edge.
     let mut newest: Vec<_> = model.history().rev().take(width).collect();
     newest.resize(width, 0);
     newest.reverse();
@@ -156,8 +157,8 @@ fn ranked(top: &Top, dimension: Dimension) -> &Ranked {
     }
 }
 
-/// Clients choose paths and identities: control characters are shown as `\u{..}`, as in the audit log, and never reach the
-/// terminal.
+/// Clients choose paths and identities: control characters are shown as `\u{..}`, as in the audit log, and never reach
+/// the terminal.
 fn name(row: &Row) -> String {
     let name = printable::escape(&row.name).into_owned();
     match row.client {
@@ -166,7 +167,8 @@ fn name(row: &Row) -> String {
     }
 }
 
-/// Requests, bytes, time on a core or of waiting, all of a second, and how far the ranking figure may be too high.
+/// The columns of a row, all per second: requests, bytes, CPU or wait time, and the maximum overestimate of the sort
+/// column.
 fn figures(row: &Row) -> [String; 4] {
     [
         amount(row.requests_per_s),
@@ -217,7 +219,7 @@ fn duration(ms: i64) -> String {
     }
 }
 
-/// The same without a screen: every list, in the order that was asked for.
+/// The report of `--once`: all lists as plain text, the selected one first.
 pub fn text(model: &Model) -> String {
     let Some((top, step)) = model.latest() else { return String::new() };
     let mut out = format!(
@@ -260,7 +262,7 @@ pub mod tests {
         Row { name: name.into(), client: None, requests_per_s, bytes_per_s, time_us_per_s, error_per_s: 0.0 }
     }
 
-    /// A server with something to see.
+    /// A sample with an entry in every list.
     pub fn top() -> Top {
         let session =
             Row { client: Some(([10, 0, 0, 7], 40_123).into()), ..row("0x100000a", 1234.0, 5_600_000.0, 250_000.0) };

@@ -1,8 +1,8 @@
 //! `oxkeeper top`: shows on the terminal which clients and paths load a server. It polls the four-letter word `otop`,
 //! or the admin server's equivalent command `top`. Must not depend on the server's modules.
 //!
-//! `ask` fetches the data, `model` holds it and `draw` renders it. Only this file and `ask` use the terminal, the
-//! network or the clock.
+//! `fetch` requests the samples, `model` holds them and `draw` renders them. Only this file and `fetch` use the
+//! terminal, the network or the clock.
 
 mod ask;
 mod draw;
@@ -22,7 +22,7 @@ use std::io::Write;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// Who loads a live server.
+/// Arguments of `top`.
 #[derive(Debug, Parser)]
 #[command(
     name = "oxkeeper top",
@@ -32,7 +32,8 @@ use std::time::Duration;
                   OXKEEPER_ADMIN_AUTH='digest user:password'."
 )]
 pub struct Args {
-    /// Client addresses, host:port; 4lw.commands.whitelist must allow otop [default: $OXKEEPER_SERVER, or 127.0.0.1:2181]
+    /// Client addresses, host:port; 4lw.commands.whitelist must allow otop [default: $OXKEEPER_SERVER, or
+    /// 127.0.0.1:2181]
     #[arg(value_name = "SERVER")]
     servers: Vec<String>,
     /// The same as SERVER
@@ -56,7 +57,7 @@ pub struct Args {
     /// Output format of --once
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
-    /// As CLIENT_JVMFLAGS say
+    /// The TLS settings from `CLIENT_JVMFLAGS`.
     #[arg(skip)]
     tls: Option<Dialler>,
     /// From `OXKEEPER_ADMIN_AUTH`. Not a flag, because other users can read a command line.
@@ -87,7 +88,8 @@ enum Format {
     Json,
 }
 
-/// Runs it; the exit code is 0, or 1 when the server does not answer. `variable` looks a variable of the environment up.
+/// Runs the command. The exit code is 0, 1 if a server does not respond, or 2 for invalid settings. `variable` looks up
+/// an environment variable.
 pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
     execute(Args::parse_from(words), variable)
 }
@@ -161,7 +163,7 @@ fn all_responded(models: &[Model]) -> Result<(), String> {
     if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
 }
 
-/// What `--once --format json` prints: the server's own datum, and what two of them say of the time between.
+/// The output of `--once --format json`: the second sample, and the rates since the first.
 #[derive(Serialize)]
 struct Once<'a> {
     server: &'a str,
@@ -189,7 +191,7 @@ fn once(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
     Ok(all_responded(&models)?)
 }
 
-/// What happens while somebody looks.
+/// An input of the interactive screen.
 enum Happening {
     Key(KeyCode, KeyModifiers),
     Redraw,
@@ -257,7 +259,7 @@ fn press(model: &mut Model, key: KeyCode) {
     }
 }
 
-/// Until the other end of `stopped` goes.
+/// Waits for `pause`. Returns false as soon as the sender of `stopped` is dropped.
 fn goes_on(stopped: &Receiver<()>, pause: Duration) -> bool {
     matches!(stopped.recv_timeout(pause), Err(RecvTimeoutError::Timeout))
 }
@@ -270,7 +272,7 @@ fn read_keys(to: &Sender<Happening>, stopped: &Receiver<()>) {
                 Ok(Event::Key(key)) if key.kind != KeyEventKind::Release => Happening::Key(key.code, key.modifiers),
                 Ok(Event::Resize(..)) => Happening::Redraw,
                 Ok(_) => continue,
-                // Without a keyboard there is nobody to look.
+                // Quit if the terminal can no longer be read.
                 Err(_) => Happening::Key(KeyCode::Esc, KeyModifiers::NONE),
             },
             Err(_) => Happening::Key(KeyCode::Esc, KeyModifiers::NONE),

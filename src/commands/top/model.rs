@@ -1,4 +1,4 @@
-//! What is known of the server, and what the person looks at. Pure: answers and keys in, something to draw out.
+//! The state of the screen for one server: its samples and the user's selection. No I/O.
 
 use crate::telemetry::admin::top::Top;
 use crate::telemetry::talkers::Measure;
@@ -6,10 +6,10 @@ use clap::ValueEnum;
 use serde::Serialize;
 use std::collections::VecDeque;
 
-/// Points of the history that are kept.
+/// The number of points kept for the chart.
 const HISTORY_MAX: usize = 600;
 
-/// What is listed.
+/// The list to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Dimension {
     /// Sessions.
@@ -27,7 +27,7 @@ pub enum Dimension {
 }
 
 impl Dimension {
-    /// In the order of their keys.
+    /// All lists, in the order of the keys 1 to 6.
     pub const ALL: [Dimension; 6] = [
         Dimension::Sessions,
         Dimension::Addresses,
@@ -37,7 +37,7 @@ impl Dimension {
         Dimension::Watches,
     ];
 
-    /// Its title.
+    /// The title of the list.
     pub fn name(self) -> &'static str {
         match self {
             Dimension::Sessions => "sessions",
@@ -50,10 +50,10 @@ impl Dimension {
     }
 }
 
-/// What happened between two answers.
+/// The rates between two samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct Step {
-    /// Seconds between them.
+    /// The time between the samples.
     pub seconds: f64,
     /// Packets received each second.
     pub received_per_s: f64,
@@ -63,11 +63,11 @@ pub struct Step {
     pub bytes_received_per_s: f64,
     /// Mean latency of the requests answered, ms.
     pub latency_ms: f64,
-    /// Requests refused each second, for a budget or a rate.
+    /// Requests rejected per second by a budget or a rate limit.
     pub refused_per_s: f64,
 }
 
-/// What is known, and what is looked at.
+/// The samples of one server, and the selected list and sort order.
 #[derive(Debug, Clone)]
 pub struct Model {
     server: String,
@@ -82,13 +82,12 @@ pub struct Model {
 }
 
 impl Model {
-    /// Nothing is known yet.
     pub fn new(server: String, dimension: Dimension, measure: Measure) -> Self {
         let (latest, step, history, paused, trouble) = (None, Step::default(), VecDeque::new(), false, None);
         Model { server, latest, step, history, dimension, measure, paused, trouble }
     }
 
-    /// The server has answered.
+    /// Records a sample, unless the screen is paused.
     pub fn take(&mut self, top: Top) {
         self.trouble = None;
         if self.paused {
@@ -104,17 +103,16 @@ impl Model {
         self.latest = Some(top);
     }
 
-    /// The server has not answered. What is known stays to be seen.
+    /// Records a failed poll. The last sample stays visible.
     pub fn failed(&mut self, why: String) {
         self.trouble = Some(why);
     }
 
-    /// Whom it shows.
     pub fn server(&self) -> &str {
         &self.server
     }
 
-    /// The latest answer, and what happened before it.
+    /// The latest sample, and the rates since the one before it.
     pub fn latest(&self) -> Option<(&Top, Step)> {
         self.latest.as_ref().map(|top| (top, self.step))
     }
@@ -124,49 +122,48 @@ impl Model {
         self.history.iter().copied()
     }
 
-    /// What is listed.
     pub fn dimension(&self) -> Dimension {
         self.dimension
     }
 
-    /// What the list is sorted by.
+    /// The sort column.
     pub fn measure(&self) -> Measure {
         self.measure
     }
 
-    /// Whether answers are let go by.
+    /// Whether new samples are discarded.
     pub fn is_paused(&self) -> bool {
         self.paused
     }
 
-    /// Why there is no newer answer.
+    /// The error of the last poll, if it failed.
     pub fn trouble(&self) -> Option<&str> {
         self.trouble.as_deref()
     }
 
-    /// Sorts by another measure.
+    /// Selects the sort column.
     pub fn sort(&mut self, measure: Measure) {
         self.measure = measure;
     }
 
-    /// Lists something else.
+    /// Selects a list.
     pub fn show(&mut self, dimension: Dimension) {
         self.dimension = dimension;
     }
 
-    /// So many lists further.
+    /// Advances the selection by `steps` lists, wrapping around.
     pub fn turn(&mut self, steps: usize) {
         let at = Dimension::ALL.iter().position(|dimension| *dimension == self.dimension).unwrap_or(0);
         self.dimension = Dimension::ALL[(at + steps) % Dimension::ALL.len()];
     }
 
-    /// Stops the picture, or lets it go on.
+    /// Pauses or resumes the screen.
     pub fn pause(&mut self) {
         self.paused = !self.paused;
     }
 }
 
-/// Nothing between answers of a server that was restarted or whose figures were reset.
+/// The rates between two samples; `None` if the server was restarted or its counters were reset in between.
 fn step(before: &Top, after: &Top) -> Option<Step> {
     let seconds = (after.uptime_ms - before.uptime_ms) as f64 / 1e3;
     if seconds <= 0.0 || after.packets_received < before.packets_received || after.latency.count < before.latency.count

@@ -1,4 +1,4 @@
-//! Access lists: getAcl, setAcl, and the text form of a list (`AclParser`).
+//! The shell commands `getAcl` and `setAcl`, and the text form of an ACL (`AclParser`).
 
 use super::{Context, version};
 use crate::commands::cli::datum::Datum;
@@ -10,9 +10,9 @@ use crate::wire::proto::acl::{ADMIN, Acl, CREATE, DELETE, READ, WRITE};
 pub(super) const GET: Options = Options::any(&[flag("s", "stats")]);
 pub(super) const SET: Options = Options::any(&[flag("s", "stats"), valued("v", "version"), flag("R", "recursive")]);
 
-/// Reads `scheme:id:perms,...`. As in the original, what is wrong is said and left out.
+/// Parses `scheme:id:perms,...`. As in zkCli.sh, invalid parts are reported and skipped.
 pub(super) fn parse(cx: &Context, text: &str) -> Vec<Acl> {
-    // As Java splits: empty pieces at the end do not count, but a text without a comma is one piece.
+    // As Java's `String.split`: trailing empty parts are dropped, but a text without a comma is one part.
     let pieces = text.split(',').take(match text.trim_end_matches(',') {
         "" => usize::from(text.is_empty()),
         kept => kept.split(',').count(),
@@ -61,7 +61,7 @@ pub(super) fn set(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     cx.say(&Datum::Done { path: args.path(), stat: args.has("s").then_some(&stat) })
 }
 
-/// Sets the list of each node; one that refuses is said, and the others go on.
+/// Sets the ACL of each znode in a subtree. A rejected setACL is reported and does not stop the walk.
 fn set_below(cx: &Context, path: &str, acl: &[Acl], version: i32) -> Result<(), Failure> {
     let set = |path: &str| match cx.session.set_acl(path, acl, version) {
         Ok(_) => Ok(()),
@@ -72,7 +72,7 @@ fn set_below(cx: &Context, path: &str, acl: &[Acl], version: i32) -> Result<(), 
     };
     cx.session.data(path, false)?;
     set(path)?;
-    // Not a question ahead: the list that was just set may forbid it.
+    // No prefetching: getChildren must be checked against the ACL that was just set.
     walk(cx.session, path, (Order::Depth, 1), children, |node| {
         let answer = node.answer?;
         answer.names.iter().try_for_each(|name| set(&crate::commands::cli::path::child(&node.path, name)))?;

@@ -1,4 +1,4 @@
-//! The ensemble and the session: config, reconfig, sync, version, whoami, addauth, close.
+//! The shell commands for the ensemble and the session: config, reconfig, sync, version, whoami, addauth and close.
 
 use super::Context;
 use crate::commands::cli::datum::Datum;
@@ -27,7 +27,7 @@ pub(super) fn config(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     cx.say(&Datum::Configuration { title: "", text: &text, stat: args.has("s").then_some(&stat) })
 }
 
-/// `ConfigUtils.getClientConfigStr`: the version and where clients connect, by ascending id.
+/// `ConfigUtils.getClientConfigStr`: the version and the client addresses, by ascending server id.
 fn client_text(text: &str) -> String {
     let lines = Properties::parse(text.as_bytes()).unwrap_or_default();
     let version = lines.get("version").map_or("", |line| line.value.as_str());
@@ -85,7 +85,7 @@ pub(super) fn reconfig(cx: &Context, args: &Parsed) -> Result<(), Failure> {
 fn members_of(file: &str) -> Result<String, String> {
     let bytes = crate::config::text::read_bytes(file.as_ref()).map_err(|error| error.to_string())?;
     let lines = Properties::parse(&bytes).map_err(|error| error.to_string())?;
-    // `config` prints a version, and what it prints may be saved and come back.
+    // The output of `config` has a version line, and must be accepted as input.
     if let Some(line) = lines.entries.iter().find(|line| line.key != "version" && !Ensemble::owns(&line.key)) {
         return Err(format!("Unrecognised parameter: {}", line.key));
     }

@@ -1,4 +1,4 @@
-//! What zkCli.sh lacks, for looking around: tree, find, watch.
+//! The shell commands `tree`, `find` and `watch`, which zkCli.sh does not have.
 
 use super::{Context, number};
 use crate::client::{Client, Error, WatchMode};
@@ -34,7 +34,7 @@ pub(super) const WATCH: Options =
     Options::any(&[valued("n", "stop after this many events"), valued("t", "stop after this many seconds")]);
 pub(super) const WATCH_USAGE: &str = "[-n events] [-t seconds] [path]";
 
-/// Said where it matters that a server does not tell kinds.
+/// The warning for a server that does not report znode types.
 pub(super) const UNTOLD: &str = "This server reports container and TTL znodes as persistent";
 
 fn levels(args: &Parsed) -> Result<usize, Failure> {
@@ -45,7 +45,7 @@ pub(super) fn tree(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let (top, levels) = (args.word(1).unwrap_or("/"), levels(args)?);
     crate::commands::cli::path::check(top, false).map_err(Failure::Said)?;
     let (mut nodes, mut bytes, mut refused) = (0, 0, None);
-    // For each level above the present node: how many of its nodes are still to come.
+    // For each level down to the current znode: the number of siblings not yet visited.
     let mut to_come: Vec<usize> = Vec::new();
     let kinds = Kinds::default();
     let ask = move |client, path| known(client, path, kinds.clone());
@@ -76,11 +76,11 @@ pub(super) fn tree(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         }
     })?;
     cx.say(&Datum::TreeSize { nodes, bytes })?;
-    // What was not seen makes the command fail, so that nobody takes the picture for the whole.
+    // An unreadable znode fails the command, so that a partial tree is not mistaken for a complete one.
     refused.map_or(Ok(()), Err)
 }
 
-/// The lines in front of a node, from what is still to come at each level.
+/// The tree lines before a znode's name, from the number of remaining siblings at each level.
 fn branches(to_come: &[usize]) -> String {
     let Some((last, above)) = to_come.split_last() else { return String::new() };
     let mut lines: String = above.iter().map(|left| if *left > 0 { "│   " } else { "    " }).collect();
@@ -88,7 +88,7 @@ fn branches(to_come: &[usize]) -> String {
     lines
 }
 
-/// What is looked for.
+/// The search criteria of `find`.
 struct Wanted<'a> {
     name: Option<&'a str>,
     kind: Option<&'a str>,
@@ -145,7 +145,7 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// What is asked about a node that may be the one.
+/// The state of a znode that `find` compares with its criteria.
 struct Looked {
     known: Known,
     data: Vec<u8>,
@@ -202,11 +202,11 @@ pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     }
 }
 
-/// Whether a name is what a pattern says: `*` is any text, `?` any character.
+/// Whether a name matches a glob pattern: `*` is any text, and `?` any character.
 fn matches(pattern: &str, name: &str) -> bool {
     let (pattern, name): (Vec<char>, Vec<char>) = (pattern.chars().collect(), name.chars().collect());
     let (mut p, mut n) = (0, 0);
-    // Where the last star was, and how much of the name it has taken.
+    // The backtracking point: the position of the last `*`, and the end of the text that it matches.
     let mut star: Option<(usize, usize)> = None;
     while n < name.len() {
         match pattern.get(p) {
@@ -241,7 +241,7 @@ pub(super) fn watch(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         cx.session.watches().remove(Removal::Recursive, path);
     }
     match seen {
-        // Ctrl-C is how a person ends it.
+        // Ctrl-C is the normal way to end this command.
         Err(Failure::Interrupted) => Ok(()),
         other => other,
     }

@@ -1,5 +1,5 @@
-//! The table of commands: names, usage, options and what they do. One entry for each, read by the shell, by `help`, by
-//! the usage of the original and by completion. Each family of commands has a file of its own.
+//! The table of shell commands: name, usage, options and handler. Dispatch, `help`, the usage text of zkCli.sh and
+//! completion all read it. Each group of commands has its own file.
 
 mod acl;
 mod ensemble;
@@ -17,13 +17,11 @@ use super::error::Failure;
 use super::options::{Options, Parsed};
 use super::session::Session;
 
-/// What a command works with.
+/// The environment in which a command runs.
 pub struct Context<'s> {
-    /// The session.
     pub session: &'s Session,
-    /// Where it prints.
     pub console: &'s Console,
-    /// Whether standard input is where the commands come from.
+    /// Whether the shell reads its commands from standard input.
     pub scripted: bool,
 }
 
@@ -37,28 +35,26 @@ impl Context<'_> {
     }
 }
 
-/// Does what a command does.
+/// The handler of a command.
 type Run = fn(&Context, &Parsed) -> Result<(), Failure>;
 
-/// A command.
+/// An entry of the command table.
 pub struct Command {
-    /// Its name.
     pub name: &'static str,
-    /// What stands behind its name.
+    /// The syntax of the arguments.
     pub usage: &'static str,
-    /// Its options.
     pub options: Options,
     /// Whether its usage explains the options.
     explained: bool,
-    /// The fewest and the most words, itself among them.
+    /// The minimum and maximum number of positional arguments, including the command name.
     words: (usize, usize),
-    /// What it is for, of commands that zkCli.sh lacks.
+    /// The description of a command that zkCli.sh does not have.
     pub own: Option<&'static str>,
-    /// What it does; nothing for those that the shell itself does.
+    /// `None` for the built-in commands, which `shell` runs itself.
     run: Option<Run>,
 }
 
-/// As many words as one likes.
+/// No limit on the number of arguments.
 const ANY: usize = usize::MAX;
 
 const fn command(name: &'static str, usage: &'static str, options: Options, least: usize, run: Run) -> Command {
@@ -82,18 +78,18 @@ impl Command {
         Command { own: Some(what), ..self }
     }
 
-    /// How it is used, and what its options are for where that is worth a line.
+    /// The usage line, followed by the options if zkCli.sh explains them.
     pub fn usage(&self) -> String {
         let line = format!("{} {}", self.name, self.usage);
         if self.explained { format!("{line}\n{}", self.options.help()) } else { line }
     }
 
-    /// Whether the shell itself does it.
+    /// Whether `shell` runs the command itself.
     pub fn is_of_shell(&self) -> bool {
         self.run.is_none()
     }
 
-    /// Does it. Words are the whole line, the command's name first.
+    /// Parses the arguments and runs the command. The first argument is the command name.
     pub fn run(&self, context: &Context, words: &[String]) -> Result<(), Failure> {
         let Some(run) = self.run else { return Ok(()) };
         let parsed = self.options.parse(words).map_err(Failure::Said)?;
@@ -104,7 +100,7 @@ impl Command {
     }
 }
 
-/// All commands, sorted by name as the original sorts them.
+/// All commands, sorted by name as in zkCli.sh.
 pub static COMMANDS: &[Command] = &[
     command("addWatch", watching::ADD_USAGE, watching::ADD, 2, watching::add).at_most(2),
     command("addauth", "scheme auth", Options::NONE, 2, ensemble::add_auth),
@@ -157,33 +153,33 @@ pub static COMMANDS: &[Command] = &[
     command("whoami", "", Options::NONE, 0, ensemble::who_am_i),
 ];
 
-/// The command of a name.
+/// Looks up a command by name.
 pub fn find(name: &str) -> Option<&'static Command> {
     // As in Apache ZooKeeper 3.10.
     let name = if name == "exit" { "quit" } else { name };
     COMMANDS.iter().find(|command| command.name == name)
 }
 
-/// The list that the original shows when it does not know a command: its own commands.
+/// The usage text that zkCli.sh prints for an unknown command. It lists only the commands of zkCli.sh.
 pub fn original_usage() -> String {
     let head = "ZooKeeper -server host:port -client-configuration properties-file cmd args".to_owned();
     let original = COMMANDS.iter().filter(|command| command.own.is_none());
     original.fold(head, |text, command| format!("{text}\n\t{} {}", command.name, command.usage))
 }
 
-/// Everything there is.
+/// The output of `help`, which lists all commands.
 pub fn help() -> String {
     let own = COMMANDS.iter().filter_map(|command| Some((command, command.own?)));
     let head = format!("{}\nCommands that zkCli.sh does not have:", original_usage());
     own.fold(head, |text, (command, what)| format!("{text}\n\t{} {}  # {what}", command.name, command.usage))
 }
 
-/// A whole number of Java.
+/// Parses an integer. The error has the text of Java's `NumberFormatException`.
 fn number<T: std::str::FromStr>(text: &str) -> Result<T, Failure> {
     text.parse().map_err(|_| Failure::Said(format!("For input string: \"{text}\"")))
 }
 
-/// The value of an option as a version; without the option any version will do.
+/// The expected version from `-v`, or -1 for any version.
 fn version(parsed: &Parsed) -> Result<i32, Failure> {
     parsed.value("v").map_or(Ok(-1), number)
 }

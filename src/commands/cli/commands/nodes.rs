@@ -1,4 +1,4 @@
-//! One node: create, delete, get, set, stat, and what is counted below it or belongs to the session.
+//! The shell commands create, delete, get, set, stat, getAllChildrenNumber and getEphemerals.
 
 use super::{Context, version};
 use crate::client::CreateMode;
@@ -116,7 +116,7 @@ pub(super) fn delete(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     cx.say(&Datum::Done { path: args.path(), stat: None })
 }
 
-/// Whether to leave a watch: by its option, or by any word behind the path, as old releases had it.
+/// Whether to set a watch: with `-w`, or with any argument after the path (the deprecated syntax).
 pub(super) fn watching(cx: &Context, args: &Parsed, name: &str, options: &str) -> bool {
     let old = args.words.len() > 2;
     if old {

@@ -32,7 +32,7 @@ pub(super) const DELETE: Options = Options {
     together: Together::AtMostOne,
 };
 
-/// Which number an option is about, and whether it counts nodes.
+/// Each option, its quota key, and whether it limits the number of znodes rather than bytes.
 const KEYS: [(&str, &str, bool); 4] =
     [("n", COUNT, true), ("b", BYTES, false), ("N", COUNT_HARD, true), ("B", BYTES_HARD, false)];
 
@@ -49,7 +49,7 @@ fn read(cx: &Context, path: &str) -> Result<Limits, Failure> {
     Ok(Limits::parse(data.as_deref().unwrap_or_default()))
 }
 
-/// True for the failure that means: there is no such node.
+/// Whether the failure is NoNode.
 fn is_missing(failure: &Failure) -> bool {
     failure.code() == Some(ErrorCode::NO_NODE)
 }
@@ -71,7 +71,7 @@ pub(super) fn list(cx: &Context, args: &Parsed) -> Result<(), Failure> {
 
 pub(super) fn set(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let path = args.path();
-    // What is wrong here is said, and yet counts as done: so the original's exit codes have it.
+    // As in zkCli.sh, the next two errors are printed, but the exit code is 0.
     if path.starts_with(QUOTA) {
         cx.remark(&format!("cannot set a quota under the path: {QUOTA}"));
         return Ok(());
@@ -91,7 +91,7 @@ pub(super) fn set(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     write(cx, path, &wanted)
 }
 
-/// The numbers that the options give.
+/// Parses the limits in the options.
 fn wanted(args: &Parsed) -> Result<Vec<(&'static str, i64)>, &'static str> {
     let mut wanted = Vec::new();
     for (option, key, nodes) in KEYS {
@@ -115,7 +115,7 @@ fn trimmed(quota_path: &str) -> &str {
 
 fn no_quota_below(cx: &Context, path: &str) -> Result<(), Failure> {
     let top = format!("{QUOTA}{path}");
-    // Refuses the root, as the original does here: a quota of it would break a server of Java's for good.
+    // This rejects the root, as zkCli.sh does. A quota on the root would permanently break a Java server.
     check(&top, false).map_err(Failure::Said)?;
     let looked = walk(cx.session, &top, (Order::Depth, AHEAD), children, |node| {
         let answer = node.answer?;
@@ -147,7 +147,7 @@ fn no_quota_above(cx: &Context, path: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates a node that may be there already.
+/// Creates a znode unless it exists.
 fn ensure(cx: &Context, path: &str) -> Result<(), Failure> {
     match cx.session.create(path, None, &Acl::open_unsafe(), CreateMode::Persistent) {
         Err(failure) if failure.code() != Some(ErrorCode::NODE_EXISTS) => Err(failure),
@@ -182,7 +182,7 @@ fn write(cx: &Context, path: &str, wanted: &[(&'static str, i64)]) -> Result<(),
     cx.session.set_data(&limits_path, limits.to_string().as_bytes(), -1).map(drop)
 }
 
-/// A limit below what there is already.
+/// Warns of limits that are below the current usage.
 fn warn(cx: &Context, limits: &Limits, usage: &Limits) -> Result<(), Failure> {
     for (what, soft, hard) in [("count", COUNT, COUNT_HARD), ("bytes", BYTES, BYTES_HARD)] {
         let there_is = usage.get(soft);
@@ -220,7 +220,7 @@ fn delete_quota(cx: &Context, args: &Parsed, path: &str) -> Result<(), Failure> 
     for name in cx.session.children(&node, false)?.0 {
         cx.session.delete(&format!("{node}/{name}"), -1)?;
     }
-    // What is empty above goes too.
+    // Also delete the ancestors in the quota tree that have no children left.
     while node != QUOTA && cx.session.children(&node, false)?.0.is_empty() {
         cx.session.delete(&node, -1)?;
         node.truncate(node.rfind('/').unwrap_or(0));

@@ -1,4 +1,4 @@
-//! Many nodes at once: ls, deleteall.
+//! The shell commands `ls` and `deleteall`.
 
 use super::{Context, number};
 use crate::client::{Error, Op, OpResult, Pending, multi_results};
@@ -15,9 +15,9 @@ pub(super) const LIST: Options =
     Options::any(&[flag("?", "help"), flag("s", "stat"), flag("w", "watch"), flag("R", "recurse")]);
 pub(super) const DELETE_ALL: Options = Options::any(&[valued("b", "batch size")]);
 
-/// Deletions in one transaction, without a word.
+/// The default number of deletes per multi.
 const BATCH: i32 = 1000;
-/// Transactions under way (`ZKUtil.deleteInBatch`).
+/// The maximum number of outstanding multis (`ZKUtil.deleteInBatch`).
 const BATCHES_MAX: usize = 10;
 /// Bytes of one transaction. The first limit fits the default `jute.maxbuffer`. A server with a smaller one closes the
 /// connection, and the next limit is tried.
@@ -43,7 +43,7 @@ pub(super) fn list(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     cx.say(&Datum::Children { path, names: &names, stat: args.has("s").then_some(&stat) })
 }
 
-/// A node, then its children, then what is below each of them (`ZKUtil.visitSubTreeDFS`).
+/// Prints a znode, its children, and then the descendants of each child (`ZKUtil.visitSubTreeDFS`).
 fn list_below(cx: &Context, path: &str, watch: bool) -> Result<(), Failure> {
     cx.session.data(path, watch)?;
     cx.say(&Datum::Path { path })?;
@@ -61,7 +61,7 @@ fn show(cx: &Context, path: &str, names: &[String]) -> Result<(), Failure> {
     names.iter().try_for_each(|name| cx.say(&Datum::Path { path: &child(path, name) }))
 }
 
-/// The same with a watch on each node: one question after the other, so that a failure leaves no watch behind it.
+/// Lists a subtree and sets a watch on each znode. It does not prefetch, so no watch is set after a failure.
 fn list_watching(cx: &Context, path: &str) -> Result<(), Failure> {
     let mut next = vec![path.to_owned()];
     while let Some(path) = next.pop() {
@@ -104,7 +104,7 @@ fn leaves_first(cx: &Context, path: &str) -> Result<Vec<String>, Failure> {
     Ok(found)
 }
 
-/// Cuts paths into batches of at most `count_max` deletions and `bytes_max` bytes. A longer path goes alone.
+/// Splits paths into batches of at most `count_max` deletes and `bytes_max` bytes. A longer path gets its own batch.
 fn batches(mut paths: &[String], count_max: usize, bytes_max: usize) -> impl Iterator<Item = &[String]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
@@ -141,7 +141,7 @@ fn delete_within_packet_limit(cx: &Context, mut paths: Vec<String>, count_max: u
     }
 }
 
-/// What became of batches, from best to worst.
+/// The result of sending batches, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Deleted,
@@ -149,7 +149,7 @@ enum Outcome {
     ConnectionLost,
 }
 
-/// Deletes in transactions, some of them under way at a time. After a failure no more are begun.
+/// Sends each batch as a multi, with up to [`BATCHES_MAX`] outstanding. Sends no more after a failure.
 async fn delete_batches(cx: &Context<'_>, batches: &[&[String]]) -> Result<Outcome, Failure> {
     let is_deleted = |results: Vec<OpResult>| results.iter().all(|result| !matches!(result, OpResult::Failed(_)));
     let finish = async |pending: Pending| match pending.reply().await {

@@ -1,7 +1,7 @@
-//! Shell commands that move or compare whole subtrees: `export`, `import`, `cp` and `diff`. They handle data, znode types
-//! and ACLs. A subtree is read znode by znode, so the result is no snapshot of one moment.
+//! Shell commands that move or compare whole subtrees: `export`, `import`, `cp` and `diff`. They handle data, znode
+//! types and ACLs. A subtree is read znode by znode, so the result is not a point-in-time snapshot.
 //!
-//! `document` defines the file format, and `commands::subtree` writes the znodes. Must not depend on the server.
+//! `export_format` defines the file format, and `commands::subtree` writes the znodes. Must not depend on the server.
 
 use super::Context;
 use super::explore::UNTOLD;
@@ -50,7 +50,7 @@ pub(super) const COPY_USAGE: &str = "[-r] [-skip|-overwrite] [-p] [-n] source ta
 pub(super) const DIFF: Options = Options::any(&[flag("f", "the first argument is a file written by export")]);
 pub(super) const DIFF_USAGE: &str = "path path | -f file [path]";
 
-/// All there is to know about a node.
+/// The complete state of a znode.
 struct Whole {
     names: Vec<String>,
     data: Option<Vec<u8>>,
@@ -69,7 +69,7 @@ async fn whole(client: Client, path: String, kinds: Kinds) -> Result<Whole, Erro
     let (children, data, acl) =
         tokio::try_join!(client.children(&path, false), client.get_data(&path, false), client.acl(&path))?;
     let (mut names, (data, stat), (acl, _)) = (children.0, data, acl);
-    // The system's own subtree is no one's to carry over.
+    // `/zookeeper` belongs to the server and is not transferred.
     let system = ZOOKEEPER.trim_start_matches('/');
     names.retain(|name| path != "/" || name != system);
     sort(&mut names);
@@ -154,7 +154,7 @@ pub(super) fn export(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         out.flush().and_then(|()| out.get_ref().sync_all()).map_err(wrong)?;
         std::fs::rename(&unfinished, file).map_err(wrong)
     });
-    // Half a document is worse than none.
+    // Leave no partial export behind.
     done.inspect_err(|_| drop(std::fs::remove_file(&unfinished)))
 }
 

@@ -1,4 +1,4 @@
-//! Watches that stay: addWatch, removewatches.
+//! The shell commands `addWatch` and `removewatches`.
 
 use super::Context;
 use crate::client::WatchMode;

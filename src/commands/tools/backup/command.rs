@@ -1,4 +1,4 @@
-//! Taking a backup, going on with one, and following a server until told to stop.
+//! `oxkeeper backup`: creates a backup or continues one, and with `--follow` keeps copying new transactions.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -22,10 +22,10 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 
-/// A server purges and takes snapshots meanwhile; so often the whole is tried anew.
+/// The number of attempts beside a running server, which may purge files or write snapshots during the backup.
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
-/// Stands beside the files of a first backup until it is whole: who finds it may begin anew.
+/// The marker file of an incomplete first backup. A run that finds it may discard the files and start again.
 const UNFINISHED: &str = "unfinished-backup";
 
 /// Arguments of `backup`.
@@ -41,8 +41,8 @@ pub struct Backup {
     /// The last transaction to copy, such as 0x1f or 31. Default: the last one in the log.
     #[arg(long, value_parser = parse_zxid)]
     zxid: Option<Zxid>,
-    /// Ask this server (host:port) for the last committed transaction, and copy no further: a member of an ensemble logs
-    /// transactions before they are committed, and may have to truncate them.
+    /// Ask this server (host:port) for the last committed transaction, and copy no further: a member of an ensemble
+    /// logs transactions before they are committed, and may have to truncate them.
     #[arg(long, conflicts_with = "zxid")]
     server: Option<String>,
     /// Keep copying new transactions, until SIGINT or SIGTERM.
@@ -63,7 +63,7 @@ fn seconds(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Takes or continues a backup. Exit code 1 when the digests of the files do not agree.
+/// Creates or continues a backup. The exit code is 1 on a digest mismatch.
 pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     let from = folders(&args.dir, args.log_dir.as_deref())?;
     for dir in [&from.snapshots, &from.logs] {
@@ -84,7 +84,7 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     }
     to.open(&RealDisk, true)?;
     let _lock = FolderLock::take(&to)?;
-    // Read again now that nobody else writes there: another run may have just finished it.
+    // Read the manifest again under the lock: another run may have just finished the backup.
     let mut copied = match &Manifest::read(&args.backup)? {
         Some(manifest) => go_on(args, &from, &to, manifest)?,
         None => begin(args, &from, &to, if held.is_some() { ATTEMPTS } else { 1 })?,
@@ -102,7 +102,7 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     Ok(u8::from(copied.replay.digest_mismatches > 0))
 }
 
-/// A backup in the server's own folders would be found by the server.
+/// Rejects a backup within the server's data directories, where the server would find its files.
 fn refuse_inside(from: &Dirs, backup: &Path) -> Result<(), Failure> {
     let Ok(backup) = backup.canonicalize() else { return Ok(()) };
     let own = [&from.snapshots, &from.logs].into_iter().filter_map(|dir| dir.canonicalize().ok());
@@ -115,12 +115,12 @@ fn refuse_inside(from: &Dirs, backup: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether a backup was begun there and not finished.
+/// Whether the directory holds an incomplete first backup.
 pub fn is_unfinished(backup: &Dirs) -> bool {
     backup.snapshots.join(UNFINISHED).is_file()
 }
 
-/// True for a folder that is not there, or has nothing in it but what a backup that failed may have begun.
+/// True if the directory is missing or empty, or holds only the remains of a failed backup.
 fn is_new(dir: &Path) -> Result<bool, Failure> {
     let failed = |error: std::io::Error| Failure::new(format!("{}: cannot list the directory: {error}", dir.display()));
     if !dir.exists() || is_unfinished(&dirs_of(dir)) {
@@ -167,7 +167,7 @@ fn begin(args: &Backup, from: &Dirs, to: &Dirs, attempts: u32) -> Result<Copied,
         match result {
             Ok(copied) => return Ok(copied),
             Err(failure) => {
-                // What was begun is of no use, and would be taken for somebody's data the next time.
+                // Remove the partial files: the next run would mistake them for unrelated data.
                 discard(to);
                 if attempt == attempts {
                     return Err(failure);
@@ -179,19 +179,20 @@ fn begin(args: &Backup, from: &Dirs, to: &Dirs, attempts: u32) -> Result<Copied,
     }
 }
 
-/// Removes what was begun in folders that were empty before, and last of all what says so.
+/// Removes the files of an incomplete backup or restore, the marker last. The directories were empty before it.
 pub fn discard(to: &Dirs) {
     for dir in [&to.snapshots, &to.logs] {
         let mut names = RealDisk.list(dir).unwrap_or_default();
         names.sort_by_key(|name| name == UNFINISHED);
         for name in names {
-            // The failure that led here is the one to tell.
+            // A cleanup error must not hide the failure that caused the cleanup.
             let _ = RealDisk.remove(&dir.join(name));
         }
     }
 }
 
-/// The snapshot first, then the end of the logs: so what the snapshot saw is in the logs, once they are long enough.
+/// One attempt at a first backup. It chooses the snapshot before it finds the end of the logs, so that the logs cover
+/// all changes in that fuzzy snapshot.
 fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<Copied, Failure> {
     let (base, seen) = match args.zxid {
         Some(zxid) => (base_for(from, zxid)?, zxid),
@@ -214,7 +215,7 @@ fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<Copied, Failure> {
     Ok(copied)
 }
 
-/// The newest snapshot that leads to a transaction: it must not have seen a later one.
+/// The newest snapshot from which replay reaches the state at `zxid`. It must contain no later change.
 pub fn base_for(from: &Dirs, zxid: Zxid) -> Result<SnapshotName, Failure> {
     let snapshots = from.list_snapshots(&RealDisk)?;
     base_snapshot(&RealDisk, from, &snapshots, zxid).map_err(|why| {
@@ -224,7 +225,7 @@ pub fn base_for(from: &Dirs, zxid: Zxid) -> Result<SnapshotName, Failure> {
     })
 }
 
-/// The newest snapshot that can be read and is whole, and the latest change in it.
+/// The newest valid snapshot, and the zxid of the latest change in it.
 pub fn newest(from: &Dirs) -> Result<(SnapshotName, Zxid), Failure> {
     for name in from.list_snapshots(&RealDisk)? {
         if !matches!(looks_whole(&RealDisk, from, &name), Ok(true)) {
@@ -241,7 +242,7 @@ pub fn newest(from: &Dirs) -> Result<(SnapshotName, Zxid), Failure> {
     Err(Failure::new(format!("{}: there is no valid snapshot to start from", from.snapshots.display())))
 }
 
-/// Remembers the latest change of any node.
+/// Finds the highest zxid among the znodes of a snapshot.
 pub struct Latest(pub Zxid);
 
 impl Restore for Latest {
@@ -317,7 +318,7 @@ fn tell(args: &Backup, manifest: &Manifest, differences: Option<String>, out: &m
     out.flush()
 }
 
-/// Copies what the server logs, step by step; after each the backup is whole.
+/// Copies new transactions at each interval, until a signal arrives. The backup is consistent after each round.
 fn follow(args: &Backup, from: &Dirs, copied: &mut Copied, out: &mut Output) -> Result<(), Failure> {
     let stop = on_signal()?;
     let interval = Duration::from_secs_f64(args.interval);
@@ -327,7 +328,7 @@ fn follow(args: &Backup, from: &Dirs, copied: &mut Copied, out: &mut Output) -> 
         let end = match target(args, from) {
             Ok(Some(end)) => end,
             Ok(None) => continue,
-            // A server that restarts or purges; told once.
+            // The server may be restarting or purging. Retry, and do not repeat the same message.
             Err(failure) => {
                 if failure.text != trouble {
                     complain(&failure.text);

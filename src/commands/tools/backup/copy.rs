@@ -1,5 +1,5 @@
-//! A history copied: a snapshot, then the records behind it up to one transaction, replayed on the way. Backup and
-//! restore are this in two directions.
+//! Copies a snapshot and the following log records up to a zxid, and replays them to verify the result. Both backup and
+//! restore use it.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
@@ -19,33 +19,33 @@ use crate::state::engine::Replay;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 
-/// Bytes gathered before they are written and synced.
+/// Bytes buffered before a write and an fsync.
 const BATCH: usize = 4 << 20;
-/// A log of a backup that is longer is left for a new one.
+/// The size at which the log of a backup is rolled.
 const LOG_BYTES_MAX: u64 = 64 << 20;
 const _: () = assert!(BATCH >= crate::wire::proto::JUTE_MAX_BUFFER);
 
-/// A copy being made, with the state it leads to.
+/// A backup or restore in progress, and the tree that its files replay to.
 pub struct Copied {
-    /// Where it stands.
+    /// The destination.
     pub dirs: Dirs,
     /// The state after the last record.
     pub replay: Replay,
-    /// The snapshot it begins with.
+    /// The base snapshot.
     pub base: SnapshotName,
     /// The last transaction.
     pub zxid: Zxid,
-    /// When that was made; `None` while there is no record.
+    /// The time of the last transaction; `None` if there is no log record yet.
     pub time_ms: Option<i64>,
-    /// The last record, to recognize the same history again.
+    /// The last record, which verifies that the source still has the same history.
     last: Option<(Zxid, Vec<u8>)>,
     log: LogWriter<RealDisk>,
-    /// It was there before; its source may have moved on.
+    /// An earlier run wrote the files, so the source may have purged logs since.
     resumed: bool,
 }
 
 impl Copied {
-    /// Begins a copy in folders that are there: takes the snapshot over, whole and checked, under the name `base`.
+    /// Copies `snapshot` into the existing directories `to` under the name `base`, and verifies it by loading it.
     pub fn begin(snapshot: &Path, base: &SnapshotName, to: &Dirs) -> Result<Self, Failure> {
         let target = to.snapshots.join(&base.name);
         copy_file(snapshot, &target)?;
@@ -67,7 +67,7 @@ impl Copied {
         })
     }
 
-    /// Goes on with a copy that is there.
+    /// Loads the files of an earlier run, in order to continue or verify them.
     pub fn resume(dirs: &Dirs) -> Result<Self, Failure> {
         let mut replay = Remember { replay: Replay::new(Tree::new(OWNERS, true)), last: None };
         let recovered = examine(&RealDisk, dirs, &RecoverOptions::default(), &mut replay)?;
@@ -87,13 +87,13 @@ impl Copied {
         })
     }
 
-    /// Appends the records behind the last one, up to `until`; all are durable afterwards. Fails when `from` has another
-    /// history, or has not all of it any more.
+    /// Appends and fsyncs the next records up to `until`, and returns their number. Fails if `from` has another history
+    /// or lacks any of them.
     pub fn follow(&mut self, from: &Dirs, until: Zxid) -> Result<u64, Failure> {
         if until <= self.zxid {
             return Ok(0);
         }
-        // From the last one on, where there is one, to see that it is still the same.
+        // Start at the last copied record, if there is one, to compare it with the source.
         let (start, previous) = match &self.last {
             Some((zxid, _)) => (*zxid, Zxid(zxid.0 - 1)),
             None => (self.zxid.next(), self.zxid),
@@ -174,12 +174,12 @@ impl Copied {
         }
     }
 
-    /// True when the server logged the digest that the copy leads to, and no other differed.
+    /// True if the tree has the digest logged for the last transaction, and no earlier digest mismatched.
     pub fn digest_proven(&self) -> bool {
         self.replay.digest_mismatches == 0 && self.replay.compared == Some(self.zxid)
     }
 
-    /// Where the digests that the server logged are others; `None` when all agree.
+    /// Describes the mismatches with the logged digests; `None` if there are none.
     pub fn differences(&self) -> Option<String> {
         if let Some(zxid) = self.replay.diverged_at() {
             return Some(format!(
@@ -193,12 +193,12 @@ impl Copied {
         ))
     }
 
-    /// Nodes, the root once.
+    /// The number of znodes, counting the root once.
     pub fn nodes(&self) -> u64 {
         self.replay.tree.node_count() as u64 - 1
     }
 
-    /// Reads everything back from the disk, and compares.
+    /// Reloads the written files, and compares their zxid and digest with those in memory.
     pub fn read_back(&self) -> Result<(), Failure> {
         let found = Copied::resume(&self.dirs)?;
         let (digest, expected) = (found.replay.tree.digest(), self.replay.tree.digest());
@@ -215,19 +215,21 @@ impl Copied {
     }
 }
 
-/// The snapshots on the way whose transactions the logs must hold. Where they pass one by, it came as a copy from another server, and what
-/// is before it belongs to another history: the first transaction of an epoch fits behind any last one.
+/// The zxids of the snapshots in a range, each of which must appear in the logs. If the logs skip one, that snapshot
+/// came from a SNAP sync or a restore, and the earlier logs do not lead up to it. Zxids alone cannot show such a gap,
+/// because the first transaction of an epoch may follow any transaction of an earlier epoch.
 pub struct Copies(Vec<Zxid>);
 
 impl Copies {
-    /// Those behind `after` up to `until`. The start of an epoch is nobody's transaction, and servers of Apache's name snapshots by it.
+    /// The snapshots after `after` and up to `until`. Those with counter 0 are ignored: Java servers name snapshots
+    /// after the start of an epoch, which is not a transaction.
     pub fn within(from: &Dirs, after: Zxid, until: Zxid) -> Result<Self, StoreError> {
         let mut all = from.snapshots_within(&RealDisk, after, until)?;
         all.retain(|zxid| zxid.counter() > 0);
         Ok(Copies(all))
     }
 
-    /// The newest that has been passed by once the logs get to this transaction.
+    /// Records that the logs contain `zxid`. Returns the newest snapshot that they have skipped.
     pub fn passed_by(&mut self, zxid: Zxid) -> Option<Zxid> {
         self.0.retain(|copy| *copy != zxid);
         self.0.iter().copied().find(|copy| *copy < zxid)
@@ -241,7 +243,7 @@ fn not_led_up_to(copy: Zxid, last: Zxid) -> Failure {
     ))
 }
 
-/// Logs without padding, in files of a handy size.
+/// Logs without preallocation, rolled at [`LOG_BYTES_MAX`].
 fn options() -> LogOptions {
     LogOptions { preallocate: 0, size_limit: Some(LOG_BYTES_MAX), ..LogOptions::default() }
 }
@@ -252,7 +254,7 @@ fn gone(first: Zxid, last: Zxid) -> Failure {
     ))
 }
 
-/// A bar over transactions; an epoch's numbers go on without holes.
+/// A progress bar over transactions. Zxids are consecutive within an epoch, which gives the count.
 fn records_bar(until: Zxid, from: Zxid) -> ProgressBar {
     let count = if until.epoch() == from.epoch() { until.0 - from.0 } else { i64::from(until.counter()) };
     bar("transactions", u64::try_from(count).unwrap_or(0))

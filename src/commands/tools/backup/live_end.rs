@@ -1,5 +1,5 @@
-//! Where the logs of a folder end, while a server may be writing there. The last whole record is looked for first, and
-//! the copy stops at it: so nobody reads where somebody writes, and a record that is half there is never judged.
+//! Finds the last complete log record while a server may be writing. A backup stops at that record, so it never reads
+//! the part being written and never mistakes a partial record for damage.
 
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -10,22 +10,20 @@ use crate::disk::{Dirs, HeaderFound, LOG_LENGTH_MIN, LogScan, RealDisk, Verdict,
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnHeader;
 
-/// A writer needs far less between two whole records that it has begun.
+/// The delay before apparent damage is read again. A write in progress completes much sooner.
 const SETTLE: Duration = Duration::from_millis(200);
-/// How long a server may take to answer.
+/// The connect and read timeout for `srvr`.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// The last whole record.
+/// The last complete record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct End {
-    /// Its transaction.
     pub zxid: Zxid,
-    /// When it was made.
     pub time_ms: i64,
 }
 
-/// The last whole record of all logs; `None` when there is none. Fails where a damaged record, or good ones behind a place
-/// that a reader cannot pass, show that the end is not the end.
+/// The last complete record of all logs; `None` if there is none. Fails if a damaged record, valid records after a gap,
+/// or the watermark shows that transactions are missing.
 pub fn end_of(dirs: &Dirs) -> Result<Option<End>, Failure> {
     let watermark = Watermark::read(&RealDisk, dirs);
     let (mut end, mut time_ms) = (None, i64::MIN);
@@ -33,7 +31,7 @@ pub fn end_of(dirs: &Dirs) -> Result<Option<End>, Failure> {
         let (path, writer) = (dirs.logs.join(&log.name), watermark.writer_of(log.zxid));
         let mut found = scan(&path, writer)?;
         if let Some((stuck, _)) = found.damage {
-            // Between the two looks a writer may have filled a gap that was open for an instant.
+            // A concurrent write can look like a gap for a moment, so scan again.
             std::thread::sleep(SETTLE);
             found = scan(&path, writer)?;
             if let Some((_, what)) = found.damage.filter(|(offset, _)| *offset == stuck) {
@@ -99,7 +97,7 @@ fn scan(path: &std::path::Path, writer: Writer) -> Result<Found, Failure> {
     }
 }
 
-/// The last committed transaction that a server names in its answer to `srvr`.
+/// The last committed zxid that a server reports in `srvr`.
 pub fn committed_by(server: &str) -> Result<Zxid, Failure> {
     let failed = |why: String| Failure::new(format!("{server}: cannot ask for its last zxid: {why}"));
     let address = server.to_socket_addrs().map_err(|error| failed(error.to_string()))?.next();

@@ -1,4 +1,5 @@
-//! The file that makes a folder a backup: `backup.json`, replaced as a whole after every step.
+//! `backup.json`, the manifest that marks a directory as a backup. It is replaced atomically after each round of
+//! copying.
 
 use std::path::{Path, PathBuf};
 
@@ -9,41 +10,41 @@ use crate::disk::disk::{read_small, replace_small};
 use crate::disk::{Dirs, RealDisk};
 use crate::wire::proto::Zxid;
 
-/// The form of the file.
+/// The current format version.
 const FORMAT: u32 = 1;
 const NAME: &str = "backup.json";
-/// Longer files are not ours.
+/// A longer file is not a manifest.
 const LENGTH_MAX: usize = 64 << 10;
 
-/// What a backup holds.
+/// Describes the contents of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
-    /// The form of this file.
+    /// The format version.
     pub format: u32,
     /// The last transaction.
     pub zxid: String,
-    /// Digest of the tree after it.
+    /// The digest of the tree after the last transaction.
     pub digest: String,
     /// True when the server logged the same digest for the last transaction, and no other differed.
     pub digest_proven: bool,
-    /// When the last transaction was made, ms since the Unix epoch; absent without logs.
+    /// The time of the last transaction, in ms since the Unix epoch; absent without logs.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub last_time_ms: Option<i64>,
-    /// The snapshot it begins with.
+    /// The file name of the base snapshot.
     pub snapshot: String,
-    /// Nodes.
+    /// The number of znodes.
     pub nodes: u64,
-    /// acceptedEpoch of the member it was taken from.
+    /// acceptedEpoch of the source member.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub accepted_epoch: Option<i64>,
-    /// currentEpoch of the member it was taken from.
+    /// currentEpoch of the source member.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub current_epoch: Option<i64>,
 }
 
 impl Manifest {
-    /// For a state.
+    /// A manifest without a time or epochs.
     pub fn new(zxid: Zxid, digest: u64, digest_proven: bool, snapshot: String, nodes: u64) -> Self {
         Manifest {
             format: FORMAT,
@@ -63,7 +64,7 @@ impl Manifest {
         crate::commands::tools::parse_zxid(&self.zxid).map_err(Failure::new)
     }
 
-    /// Reads the one of a folder; `None` when it is no backup.
+    /// Reads the manifest in `dir`; `None` if there is none.
     pub fn read(dir: &Path) -> Result<Option<Self>, Failure> {
         let path = path_in(dir);
         let bytes = match read_small(&RealDisk, &path, LENGTH_MAX) {
@@ -81,7 +82,7 @@ impl Manifest {
         Ok(Some(manifest))
     }
 
-    /// Replaces the one of a folder.
+    /// Atomically replaces the manifest in `dir`.
     pub fn write(&self, dir: &Path) -> Result<(), Failure> {
         let path = path_in(dir);
         let text = serde_json::to_string_pretty(self).expect("a manifest is plain data") + "\n";
@@ -94,7 +95,7 @@ fn path_in(dir: &Path) -> PathBuf {
     dir.join(NAME)
 }
 
-/// The folders of a backup.
+/// The data directories of a backup.
 pub fn dirs_of(dir: &Path) -> Dirs {
     Dirs::new(dir, None)
 }

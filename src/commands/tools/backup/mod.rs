@@ -1,7 +1,8 @@
-//! `oxkeeper backup`, `restore` and `verify`. A backup is an ordinary data folder, a snapshot and the logs behind it up to
-//! one transaction, with a file that says which and what the tree's digest is there. It is taken from the files of a
-//! server while that runs: nothing is asked of it, and nothing of its folder is changed. Everything that was copied is
-//! replayed, so that the digest in the file is computed, and compared with the one that the server logged.
+//! `oxkeeper backup`, `restore` and `verify`. A backup is an ordinary data directory with one snapshot and the logs up
+//! to a zxid, plus a manifest that records this zxid and the tree's digest.
+//!
+//! A backup only reads the server's files, and the server may be running. All copied data is replayed, and the
+//! resulting digest is compared with the one that the server logged.
 
 mod command;
 mod copy;

@@ -1,4 +1,4 @@
-//! Making a data folder of a backup: as it was at its end, at a transaction, or at a time.
+//! `oxkeeper restore`: creates a data directory from a backup, up to its end, a zxid or a point in time.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use crate::disk::{
 };
 use crate::wire::proto::Zxid;
 
-/// Where a restore is made, within the folders: no server looks there.
+/// The subdirectory in which a restore is staged. Servers do not read it.
 const UNFINISHED: &str = "unfinished-restore";
 
 /// Arguments of `restore`.
@@ -28,7 +28,8 @@ const UNFINISHED: &str = "unfinished-restore";
 pub struct RestoreArgs {
     /// A backup, a data directory, a zoo.cfg that names one, or a single snapshot from the admin server.
     backup: PathBuf,
-    /// The data directory to create (dataDir), or a zoo.cfg that names dataDir and dataLogDir. They must not contain data.
+    /// The data directory to create (dataDir), or a zoo.cfg that names dataDir and dataLogDir. They must not contain
+    /// data.
     dir: PathBuf,
     /// The directory for the restored transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
@@ -36,15 +37,15 @@ pub struct RestoreArgs {
     /// The directory of the transaction logs of the source, if it is separate (its dataLogDir).
     #[arg(long)]
     from_log_dir: Option<PathBuf>,
-    /// The last transaction to restore, such as 0x1f or 31, or the one before it if this zxid does not exist. Default: all
-    /// transactions.
+    /// The last transaction to restore, such as 0x1f or 31, or the one before it if this zxid does not exist. Default:
+    /// all transactions.
     #[arg(long, value_parser = parse_zxid)]
     zxid: Option<Zxid>,
     /// Leave out transactions after this time: RFC 3339, such as 2026-11-22T08:50:20Z, or ms since 1970.
     #[arg(long, value_parser = parse_time, conflicts_with = "zxid")]
     time: Option<i64>,
-    /// Start a new ensemble from this data: reset the epochs to that of the last transaction. Restore the same data on every
-    /// member. Znodes, sessions and sequence counters are unchanged.
+    /// Start a new ensemble from this data: reset the epochs to that of the last transaction. Restore the same data on
+    /// every member. Znodes, sessions and sequence counters are unchanged.
     #[arg(long)]
     new_ensemble: bool,
     /// Print one JSON object.
@@ -52,7 +53,7 @@ pub struct RestoreArgs {
     json: bool,
 }
 
-/// Restores. Exit code 1 when the digests of the files do not agree.
+/// Runs the command. The exit code is 1 on a digest mismatch.
 pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     let (data_dir, log_dir) = if args.dir.is_file() { named_folders(&args.dir)? } else { (args.dir.clone(), None) };
     let to = Dirs::new(&data_dir, args.log_dir.as_deref().or(log_dir.as_deref()));
@@ -68,17 +69,17 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
         RealDisk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
     }
     let unfinished = Dirs { snapshots: to.snapshots.join(UNFINISHED), logs: to.logs.join(UNFINISHED) };
-    // Of one that was interrupted.
+    // Remove the staged files of an interrupted restore.
     discard(&unfinished);
     unfinished.open(&RealDisk, true)?;
     let made = make(args, &source, &unfinished).and_then(|copied| put_in_place(&unfinished, &to).map(|()| copied));
     if made.is_err() {
-        // Half a folder would be served by the next server that starts there.
+        // Remove the partial data: the next server to start here would serve it.
         discard(&to);
         discard(&unfinished);
     }
     for dir in [&unfinished.snapshots, &unfinished.logs] {
-        // It is empty, and harms nobody.
+        // An empty staging directory is harmless, so errors are ignored.
         let _ = std::fs::remove_dir(dir);
     }
     let copied = made?;
@@ -109,11 +110,11 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     Ok(u8::from(copied.replay.digest_mismatches > 0))
 }
 
-/// What is restored.
+/// The files to restore from.
 struct Source {
     from: Dirs,
     manifest: Option<Manifest>,
-    /// The snapshot to begin with, and the name it gets.
+    /// The base snapshot, and its name in the restored directory.
     snapshot: PathBuf,
     base: SnapshotName,
     /// The last transaction.
@@ -136,13 +137,14 @@ fn source(args: &RestoreArgs) -> Result<Source, Failure> {
     let newest = if args.zxid.is_none() && args.time.is_none() { Some(newest(&from)?) } else { None };
     let base = match newest {
         Some((base, seen)) if seen <= target => base,
-        // Where the logs end too early for the newest one, it holds transactions in part.
+        // A fuzzy snapshot with changes after `target` would leave transactions partly applied.
         _ => base_for(&from, target)?,
     };
     Ok(Source { snapshot: from.snapshots.join(&base.name), from, manifest, base, target })
 }
 
-/// A snapshot without a folder: its last transaction stands in it. `None` for everything else, such as a zoo.cfg.
+/// The source if the argument is a single snapshot file, whose content records its last zxid. `None` for anything else,
+/// such as a zoo.cfg.
 fn single(args: &RestoreArgs) -> Result<Option<Source>, Failure> {
     let path = &args.backup;
     if !path.is_file() {
@@ -198,7 +200,7 @@ fn make(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<Copied, Failur
     Ok(copied)
 }
 
-/// Gives the files the names that servers read, the snapshot last: without one, no server begins with the logs.
+/// Moves the staged files into place. The snapshot is last, because a server refuses to start with logs alone.
 fn put_in_place(made: &Dirs, to: &Dirs) -> Result<(), Failure> {
     for snapshots in [false, true] {
         for (from, to) in [(&made.logs, &to.logs), (&made.snapshots, &to.snapshots)] {
@@ -214,7 +216,7 @@ fn put_in_place(made: &Dirs, to: &Dirs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Data is never written over.
+/// Rejects directories that are in use or contain data.
 fn refuse_used(to: &Dirs) -> Result<(), Failure> {
     crate::commands::tools::live::refuse_if_held(to)?;
     for dir in [&to.snapshots, &to.logs] {
@@ -246,8 +248,8 @@ pub fn last_wanted(from: &Dirs, zxid: Option<Zxid>, time_ms: Option<i64>) -> Res
     }
 }
 
-/// The transaction in front of the first one that was made later. Logs of a member that got a copy have a hole, which a snapshot
-/// covers.
+/// The zxid before the first transaction that is later than `time_ms`. A SNAP sync leaves a gap in the logs; the search
+/// then restarts at the snapshot that covers the gap.
 fn at_time(from: &Dirs, time_ms: i64, last: Zxid) -> Result<Zxid, Failure> {
     let snapshots = from.list_snapshots(&RealDisk)?;
     let mut starts = snapshots.iter().rev().map(|name| name.zxid);
@@ -263,8 +265,8 @@ fn at_time(from: &Dirs, time_ms: i64, last: Zxid) -> Result<Zxid, Failure> {
     }
 }
 
-/// The same behind a snapshot. The clock of a leader may go back: what comes after a later one is left out even if it claims to be
-/// older.
+/// Like [`at_time`], from the snapshot at `start`. A leader's clock may go backwards, so everything after the first
+/// later transaction is excluded, whatever its timestamp.
 fn at_time_behind(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<Result<Zxid, Failure>, StoreError> {
     let mut reader = LogReader::open(&RealDisk, from, start.next(), Some(start), ReadOptions::default())?;
     let mut copies = Copies::within(from, start, last)?;
@@ -292,7 +294,7 @@ fn at_time_behind(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<
     Ok(Ok(before.max(last)))
 }
 
-/// A restore of the whole backup must lead to the digest that the backup names.
+/// Checks that a restore of the whole backup has the digest in the manifest.
 fn agree(manifest: &Manifest, copied: &Copied) -> Result<(), Failure> {
     let digest = format!("{:#x}", copied.replay.tree.digest());
     if manifest.zxid()? == copied.zxid && manifest.digest != digest {
@@ -310,9 +312,10 @@ fn epochs(args: &RestoreArgs, manifest: Option<&Manifest>, from: &Dirs, to: &Dir
         Some(manifest) => (manifest.accepted_epoch, manifest.current_epoch),
         None => (read_epoch(&RealDisk, from, EpochFile::Accepted)?, read_epoch(&RealDisk, from, EpochFile::Current)?),
     };
-    // Of a later epoch's history it has nothing: by that epoch, it would be elected before members that have more.
+    // The data has no history of a later epoch. With that currentEpoch, the member would win an election against
+    // members that have more transactions.
     let current = current.map(|current| current.min(i64::from(zxid.epoch())));
-    // The promise first: a current epoch above it would be refused.
+    // Write acceptedEpoch first: a server rejects a currentEpoch that is higher.
     for (which, epoch) in [(EpochFile::Accepted, accepted), (EpochFile::Current, current)] {
         if let Some(epoch) = epoch {
             write_epoch(&RealDisk, to, which, epoch)?;

@@ -1,4 +1,4 @@
-//! Backups of golden folders, restored to every transaction; and backups that are damaged or do not fit.
+//! Tests of backup, restore and verify on the golden data directories, including damaged and mismatched backups.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -19,11 +19,11 @@ fn name(path: &Path) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// Runs `oxkeeper backup` on an unpacked case, into the folder `backup` beside it.
+/// Runs `oxkeeper backup` on an unpacked case, into its subdirectory `backup`.
 fn back_up(folder: &Path, more: &[&str]) -> (u8, String) {
     let (data, logs, backup) =
         (name(&folder.join("data")), name(&folder.join("datalog")), name(&folder.join("backup")));
-    // Said in any case: some have no log at all.
+    // Always pass `--log-dir`, because some cases have no log.
     let logs = if Path::new(&logs).is_dir() { &logs } else { &data };
     let mut words = vec!["backup", &data, &backup, "--log-dir", logs];
     words.extend(more);
@@ -40,7 +40,7 @@ fn verify(folder: &Path) -> (u8, String) {
     (code, printed + &complaint)
 }
 
-/// Restores into a fresh folder below, and says zxid and digest.
+/// Restores into the new subdirectory `to`. Returns the zxid and the digest.
 fn restore(folder: &Path, to: &str, more: &[&str]) -> Result<(String, String), String> {
     let (from, to) = (name(&folder.join("backup")), name(&folder.join(to)));
     let mut words = vec!["restore", &from, &to];
@@ -64,7 +64,7 @@ fn what_loads_can_be_backed_up_and_leads_to_the_digest_of_the_original() {
         let (code, said) = back_up(folder.path(), &[]);
         assert!(before == contents(&folder.path().join("data")), "{case} was changed");
         let empty = !before.iter().any(|(path, _)| name(path).contains("snapshot."));
-        // The doctor's reasons; where the original loads, it loses or cannot know something.
+        // `doctor` reports these as damaged. The Java server loads them, but loses data or cannot rule out a loss.
         let damaged = ["log-torn-mid", "log-zero-mid", "log-flip-len-small", "log-prefix-lost", "snap-none-trust"];
         let tolerated = ["kinds-digest-off-default-reader", "log-trunc-header8"];
         let loads = expected["loads"] == true && !empty && !damaged.contains(&case.as_str());
@@ -86,7 +86,7 @@ fn what_loads_can_be_backed_up_and_leads_to_the_digest_of_the_original() {
                 assert_eq!(manifest["digest"], expected["treeDigest"], "{case}: {said}");
             }
         }
-        // Where the digests of the files differ for the original, they do here.
+        // The digests mismatch in exactly the cases in which they do for the Java server.
         let differ = expected["digestMismatches"].as_u64().unwrap_or(0) > 0;
         assert_eq!(code, u8::from(differ), "{case}: {said}");
         assert_eq!(said.contains("differs from the logged one"), differ, "{case}: {said}");
@@ -98,7 +98,7 @@ fn what_loads_can_be_backed_up_and_leads_to_the_digest_of_the_original() {
         );
         taken += 1;
     }
-    // Refused: the 17 in which the doctor sees no start, and 3 without data.
+    // Refused: the 17 cases on which `doctor` finds that no server starts, and 3 without data.
     assert_eq!((taken, refused), (73, 20));
 }
 
@@ -117,7 +117,7 @@ fn logged(folder: &Path) -> BTreeMap<i64, String> {
 fn every_transaction_can_be_restored_to_with_its_logged_digest() {
     for case in ["kinds-nobig", "quorum-s3"] {
         let folder = golden(case);
-        // Restoring works from any data folder, so all snapshots and logs of the case count.
+        // Any data directory can be restored from, so all snapshots and logs of the case are used.
         std::fs::rename(folder.path().join("data"), folder.path().join("backup")).unwrap();
         std::os::unix::fs::symlink(folder.path().join("backup"), folder.path().join("data")).unwrap();
         let digests = logged(folder.path());
@@ -179,7 +179,7 @@ fn a_time_restores_what_was_made_up_to_it() {
     assert_eq!(none.0, "0x0", "snapshot.0 is there");
 }
 
-/// A member of the original that got a copy has none of the transactions in it in its logs.
+/// After a SNAP sync, the logs of a Java member lack the transactions that the snapshot covers.
 #[test]
 fn a_time_behind_a_hole_that_a_snapshot_covers_is_found() {
     let folder = golden("kinds");
@@ -212,7 +212,7 @@ fn epochs_are_kept_for_a_member_and_made_anew_for_an_ensemble() {
     assert_eq!(code, 0, "{printed}");
 }
 
-/// By the later epoch it was elected before members that had more.
+/// With the later currentEpoch, it would win an election against members that have more transactions.
 #[test]
 fn who_is_restored_to_an_earlier_epoch_claims_no_later_one() {
     let folder = golden("quorum-s1");
@@ -249,7 +249,7 @@ fn logs_that_are_kept_elsewhere_are_not_forgotten() {
     let (code, _, complaint) = text(&["restore", &data, &name(&path("part"))]);
     assert!(code == 1 && complaint.contains("--from-log-dir") && !path("part").exists(), "{complaint}");
     let config = name(&path("zoo.cfg"));
-    // As right after a copy from a leader.
+    // A directory without logs is legitimate right after a SNAP sync.
     std::fs::write(&config, format!("dataDir={data}\n")).unwrap();
     for (to, from) in [("said", &[data.as_str(), "--from-log-dir", &data][..]), ("known", &[&config])] {
         let (code, _, complaint) = text(&[&["restore", from[0], &name(&path(to))], &from[1..]].concat());
@@ -283,7 +283,7 @@ fn a_backup_goes_on_with_the_same_history_alone() {
     assert_eq!(back_up(folder.path(), &[]).0, 0, "nothing new");
     assert!(before == contents(&folder.path().join("backup")));
 
-    // Another server's data, with other transactions of the same numbers.
+    // Another server's data, with different transactions at the same zxids.
     let other = golden("era-3.8.4-upgraded");
     std::fs::rename(folder.path().join("backup"), other.path().join("backup")).unwrap();
     let (code, said) = back_up(other.path(), &[]);
@@ -328,7 +328,7 @@ fn damaged_backups_are_found_and_never_restored() {
             assert_eq!(code, 2, "{}: {said}", path.display());
             round += 1;
             let to = format!("round-{round}");
-            // Without its last records a folder is still a history, but not the one that was promised.
+            // A backup that lacks its last records is still a valid history, but ends before the zxid in its manifest.
             if let Ok((zxid, _)) = restore(folder.path(), &to, &[]) {
                 assert_ne!(Value::from(zxid), manifest(folder.path())["zxid"], "{}", path.display());
             } else {
@@ -361,7 +361,7 @@ fn nothing_that_is_there_is_written_over() {
     assert!(before == contents(&folder.path().join("data")));
 }
 
-/// Its old logs would bring back what the restore was to undo.
+/// Old logs in dataLogDir would replay the transactions that the restore is meant to undo.
 #[test]
 fn a_configuration_says_where_a_restore_goes_and_both_folders_must_be_empty() {
     let folder = golden("kinds");
@@ -381,13 +381,13 @@ fn a_configuration_says_where_a_restore_goes_and_both_folders_must_be_empty() {
     assert!(contents(&path("new")).iter().all(|(path, _)| name(path).contains("version-2/snapshot.")));
 }
 
-/// It may be interrupted at any time, and the next server serves what it finds.
+/// A restore may be interrupted at any time, and the next server would serve the files that are in place.
 #[test]
 fn a_restore_shows_its_snapshot_when_everything_else_is_there() {
     let folder = golden("fuzzy");
     assert_eq!(back_up(folder.path(), &["--zxid", "0x3700"]).0, 0);
     let data = folder.path().join("new/version-2");
-    // As an interrupted one has left it.
+    // The remains of an interrupted restore.
     std::fs::create_dir_all(data.join("unfinished-restore")).unwrap();
     std::fs::write(data.join("unfinished-restore/log.1"), "ZKLG").unwrap();
     let files = || {
@@ -412,7 +412,7 @@ fn a_first_backup_that_was_killed_is_begun_anew() {
     let begun = folder.path().join("backup/version-2");
     std::fs::create_dir_all(&begun).unwrap();
     std::fs::write(begun.join("unfinished-backup"), "").unwrap();
-    // Of the half that was written, nothing may stay.
+    // None of these partial files may remain.
     for file in ["snapshot.2c", "log.2d"] {
         std::fs::copy(folder.path().join("data/version-2/log.2d"), begun.join(file)).unwrap();
     }
@@ -425,7 +425,7 @@ fn a_first_backup_that_was_killed_is_begun_anew() {
     assert_eq!(restore(folder.path(), "restored", &[]).unwrap().0, "0x91");
 }
 
-/// A member of the original keeps its old logs when it gets a copy, and the first transaction of a later epoch fits behind them.
+/// A Java member keeps its old logs after a SNAP sync, and the first zxid of a later epoch seems to continue them.
 #[test]
 fn logs_from_before_a_copy_do_not_lead_past_it() {
     let folder = golden("quorum-s3");
@@ -444,7 +444,7 @@ fn logs_from_before_a_copy_do_not_lead_past_it() {
     assert_eq!(text(&["restore", &data, &to]).0, 0);
 }
 
-/// An idle leader's copy is named by the start of its epoch, which says nothing; the backup went on across the hole.
+/// The snapshot from an idle leader is named after the start of its epoch, so its zxid does not reveal the gap.
 #[test]
 fn a_backup_does_not_go_on_to_another_epoch_from_before_the_oldest_snapshot() {
     let folder = golden("quorum-s3");
@@ -459,7 +459,8 @@ fn a_backup_does_not_go_on_to_another_epoch_from_before_the_oldest_snapshot() {
     assert_eq!(manifest(folder.path())["zxid"], "0x100000400");
 }
 
-/// The members of an ensemble do not take it from the admin server. Its last transaction stands in it, and may be a later one than its name said.
+/// Members of an ensemble do not accept a restore through the admin server. The snapshot records its last zxid, which
+/// may be later than the one in its file name.
 #[test]
 fn a_single_snapshot_can_begin_a_new_ensemble() {
     for (case, snapshot, zxid, made) in [
@@ -490,7 +491,7 @@ fn all_tools_refuse_what_a_start_refuses() {
     for (at, damage) in damages.into_iter().enumerate() {
         let folder = golden("small");
         let (data, log) = (folder.path().join("data"), folder.path().join("data/version-2/log.4c"));
-        // A start leaves the watermark.
+        // Recovery at startup writes the watermark.
         let mut replay = Replay::new(crate::state::tree::Tree::new(super::OWNERS, true));
         recover(&RealDisk, &Dirs::new(&data, None), &RecoverOptions::default(), &mut replay).unwrap();
         let intact = std::fs::read(&log).unwrap();
@@ -504,7 +505,7 @@ fn all_tools_refuse_what_a_start_refuses() {
         let (code, said) = back_up(folder.path(), &[]);
         assert!(code == 1 && said.contains("synced up to 0x5f"), "{at}: {said}");
 
-        // A log that is shortened with the tool is no loss.
+        // A log that `txnlog chop` has shortened does not count as data loss.
         std::fs::write(&log, intact).unwrap();
         let chopped = folder.path().join("chopped");
         assert_eq!(text(&["txnlog", "chop", &name(&log), "-z", "0x50", "-o", &name(&chopped)]).0, 0);

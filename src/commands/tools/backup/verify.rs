@@ -1,4 +1,4 @@
-//! `oxkeeper verify`: reads a backup from front to back, and says what can be restored from it.
+//! `oxkeeper verify`: replays a whole backup, and reports the state that can be restored from it.
 
 use std::io::Write;
 use std::path::PathBuf;

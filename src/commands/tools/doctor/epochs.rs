@@ -1,4 +1,4 @@
-//! The epoch files, the marker files and myid against the data: what the start of a quorum member would say.
+//! Checks the epoch files, the marker files and myid against the data, as a member does at startup.
 
 use super::{Finding, Level, Report};
 use crate::commands::tools::output::Failure;
@@ -7,9 +7,9 @@ use crate::disk::markers::{self, Markers};
 use crate::disk::{Dirs, EpochFile, MEMBER_REMEDY, RealDisk, examine_epochs, folder_of, read_epoch};
 use crate::wire::proto::Zxid;
 
-/// Looks at them. A standalone server has none, and none of this concerns it.
+/// Adds the findings about these files. A standalone server has none of them.
 pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
-    // What cannot be read is told by the look at both.
+    // `examine_epochs` reports unreadable files below.
     let read = |which: EpochFile| read_epoch(&RealDisk, dirs, which).ok().flatten();
     let (accepted, current) = (read(EpochFile::Accepted), read(EpochFile::Current));
     report.epochs = (accepted, current);
@@ -57,7 +57,7 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What keeps a member from using data that ends at `last`, although the files may be intact.
+/// Reports markers that keep a member from using data that ends at `last`, even if the data files are intact.
 fn check_markers(dirs: &Dirs, last: Zxid, report: &mut Report) {
     let Markers { state, committed, .. } = Markers::read(&RealDisk, dirs);
     let remedy = "Start the member: it takes a snapshot from the leader. If the other members cannot elect one, run \
@@ -89,7 +89,7 @@ fn check_markers(dirs: &Dirs, last: Zxid, report: &mut Report) {
     }
 }
 
-/// A current epoch older than the data, with which a member starts all the same.
+/// The finding for a currentEpoch that is older than the data but does not prevent a start.
 fn behind(dirs: &Dirs, current: i64, of_data: i64, settled: i64) -> Finding {
     let text = format!("currentEpoch says {current}, the data is of epoch {of_data}");
     let pending = ["currentEpoch.tmp", "updatingEpoch"].into_iter().find(|name| dirs.snapshots.join(name).is_file());

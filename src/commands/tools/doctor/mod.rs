@@ -1,5 +1,5 @@
-//! `oxkeeper doctor`: what state a data folder is in, what of it is provably safe, and what to do. Reads everything and
-//! changes nothing; a start is played through in memory, by the code that a server starts with.
+//! `oxkeeper doctor`: reports the state of a data directory, the zxid up to which it is provably intact, and the
+//! recommended repairs. It runs the server's own recovery code in memory, and changes no file.
 
 mod epochs;
 mod report;
@@ -25,10 +25,10 @@ use report::Report;
 
 /// Owners with all kinds of nodes: the folder does not say how its server is configured.
 pub(super) const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
-/// From here on the end of a counter is near enough to plan for.
+/// From this zxid counter on, warn that the epoch is running out of zxids.
 const ZXID_COUNTER_NEAR: u32 = 0xf000_0000;
 
-/// Arguments.
+/// Arguments of `doctor`.
 #[derive(Debug, Args)]
 pub struct Doctor {
     /// The data directory: dataDir, its version-2, or the zoo.cfg that names it, which is then checked as by `check`.
@@ -41,7 +41,8 @@ pub struct Doctor {
     json: bool,
 }
 
-/// Examines and reports. Exit code 0: healthy, 1: warnings, 2: data is at risk, cannot be read, or a server would not start.
+/// Examines and reports. Exit code 0: healthy, 1: warnings, 2: data is at risk, cannot be read, or a server would not
+/// start.
 pub fn run(args: &Doctor, out: &mut Output) -> Result<u8, Failure> {
     let report = examined(args).map_err(Failure::at_risk)?;
     if args.json {
@@ -77,10 +78,10 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
     Ok(report)
 }
 
-/// Everything that can be said of the folders.
+/// Runs all checks on the data directories.
 pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
     let mut report = Report::new(dirs, live::holder(dirs));
-    // The files that are in place say nothing about what a start would load.
+    // After an interrupted save from memory, the files in place are not those that a server would load.
     crate::disk::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
     report.findings.extend(names(dirs)?);
     if !dirs.snapshots.is_dir() && !dirs.logs.is_dir() {
@@ -98,7 +99,7 @@ pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
     Ok(report)
 }
 
-/// Members of an ensemble keep their epochs.
+/// Only members of an ensemble have epoch files.
 fn is_member(dirs: &Dirs) -> bool {
     dirs.snapshots.join("currentEpoch").is_file()
 }
@@ -118,7 +119,7 @@ fn empty(dirs: &Dirs) -> Finding {
     Finding::new(Level::Fine, text).remedy(remedy)
 }
 
-/// Files that do not belong, and folders that are swapped.
+/// Checks the file names for stray files, and for a swapped dataDir and dataLogDir.
 fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
     let mut findings = Vec::new();
     let list = |dir: &Path| {
@@ -179,7 +180,7 @@ fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
     Ok(findings)
 }
 
-/// `log.4c.fixed`, or `snapshot.4a.bak`: the second part alone counts for a server.
+/// Detects names such as `log.4c.fixed` or `snapshot.4a.bak`. A server parses only the zxid after the first dot.
 fn odd_suffix(name: &str) -> bool {
     let suffix = name.splitn(3, '.').nth(2);
     let known = if LogName::parse(name).is_some() {
@@ -190,7 +191,7 @@ fn odd_suffix(name: &str) -> bool {
     !known
 }
 
-/// Plays a start through, and judges by it what the files showed.
+/// Runs recovery in memory, and uses its result to rate the findings about single files.
 fn start(dirs: &Dirs, report: &mut Report) {
     let mut replay = Replay::new(Tree::new(OWNERS, true));
     let result = match [&dirs.snapshots, &dirs.logs].into_iter().find(|dir| !dir.is_dir()) {
@@ -217,7 +218,7 @@ fn start(dirs: &Dirs, report: &mut Report) {
 fn refused(error: &StoreError, replay: &Replay, report: &mut Report) {
     let safe = replay.tree.zxid();
     report.safe = (safe > Zxid::ZERO || replay.replayed > 0).then_some(safe);
-    // The way out is part of the error's text.
+    // The error's text includes the remedy.
     let heals = is_member(&report.dirs) && error.is_damage();
     let effect = if heals { "the member cannot use its data" } else { "a server refuses to start" };
     report.findings.push(Finding::new(Level::Risk, format!("{effect}: {error}")));
@@ -229,7 +230,7 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
     for (at, (name, why)) in recovered.skipped.iter().enumerate() {
         let text = format!("{name} cannot be used ({why}); an older snapshot and the logs after it contain all data");
         let remedy = "Remove the file, or keep it aside for analysis; the next snapshot takes its place";
-        // Apache's server writes snapshots in place: the newest may be in the making.
+        // The Java server writes a snapshot under its final name, so the newest one may still be in progress.
         let sort = if at == 0 { Sort::Unfinished } else { Sort::Fault };
         report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).sort(sort));
     }
@@ -257,7 +258,7 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
             "Otherwise restore the logs"
         };
         let remedy = format!("This is normal right after a SNAP sync, a restore, or a save of lost files. {elsewhere}");
-        // So looks a member that has just got its copy, and a standalone server to which nobody has written.
+        // This is normal for a member right after a SNAP sync, and for a standalone server without any write.
         let member = is_member(&report.dirs);
         let fresh = if base > Zxid::ZERO { member && report.snapshots.len() == 1 } else { !member };
         report.findings.push(Finding::new(if fresh { Level::Fine } else { Level::Warning }, text).remedy(remedy));
@@ -272,7 +273,7 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
     tree(&recovered, replay, report);
 }
 
-/// What the start does not need cannot keep it from starting.
+/// Lowers the findings in logs to warnings, because recovery succeeded without the affected records.
 fn relieve(base: Zxid, report: &mut Report) {
     let from = base.next();
     let name =
@@ -301,7 +302,8 @@ fn relieve(base: Zxid, report: &mut Report) {
     }
 }
 
-/// A snapshot holds some changes of later transactions; they are whole only with the logs up to the end of its walk.
+/// Checks that the logs cover the fuzzy base snapshot. It holds parts of later transactions, and is consistent only
+/// after those have been replayed.
 fn behind_the_walk(recovered: &Recovered, report: &mut Report) {
     let Some((name, summary)) = &recovered.snapshot else { return };
     let Some(seen) = report.snapshots.iter().find(|snapshot| snapshot.name == name.name) else { return };
@@ -325,9 +327,8 @@ fn behind_the_walk(recovered: &Recovered, report: &mut Report) {
     }
 }
 
-/// Changes that a snapshot saw while it was written came from transactions that were logged. Where no log has any of
-/// them, logs are lost, or they were cut and the snapshots left: so transactions come back that an ensemble had taken
-/// back (ZOOKEEPER-4837).
+/// Reports fuzzy snapshots whose later changes are in no log. Either logs were lost, or a TRUNC sync truncated them and
+/// kept the snapshot, so that uncommitted transactions can reappear (ZOOKEEPER-4837).
 fn unknown_to_the_logs(recovered: &Recovered, report: &mut Report) {
     let base = recovered.snapshot.as_ref().map(|(name, _)| name.name.as_str());
     let mut found = Vec::new();
@@ -349,7 +350,7 @@ fn unknown_to_the_logs(recovered: &Recovered, report: &mut Report) {
     report.findings.extend(found);
 }
 
-/// The state that a server would serve.
+/// Checks and records the state that a server would serve.
 fn tree(recovered: &Recovered, mut replay: Replay, report: &mut Report) {
     for path in replay.tree.restore_done() {
         let text = format!("{path}: its ACL is missing: only a super user can access the znode");
@@ -366,7 +367,7 @@ fn tree(recovered: &Recovered, mut replay: Replay, report: &mut Report) {
         report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
     }
     let last = recovered.last_zxid;
-    // A standalone server counts on into the next epoch.
+    // On a standalone server, the counter simply overflows into the next epoch.
     if last.counter() >= ZXID_COUNTER_NEAR && is_member(&report.dirs) {
         let left = u32::MAX - last.counter();
         let text = format!("{left} transactions are left in this epoch");

@@ -1,4 +1,4 @@
-//! The doctor's report, for people and for programs.
+//! The report of `oxkeeper doctor`, as text or JSON.
 
 use std::io::Write;
 
@@ -10,16 +10,14 @@ use crate::commands::tools::output::{Failure, Output, rfc3339};
 use crate::disk::Dirs;
 use crate::wire::proto::Zxid;
 
-/// What a server would serve.
+/// The state that a server would serve after recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
-    /// The snapshot that a start uses.
+    /// The snapshot that recovery loads.
     pub snapshot: Option<String>,
-    /// Transactions that it replays.
+    /// The number of transactions that recovery replays.
     pub replayed: u64,
-    /// Nodes.
     pub nodes: u64,
-    /// Sessions.
     pub sessions: u64,
     /// Digest of the tree.
     pub digest: u64,
@@ -27,12 +25,11 @@ pub struct State {
     pub digest_proven: bool,
 }
 
-/// All of it.
+/// The results of all checks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// What was looked at.
     pub dirs: Dirs,
-    /// The server that is using them.
+    /// The evidence that a server is using the directories, if there is any.
     pub held_by: Option<String>,
     /// The newest first.
     pub snapshots: Vec<Checked>,
@@ -40,16 +37,15 @@ pub struct Report {
     pub logs: Vec<LogReport>,
     /// acceptedEpoch and currentEpoch.
     pub epochs: (Option<i64>, Option<i64>),
-    /// Up to here everything is there and unchanged.
+    /// The zxid up to which all transactions are present and intact.
     pub safe: Option<Zxid>,
-    /// `None` where no server starts, or nothing is there.
+    /// `None` if recovery fails or there is no data.
     pub state: Option<State>,
-    /// What is wrong, or worth a word.
+    /// All findings except those in `logs`.
     pub findings: Vec<Finding>,
 }
 
 impl Report {
-    /// Of these folders.
     pub fn new(dirs: &Dirs, held_by: Option<String>) -> Self {
         Report {
             dirs: dirs.clone(),
@@ -63,7 +59,7 @@ impl Report {
         }
     }
 
-    /// What is unfinished in a folder that a server holds is being written, and no reason to worry.
+    /// Lowers incomplete writes to notes if a server is running, because it may still be writing those files.
     pub fn excuse_the_server(&mut self) {
         if self.held_by.is_some() {
             let all = self.logs.iter_mut().flat_map(|log| &mut log.findings).chain(&mut self.findings);
@@ -74,7 +70,7 @@ impl Report {
         }
     }
 
-    /// The worst of everything.
+    /// The level of the worst finding.
     pub fn level(&self) -> Level {
         let logs = self.logs.iter().map(LogReport::level);
         logs.chain(self.findings.iter().map(|finding| finding.level)).max().unwrap_or(Level::Fine)
@@ -86,7 +82,7 @@ impl Report {
         for log in &self.logs {
             let name = log.path.file_name().unwrap_or_default().to_string_lossy();
             for finding in &log.findings {
-                // The start has said the same with the way out.
+                // Skip a finding that recovery has already reported with a remedy.
                 let said =
                     |other: &Finding| other.level >= finding.level && other.text.contains(&format!("{name}: offset "));
                 if !self.findings.iter().any(said) {
@@ -98,7 +94,7 @@ impl Report {
         all
     }
 
-    /// Up to where everything is proven. Nothing is, where the files contradict each other.
+    /// The zxid up to which the data is provably intact; `None` if the files contradict each other.
     fn proven(&self) -> Option<Zxid> {
         let is_risk = |finding: &Finding| finding.level == Level::Risk && finding.sort != Sort::Configuration;
         self.safe.filter(|_| self.state.is_none() || !self.all().iter().any(is_risk))
@@ -108,7 +104,7 @@ impl Report {
         self.logs.iter().rfind(|log| log.range.is_some()).and_then(|log| log.last_time_ms)
     }
 
-    /// For programs.
+    /// Prints the report as one JSON object.
     pub fn json(&self, out: &mut Output) -> Result<(), Failure> {
         let level = self.level();
         let snapshots = self.snapshots.iter().map(|snapshot| {
@@ -137,7 +133,7 @@ impl Report {
         Ok(writeln!(out, "{report}")?)
     }
 
-    /// For people.
+    /// Prints the report as text.
     pub fn text(&self, out: &mut Output) -> Result<(), Failure> {
         writeln!(out, "snapshots in {}", self.dirs.snapshots.display())?;
         for snapshot in &self.snapshots {

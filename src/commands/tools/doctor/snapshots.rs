@@ -1,4 +1,4 @@
-//! Every snapshot of a folder, read to its end: whether it is whole, and up to which transaction it has seen changes.
+//! Reads every snapshot of a data directory to its end, to validate it and to find its latest change.
 
 use crate::commands::tools::output::{Failure, Watched, bar};
 use crate::disk::disk::FileStream;
@@ -13,12 +13,12 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-/// One snapshot.
+/// The result of checking one snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Checked {
     /// File name.
     pub name: String,
-    /// From the name.
+    /// The zxid in the file name.
     pub zxid: Zxid,
     /// Bytes on disk.
     pub bytes: u64,
@@ -26,11 +26,11 @@ pub struct Checked {
     pub nodes: u64,
     /// The latest change of any node.
     pub latest: Zxid,
-    /// Why it is not whole; `None` when it is.
+    /// Why the snapshot is invalid; `None` if it is valid.
     pub bad: Option<String>,
 }
 
-/// Reads them all, the newest first. What a purge removes meanwhile is not missed.
+/// Checks all snapshots, newest first. Skips files that a concurrent purge removes.
 pub fn check(dirs: &Dirs) -> Result<Vec<Checked>, Failure> {
     let mut checked = Vec::new();
     for name in dirs.list_snapshots(&RealDisk)? {
@@ -60,7 +60,7 @@ pub fn check(dirs: &Dirs) -> Result<Vec<Checked>, Failure> {
     Ok(checked)
 }
 
-/// Whether not even the name is there any more: a link that leads nowhere is a finding.
+/// Whether the directory entry no longer exists. A dangling symbolic link does exist, and is reported.
 pub fn is_gone(path: &Path) -> bool {
     path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
@@ -76,7 +76,7 @@ impl Restore for Seen {
     fn acl(&mut self, _: i64, _: Vec<Acl>) {}
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
         self.nodes += 1;
-        // The ensemble's configuration carries its own version, which is no transaction of the log.
+        // The zxids of `/zookeeper/config` hold the configuration version, which need not be a logged transaction.
         if node.path != path::CONFIG {
             let stat = &node.stat;
             self.latest = self.latest.max(Zxid(stat.czxid.max(stat.mzxid).max(stat.pzxid)));

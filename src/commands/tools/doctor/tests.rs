@@ -1,4 +1,4 @@
-//! The right verdict for every golden folder, with the reason; and what no golden folder shows.
+//! Tests the verdict of `doctor` on every golden data directory, and on damage that none of them has.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use super::super::testing::{cases, contents, golden, text};
 use crate::disk::{Dirs, FolderLock, LogOptions, LogWriter, RealDisk};
 use crate::wire::proto::txn::TxnRecord;
 
-/// Exit code, cases, a word of the finding (empty for none), and why.
+/// The exit code, the cases, a substring of the expected finding (empty for none), and the reason.
 const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
     (
         0,
@@ -216,12 +216,12 @@ fn what_is_safe_is_named_with_its_proof() {
         (kinds["state"]["digestProven"].as_bool(), kinds["lastTime"].as_str()),
         (Some(true), Some("2026-11-22T08:50:20.999Z"))
     );
-    // Up to the damage, and not a transaction further.
+    // The data is safe only up to the last transaction before the damage.
     assert_eq!(json("log-flip-crc")["safeUpTo"], "0x55");
     assert_eq!(json("log-torn-mid")["safeUpTo"], "0x55");
     // Files that contradict each other prove nothing.
     assert!(json("trunc-dirty-after")["safeUpTo"].is_null());
-    // Logs of 3.5 name no digest.
+    // The logs of ZooKeeper 3.5 have no digests.
     assert_eq!(json("era-3.5.10")["state"]["digestProven"], false);
 }
 
@@ -236,7 +236,7 @@ fn a_fuzzy_snapshot_needs_the_logs_up_to_the_end_of_its_walk() {
     assert!(!printed.contains("provably safe"), "{printed}");
 }
 
-/// Tests may run as root, who may read everything: a link that leads to itself is as unreadable for him.
+/// Replaces a file with a symbolic link to itself. Unlike permissions, that also stops a test that runs as root.
 fn unreadable(path: &Path) {
     std::fs::remove_file(path).unwrap();
     std::os::unix::fs::symlink(path, path).unwrap();
@@ -256,7 +256,7 @@ fn a_log_that_cannot_be_read_is_a_finding_like_others() {
     }
 }
 
-/// A server starts from an older one.
+/// A server falls back to an older snapshot.
 #[test]
 fn a_snapshot_that_cannot_be_read_stops_no_tool() {
     let folder = golden("kinds");
@@ -328,7 +328,7 @@ fn log_of(folder: &Path, zxid: i64) {
     log.commit().unwrap();
 }
 
-/// Apache's server keeps the logs from before a copy; the transactions between were never its own.
+/// A Java server keeps its logs from before a SNAP sync, and has never logged the transactions in between.
 #[test]
 fn a_member_that_got_a_copy_is_told_so() {
     let folder = golden("small");
@@ -371,7 +371,7 @@ fn a_folder_that_a_server_holds_is_looked_at_and_said_to_be_held() {
     let lock = FolderLock::take(&Dirs::new(&folder.path().join("data"), None)).unwrap();
     let (code, printed) = doctor(folder.path(), false);
     assert!(code == 0 && printed.contains("a server is using the directory"), "{printed}");
-    // What it writes at this moment is no reason for a warning.
+    // Files that the server may still be writing cause no warning.
     std::fs::write(folder.path().join("data/version-2/unfinished-snapshot.ff.tmp"), b"ZKSN").unwrap();
     std::fs::write(folder.path().join("data/version-2/log.fff"), b"").unwrap();
     let (code, printed) = doctor(folder.path(), false);

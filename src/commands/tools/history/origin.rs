@@ -21,7 +21,7 @@ const CHILDREN_MAX: i32 = 2_000;
 /// How far the clocks of two leaders may differ.
 const CLOCK_SKEW_MAX_MS: i64 = 10_000;
 
-/// What the running ensemble shows of its history.
+/// A sample of the running ensemble's state, to compare with the files.
 pub(super) struct Sample {
     pub zxid: Zxid,
     /// The zxid and the time of the creation of some znodes, by path.
@@ -54,7 +54,7 @@ pub(super) async fn sample(client: &Client, target: &str) -> Result<Sample, Erro
     }
     let mut creations = BTreeMap::new();
     for path in paths {
-        // The server's own znodes come from no transaction.
+        // The built-in znodes have czxid 0: no transaction created them.
         let stat = permitted(client.exists(&path, false).await)?.flatten().filter(|stat| stat.czxid > 0);
         creations.extend(stat.map(|stat| (path, (Zxid(stat.czxid), stat.ctime))));
     }
@@ -64,7 +64,7 @@ pub(super) async fn sample(client: &Client, target: &str) -> Result<Sample, Erro
 
 /// How the files contradict the sample, if they do. They must be complete up to `zxid`.
 pub(super) fn contradiction(dirs: &Dirs, zxid: Zxid, sample: Sample) -> Result<Option<String>, Failure> {
-    // The start of an epoch is no transaction, so a member need not show it.
+    // The start of an epoch is not a transaction, so a member may report a lower zxid.
     if sample.zxid < zxid && zxid.counter() > 0 {
         return Ok(Some(format!("they reach transaction {zxid}, but the ensemble is only at {}", sample.zxid)));
     }
@@ -101,11 +101,11 @@ pub(super) fn contradiction(dirs: &Dirs, zxid: Zxid, sample: Sample) -> Result<O
     }))
 }
 
-/// What the files have shown so far.
+/// The progress of comparing the files with the sample.
 struct Files {
-    /// The sampled creations that they lack.
+    /// The sampled creations not yet found in the files.
     unseen: BTreeMap<String, (Zxid, i64)>,
-    /// The addresses in their last server list.
+    /// The addresses in the last server list in the files.
     members: Vec<MemberAddress>,
 }
 

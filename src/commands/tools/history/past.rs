@@ -1,5 +1,6 @@
-//! Reconstructs a subtree from a snapshot and the logs: as of a transaction, or as a recursive delete found it. Only the
-//! subtree and its ancestors are loaded, so a large tree does not need its memory twice. Must not depend on the client.
+//! Reconstructs a subtree from a snapshot and the logs: as of a transaction, or as a recursive delete found it. Only
+//! the subtree and its ancestors are loaded, so a large tree does not need its memory twice. Must not depend on the
+//! client.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::wire::proto::{Zxid, path};
 /// A longer pause between two deletes of a session separates two deletions.
 const DELETION_PAUSE_MAX_MS: i64 = 10_000;
 
-/// A znode as it was.
+/// An earlier state of a znode.
 pub(super) struct Znode {
     pub data: Option<Vec<u8>>,
     pub acl: Vec<Acl>,
@@ -28,7 +29,8 @@ pub(super) struct Znode {
 /// Znodes by path, with all their ancestors below the root. The order puts parents before their children.
 pub(super) type Znodes = BTreeMap<String, Znode>;
 
-/// Consecutive deletes by one session in the subtree, as `deleteall` and the recursive deletes of client libraries send them.
+/// Consecutive deletes by one session in the subtree, as `deleteall` and the recursive deletes of client libraries send
+/// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Deletion {
     pub session: i64,
@@ -119,7 +121,7 @@ fn remember(znodes: &mut Znodes, tree: &Tree, mut path: &str) {
     }
 }
 
-/// Replays up to `until`, from a snapshot that has seen nothing after `exact_from`. Calls `before_delete` for each delete.
+/// Replays up to `until`, from a snapshot without changes after `exact_from`. Calls `before_delete` for each delete.
 fn replay(
     dirs: &Dirs,
     top: &str,
@@ -153,7 +155,7 @@ fn replay(
     }
 }
 
-/// Reads the newest snapshot that has seen nothing after `zxid`. Returns the transaction after which a replay begins.
+/// Loads the newest snapshot without changes after `zxid`. Returns the zxid after which replay begins.
 pub(super) fn load_base(dirs: &Dirs, zxid: Zxid, into: &mut impl Restore) -> Result<Zxid, Failure> {
     let base = base_for(dirs, zxid).map_err(|failure| elsewhere(&failure.text))?;
     let path = dirs.snapshots.join(&base.name);

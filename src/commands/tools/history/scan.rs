@@ -1,4 +1,4 @@
-//! Reads the transaction logs of a data directory or a backup once, and tells which znodes each transaction changed.
+//! Reads the transaction logs of a data directory or a backup once, and finds the znodes that each transaction changed.
 //! It holds one record at a time, changes no file, and may run beside a server. Must not depend on the client.
 
 use std::path::{Path, PathBuf};
@@ -24,7 +24,8 @@ pub(super) struct Source {
     /// The znode, such as /app.
     #[arg(value_parser = parse_path)]
     pub path: String,
-    /// A data directory, a backup, or a zoo.cfg. The server may be running [default: zoo.cfg in $ZOOCFGDIR or /etc/zookeeper]
+    /// A data directory, a backup, or a zoo.cfg. The server may be running [default: zoo.cfg in $ZOOCFGDIR or
+    /// /etc/zookeeper]
     source: Option<PathBuf>,
     /// The directory of the transaction logs, if it is separate (dataLogDir).
     #[arg(long, value_name = "DIR")]
@@ -97,7 +98,7 @@ pub(super) fn operations<'r>(record: &'r TxnRecord<'r>) -> impl Iterator<Item = 
     })
 }
 
-/// What a scan has read.
+/// The summary of a scan.
 #[derive(Default)]
 pub(super) struct Scanned {
     pub transactions: u64,
@@ -116,8 +117,8 @@ pub(super) fn scan(
     (after, until): (Option<Zxid>, Option<Zxid>),
     mut visit: impl FnMut(&TxnRecord) -> Result<(), Failure>,
 ) -> Result<Scanned, Failure> {
-    // Stopping at the last complete record keeps the reader away from where a server writes. If the last log is damaged,
-    // the reader reports that.
+    // Stopping at the last complete record keeps the reader away from where a server writes. If the last log is
+    // damaged, the reader reports that.
     let until = until.or_else(|| end_of(dirs).ok().flatten().map(|end| end.zxid));
     let logs = dirs.list_logs(&RealDisk)?;
     let after = after.or_else(|| logs.first().map(|log| Zxid(log.zxid.0.saturating_sub(1)))).unwrap_or(Zxid::ZERO);

@@ -1,5 +1,5 @@
 //! `oxkeeper undelete`: writes an earlier state of a subtree to a running ensemble, as an ordinary client. It deletes
-//! nothing. `past` reconstructs the znodes, and `commands::subtree` writes them.
+//! nothing. `reconstruct` rebuilds the znodes, and `commands::subtree` writes them.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -35,7 +35,8 @@ pub(crate) struct Undelete {
     /// Restore the subtree as it was after this transaction, such as 0x1f or 31.
     #[arg(long, value_parser = parse_zxid)]
     zxid: Option<Zxid>,
-    /// Restore the subtree as it was at this time: RFC 3339 (2026-11-22T08:50:20Z), ms since 1970, or a time ago (15m, 2h, 1d).
+    /// Restore the subtree as it was at this time: RFC 3339 (2026-11-22T08:50:20Z), ms since 1970, or a time ago (15m,
+    /// 2h, 1d).
     #[arg(long, value_parser = parse_moment, conflicts_with = "zxid")]
     time: Option<i64>,
     /// Write the subtree to this path instead. Its parent must exist.
@@ -57,7 +58,7 @@ pub(crate) struct Undelete {
     json: bool,
 }
 
-/// What was done, or would be done.
+/// The changes that were made, or that a dry run would make.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Report<'a> {
@@ -68,7 +69,7 @@ struct Report<'a> {
     dry_run: bool,
     created: Vec<&'a str>,
     overwritten: Vec<&'a str>,
-    /// They exist with other data or another ACL, or are not readable.
+    /// Existing znodes that have other data or another ACL, or are not readable.
     kept: Vec<&'a str>,
     unchanged: usize,
     ephemerals: Vec<&'a str>,
@@ -126,7 +127,7 @@ pub(crate) fn undelete(args: &Undelete, out: &mut Output) -> Result<u8, Failure>
     Ok(0)
 }
 
-/// Does `work` in a session of its own. No session stays open while files are read, because it would send no pings.
+/// Runs `work` in a new session. No session stays open while files are read, because it would send no pings.
 fn in_session<T>(connector: &Connector, work: impl AsyncFnOnce(&Client) -> T) -> Result<T, Failure> {
     connect::runtime().map_err(Failure::new)?.block_on(async {
         let client = connector.connect().await.map_err(Failure::new)?;

@@ -69,7 +69,7 @@ impl Journal {
         self.new.iter().any(|new| new == name)
     }
 
-    /// Does whatever is left of the change.
+    /// Performs the remaining steps of the change. It can be repeated after an interruption.
     pub fn finish(&self, dirs: &Dirs) -> Result<(), Failure> {
         // The epochs and markers go last, so that a server that is started too early notices the loss of its data.
         let mut old = Vec::from_iter(&self.old);
@@ -105,7 +105,7 @@ fn is_data(name: &str) -> bool {
     LogName::parse(name).is_some() || SnapshotName::parse(name).is_some()
 }
 
-/// True also for a link that leads nowhere.
+/// Whether the directory entry exists, even as a dangling symbolic link.
 fn names_file(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
 }
@@ -138,7 +138,8 @@ pub fn create_dir(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// When root runs the tool, the server's user must still own the files. Other users cannot give files away.
+/// Gives `path` the owner of `like`, so that the server's user owns the files when root runs the tool. Errors are
+/// ignored, because only root may change the owner.
 pub fn give_owner(path: &Path, like: &Path) {
     let _ = like.metadata().and_then(|like| chown(path, Some(like.uid()), Some(like.gid())));
 }

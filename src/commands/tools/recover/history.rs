@@ -17,7 +17,7 @@ use crate::state::tree::{Tree, Walk};
 use crate::wire::proto::txn::{TxnHeader, TxnRecord};
 use crate::wire::proto::{Zxid, path};
 
-/// What a TRUNC sync has removed.
+/// The prefix of the files that keep the transactions removed by a TRUNC sync.
 const CUT: &str = "superseded-cut-";
 
 /// A snapshot or a log, with the zxid in its name.
@@ -80,7 +80,7 @@ impl Files {
         let (kept, cut) = (Files::with_prefix(dirs, "")?, Files::with_prefix(dirs, CUT)?);
         let replaced = Files::with_prefix(dirs, SUPERSEDED)?;
         let mut found = Vec::from_iter(replaced.best().ok());
-        // A cut log continues the files that were there before it, which a SNAP sync may have replaced since.
+        // A truncated log tail continues the files that preceded it, which a SNAP sync may have replaced since.
         for before in [&kept, &replaced] {
             let mut reached = Zxid::ZERO;
             for (first, _) in &cut.logs {
@@ -209,7 +209,7 @@ impl Files {
                 if is_over || zxid <= start {
                     return;
                 }
-                // The snapshot may cover damage right behind it. A digest shows whether it does.
+                // The snapshot may cover damage before the first replayed record. A digest shows whether it does.
                 let may_lack_more = is_after_damage && !(last == start && record.digest.is_some());
                 if zxid > last.next() && (may_lack_more || !self.may_skip(last, zxid)) {
                     problems.push(format!("{}: transactions between {last} and {zxid} are missing", name_of(path)));
@@ -300,15 +300,15 @@ fn load((zxid, file): &File, replay: &mut Replay) -> Result<(Zxid, bool), String
     Ok((seen, summary.digest.is_some()))
 }
 
-/// What a log holds.
+/// One item of a log scan.
 enum Item<'a> {
     /// A valid record and its bytes.
     Record(&'a TxnRecord<'a>, &'a [u8]),
-    /// Something else. A crash explains a torn one.
+    /// Invalid bytes. `is_torn` means that a crash during a write explains them.
     Flaw { what: String, is_torn: bool },
 }
 
-/// Visits all valid records of a log, also those behind damage.
+/// Visits all valid records of a log, including those after damage.
 fn scan(path: &Path, watermark: &Watermark, mut visit: impl FnMut(Item<'_>)) {
     let first = LogName::parse(&name_of(path));
     let writer = first.map_or(Writer::Unknown, |first| watermark.writer_of(first.zxid));

@@ -1,6 +1,6 @@
 //! `oxkeeper recover`: after quorum loss, compares the surviving data directories and makes the newest one the start of
 //! the new ensemble; or empties members so that they take the leader's data. It deletes no data, and changes nothing
-//! without `--yes`. Must not depend on the server: the two meet in the marker files.
+//! without `--yes`. Must not depend on the server: they communicate only through the marker files.
 
 mod change;
 mod history;
@@ -23,7 +23,7 @@ use change::Journal;
 use history::{Files, History};
 use plan::Plan;
 
-/// How the names of the subdirectories for old files begin.
+/// The name prefix of the subdirectories that keep the old files.
 const ASIDE: &str = "before-recovery-";
 /// How to go back to the data in such a subdirectory.
 pub(super) const UNDO: &str =
@@ -32,10 +32,12 @@ pub(super) const UNDO: &str =
 /// Arguments of `recover`.
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// The zoo.cfg, or the data directory, of each surviving member that this host can read. No server may be running on them.
+    /// The zoo.cfg, or the data directory, of each surviving member that this host can read. No server may be running
+    /// on them.
     #[arg(required = true, value_name = "ZOO_CFG|DIR")]
     members: Vec<PathBuf>,
-    /// The directory of the transaction logs, if it is separate (dataLogDir). Give it once for each member, in the same order.
+    /// The directory of the transaction logs, if it is separate (dataLogDir). Give it once for each member, in the same
+    /// order.
     #[arg(long)]
     log_dir: Vec<PathBuf>,
     /// Restore the data that a SNAP or TRUNC sync has replaced (the superseded-* files) instead of the current data.
@@ -54,7 +56,7 @@ pub struct Recover {
 
 /// One member's directories, and what they hold.
 struct Member {
-    /// As the operator named it.
+    /// The path as given on the command line.
     name: PathBuf,
     dirs: Dirs,
     /// Its server id and its server list, if a zoo.cfg was named.
@@ -96,7 +98,7 @@ pub fn run(args: &Recover, out: &mut Output) -> Result<u8, Failure> {
     let members = places.into_iter().map(|(name, dirs)| examine(name, dirs)).collect::<Result<Vec<_>, _>>()?;
     let plan = Plan::new(&members, args);
     if !args.json {
-        // A reader that has gone away must not look like a recovery that succeeded.
+        // A closed pipe normally means exit code 0, which would look like a successful recovery.
         let shown = report::text(&members, plan.as_ref().ok(), out).and_then(|()| out.flush());
         shown.map_err(
             |failure| if args.yes { Failure::new("cannot show the plan; nothing was changed") } else { failure },

@@ -1,4 +1,4 @@
-//! Chooses the history that survives, says what that loses, and carries the choice out. Must not print.
+//! Chooses the history that survives, lists the writes that this loses, and applies the choice. Must not print.
 
 use std::path::Path;
 
@@ -16,14 +16,14 @@ use crate::state::engine::Replay;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 
-/// What a run does.
+/// The changes that a run makes.
 pub struct Plan<'a> {
     pub start: Option<Start<'a>>,
     /// The members that start empty.
     pub emptied: Vec<&'a Member>,
     /// The subdirectory of each directory that gets its old files.
     aside: String,
-    /// What may be lost, and other facts that the operator must weigh.
+    /// Possible data loss, and other facts that the operator must weigh.
     pub warnings: Vec<String>,
 }
 
@@ -93,7 +93,8 @@ impl<'a> Plan<'a> {
         let (current, superseded) = (Vec::from_iter(current), Vec::from_iter(superseded));
         let candidates = if is_superseded { &superseded } else { &current };
         let standalone_after = |member: &Member| member.standalone_after.filter(|_| !is_superseded);
-        // As in an election, without standalone writes. Among equals, the first that has none and needs no repair.
+        // Rank by epoch and zxid as in an election, ignoring standalone writes. In a tie, prefer the first member that
+        // has no standalone writes and needs no repair.
         let rank = |(member, history): &&(&Member, &History)| {
             let after = standalone_after(member);
             let is_whole = (after.is_none(), history.partial_up_to.is_none(), history.problems.is_empty());
@@ -138,7 +139,7 @@ impl<'a> Plan<'a> {
         Ok(Start { member, zxid: history.partial_up_to.unwrap_or(history.last), work: Work::Prepare(choice) })
     }
 
-    /// Warns of what only `other` has. Refuses data of two ensembles: a higher zxid says nothing then.
+    /// Warns of transactions that only `other` has. Rejects data of two ensembles, whose zxids are not comparable.
     fn compare(
         &mut self,
         (member, chosen): (&Member, &History),
@@ -211,7 +212,7 @@ impl<'a> Plan<'a> {
         Ok(resets)
     }
 
-    /// Where the old files of a member go.
+    /// The subdirectory that receives a member's old files.
     pub fn aside_of(&self, member: &'a Member) -> &str {
         member.pending.as_ref().filter(|_| self.resumes(member)).map_or(&self.aside, |journal| &journal.aside)
     }
@@ -249,7 +250,7 @@ impl<'a> Plan<'a> {
             }
             disk::write_epoch(&RealDisk, staging, EpochFile::Accepted, choice.accepted_epoch)?;
             disk::write_epoch(&RealDisk, staging, EpochFile::Current, choice.current_epoch)?;
-            // It makes the override expire if another server uses the directory first.
+            // The member state makes `forceElection` expire if another server uses the directory first.
             markers::write_member_state(&RealDisk, staging, &MemberState::new(choice.accepted_epoch))?;
             // If the operator has chosen a lagging member too, this one must not give up its writes for it.
             if !choice.is_superseded && (1..=choice.history.last.0).contains(&start.member.committed.zxid) {
@@ -267,7 +268,7 @@ impl<'a> Plan<'a> {
         }
         create_dirs(dirs)?;
         let stage = |staging: &Dirs| {
-            // So the emptied members found no ensemble of their own, in whatever order they start.
+            // `had_data` keeps the emptied members from forming their own ensemble, in whatever order they start.
             markers::write_member_state(&RealDisk, staging, &MemberState { had_data: true, ..MemberState::new(0) })?;
             if resets_membership { touch(&staging.snapshots.join(RESET_FILE)) } else { Ok(()) }
         };
@@ -326,7 +327,7 @@ fn current_epoch(member: &Member, history: &History, is_superseded: bool) -> i64
     claimed.unwrap_or(0).max(history.partial_up_to.unwrap_or(history.last).epoch().into())
 }
 
-/// All files but those that say who the member is and who the others are.
+/// All files except the server id, the configuration, the membership and the recovery journal.
 fn replaceable(dirs: &Dirs) -> Result<Vec<String>, Failure> {
     let stays = |name: &str| {
         STATE_FILES.contains(&name)
@@ -351,7 +352,8 @@ fn touch(path: &Path) -> Result<(), Failure> {
 fn write_snapshot(history: &History, zxid: Zxid, to: &Dirs) -> Result<(), Failure> {
     let mut tree = history.tree()?;
     tree.replace_at(zxid);
-    // A Java server with digest.enabled=false would misread a digest, and one with digests a last zxid alone.
+    // Write both optional sections or neither. A Java server with digest.enabled=false would misread a digest, and one
+    // with digests would misread a last zxid that no digest precedes.
     let sections = history.has_digests;
     let config =
         Config { digest_enabled: sections, serialize_last_processed_zxid_enabled: sections, ..Config::default() };

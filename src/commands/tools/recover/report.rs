@@ -1,4 +1,4 @@
-//! Shows the candidates and the plan, to people and to programs. Must not decide anything.
+//! Prints the candidates and the plan, as text or JSON. Must not decide anything.
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! Recovery on golden directories of Java servers, and on histories that are made here.
+//! Tests of `recover` on golden directories of Java servers, and on generated histories.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::state::tree::Tree;
 use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use crate::wire::proto::{OpCode, Zxid};
 
-/// A member whose data is written here.
+/// A member with generated data.
 struct Made {
     dir: TempDir,
     dirs: Dirs,

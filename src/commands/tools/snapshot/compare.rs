@@ -1,4 +1,5 @@
-//! Two snapshots side by side, level by level: subtrees that differ by more than so many bytes or nodes.
+//! Compares two snapshots level by level, and prints the subtrees whose bytes or znodes differ by more than a
+//! threshold.
 
 use std::cmp::Ordering;
 use std::io::{BufRead, Read, Write};
@@ -38,7 +39,7 @@ pub struct Compare {
 }
 
 impl Compare {
-    /// What is below the thresholds is told.
+    /// Whether differences below the thresholds are printed too.
     fn tells_filtered(&self) -> bool {
         (self.debug || self.interactive) && !self.json
     }
@@ -84,7 +85,7 @@ fn thresholds(args: &Compare, out: &mut Output) -> Result<(), Failure> {
     Ok(writeln!(out, "Printing analysis for nodes difference {what}")?)
 }
 
-/// A longer line is none that somebody types.
+/// The longest line that the interactive mode reads.
 const INPUT_BYTES_MAX: u64 = 1 << 20;
 
 const QUESTION: &str = "\
@@ -92,12 +93,12 @@ const QUESTION: &str = "\
 - Type a number to jump to and print all nodes at a given depth;
 - Enter an ABSOLUTE path to print the immediate subtree of a node. Path must start with '/'.";
 
-/// Two trees, to be looked at in any order.
+/// The state of the interactive mode.
 struct Explorer<'a> {
     args: &'a Compare,
     trees: [&'a SizeTree; 2],
     levels: [Vec<Vec<&'a Sized>>; 2],
-    /// Where the next line begins.
+    /// The depth that an empty input line prints next.
     depth: usize,
 }
 
@@ -110,7 +111,7 @@ impl<'a> Explorer<'a> {
         self.levels[0].len().max(self.levels[1].len())
     }
 
-    /// Asks what to show until the last level was shown, or the input ends.
+    /// Prompts for commands until the last level was printed or the input ends.
     fn run(mut self, input: &mut dyn BufRead, out: &mut Output) -> Result<u8, Failure> {
         while self.depth < self.depths() {
             writeln!(out, "Current depth is {}\n{QUESTION}", self.depth)?;
@@ -276,7 +277,7 @@ mod tests {
     use super::*;
     use crate::commands::tools::testing::{Shared, golden};
 
-    /// Typed to `SnapshotComparer`, and what it has answered, without its times.
+    /// The expected output was recorded from `SnapshotComparer` with the same input, without its timings.
     #[test]
     fn the_interactive_mode_answers_as_the_original_does() {
         let folders = [golden("small"), golden("kinds")];
@@ -298,7 +299,7 @@ mod tests {
         };
         let expected = include_str!("../testdata/compare-interactive.txt").trim_end();
         assert_eq!(said(typed), (0, expected.to_owned()));
-        // The original ends with a stack trace here.
+        // `SnapshotComparer` ends with a stack trace on this input.
         let (code, text) = said("/\n");
         assert!(
             code == 0 && text.contains("Node /few found only in left tree.") && !text.contains("All layers"),

@@ -1,5 +1,5 @@
-//! All nodes of a snapshot. The file is read twice: once to know that it is whole and how much there is, once to print,
-//! so that a large one takes no memory.
+//! `oxkeeper snapshot dump`. The first pass validates the file and counts, and the second prints, so the tree is never
+//! held in memory.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -21,7 +21,7 @@ use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 /// Owners with all kinds of nodes: a tool knows no configuration.
 const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 
-/// What the first reading finds.
+/// The results of the first pass.
 #[derive(Default)]
 struct Survey {
     nodes: u64,
@@ -55,7 +55,7 @@ impl Restore for Survey {
     fn replay(&mut self, _: &TxnRecord<'_>, _: &[u8]) {}
 }
 
-/// The second reading.
+/// The second pass, which prints each znode.
 struct Printer<'a> {
     out: &'a mut Output,
     data: bool,
@@ -132,13 +132,13 @@ pub fn run(args: &Dump, out: &mut Output) -> Result<u8, Failure> {
         return Err(bad(&args.file, why));
     }
     let last_zxid = zxid_of(&args.file).max(survey.latest);
-    // The original counts the root under both of its names.
+    // The Java server counts the root twice, as "" and as "/".
     let count = survey.nodes + 1;
     if !args.json {
         writeln!(out, "ZNode Details (count={count}):")?;
     }
     let mut printer = Printer { out, data: args.data, json: args.json.then_some(&survey.acls), failed: None };
-    // The damage is known already.
+    // The first pass has already found any damage.
     let _ = load(&args.file, &mut printer)?;
     if let Some(failure) = printer.failed {
         return Err(failure);

@@ -1,5 +1,5 @@
-//! `oxkeeper snapshot`: shows snapshots and compares them. The texts are those of the original's `SnapshotFormatter`,
-//! `SnapshotRecursiveSummary` and `SnapshotComparer`; nodes come in the order of the file, or by name.
+//! `oxkeeper snapshot`: prints and compares snapshots, in the formats of Apache ZooKeeper's `SnapshotFormatter`,
+//! `SnapshotRecursiveSummary` and `SnapshotComparer`. Znodes are listed in file order or by name.
 
 mod compare;
 mod dump;
@@ -64,7 +64,7 @@ pub fn run(command: Command, out: &mut Output) -> Result<u8, Failure> {
     }
 }
 
-/// Reads a snapshot file of any name; the inner error says where its content stops making sense.
+/// Reads a snapshot file of any name. The outer error is a failure to open it, and the inner one invalid content.
 fn load(path: &Path, restore: &mut impl Restore) -> Result<Result<SnapshotSummary, BadSnapshot>, Failure> {
     let failed = |error: std::io::Error| Failure::new(format!("{}: cannot read the snapshot: {error}", path.display()));
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -74,7 +74,7 @@ fn load(path: &Path, restore: &mut impl Restore) -> Result<Result<SnapshotSummar
     Ok(read_snapshot(Decompress::new(source, Compression::of_name(&name)), zxid_of(path), restore))
 }
 
-/// From the name; 0 for a file that was renamed.
+/// The zxid in the file name; 0 if the name has none.
 fn zxid_of(path: &Path) -> Zxid {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     SnapshotName::parse(&name).map_or(Zxid::ZERO, |name| name.zxid)

@@ -30,45 +30,44 @@ pub struct Stats {
     json: bool,
 }
 
-/// A node.
+/// The size of a znode and of its subtree.
 #[derive(Debug, Clone)]
 pub struct Sized {
     /// Whole path; empty for the root.
     pub path: String,
     /// Bytes of its data.
     pub data: u64,
-    /// Its children, by position.
+    /// The children, as indexes into [`SizeTree::nodes`].
     pub children: Vec<usize>,
-    /// Components of the path.
+    /// The number of path components.
     pub depth: usize,
-    /// Nodes below.
+    /// The number of descendants.
     pub descendants: u64,
-    /// Bytes of its data and of all below.
+    /// The data bytes of the whole subtree.
     pub total: u64,
 }
 
-/// Nodes in the order of the file: a parent is always in front of its children. The root is the first.
+/// The znodes in file order: the root is first, and a parent precedes its children.
 #[derive(Debug, Default)]
 pub struct SizeTree {
-    /// All of them.
     pub nodes: Vec<Sized>,
     by_path: HashMap<String, usize>,
 }
 
 impl SizeTree {
-    /// Reads a snapshot that must be whole.
+    /// Reads a valid snapshot and computes the subtree totals.
     pub fn load(file: &Path) -> Result<Self, Failure> {
         Ok(SizeTree::read(file)?.summed())
     }
 
-    /// The same, with nothing counted yet.
+    /// Reads a valid snapshot without computing the totals.
     pub fn read(file: &Path) -> Result<Self, Failure> {
         let mut tree = SizeTree::default();
         load(file, &mut tree)?.map_err(|why| bad(file, &why))?;
         Ok(tree)
     }
 
-    /// The nodes directly below one, by name, if it is there.
+    /// The children of `path`, sorted by name; `None` if the znode does not exist.
     pub fn children_of(&self, path: &str) -> Option<Vec<&Sized>> {
         let node = &self.nodes[*self.by_path.get(path)?];
         Some(node.children.iter().map(|id| &self.nodes[*id]).collect())
@@ -92,7 +91,7 @@ impl SizeTree {
         Ok(())
     }
 
-    /// Children come behind their parents, so from the back each is complete before it is added to its parent.
+    /// Computes the subtree totals. In reverse file order, each subtree is complete before it is added to its parent.
     pub fn summed(mut self) -> Self {
         for id in (1..self.nodes.len()).rev() {
             let (parent, _) =
@@ -124,7 +123,7 @@ impl Restore for SizeTree {
     fn replay(&mut self, _: &TxnRecord<'_>, _: &[u8]) {}
 }
 
-/// Prints the inner nodes of a subtree with what is below them.
+/// Prints the totals of each znode in a subtree that has children.
 pub fn stats(args: &Stats, out: &mut Output) -> Result<u8, Failure> {
     let tree = SizeTree::load(&args.file)?;
     let wanted = if args.node == "/" { "" } else { &args.node };
@@ -133,7 +132,7 @@ pub fn stats(args: &Stats, out: &mut Output) -> Result<u8, Failure> {
         .get(wanted)
         .ok_or_else(|| Failure::new(format!("{}: znode {} does not exist", args.file.display(), args.node)))?;
     let base = tree.nodes[start].depth;
-    // A client decides how deep a tree is, so no recursion.
+    // Clients control the depth of the tree, so recursion could overflow the stack.
     let mut stack = vec![start];
     while let Some(id) = stack.pop() {
         let node = &tree.nodes[id];
@@ -160,7 +159,7 @@ pub fn stats(args: &Stats, out: &mut Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// A step of the walk that nests brackets.
+/// An entry on the stack of [`json()`]: print a znode, or close its array.
 enum Step {
     Node(usize),
     Close,

@@ -1,4 +1,4 @@
-//! A transaction as JSON, for programs: everything that stands in the record, data in base64.
+//! Renders all fields of a transaction as JSON, with data in base64.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,7 +10,7 @@ use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{CreateKind, Txn, TxnRecord};
 
-/// The record that stands in `body`, found at `offset`.
+/// Renders the record in `body`, which was read at `offset`.
 pub fn record(body: &[u8], offset: u64, good: bool) -> Result<Value, DecodeError> {
     let record = TxnRecord::decode(body)?;
     let header = &record.header;

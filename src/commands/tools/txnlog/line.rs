@@ -8,7 +8,7 @@ use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{CreateKind, Txn, TxnHeader, TxnRecord};
 
-/// The line of a record that stands in `body`, without a line feed.
+/// Formats the record in `body`, without a final line feed.
 pub fn line(body: &[u8]) -> Result<String, DecodeError> {
     let header = TxnHeader::decode(&mut Reader::unlimited(body))?;
     let op = OpCode(header.op);
@@ -21,7 +21,7 @@ pub fn line(body: &[u8]) -> Result<String, DecodeError> {
     );
     if op == OpCode::MULTI {
         multi(&mut out, body)?;
-        // The original ends a line once, and the last byte of an item may be a line feed.
+        // `TxnLogToolkit` adds no line feed if the last operation's bytes already end with one.
         if out.ends_with('\n') {
             out.pop();
         }
@@ -70,13 +70,13 @@ fn plain(out: &mut String, txn: &Txn<'_>) {
         }
         Txn::Error { err } => write!(out, "{err}"),
         Txn::Check { path, version } => write!(out, "{},{version}", quoted(path.as_deref())),
-        // Written from its bytes.
+        // `multi` formats it from the raw bytes.
         Txn::Multi(_) => Ok(()),
     };
     written.expect("writing to a string does not fail");
 }
 
-/// A multi shows its items as they stand in the file: name, colon, bytes as text.
+/// Formats each operation of a multi as its name, a colon, and its raw bytes as text.
 fn multi(out: &mut String, body: &[u8]) -> Result<(), DecodeError> {
     let mut reader = Reader::unlimited(body);
     TxnHeader::decode(&mut reader)?;

@@ -1,5 +1,5 @@
-//! Mended copies of log files: with right checksums (`recover`), or ending with a zxid (`chop`). The file itself is only
-//! read; the copy must not exist before.
+//! Writes a repaired copy of a log file: with corrected checksums (`recover`), or truncated after a zxid (`chop`). The
+//! input file is only read, and the output file must not exist.
 
 use std::fs::File;
 use std::io::{BufRead, BufWriter, Write};
@@ -51,7 +51,7 @@ pub struct Chop {
     json: bool,
 }
 
-/// A log file being written, removed again when it is not finished.
+/// The output log file. It is removed if it is dropped before it is finished.
 struct Copy {
     path: PathBuf,
     file: BufWriter<File>,
@@ -83,7 +83,7 @@ impl Copy {
 
     fn frame(&mut self, frame: &Frame<'_>, checksum: i64) -> Result<(), Failure> {
         self.write(&checksum.to_be_bytes())?;
-        // It was read behind a length of four bytes.
+        // The length was read from a four-byte field, so it fits.
         self.write(&(frame.body.len() as u32).to_be_bytes())?;
         self.write(frame.body)?;
         self.write(b"B")
@@ -144,8 +144,8 @@ fn ask(out: &mut Output, answers: &mut impl BufRead) -> Result<Answer, Failure> 
     }
 }
 
-/// Copies every record, with a new checksum where the operator agrees. Where no more can be read, the copy ends, and the exit
-/// code is 1.
+/// Copies every record, and corrects a checksum if the operator agrees. At an unreadable record, the output ends and
+/// the exit code is 1.
 pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> Result<u8, Failure> {
     if args.json && !args.yes {
         return Err(Failure::with_code(2, "with JSON output, the command cannot ask about each checksum: add --yes"));
@@ -227,7 +227,7 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
     Ok(0)
 }
 
-/// What to say of good records behind the place where they seem to end: the original leaves them out without a word.
+/// A warning about valid records after the apparent end of the log, which `TxnLogToolkit` omits silently.
 fn behind(scan: &LogScan<RealDisk>, at: u64) -> Result<Option<String>, Failure> {
     let behind = scan.records_behind(at + 1, ReadOptions::default().body_max)?;
     Ok(behind.map(|Behind { first, records, .. }| {
@@ -285,7 +285,7 @@ fn newest_log(file: &Path) -> Option<LogName> {
     LogName::parse(&name(file)).filter(|log| log.zxid == newest.zxid)
 }
 
-/// The copy ends with `zxid` and is meant to replace `file`: the next start must not take that for a loss.
+/// Lowers the watermark to `zxid`, so that a server does not report data loss when the shorter copy replaces `file`.
 fn allow_end(file: &Path, zxid: Zxid) {
     let dirs = dirs_around(file);
     let path = dirs.logs.join(WATERMARK);
@@ -300,7 +300,7 @@ fn allow_end(file: &Path, zxid: Zxid) {
     }
 }
 
-/// Servers look at the part of a name behind the first dot alone.
+/// Warns if a server would read the output as a log: it parses only the zxid after the first dot of a name.
 fn warn_of_name(path: &Path) {
     if LogName::parse(&name(path)).is_some() {
         complain(&format!(

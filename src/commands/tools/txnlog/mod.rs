@@ -1,5 +1,5 @@
-//! `oxkeeper txnlog`: shows transaction logs, checks them, and makes mended copies. The words and the order of what is
-//! printed are those of `org.apache.zookeeper.server.persistence.TxnLogToolkit`.
+//! `oxkeeper txnlog`: prints, verifies and repairs transaction logs. The output has the format of
+//! `org.apache.zookeeper.server.persistence.TxnLogToolkit`.
 
 mod json;
 mod line;
@@ -19,14 +19,15 @@ use crate::wire::proto::Zxid;
 
 pub use line::line;
 
-/// What to do with logs.
+/// Subcommands of `txnlog`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Print every transaction of a log file.
     Dump(Dump),
     /// Print the transactions between two zxids, of a log file or of all logs in a directory.
     Range(Range),
-    /// Check frames, checksums, order and gaps. Exit code 0: healthy, 1: warnings, 2: transactions are missing or damaged.
+    /// Check frames, checksums, order and gaps. Exit code 0: healthy, 1: warnings, 2: transactions are missing or
+    /// damaged.
     Verify(verify::Verify),
     /// Write a copy of a log file with new checksums where they are wrong.
     Recover(mend::Recover),
@@ -92,7 +93,7 @@ fn head_line(header: LogHeader) -> String {
     format!("ZooKeeper Transactional Log File with dbid {} txnlog format version {}", header.dbid, header.version)
 }
 
-/// Why the records of a file end where they should not, as a failure.
+/// The error for a record with an invalid length.
 fn bad_length(path: &Path, offset: u64, length: i32) -> Failure {
     Failure::new(format!(
         "{}: offset {offset}: unreasonable length {length} of a record; the following records cannot be located",
@@ -142,7 +143,7 @@ fn dump(args: &Dump, out: &mut Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// What can go wrong while a frame is shown.
+/// An error while printing a frame.
 enum ShowError {
     Decode(u64, DecodeError),
     Other(Failure),
@@ -216,12 +217,12 @@ fn range(args: &Range, out: &mut Output) -> Result<u8, Failure> {
     Ok(u8::from(damaged))
 }
 
-/// The transaction of a body, where it is long enough for a header.
+/// The zxid of a record, if the record is long enough to contain one.
 fn zxid_of(body: &[u8]) -> Option<Zxid> {
     body.get(12..20)?.first_chunk().map(|bytes| Zxid(i64::from_be_bytes(*bytes)))
 }
 
-/// The file itself, or the logs of a folder, oldest first.
+/// The file itself, or the logs of a directory, oldest first.
 fn logs_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -234,7 +235,7 @@ fn logs_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(names.into_iter().map(|log| dirs.logs.join(log.name)).collect())
 }
 
-/// The folders of a log file's neighbours.
+/// The directory of `file`, as both the snapshot and the log directory.
 fn dirs_around(file: &Path) -> Dirs {
     let dir = folder_of(file);
     Dirs { snapshots: dir.clone(), logs: dir }

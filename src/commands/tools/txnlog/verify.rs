@@ -1,4 +1,4 @@
-//! `oxkeeper txnlog verify`: every frame of a log or of all logs of a folder.
+//! `oxkeeper txnlog verify`: checks every frame of a log, or of all logs in a directory.
 
 use std::io::Write;
 use std::path::PathBuf;
