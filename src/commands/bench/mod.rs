@@ -8,7 +8,7 @@ mod args;
 mod connection;
 mod encode;
 mod engine;
-mod null;
+mod null_server;
 mod process;
 mod progress;
 mod replicas;
@@ -62,7 +62,7 @@ pub fn measure(workload: Workload, args: &Args) -> Result<Report, Error> {
     if matches!(workload, Workload::Calibrate | Workload::CalibrateWrites) {
         let dir = args.data_dir.as_deref().unwrap_or(Path::new("."));
         let replicas = (workload == Workload::CalibrateWrites).then(|| replicas::Replicas::start(dir)).transpose()?;
-        let server = null::NullServer::start(replicas)?;
+        let server = null_server::NullServer::start(replicas)?;
         let place = run::Place { addresses: vec![server.address], options, login: None };
         return run::bare(workload, args, &place);
     }
@@ -87,7 +87,7 @@ mod tests {
     }
 
     fn against_null(workload: Workload, words: &str) -> Report {
-        let server = null::NullServer::start(None).unwrap();
+        let server = null_server::NullServer::start(None).unwrap();
         let place = run::Place { addresses: vec![server.address], options: Options::default(), login: None };
         run::bare(workload, &args(words), &place).unwrap()
     }
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_server_that_is_not_there_is_an_error() {
-        let gone = null::NullServer::start(None).unwrap().address;
+        let gone = null_server::NullServer::start(None).unwrap().address;
         let args = args(&format!("get --server {gone}"));
         assert!(measure(Workload::Get, &args).is_err());
     }

@@ -1,8 +1,8 @@
 //! The shell's output: standard output, standard error, or the terminal above the line being edited. Another thread
 //! prints watch events; a mutex keeps them from splitting a result. Must not depend on any command.
 
-use super::datum::Datum;
 use super::error::Failure;
+use super::output::Datum;
 use super::session::Notice;
 use super::text::Stream;
 use super::{json, text};

@@ -1,8 +1,8 @@
 //! Renders the results of commands as JSON, one object per line, for `jq` or a `while read` loop. 64-bit ids are
 //! hexadecimal strings, because many JSON parsers lose precision above 2^53. `text` is the other renderer.
 
-use super::datum::Datum;
 use super::error::Failure;
+use super::output::Datum;
 use super::quota::Limits;
 use super::text::permissions;
 use crate::wire::proto::acl::Acl;
@@ -134,7 +134,7 @@ fn numbers(limits: &Limits) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::super::datum::Form;
+    use super::super::output::Form;
     use super::*;
 
     #[test]

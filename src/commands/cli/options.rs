@@ -215,7 +215,7 @@ mod tests {
     const RECONFIG: Options = Options::any(&[valued("file", "f"), valued("add", "a"), flag("s", "stat")]);
 
     fn parse(options: &Options, line: &str) -> Result<String, String> {
-        let words = super::super::words::split(line);
+        let words = super::super::tokenize::split(line);
         let parsed = options.parse(&words)?;
         let given = parsed.given.iter().map(|(name, value)| match value {
             Some(value) => format!("{name}={value}"),

@@ -5,10 +5,10 @@ use super::arguments::{Arguments, Configuration};
 use super::commands::{Context, find, help, original_usage};
 use super::complete::Completion;
 use super::console::{Console, Format};
-use super::datum::Datum;
 use super::error::Failure;
+use super::output::Datum;
 use super::session::{Session, State, runtime};
-use super::words;
+use super::tokenize;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
@@ -177,7 +177,7 @@ impl Shell {
     }
 
     fn line(&mut self, line: &str) {
-        let words = words::split(line);
+        let words = tokenize::split(line);
         if !line.trim().is_empty() {
             self.history.push(line.to_owned());
             self.execute(&words);
@@ -254,7 +254,7 @@ impl Shell {
         let now = self.history.len().saturating_sub(1);
         let line = number.parse().ok().filter(|at: &usize| *at < now).and_then(|at| self.history.get(at)).cloned();
         let line = line.ok_or_else(|| Failure::Said("Command index out of range".into()))?;
-        let words = words::split(&line);
+        let words = tokenize::split(&line);
         if words.first().is_some_and(|name| name == "redo") {
             return Err(Failure::Said("No redoing redos".into()));
         }

@@ -1,8 +1,8 @@
 //! Renders the results of commands as the text of zkCli.sh, in Java's formats: `[a, b]` for a list and `Date.toString`
 //! for a date. `json` is the other renderer.
 
-use super::datum::{Datum, Form};
-use super::kind::Kind;
+use super::output::{Datum, Form};
+use super::znode_type::Kind;
 use crate::telemetry::admin::java_text::quoted;
 use crate::wire::proto::acl::{ADMIN, CREATE, DELETE, READ, WRITE};
 use crate::wire::proto::records::Stat;

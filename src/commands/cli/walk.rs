@@ -2,9 +2,9 @@
 //! prefetched. Must not depend on any command.
 
 use super::error::Failure;
-use super::kind::{Kind, Kinds};
 use super::path::child;
 use super::session::{Session, failure};
+use super::znode_type::{Kind, Kinds};
 use crate::client::{Client, Error};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::records::Stat;

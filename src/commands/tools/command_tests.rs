@@ -56,7 +56,7 @@ fn logs_are_verified_one_by_one_and_together() {
 #[test]
 fn a_mended_copy_is_written_only_where_the_operator_says_yes() {
     use super::output::Output;
-    use super::txnlog::mend::{Recover, recover};
+    use super::txnlog::repair::{Recover, recover};
     let folder = golden("log-flip-crc");
     let log = folder.path().join("data/version-2/log.4c");
     let original = std::fs::read(&log).unwrap();

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::json;
 
-use super::live;
+use super::in_use;
 use super::output::{Failure, Output};
 use crate::disk::disk::replace_small;
 use crate::disk::{Dirs, Disk, RealDisk};
@@ -49,7 +49,7 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     }
     // Lock only the directories that exist: dataDir or dataLogDir may be new in the configuration.
     let held = match full[..] {
-        [first, ..] => Some(live::hold(&Dirs { snapshots: first.clone(), logs: full[full.len() - 1].clone() })?),
+        [first, ..] => Some(in_use::hold(&Dirs { snapshots: first.clone(), logs: full[full.len() - 1].clone() })?),
         [] => None,
     };
     for dir in full {

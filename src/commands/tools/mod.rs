@@ -5,11 +5,11 @@
 //! Must not depend on reactors, nor on the server, except for its dry run of startup.
 
 mod backup;
-mod check;
 mod doctor;
 mod history;
+mod in_use;
 mod init;
-mod live;
+mod log_check;
 mod output;
 mod preflight;
 mod purge;

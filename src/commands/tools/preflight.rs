@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde_json::{Value, json};
 use tracing_subscriber::layer::SubscriberExt;
 
-use super::check::{Finding, Level};
-use super::live;
+use super::in_use;
+use super::log_check::{Finding, Level};
 use super::output::{Failure, Output};
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, holder};
@@ -68,7 +68,7 @@ pub(super) fn examine(file: &Path, properties: &[String], loads_data: bool) -> V
         Err(error) => return vec![Finding::new(Level::Risk, error.to_string())],
     };
     let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-    let user = live::holder(&dirs);
+    let user = in_use::holder(&dirs);
     let mut findings: Vec<_> = config.more.notes.iter().filter_map(finding_of).collect();
     findings.extend(user.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
     findings.extend(other_owner(&config));

@@ -4,8 +4,8 @@
 //! `fetch` requests the samples, `model` holds them and `draw` renders them. Only this file and `fetch` use the
 //! terminal, the network or the clock.
 
-mod ask;
 mod draw;
+mod fetch;
 mod model;
 
 use crate::commands::cli::{Configuration, four_letter};
@@ -123,10 +123,10 @@ impl Args {
         Duration::try_from_secs_f64(self.interval.clamp(0.1, 3600.0)).unwrap_or(Duration::from_secs(1))
     }
 
-    fn look(&self, server: &str) -> Result<Top, ask::AskError> {
+    fn look(&self, server: &str) -> Result<Top, fetch::AskError> {
         match self.admin.is_empty() {
-            true => ask::word(server, self.tls.as_ref()),
-            false => ask::admin(server, self.authorization.as_deref(), self.tls.as_ref()),
+            true => fetch::word(server, self.tls.as_ref()),
+            false => fetch::admin(server, self.authorization.as_deref(), self.tls.as_ref()),
         }
     }
 
@@ -151,7 +151,7 @@ impl Args {
     }
 }
 
-fn record(sample: Result<Top, ask::AskError>, model: &mut Model) {
+fn record(sample: Result<Top, fetch::AskError>, model: &mut Model) {
     match sample {
         Ok(top) => model.take(top),
         Err(error) => model.failed(error.to_string()),
@@ -196,7 +196,7 @@ enum Happening {
     Key(KeyCode, KeyModifiers),
     Redraw,
     /// A sample of the server with this index.
-    Looked(usize, Box<Result<Top, ask::AskError>>),
+    Looked(usize, Box<Result<Top, fetch::AskError>>),
 }
 
 fn watch(args: &Args) -> Result<(), Box<dyn std::error::Error>> {

@@ -1,9 +1,9 @@
 //! The shell commands `getAcl` and `setAcl`, and the text form of an ACL (`AclParser`).
 
 use super::{Context, version};
-use crate::commands::cli::datum::Datum;
 use crate::commands::cli::error::{Failure, plain_message};
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
+use crate::commands::cli::output::Datum;
 use crate::commands::cli::walk::{Order, children, walk};
 use crate::wire::proto::acl::{ADMIN, Acl, CREATE, DELETE, READ, WRITE};
 

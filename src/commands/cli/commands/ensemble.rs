@@ -1,9 +1,9 @@
 //! The shell commands for the ensemble and the session: config, reconfig, sync, version, whoami, addauth and close.
 
 use super::Context;
-use crate::commands::cli::datum::Datum;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
+use crate::commands::cli::output::Datum;
 use crate::config::{Ensemble, Member, Properties};
 use crate::telemetry::admin::version::FULL;
 

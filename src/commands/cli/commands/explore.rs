@@ -2,13 +2,13 @@
 
 use super::{Context, number};
 use crate::client::{Client, Error, WatchMode};
-use crate::commands::cli::datum::Datum;
 use crate::commands::cli::error::Failure;
-use crate::commands::cli::kind::Kinds;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
+use crate::commands::cli::output::Datum;
 use crate::commands::cli::session::Notice;
 use crate::commands::cli::walk::{AHEAD, Answer, Known, Order, known, walk};
 use crate::commands::cli::watches::Removal;
+use crate::commands::cli::znode_type::Kinds;
 use crate::os::clock::Clock;
 use crate::wire::proto::ErrorCode;
 use std::time::Duration;

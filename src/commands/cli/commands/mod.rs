@@ -12,9 +12,9 @@ mod usage;
 mod watching;
 
 use super::console::Console;
-use super::datum::Datum;
 use super::error::Failure;
 use super::options::{Options, Parsed};
+use super::output::Datum;
 use super::session::Session;
 
 /// The environment in which a command runs.

@@ -2,9 +2,9 @@
 
 use super::{Context, version};
 use crate::client::CreateMode;
-use crate::commands::cli::datum::{Datum, Form};
 use crate::commands::cli::error::{Failure, plain_message};
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
+use crate::commands::cli::output::{Datum, Form};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::owner::TTL_MAX_MS;

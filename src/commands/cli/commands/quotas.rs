@@ -3,9 +3,9 @@
 
 use super::Context;
 use crate::client::CreateMode;
-use crate::commands::cli::datum::Datum;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, Together, flag, valued};
+use crate::commands::cli::output::Datum;
 use crate::commands::cli::path::check;
 use crate::commands::cli::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD, Limits};
 use crate::commands::cli::walk::{AHEAD, Order, children, walk};

@@ -2,9 +2,9 @@
 
 use super::{Context, number};
 use crate::client::{Error, Op, OpResult, Pending, multi_results};
-use crate::commands::cli::datum::Datum;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
+use crate::commands::cli::output::Datum;
 use crate::commands::cli::path::child;
 use crate::commands::cli::walk::{AHEAD, Children, Order, children, sort, walk};
 use crate::wire::proto::ErrorCode;

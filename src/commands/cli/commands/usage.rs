@@ -4,9 +4,9 @@
 use super::{Context, number};
 use crate::client::{Client, Error};
 use crate::commands::cli::console::Format;
-use crate::commands::cli::datum::{Datum, Usage};
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
+use crate::commands::cli::output::{Datum, Usage};
 use crate::commands::cli::path::check;
 use crate::commands::cli::walk::{AHEAD, Answer, Order, walk};
 use crate::wire::proto::ErrorCode;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use clap::Args;
 
 use super::copy::Copied;
-use super::live_end::{committed_by, end_of};
+use super::log_end::{committed_by, end_of};
 use super::manifest::{Manifest, dirs_of};
 use crate::commands::tools::output::{Failure, Output, complain, rfc3339};
-use crate::commands::tools::{folders, live, parse_zxid, refuse_without_log};
+use crate::commands::tools::{folders, in_use, parse_zxid, refuse_without_log};
 use crate::disk::disk::FileStream;
 use crate::disk::{
     Decompress, Dirs, Disk, EpochFile, FolderLock, NodeRefused, RealDisk, Restore, SnapshotName, SnapshotNode,
@@ -74,7 +74,7 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     refuse_without_log(&args.dir, &from, args.log_dir.as_deref(), "--log-dir")?;
     let to = dirs_of(&args.backup);
     refuse_inside(&from, &args.backup)?;
-    let held = live::holder(&from);
+    let held = in_use::holder(&from);
     if let Some(sign) = &held {
         complain(&format!("a server is using the directory ({sign}): its files are read while it writes"));
     }

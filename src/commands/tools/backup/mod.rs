@@ -6,7 +6,7 @@
 
 mod command;
 mod copy;
-mod live_end;
+mod log_end;
 mod manifest;
 mod restore;
 #[cfg(test)]
@@ -16,7 +16,7 @@ mod verify;
 pub(super) use command::base_for;
 pub use command::{Backup, backup};
 pub(super) use copy::Copies;
-pub(super) use live_end::end_of;
+pub(super) use log_end::end_of;
 pub(super) use restore::last_wanted;
 pub use restore::{RestoreArgs, restore};
 pub use verify::{Verify, verify};

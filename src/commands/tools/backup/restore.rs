@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::command::{Latest, base_for, discard, is_unfinished, newest};
 use super::copy::{Copied, Copies};
-use super::live_end::end_of;
+use super::log_end::end_of;
 use super::manifest::Manifest;
 use crate::commands::tools::output::{Failure, Output, complain, parse_time, rfc3339};
 use crate::commands::tools::{folders, named_folders, parse_zxid, refuse_without_log};
@@ -218,7 +218,7 @@ fn put_in_place(made: &Dirs, to: &Dirs) -> Result<(), Failure> {
 
 /// Rejects directories that are in use or contain data.
 fn refuse_used(to: &Dirs) -> Result<(), Failure> {
-    crate::commands::tools::live::refuse_if_held(to)?;
+    crate::commands::tools::in_use::refuse_if_held(to)?;
     for dir in [&to.snapshots, &to.logs] {
         let names = if dir.is_dir() { RealDisk.list(dir).unwrap_or_else(|_| vec!["?".into()]) } else { Vec::new() };
         // A watermark or a marker without logs is not data; the restore removes it.

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::check::{self, Finding, Level, LogReport, Sort, TORN_TAIL};
+use super::log_check::{self, Finding, Level, LogReport, Sort, TORN_TAIL};
 use super::output::{Failure, Output};
-use super::{is_there, live, unreadable};
+use super::{in_use, is_there, unreadable};
 use crate::disk::{
     Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, Watermark,
     examine, is_incomplete,
@@ -80,7 +80,7 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
 
 /// Runs all checks on the data directories.
 pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
-    let mut report = Report::new(dirs, live::holder(dirs));
+    let mut report = Report::new(dirs, in_use::holder(dirs));
     // After an interrupted save from memory, the files in place are not those that a server would load.
     crate::disk::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
     report.findings.extend(names(dirs)?);
@@ -91,7 +91,7 @@ pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
     report.snapshots = if dirs.snapshots.is_dir() { snapshots::check(dirs)? } else { Vec::new() };
     let watermark = Watermark::read(&RealDisk, dirs);
     let logs: Vec<_> = list_logs(dirs)?.into_iter().map(|log| dirs.logs.join(log.name)).collect();
-    report.logs = check::logs_in(dirs, &watermark, &logs, true);
+    report.logs = log_check::logs_in(dirs, &watermark, &logs, true);
     report.logs.retain(|log| !snapshots::is_gone(&log.path));
     start(dirs, &mut report);
     epochs::check(dirs, &mut report)?;
@@ -285,7 +285,7 @@ fn relieve(base: Zxid, report: &mut Report) {
         for finding in log.findings.iter_mut().filter(|finding| finding.level == Level::Risk) {
             finding.level = Level::Warning;
             if let (Sort::Gap(before), Some((first, _))) = (finding.sort, log.range)
-                && let Some(copy) = whole.iter().find(|copy| copy.zxid > before && check::follows(copy.zxid, first))
+                && let Some(copy) = whole.iter().find(|copy| copy.zxid > before && log_check::follows(copy.zxid, first))
                 && member
             {
                 finding.text = format!(

@@ -6,7 +6,7 @@
 
 mod list;
 mod origin;
-mod past;
+mod reconstruct;
 mod scan;
 #[cfg(test)]
 mod tests;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::past::load_base;
+use super::reconstruct::load_base;
 use super::scan::{operations, scan};
 use crate::client::{Client, Error};
 use crate::commands::tools::output::{Failure, rfc3339};

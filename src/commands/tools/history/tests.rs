@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::origin::{Sample, contradiction, members_of};
-use super::past::{as_of, find_deletions, removed_by};
+use super::reconstruct::{as_of, find_deletions, removed_by};
 use crate::commands::tools::backup::OWNERS;
 use crate::commands::tools::testing::{cases, contents, golden, text};
 use crate::disk::{Dirs, LogOptions, LogWriter, RealDisk, RecoverOptions, examine};

@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::origin;
-use super::past::{Deletion, Znodes, as_of, find_deletions, removed_by};
+use super::reconstruct::{Deletion, Znodes, as_of, find_deletions, removed_by};
 use super::scan::{Source, is_within, parse_moment, parse_path};
 use crate::client::{Client, CreateMode};
 use crate::commands::connect::{self, ConnectArgs, Connector};

@@ -2,8 +2,8 @@
 //! the new ensemble; or empties members so that they take the leader's data. It deletes no data, and changes nothing
 //! without `--yes`. Must not depend on the server: they communicate only through the marker files.
 
-mod change;
 mod history;
+mod journal;
 mod plan;
 mod report;
 #[cfg(test)]
@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::output::{Failure, Output};
-use super::{folders, is_there, live, no_log, unreadable};
+use super::{folders, in_use, is_there, no_log, unreadable};
 use crate::config::{Config, Ensemble, SystemProperties};
 use crate::disk::markers::{self, Committed, FORCE_ELECTION, Markers};
 use crate::disk::{Dirs, Disk, EpochFile, FolderLock, RealDisk, WATERMARK, read_epoch};
 use crate::wire::proto::Zxid;
-use change::Journal;
 use history::{Files, History};
+use journal::Journal;
 use plan::Plan;
 
 /// The name prefix of the subdirectories that keep the old files.
@@ -90,7 +90,7 @@ pub fn run(args: &Recover, out: &mut Output) -> Result<u8, Failure> {
     let places = places(args)?;
     let mut locks = Vec::new();
     for (_, dirs) in &places {
-        live::refuse_if_held(dirs)?;
+        in_use::refuse_if_held(dirs)?;
         if let [first, .., last] | [first @ last] = existing(dirs)[..] {
             locks.push(FolderLock::take(&Dirs { snapshots: first.clone(), logs: last.clone() })?);
         }

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::change::{self, Journal};
 use super::history::History;
+use super::journal::{self, Journal};
 use super::{ASIDE, Member, Recover};
 use crate::commands::tools::doctor::OWNERS;
 use crate::commands::tools::output::Failure;
@@ -335,16 +335,16 @@ fn replaceable(dirs: &Dirs) -> Result<Vec<String>, Failure> {
             || name.contains(".cfg")
             || name.starts_with(markers::RECOVERY_JOURNAL)
     };
-    Ok(change::all_names(dirs)?.into_iter().filter(|name| !stays(name)).collect())
+    Ok(journal::all_names(dirs)?.into_iter().filter(|name| !stays(name)).collect())
 }
 
 fn create_dirs(dirs: &Dirs) -> Result<(), Failure> {
-    [&dirs.snapshots, &dirs.logs].into_iter().try_for_each(|dir| change::create_dir(dir))
+    [&dirs.snapshots, &dirs.logs].into_iter().try_for_each(|dir| journal::create_dir(dir))
 }
 
 fn touch(path: &Path) -> Result<(), Failure> {
     disk::replace_small(&RealDisk, path, b"").map_err(StoreError::io(path, "create the file"))?;
-    change::give_owner(path, &folder_of(path));
+    journal::give_owner(path, &folder_of(path));
     Ok(())
 }
 

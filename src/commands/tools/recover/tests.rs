@@ -70,7 +70,7 @@ impl Made {
     }
 
     fn names(&self) -> Vec<String> {
-        change::all_names(&self.dirs).unwrap()
+        journal::all_names(&self.dirs).unwrap()
     }
 
     fn flip(&self, name: &str, from_end: usize) {

@@ -3,7 +3,7 @@
 
 mod json;
 mod line;
-pub(super) mod mend;
+pub(super) mod repair;
 mod verify;
 
 use std::io::Write;
@@ -30,9 +30,9 @@ pub enum Command {
     /// damaged.
     Verify(verify::Verify),
     /// Write a copy of a log file with new checksums where they are wrong.
-    Recover(mend::Recover),
+    Recover(repair::Recover),
     /// Write a copy of a log file that ends with a zxid.
-    Chop(mend::Chop),
+    Chop(repair::Chop),
 }
 
 /// Arguments of `dump`.
@@ -67,8 +67,8 @@ pub fn run(command: Command, out: &mut Output) -> Result<u8, Failure> {
         Command::Dump(args) => dump(&args, out),
         Command::Range(args) => range(&args, out),
         Command::Verify(args) => verify::run(&args, out),
-        Command::Recover(args) => mend::recover(&args, out, &mut std::io::stdin().lock()),
-        Command::Chop(args) => mend::chop(&args, out),
+        Command::Recover(args) => repair::recover(&args, out, &mut std::io::stdin().lock()),
+        Command::Chop(args) => repair::chop(&args, out),
     }
 }
 

@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::logs_of;
-use crate::commands::tools::check::{self, Level};
+use crate::commands::tools::log_check::{self, Level};
 use crate::commands::tools::output::{Failure, Output};
 
 /// Arguments of `verify`.
@@ -25,11 +25,11 @@ pub struct Verify {
 pub fn run(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
     let mut reports = Vec::new();
     for path in &args.paths {
-        reports.extend(check::logs(&logs_of(path).map_err(Failure::at_risk)?, path.is_dir()));
+        reports.extend(log_check::logs(&logs_of(path).map_err(Failure::at_risk)?, path.is_dir()));
     }
-    let level = reports.iter().map(check::LogReport::level).max().unwrap_or(Level::Fine);
+    let level = reports.iter().map(log_check::LogReport::level).max().unwrap_or(Level::Fine);
     if args.json {
-        let logs: Vec<_> = reports.iter().map(check::LogReport::to_json).collect();
+        let logs: Vec<_> = reports.iter().map(log_check::LogReport::to_json).collect();
         writeln!(out, "{}", json!({"verdict": level.word(), "logs": logs}))?;
     } else {
         for report in &reports {

@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::{bad_length, dirs_around, head_line, line, name, no_mark, open, parse_zxid, unreadable, zxid_of};
-use crate::commands::tools::live;
+use crate::commands::tools::in_use;
 use crate::commands::tools::output::{Failure, Output, complain};
 use crate::disk::{
     Behind, Frame, LogHeader, LogName, LogScan, ReadOptions, RealDisk, ScanEnd, WATERMARK, lower_watermark,
@@ -60,7 +60,7 @@ struct Copy {
 
 impl Copy {
     fn create(path: PathBuf, what: &str) -> Result<Self, Failure> {
-        live::refuse_if_held(&dirs_around(&path))?;
+        in_use::refuse_if_held(&dirs_around(&path))?;
         match File::options().write(true).create_new(true).open(&path) {
             Ok(file) => Ok(Copy { path, file: BufWriter::new(file), done: false }),
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
@@ -292,7 +292,7 @@ fn allow_end(file: &Path, zxid: Zxid) {
     if !path.is_file() {
         return;
     }
-    let lowered = live::hold(&dirs).and_then(|_lock| Ok(lower_watermark(&RealDisk, &dirs, zxid)?));
+    let lowered = in_use::hold(&dirs).and_then(|_lock| Ok(lower_watermark(&RealDisk, &dirs, zxid)?));
     match lowered {
         Ok(false) => {}
         Ok(true) => complain(&format!("{} was lowered to {zxid}, so that a server accepts the copy", path.display())),

@@ -1,9 +1,9 @@
 //! The results of shell commands as values, which `text` and `json` render. No I/O.
 
 use super::error::Failure;
-use super::kind::Kind;
 use super::quota::Limits;
 use super::session::Notice;
+use super::znode_type::Kind;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::Stat;
 

@@ -2,8 +2,8 @@
 //! Reading validates the whole file. Must not depend on a connection.
 
 use super::json;
-use super::kind::Kind;
 use super::path::check;
+use super::znode_type::Kind;
 use crate::config::text::Utf8;
 use crate::wire::proto::acl::{ADMIN, Acl, CREATE, DELETE, READ, WRITE};
 use crate::wire::proto::owner::TTL_MAX_MS;
