@@ -33,7 +33,12 @@ use crate::config::Properties;
 use crate::disk::{Dirs, Disk, LogName, RealDisk, SnapshotName};
 use crate::wire::proto::Zxid;
 
+use crate::state::tree::OwnerRules;
 pub use output::{Failure, Output};
+
+/// Decodes `ephemeralOwner` with all znode types enabled. Data files do not record `extendedTypesEnabled`, and digests
+/// do not depend on it.
+const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 
 /// The command line.
 #[derive(Debug, Parser)]

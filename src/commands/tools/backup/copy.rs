@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use indicatif::ProgressBar;
 
-use super::OWNERS;
+use crate::commands::tools::OWNERS;
 use crate::commands::tools::output::{Failure, bar};
 use crate::disk::disk::FileStream;
 use crate::disk::{

@@ -20,8 +20,3 @@ pub(super) use log_end::end_of;
 pub(super) use restore::last_wanted;
 pub use restore::{RestoreArgs, restore};
 pub use verify::{Verify, verify};
-
-use crate::state::tree::OwnerRules;
-
-/// Owners with all kinds of nodes: files do not say how their server is configured, and digests do not depend on it.
-pub(super) const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };

@@ -492,7 +492,7 @@ fn all_tools_refuse_what_a_start_refuses() {
         let folder = golden("small");
         let (data, log) = (folder.path().join("data"), folder.path().join("data/version-2/log.4c"));
         // Recovery at startup writes the watermark.
-        let mut replay = Replay::new(crate::state::tree::Tree::new(super::OWNERS, true));
+        let mut replay = Replay::new(crate::state::tree::Tree::new(crate::commands::tools::OWNERS, true));
         recover(&RealDisk, &Dirs::new(&data, None), &RecoverOptions::default(), &mut replay).unwrap();
         let intact = std::fs::read(&log).unwrap();
         let mut damaged = intact.clone();

@@ -13,18 +13,16 @@ use clap::Args;
 
 use super::log_check::{self, Finding, Level, LogReport, Sort, TORN_TAIL};
 use super::output::{Failure, Output};
-use super::{in_use, is_there, unreadable};
+use super::{OWNERS, in_use, is_there, unreadable};
 use crate::disk::{
     Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, Watermark,
     examine, is_incomplete,
 };
 use crate::state::engine::Replay;
-use crate::state::tree::{OwnerRules, Tree};
+use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use report::Report;
 
-/// Owners with all kinds of nodes: the folder does not say how its server is configured.
-pub(super) const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 /// From this zxid counter on, warn that the epoch is running out of zxids.
 const ZXID_COUNTER_NEAR: u32 = 0xf000_0000;
 

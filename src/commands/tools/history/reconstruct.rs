@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::scan::{is_within, operations, scan};
-use crate::commands::tools::backup::{OWNERS, base_for};
+use crate::commands::tools::OWNERS;
+use crate::commands::tools::backup::base_for;
 use crate::commands::tools::output::{Failure, rfc3339};
 use crate::disk::disk::FileStream;
 use crate::disk::{Decompress, Dirs, Disk, NodeRefused, RealDisk, Restore, SnapshotNode, StoreError, read_snapshot};

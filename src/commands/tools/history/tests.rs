@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::origin::{Sample, contradiction, members_of};
 use super::reconstruct::{as_of, find_deletions, removed_by};
-use crate::commands::tools::backup::OWNERS;
+use crate::commands::tools::OWNERS;
 use crate::commands::tools::testing::{cases, contents, golden, text};
 use crate::disk::{Dirs, LogOptions, LogWriter, RealDisk, RecoverOptions, examine};
 use crate::state::engine::Replay;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::commands::tools::doctor::OWNERS;
+use crate::commands::tools::OWNERS;
 use crate::commands::tools::output::{Failure, Watched, bar};
 use crate::disk::disk::FileStream;
 use crate::disk::markers::Markers;

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::history::History;
 use super::journal::{self, Journal};
 use super::{ASIDE, Member, Recover};
-use crate::commands::tools::doctor::OWNERS;
+use crate::commands::tools::OWNERS;
 use crate::commands::tools::output::Failure;
 use crate::config::{Config, Ensemble};
 use crate::consensus::membership::startup::{self, RESET_FILE, STATE_FILES};

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::super::testing::{cases, contents, golden, text};
 use super::*;
-use crate::commands::tools::doctor::OWNERS;
+use crate::commands::tools::OWNERS;
 use crate::disk::markers::{Committed, DATA_LOST, MARKERS, MemberState};
 use crate::disk::procedures::Storage;
 use crate::disk::{self, LogOptions, LogWriter, ReadOptions};

@@ -9,17 +9,15 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
 
 use super::{Dump, bad, load, zxid_of};
+use crate::commands::tools::OWNERS;
 use crate::commands::tools::output::{Failure, Output, rfc3339};
 use crate::disk::{NodeRefused, Restore, SnapshotNode};
-use crate::state::tree::{Owner, OwnerRules};
+use crate::state::tree::Owner;
 use crate::telemetry::admin::java_text::date;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::path;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
-
-/// Owners with all kinds of nodes: a tool knows no configuration.
-const OWNERS: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 
 /// The results of the first pass.
 #[derive(Default)]
