@@ -5,23 +5,27 @@
 //! thread that outlives a procedure: the driver decides when one runs. [`crate::disk`] has the file formats and the
 //! single steps.
 
-mod builder;
-mod load;
+pub(super) mod diff;
+pub(super) mod live_files;
 mod log;
-mod pace;
-mod purge;
-mod repair;
+pub(super) mod purge;
+pub(super) mod recovery;
 mod rescue;
 mod scrub;
 mod snapshot;
+mod snapshot_pacing;
+pub(super) mod snapshot_schedule;
+pub(super) mod supersede;
 mod sync;
 #[cfg(test)]
 mod tests;
+mod tree_builder;
+pub(super) mod truncate;
 
-pub(crate) use load::{LoadTimes, Loaded, Started};
 pub(crate) use log::{Group, LogEntry, TxnLog};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use purge::PurgeJob;
+pub(crate) use recovery::startup::{LoadTimes, Loaded, Started};
 pub(crate) use rescue::{Journal, RescueState};
 pub(crate) use scrub::{Damage, Findings};
 #[cfg(any(test, feature = "simulation"))]

@@ -2,7 +2,7 @@
 //! transactions may be applied between steps. No step writes while it has the tree. Must not depend on a lock.
 
 use super::Storage;
-use super::pace::Pace;
+use super::snapshot_pacing::Pace;
 use crate::config::SnapshotCompression;
 use crate::disk::{self, Compression, Disk, STREAM_END, SnapshotWriter, StoreError, encode_node, encode_tables};
 use crate::mutant::{self, Mutant};

@@ -1,7 +1,7 @@
 //! The file side of synchronizing a learner: DIFF from the leader's log files, TRUNC and SNAP. Zab decides which one
 //! happens. Must not depend on a connection: bytes come from a reader, and packets go to a callback.
 
-use super::builder::build;
+use super::tree_builder::build;
 use super::{Loaded, ReadTree, Snapshot, Storage};
 use crate::consensus::zab::{Packet, ServerId};
 use crate::disk::{self, BadSnapshot, Disk, ReadOptions, StoreError};

@@ -1,0 +1,69 @@
+//! The two epoch files of a quorum member: decimal text, replaced as a whole. Standalone servers neither read nor write
+//! them. What the numbers mean is Zab's business; here is what a start makes of those it finds
+//! (`org.apache.zookeeper.server.quorum.QuorumPeer.loadDataBase`).
+
+use std::io;
+use std::path::PathBuf;
+
+use super::watermark;
+use crate::disk::fs::dirs::Dirs;
+use crate::disk::fs::error::{MEMBER_REMEDY, StoreError};
+use crate::disk::fs::{Disk, read_small, replace_small};
+
+/// Longer than any number.
+const LENGTH_MAX: usize = 64;
+
+/// Which of the two.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EpochFile {
+    /// The epoch promised to a leader.
+    Accepted,
+    /// The epoch of the leader whose history this server has.
+    Current,
+}
+
+/// Both numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Epochs {
+    /// See [`EpochFile::Accepted`].
+    pub accepted: i64,
+    /// See [`EpochFile::Current`].
+    pub current: i64,
+}
+
+impl EpochFile {
+    pub(crate) fn path(self, dirs: &Dirs) -> PathBuf {
+        dirs.snapshots.join(match self {
+            EpochFile::Accepted => "acceptedEpoch",
+            EpochFile::Current => "currentEpoch",
+        })
+    }
+}
+
+/// Reads one; `None` when it is not there.
+pub fn read_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile) -> Result<Option<i64>, StoreError> {
+    read_number(disk, which.path(dirs))
+}
+
+/// Replaces one, durably.
+pub fn write_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile, epoch: i64) -> Result<(), StoreError> {
+    let path = which.path(dirs);
+    replace_small(disk, &path, epoch.to_string().as_bytes()).map_err(StoreError::io(&path, "write the epoch"))?;
+    watermark::epochs_changed(disk, dirs);
+    Ok(())
+}
+
+pub(crate) fn read_number<D: Disk>(disk: &D, path: PathBuf) -> Result<Option<i64>, StoreError> {
+    let bytes = match read_small(disk, &path, LENGTH_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        result => result.map_err(StoreError::io(&path, "read the epoch"))?,
+    };
+    let line = String::from_utf8_lossy(&bytes);
+    match line.lines().next().unwrap_or_default().parse() {
+        Ok(epoch) => Ok(Some(epoch)),
+        Err(_) => {
+            let why = format!("found {line:?} where an epoch should be, a decimal number. {MEMBER_REMEDY}");
+            Err(StoreError::Epoch { path, why })
+        }
+    }
+}

@@ -1,0 +1,372 @@
+//! Writes transaction logs: records are gathered, then written and synced together. A log that failed once is closed
+//! for good; its owner stops the process. Knows bytes and zxids, not what a transaction means. [`super::log_preallocation`]
+//! prepares the room ahead, [`super::log_reader`] reads it all back.
+
+use std::io;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use super::log_direct_io::Pages;
+use super::log_framing::{END_OF_RECORD, checksum, first_record_is_whole, time_of};
+use super::log_preallocation::{Filler, Filling};
+use super::log_reader::HEADER;
+use super::sync_mark;
+use super::torn_tail::UNSYNCED_MAX;
+use super::watermark::{self, Durable, OpenWatermark};
+use crate::disk::fs::dirs::Dirs;
+use crate::disk::fs::error::StoreError;
+use crate::disk::fs::set_aside::given_up;
+use crate::disk::fs::{Disk, DiskFile};
+use crate::mutant::{self, Mutant};
+use crate::wire::proto::Zxid;
+
+/// At most so many bytes are written without a sync between them. The reader relies on the bound when it judges a tear.
+pub(crate) const WRITE_MAX: usize = 4 << 20;
+const _: () = assert!(WRITE_MAX as u64 <= UNSYNCED_MAX);
+/// Room that the gathering buffer keeps from batch to batch.
+const BUFFER_KEEP: usize = 1 << 20;
+
+/// How logs are written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogOptions {
+    /// Bytes of zeros to keep ahead at most (`preAllocSize`); 0 for none.
+    pub preallocate: u64,
+    /// A file with more bytes than this is left for a new one (`txnLogSizeLimitInKb`).
+    pub size_limit: Option<u64>,
+    /// Whether a commit waits for the disk (`forceSync`).
+    pub force_sync: bool,
+    /// A sync that takes longer is worth a warning (`fsync.warningthresholdms`).
+    pub sync_warning: Duration,
+    /// Who prepares the room ahead.
+    pub filling: Filling,
+}
+
+impl Default for LogOptions {
+    fn default() -> Self {
+        LogOptions {
+            preallocate: 64 << 20,
+            size_limit: None,
+            force_sync: true,
+            sync_warning: Duration::from_secs(1),
+            filling: Filling::Thread,
+        }
+    }
+}
+
+/// What a log has done since the start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LogStats {
+    /// Records made durable.
+    pub records: u64,
+    /// Bytes made durable, frames included.
+    pub bytes: u64,
+    /// Syncs of log files.
+    pub syncs: u64,
+    /// Time spent in them.
+    pub sync_time: Duration,
+    /// The longest of them.
+    pub sync_time_max: Duration,
+    /// The last of them.
+    pub sync_time_last: Duration,
+    /// Syncs above the warning threshold.
+    pub slow_syncs: u64,
+    /// Files begun.
+    pub files: u64,
+}
+
+/// The transaction log of a server that runs. One thread owns it.
+pub struct LogWriter<D: Disk> {
+    disk: D,
+    dirs: Dirs,
+    options: LogOptions,
+    current: Option<Current<D>>,
+    /// Frames that are not written yet.
+    pending: Vec<u8>,
+    pending_records: u64,
+    /// First transaction of `pending`.
+    pending_first: Zxid,
+    last: Option<Zxid>,
+    /// The latest timestamp of the records appended.
+    time_ms: i64,
+    /// Whether the watermark and sync marks are written.
+    marks: bool,
+    poisoned: Option<String>,
+    stats: LogStats,
+}
+
+struct Current<D: Disk> {
+    path: PathBuf,
+    file: D::File,
+    /// Bytes written and, with `force_sync`, durable.
+    end: u64,
+    filler: Filler<D>,
+    pages: Pages<D>,
+    watermark: Option<OpenWatermark<D::File>>,
+    /// The last transaction that was written.
+    last: Option<Durable>,
+}
+
+impl<D: Disk> LogWriter<D> {
+    /// A log that begins a new file with its first record, as the original does after each start.
+    pub fn new(disk: &D, dirs: &Dirs, options: LogOptions) -> Self {
+        LogWriter {
+            disk: disk.clone(),
+            dirs: dirs.clone(),
+            options,
+            current: None,
+            pending: Vec::new(),
+            pending_records: 0,
+            pending_first: Zxid::ZERO,
+            last: None,
+            time_ms: i64::MIN,
+            marks: true,
+            poisoned: None,
+            stats: LogStats::default(),
+        }
+    }
+
+    /// A log without watermark and sync marks, for backups, whose manifest states where they end.
+    pub(crate) fn unmarked(disk: &D, dirs: &Dirs, options: LogOptions) -> Self {
+        let mut writer = LogWriter::new(disk, dirs, options);
+        writer.marks = false;
+        writer
+    }
+
+    /// Takes a record: header, body and digest as they shall stand in the file. Durable after [`LogWriter::commit`].
+    pub fn append(&mut self, zxid: Zxid, body: &[u8]) {
+        if self.last.is_some_and(|last| zxid <= last) {
+            tracing::warn!(%zxid, last = %self.last.unwrap_or_default(), "transaction logged out of order");
+        }
+        if self.pending.is_empty() {
+            self.pending_first = zxid;
+        }
+        self.last = Some(zxid);
+        self.time_ms = self.time_ms.max(time_of(body));
+        let length = i32::try_from(body.len()).expect("a record is built from a frame, whose length is an int");
+        self.pending.extend_from_slice(&checksum(body).to_be_bytes());
+        self.pending.extend_from_slice(&length.to_be_bytes());
+        self.pending.extend_from_slice(body);
+        self.pending.push(END_OF_RECORD);
+        self.pending_records += 1;
+    }
+
+    /// Writes what was appended and waits until it is durable. After an error nothing of the batch may be acknowledged,
+    /// and the log takes no more.
+    pub fn commit(&mut self) -> Result<(), StoreError> {
+        if let Some(cause) = &self.poisoned {
+            return Err(StoreError::Poisoned { path: self.dirs.logs.clone(), cause: cause.clone() });
+        }
+        if self.pending.is_empty() {
+            return Ok(());
+        }
+        if let Err(error) = self.write_pending() {
+            self.poison(&error);
+            return Err(error);
+        }
+        self.stats.records += std::mem::take(&mut self.pending_records);
+        self.stats.bytes += self.pending.len() as u64;
+        self.pending.clear();
+        self.pending.shrink_to(BUFFER_KEEP);
+        if self.options.size_limit.is_some_and(|limit| self.current_bytes() > limit) {
+            self.close_current()?;
+        }
+        Ok(())
+    }
+
+    /// Commits, and leaves the file: the next record begins a new one.
+    pub fn roll(&mut self) -> Result<(), StoreError> {
+        self.commit()?;
+        self.close_current()
+    }
+
+    /// Bytes of the current file, padding not counted.
+    pub fn current_bytes(&self) -> u64 {
+        self.current.as_ref().map_or(0, |current| current.end)
+    }
+
+    /// Bytes that wait for a commit.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// Counters.
+    pub fn stats(&self) -> LogStats {
+        self.stats
+    }
+
+    fn write_pending(&mut self) -> Result<(), StoreError> {
+        if self.current.is_none() {
+            let (started, begun) = (Instant::now(), self.begin_file()?);
+            self.stats.judge(started.elapsed(), self.options.sync_warning, &begun.path);
+            self.current = Some(begun);
+            self.stats.files += 1;
+        }
+        let current = self.current.as_mut().expect("a file was begun above");
+        let records = self.pending.len();
+        if self.marks && self.options.force_sync {
+            sync_mark::append(&mut self.pending, current.end);
+        }
+        for from in (0..records).step_by(WRITE_MAX) {
+            let length = WRITE_MAX.min(records - from);
+            // The last piece includes the sync mark.
+            let piece = if from + length < records { &self.pending[from..][..length] } else { &self.pending[from..] };
+            let over_zeros = current.filler.reserve(current.end + piece.len() as u64);
+            let started = Instant::now();
+            if self.options.force_sync {
+                current.write_durably(piece, length, over_zeros)?;
+                self.stats.synced(started.elapsed(), self.options.sync_warning, &current.path);
+            } else {
+                current.write(piece, length)?;
+            }
+            current.end += length as u64;
+        }
+        self.pending.truncate(records);
+        current.last = self.last.map(|zxid| Durable { zxid, time_ms: self.time_ms });
+        if self.options.force_sync {
+            current.raise_watermark(&self.dirs);
+        }
+        current.filler.fill_ahead();
+        Ok(())
+    }
+
+    /// Creates the file of the first pending record: its header and its name are durable before any record is in it.
+    fn begin_file(&self) -> Result<Current<D>, StoreError> {
+        let path = self.dirs.log_path(self.pending_first);
+        if self.disk.is_file(&path) {
+            self.set_aside(&path)?;
+        }
+        let create = || StoreError::io(&path, "create the log");
+        let file = self.disk.create(&path).map_err(create())?;
+        file.write_all_at(&HEADER, 0).map_err(create())?;
+        file.sync_data().map_err(create())?;
+        if !mutant::is(Mutant::LogNameNotSynced) {
+            self.disk.sync_dir(&self.dirs.logs).map_err(StoreError::io(&self.dirs.logs, "sync the directory"))?;
+        }
+        let begin = || OpenWatermark::begin_log(&self.disk, &self.dirs, self.pending_first, self.options.force_sync);
+        let watermark = self.marks.then(begin).flatten();
+        let end = HEADER.len() as u64;
+        let filler = Filler::new(&self.disk, &path, end, self.options.preallocate, self.options.filling);
+        let pages = Pages::new(&self.disk, &path, &HEADER);
+        Ok(Current { path, file, end, filler, pages, watermark, last: None })
+    }
+
+    /// Makes room for a name that is taken. Recovery has read the file and found no record in it that counts: it is
+    /// blank, or its records were given up. What has something in it is kept under another name.
+    fn set_aside(&self, path: &std::path::Path) -> Result<(), StoreError> {
+        let look = || StoreError::io(path, "check the existing log of the same name");
+        let old = self.disk.open(path).map_err(look())?;
+        if first_record_is_whole(&old).map_err(look())? {
+            let source = io::Error::new(
+                io::ErrorKind::AlreadyExists,
+                "a log of that name has valid records that recovery did not read",
+            );
+            return Err(StoreError::Io { path: path.to_owned(), doing: "create the log", source });
+        }
+        if old.len().map_err(look())? > HEADER.len() as u64 {
+            let aside = given_up(path);
+            tracing::warn!(from = %path.display(), to = %aside.display(), "renaming a transaction log that has no usable records");
+            return self.disk.rename(path, &aside).map_err(look());
+        }
+        // It may belong to another user, so it cannot be reused.
+        self.disk.remove(path).map_err(look())
+    }
+
+    /// Closes the current file. Even with `forceSync=no` it is synced, so that a power failure can tear only the newest log.
+    fn close_current(&mut self) -> Result<(), StoreError> {
+        let Some(current) = &mut self.current else { return Ok(()) };
+        if !self.options.force_sync {
+            if let Err(error) = current.file.sync_data().map_err(StoreError::io(&current.path, "sync the log")) {
+                self.poison(&error);
+                return Err(error);
+            }
+            current.raise_watermark(&self.dirs);
+        }
+        if let Some(Err(error)) = current.watermark.take().map(OpenWatermark::close) {
+            watermark::warn(&self.dirs, &error);
+        }
+        if let Some(current) = self.current.take() {
+            current.close(true);
+        }
+        Ok(())
+    }
+
+    /// Closes the log for good. When the disk is full, what was written of the batch is cut off again with the padding,
+    /// so that there is some room for what must be written on the way out; after any other error nobody knows
+    /// what the file holds, and nothing more is done to it.
+    fn poison(&mut self, error: &StoreError) {
+        self.poisoned = Some(error.to_string());
+        if let Some(current) = self.current.take() {
+            current.close(matches!(error, StoreError::DiskFull { .. }));
+        }
+    }
+}
+
+impl<D: Disk> Current<D> {
+    /// Closes the file; with `trim`, its padding is removed.
+    fn close(self, trim: bool) {
+        self.filler.close();
+        if trim {
+            // Padding is legal, so a failure does no harm.
+            let _ = self.file.set_len(self.end);
+        }
+    }
+
+    /// To be called when everything written has been synced.
+    fn raise_watermark(&mut self, dirs: &Dirs) {
+        if let (Some(watermark), Some(last)) = (&mut self.watermark, self.last) {
+            watermark.raise(dirs, last);
+        }
+    }
+
+    /// Writes behind the end, and leaves the rest to the system. The first `records` bytes of `piece` are records.
+    fn write(&mut self, piece: &[u8], records: usize) -> Result<(), StoreError> {
+        let written = self.pages.write_by(&self.file, piece, records, self.end);
+        written.map_err(StoreError::io(&self.path, "write the log"))
+    }
+
+    /// Writes behind the end, and waits for the disk. `over_zeros`: these are there already, up to the end of a page.
+    fn write_durably(&mut self, piece: &[u8], records: usize, over_zeros: bool) -> Result<(), StoreError> {
+        let ignores_errors = mutant::is(Mutant::FailedSyncIgnored);
+        if over_zeros && !ignores_errors {
+            let written = self.pages.write(piece, records, self.end);
+            if written.map_err(StoreError::io(&self.path, "write the log and sync it"))? {
+                return Ok(());
+            }
+        }
+        self.write(piece, records)?;
+        match self.file.sync_data() {
+            Err(_) if ignores_errors => Ok(()),
+            synced => synced.map_err(StoreError::io(&self.path, "sync the log")),
+        }
+    }
+}
+
+impl<D: Disk> Drop for LogWriter<D> {
+    fn drop(&mut self) {
+        if let Err(error) = self.close_current() {
+            tracing::warn!(%error, "the transaction log was not closed cleanly");
+        }
+    }
+}
+
+impl LogStats {
+    fn synced(&mut self, took: Duration, warning: Duration, path: &std::path::Path) {
+        self.syncs += 1;
+        self.sync_time += took;
+        self.sync_time_last = took;
+        self.sync_time_max = self.sync_time_max.max(took);
+        self.judge(took, warning, path);
+    }
+
+    /// Whoever waits for a write that took so long hears why.
+    fn judge(&mut self, took: Duration, warning: Duration, path: &std::path::Path) {
+        if took > warning {
+            self.slow_syncs += 1;
+            tracing::warn!(
+                path = %path.display(),
+                took_ms = took.as_millis() as u64,
+                "fsync-ing the write ahead log took long, which delays every write; is the disk shared?"
+            );
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! The file formats: transaction logs, snapshots, epoch files and marker files. Logs, snapshots and epoch files are
+//! byte-compatible with Apache ZooKeeper's (`org.apache.zookeeper.server.persistence`).
+//!
+//! All file access goes through [`super::fs`]. This module must not depend on the tree or on [`super::procedures`].
+
+pub(super) mod compression;
+pub(super) mod epoch;
+mod log_direct_io;
+pub(super) mod log_framing;
+pub(super) mod log_preallocation;
+pub(super) mod log_reader;
+pub(super) mod log_scan;
+pub(super) mod log_writer;
+pub(crate) mod markers;
+mod read_buffer;
+pub(super) mod restore;
+pub(super) mod snapshot_reader;
+pub(super) mod snapshot_writer;
+mod sync_mark;
+pub(super) mod torn_tail;
+pub(super) mod watermark;

@@ -1,0 +1,338 @@
+//! The file `durableZxid`, beside the transaction logs: how far the log is known to be durable. Recovery uses it to tell
+//! damage from a torn tail, and to notice a log that is missing or was truncated. Apache ZooKeeper ignores the file.
+//!
+//! The file may lag behind the log, but it is never ahead of it: it is raised after an fsync of the log, and lowered
+//! durably before the log is truncated. It is not synced per commit, so after a power failure it is some seconds old;
+//! [`super::sync_mark`] covers that interval.
+//!
+//! Each fact is one line of fixed length with a checksum of its own, so that different threads can update different lines in
+//! place. A line that is missing or invalid states nothing.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::epoch::{EpochFile, read_epoch};
+use super::torn_tail::Writer;
+use crate::disk::fs::dirs::Dirs;
+use crate::disk::fs::error::StoreError;
+use crate::disk::fs::set_aside::remove;
+use crate::disk::fs::{Disk, DiskFile, read_small};
+use crate::wire::proto::Zxid;
+
+/// The name of the file. It must not start with `log` or `snapshot`: Apache ZooKeeper purges and checks those names.
+pub(crate) const WATERMARK: &str = "durableZxid";
+/// A tag of four letters, two numbers of 16 hex digits, a CRC-32 of 8 hex digits, separators and a newline.
+const LINE: usize = 48;
+/// Epoch changes that are remembered; older ones are dropped.
+const LINKS_MAX: usize = 64;
+/// Stands for an epoch file that does not exist.
+const NO_EPOCH: i64 = i64::MIN;
+
+/// The lines of the file, in order.
+#[derive(Clone, Copy)]
+enum Line {
+    Last,
+    Epochs,
+    Log,
+    Snapshot,
+    /// The first of up to [`LINKS_MAX`].
+    Link,
+}
+
+impl Line {
+    fn tag(self) -> &'static str {
+        ["last", "epoc", "file", "snap", "link"][self as usize]
+    }
+
+    fn offset(self) -> u64 {
+        (self as usize * LINE) as u64
+    }
+
+    fn encode(self, values: Option<(i64, i64)>) -> [u8; LINE] {
+        let mut line = [b' '; LINE];
+        if let Some((first, second)) = values {
+            let (text, sum) = line.split_at_mut(LINE - 9);
+            text[..4].copy_from_slice(self.tag().as_bytes());
+            put_hex(&mut text[5..21], first.cast_unsigned());
+            put_hex(&mut text[22..38], second.cast_unsigned());
+            put_hex(&mut sum[..8], crc32fast::hash(text).into());
+        }
+        line[LINE - 1] = b'\n';
+        line
+    }
+
+    fn decode(self, line: &[u8]) -> Option<(i64, i64)> {
+        let mut fields = str::from_utf8(line).ok()?.split(' ').skip(1);
+        let mut number = || Some(u64::from_str_radix(fields.next()?, 16).ok()?.cast_signed());
+        let values = Some((number()?, number()?));
+        values.filter(|_| self.encode(values) == line)
+    }
+
+    fn write(self, file: &impl DiskFile, values: Option<(i64, i64)>) -> io::Result<()> {
+        file.write_all_at(&self.encode(values), self.offset())
+    }
+}
+
+/// Fills `digits` with `value`. This runs for each commit, so it avoids the formatting machinery.
+fn put_hex(digits: &mut [u8], mut value: u64) {
+    for digit in digits.iter_mut().rev() {
+        *digit = b"0123456789abcdef"[value as usize % 16];
+        value /= 16;
+    }
+}
+
+/// The last transaction that is known to be durable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Durable {
+    pub zxid: Zxid,
+    /// The latest timestamp of the transactions up to it. A later one in the log shows that the file is out of date.
+    pub time_ms: i64,
+}
+
+/// What the file states.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Watermark {
+    /// `None` also if the epoch files have changed without this file: another implementation has then run as a member of the
+    /// ensemble, and may have truncated the log.
+    last: Option<Durable>,
+    /// The log that Oxkeeper began last, and whether it syncs each commit there (`forceSync`).
+    log: Option<(Zxid, bool)>,
+    /// The snapshot that Oxkeeper completed last.
+    snapshot: Option<Zxid>,
+    /// The first transaction of an epoch, and the transaction before it. Zxids alone do not show a gap between the two.
+    links: Vec<(Zxid, Zxid)>,
+}
+
+impl Watermark {
+    /// Reads the file. If it is missing or unreadable, nothing is known.
+    pub(crate) fn read<D: Disk>(disk: &D, dirs: &Dirs) -> Self {
+        let max = (Line::Link as usize + LINKS_MAX) * LINE;
+        let Ok(bytes) = read_small(disk, &path_in(dirs), max) else { return Watermark::default() };
+        let get = |line: Line| line.decode(bytes.chunks(LINE).nth(line as usize)?);
+        let links = bytes.chunks(LINE).skip(Line::Link as usize).filter_map(|line| Line::Link.decode(line));
+        let is_current = get(Line::Epochs) == Some(epochs(disk, dirs));
+        Watermark {
+            last: get(Line::Last).filter(|_| is_current).map(|(zxid, time_ms)| Durable { zxid: Zxid(zxid), time_ms }),
+            log: get(Line::Log).map(|(first, synced)| (Zxid(first), synced != 0)),
+            snapshot: get(Line::Snapshot).map(|(zxid, _)| Zxid(zxid)),
+            links: links.map(|(first, before)| (Zxid(first), Zxid(before))).collect(),
+        }
+    }
+
+    /// The transaction that the logs must reach, if they end before it. `time_ms` is the latest timestamp in them.
+    pub(crate) fn missing_after(&self, last: Zxid, time_ms: i64) -> Option<Zxid> {
+        self.last.filter(|durable| last < durable.zxid && time_ms <= durable.time_ms).map(|durable| durable.zxid)
+    }
+
+    /// Whether `zxid` directly follows `after`: as the next of its epoch, or as the first of a later one.
+    pub(crate) fn follows(&self, after: Zxid, zxid: Zxid) -> bool {
+        let is_gap = || self.links.iter().any(|(first, before)| *first == zxid && after < *before);
+        zxid == after.next() || (zxid.epoch() > after.epoch() && zxid.counter() <= 1 && !is_gap())
+    }
+
+    /// Whether `first`, which begins an epoch and a log, is known to follow `before` directly.
+    pub(crate) fn links(&self, before: Zxid, first: Zxid) -> bool {
+        self.links.contains(&(first, before))
+    }
+
+    /// How the log that begins with `first` was written.
+    pub(crate) fn writer_of(&self, first: Zxid) -> Writer {
+        match self.log {
+            Some((log, true)) if log == first => Writer::Synced,
+            Some((log, false)) if log == first => Writer::Unsynced,
+            _ => Writer::Unknown,
+        }
+    }
+
+    /// Whether this snapshot is known to have been written completely.
+    pub(crate) fn completed(&self, snapshot: Zxid) -> bool {
+        self.snapshot == Some(snapshot)
+    }
+
+    /// Replaces the file durably after recovery, which has made the logs durable up to `last` and has read timestamps up to
+    /// `time_ms`. `replayed` is false if `last` is the zxid of a snapshot, which may be in no log.
+    ///
+    /// If the write fails, the old file stays: it may lag, but nothing else records the epoch changes. One that could not be
+    /// read is removed, because it may be ahead of the log.
+    pub(crate) fn store_recovered<D: Disk>(
+        mut self,
+        disk: &D,
+        dirs: &Dirs,
+        last: Zxid,
+        time_ms: i64,
+        replayed: bool,
+    ) -> Result<(), StoreError> {
+        lower_watermark(disk, dirs, last)?;
+        let was_read = self != Watermark::default();
+        let kept = self.last.filter(|durable| durable.zxid <= last);
+        let time_ms = kept.map_or(time_ms, |durable| durable.time_ms.max(time_ms));
+        self.last = if replayed { Some(Durable { zxid: last, time_ms }) } else { kept };
+        self.links.retain(|(first, _)| *first <= last);
+        self.log = None;
+        let write = || self.write(disk, dirs).inspect_err(|error| warn(dirs, error));
+        if self != Watermark::default() && (write().is_ok() || was_read) { Ok(()) } else { forget(disk, dirs) }
+    }
+
+    fn write<D: Disk>(&self, disk: &D, dirs: &Dirs) -> io::Result<D::File> {
+        let lines = [
+            Line::Last.encode(self.last.map(|last| (last.zxid.0, last.time_ms))),
+            Line::Epochs.encode(Some(epochs(disk, dirs))),
+            Line::Log.encode(self.log.map(|(first, synced)| (first.0, i64::from(synced)))),
+            Line::Snapshot.encode(self.snapshot.map(|zxid| (zxid.0, 0))),
+        ];
+        let bytes = [lines.as_flattened(), &self.encode_links()].concat();
+        let file = disk.open_write(&path_in(dirs)).or_else(|_| create(disk, dirs))?;
+        file.write_all_at(&bytes, 0)?;
+        file.set_len(bytes.len() as u64)?;
+        file.sync_data()?;
+        Ok(file)
+    }
+
+    fn encode_links(&self) -> Vec<u8> {
+        let newest = &self.links[self.links.len().saturating_sub(LINKS_MAX)..];
+        newest.iter().flat_map(|(first, before)| Line::Link.encode(Some((first.0, before.0)))).collect()
+    }
+}
+
+/// The file, held open by the log writer for the lifetime of one log. The first error is logged, and the updates go on:
+/// a watermark that lags is still true, but the next epoch would be linked to an earlier transaction than its predecessor.
+pub(crate) struct OpenWatermark<F> {
+    file: F,
+    time_ms: i64,
+    has_warned: bool,
+}
+
+impl<F: DiskFile> OpenWatermark<F> {
+    /// Records that the log with the first transaction `first` has been created.
+    pub fn begin_log<D: Disk<File = F>>(disk: &D, dirs: &Dirs, first: Zxid, force_sync: bool) -> Option<Self> {
+        let mut watermark = Watermark::read(disk, dirs);
+        watermark.log = Some((first, force_sync));
+        watermark.links.retain(|(other, _)| *other < first);
+        let before = watermark.last.map(|last| last.zxid).filter(|before| before.epoch() < first.epoch());
+        watermark.links.extend(before.map(|before| (first, before)));
+        let begin = || {
+            let Ok(file) = disk.open_write(&path_in(dirs)) else { return watermark.write(disk, dirs) };
+            // The other lines belong to other threads.
+            Line::Log.write(&file, Some((first.0, i64::from(force_sync))))?;
+            file.write_all_at(&watermark.encode_links(), Line::Link.offset())?;
+            file.sync_data().map(|()| file)
+        };
+        let begun = begin().inspect_err(|error| warn(dirs, error));
+        let has_warned = begun.is_err();
+        let file = begun.or_else(|_| disk.open_write(&path_in(dirs))).ok()?;
+        Some(OpenWatermark { file, time_ms: watermark.last.map_or(i64::MIN, |last| last.time_ms), has_warned })
+    }
+
+    /// Records that the log has been synced up to a transaction. Does not sync.
+    pub fn raise(&mut self, dirs: &Dirs, last: Durable) {
+        self.time_ms = self.time_ms.max(last.time_ms);
+        if let Err(error) = Line::Last.write(&self.file, Some((last.zxid.0, self.time_ms)))
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
+            warn(dirs, &error);
+        }
+    }
+
+    /// Makes the last [`OpenWatermark::raise`] durable.
+    pub fn close(self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+}
+
+/// To be called before the transactions after `zxid` are removed on purpose. Returns whether the file claimed any of them.
+pub(crate) fn lower_watermark<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<bool, StoreError> {
+    // Read regardless of the epochs: a tool may know the log directory only.
+    let first_line = read_small(disk, &path_in(dirs), LINE).unwrap_or_default();
+    let Some((_, time_ms)) = Line::Last.decode(&first_line).filter(|(last, _)| Zxid(*last) > zxid) else {
+        return Ok(false);
+    };
+    // The start of an epoch is not a transaction.
+    let lowered = (zxid.counter() > 0).then_some((zxid.0, time_ms));
+    let lower = |file: D::File| Line::Last.write(&file, lowered).and_then(|()| file.sync_data());
+    if disk.open_write(&path_in(dirs)).and_then(lower).is_err() {
+        forget(disk, dirs)?;
+    }
+    Ok(true)
+}
+
+/// Removes the file durably. To be called before the logs are replaced by another history.
+pub(crate) fn forget<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
+    if !disk.is_file(&path_in(dirs)) {
+        return Ok(());
+    }
+    remove(disk, &path_in(dirs))?;
+    disk.sync_dir(&dirs.logs).map_err(StoreError::io(&dirs.logs, "sync the directory"))
+}
+
+/// To be called after an epoch file has been written.
+pub(super) fn epochs_changed<D: Disk>(disk: &D, dirs: &Dirs) {
+    update(disk, dirs, Line::Epochs, epochs(disk, dirs));
+}
+
+/// To be called after a snapshot has become durable under its final name.
+pub(super) fn snapshot_completed<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) {
+    update(disk, dirs, Line::Snapshot, (zxid.0, 0));
+}
+
+/// Writes one line, if the file exists. Losing the update only makes the next recovery less strict.
+fn update<D: Disk>(disk: &D, dirs: &Dirs, line: Line, values: (i64, i64)) {
+    match disk.open_write(&path_in(dirs)).and_then(|file| line.write(&file, Some(values))) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => warn(dirs, &error),
+        _ => {}
+    }
+}
+
+/// Creates the file, also in place of one that belongs to another user.
+fn create<D: Disk>(disk: &D, dirs: &Dirs) -> io::Result<D::File> {
+    let path = path_in(dirs);
+    if disk.is_file(&path) {
+        disk.remove(&path)?;
+    }
+    let file = disk.create(&path)?;
+    disk.sync_dir(&dirs.logs).map(|()| file)
+}
+
+fn epochs<D: Disk>(disk: &D, dirs: &Dirs) -> (i64, i64) {
+    let read = |which| read_epoch(disk, dirs, which).ok().flatten().unwrap_or(NO_EPOCH);
+    (read(EpochFile::Accepted), read(EpochFile::Current))
+}
+
+pub(crate) fn path_in(dirs: &Dirs) -> PathBuf {
+    dirs.logs.join(WATERMARK)
+}
+
+pub(super) fn warn(dirs: &Dirs, error: &io::Error) {
+    tracing::warn!(
+        path = %path_in(dirs).display(),
+        %error,
+        "cannot record how far the transaction log is durable; the next start may not notice damage at the end of the log"
+    );
+}
+
+/// What the operator can do about logs that end before the watermark at `path`, if nothing is lost by accident.
+pub(super) fn remedy_if_intended(path: &Path) -> String {
+    format!(
+        "If the logs were shortened or replaced on purpose, or were copied from a running server, delete {}",
+        path.display()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_with_any_flipped_bit_states_nothing() {
+        let values = Some((0x5_0000_0012, NO_EPOCH));
+        let line = Line::Last.encode(values);
+        let text = "last 0000000500000012 8000000000000000 ";
+        assert_eq!(line, format!("{text}{:08x}\n", crc32fast::hash(text.as_bytes())).as_bytes());
+        assert_eq!((Line::Last.decode(&line), Line::Link.decode(&line)), (values, None));
+        assert_eq!(Line::Last.decode(&Line::Last.encode(None)), None);
+        for bit in 0..LINE * 8 {
+            let mut flipped = line;
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(Line::Last.decode(&flipped), None, "bit {bit}");
+        }
+    }
+}

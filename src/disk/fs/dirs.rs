@@ -1,0 +1,543 @@
+//! The layout of the data folders: which file is called what, and what a name says about its content. Opens no file;
+//! the readers and writers of [`crate::disk::format::log_writer`] and [`crate::disk::format::snapshot_reader`] do.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::error::StoreError;
+use super::real_disk::RealDisk;
+use super::set_aside::superseded;
+use super::{Disk, DiskFile, is_full};
+use crate::mutant::{self, Mutant};
+use crate::wire::proto::Zxid;
+
+/// The subfolder that holds the files of the format in use.
+const VERSION: &str = "version-2";
+const INITIALIZE: &str = "initialize";
+const LOG_PREFIX: &str = "log";
+const SNAPSHOT_PREFIX: &str = "snapshot";
+/// Before the name of a snapshot that is being written. Apache's servers read it whatever stands behind its name.
+const UNFINISHED: &str = "unfinished-";
+/// Stands in a folder while its space is tested.
+pub(crate) const SPACE_TEST: &str = "space.tmp";
+
+/// How a snapshot is stored (`snapshot.compression.method`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub enum Compression {
+    /// As it is.
+    #[default]
+    None,
+    /// RFC 1952.
+    Gz,
+    /// Snappy blocks, each behind its length.
+    Snappy,
+}
+
+impl Compression {
+    /// The compression a file name announces: by its last part, plain when unknown.
+    pub fn of_name(name: &str) -> Self {
+        match name.rsplit('.').next() {
+            Some("gz") => Compression::Gz,
+            Some("snappy") => Compression::Snappy,
+            _ => Compression::None,
+        }
+    }
+
+    /// What is appended to the file name.
+    pub fn suffix(self) -> &'static str {
+        match self {
+            Compression::None => "",
+            Compression::Gz => ".gz",
+            Compression::Snappy => ".snappy",
+        }
+    }
+}
+
+/// A transaction log by its name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogName {
+    /// Its first transaction.
+    pub zxid: Zxid,
+    /// File name.
+    pub name: String,
+}
+
+/// A snapshot by its name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SnapshotName {
+    /// The last transaction that is wholly in it.
+    pub zxid: Zxid,
+    /// File name.
+    pub name: String,
+    /// From the suffix.
+    pub compression: Compression,
+}
+
+impl LogName {
+    /// A name that is one of a log.
+    pub fn parse(name: &str) -> Option<Self> {
+        Some(LogName { zxid: zxid_of(name, LOG_PREFIX)?, name: name.into() })
+    }
+}
+
+impl SnapshotName {
+    /// A name that is one of a snapshot.
+    pub fn parse(name: &str) -> Option<Self> {
+        let zxid = zxid_of(name, SNAPSHOT_PREFIX)?;
+        Some(SnapshotName { zxid, compression: Compression::of_name(name), name: name.into() })
+    }
+}
+
+/// Free bytes in each folder that a server wants before it starts again after a full disk.
+pub const SPACE_TO_RESTART: u64 = 16 << 20;
+
+/// The folders of a server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Dirs {
+    /// Snapshots and epoch files.
+    pub snapshots: PathBuf,
+    /// Transaction logs.
+    pub logs: PathBuf,
+}
+
+/// Bytes on disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Sizes {
+    /// Snapshots, in the snapshot folder.
+    pub snapshots: u64,
+    /// Logs, in the log folder.
+    pub logs: u64,
+}
+
+impl fmt::Display for Dirs {
+    /// For who has to empty or to copy them: both, where the logs have a folder of their own.
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}", self.snapshots.display())?;
+        if self.logs == self.snapshots { Ok(()) } else { write!(out, " and {}", self.logs.display()) }
+    }
+}
+
+impl Dirs {
+    /// The folders below `dataDir` and, where it is set, `dataLogDir`.
+    pub fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Self {
+        Dirs { snapshots: data_dir.join(VERSION), logs: data_log_dir.unwrap_or(data_dir).join(VERSION) }
+    }
+
+    /// Makes missing folders where that is allowed; none, if one of them is refused.
+    pub fn open<D: Disk>(&self, disk: &D, autocreate: bool) -> Result<(), StoreError> {
+        self.check(disk, autocreate)?;
+        for dir in [&self.logs, &self.snapshots] {
+            if !disk.is_dir(dir) {
+                create_durably(disk, dir)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses folders that cannot be right, and changes nothing: missing and not to be made, not writable, or with the roles
+    /// swapped (`org.apache.zookeeper.server.persistence.FileTxnSnapLog`).
+    pub fn check<D: Disk>(&self, disk: &D, autocreate: bool) -> Result<(), StoreError> {
+        for dir in [&self.logs, &self.snapshots] {
+            if disk.is_dir(dir) {
+                disk.check_writable(dir).map_err(refused(dir, "is not writable for this user"))?;
+            } else if autocreate {
+                let parent = dir.ancestors().find(|parent| disk.is_dir(parent)).unwrap_or(Path::new("."));
+                disk.check_writable(parent).map_err(refused(dir, "cannot be created"))?;
+            } else {
+                let why = "the data directory is missing, and datadir.autocreate is off: create the directory, or enable datadir.autocreate";
+                return Err(StoreError::Folder { path: dir.clone(), why: why.into() });
+            }
+        }
+        if self.logs == self.snapshots { Ok(()) } else { self.refuse_swapped(disk) }
+    }
+
+    /// Who has a snapshot has had a folder for the logs, which is made first: its disk comes late, or dataLogDir is another one now. A new
+    /// one takes back what came after the snapshot.
+    pub fn lost_logs<D: Disk>(&self, disk: &D) -> Result<Option<StoreError>, StoreError> {
+        if !disk.is_dir(&self.snapshots) || disk.is_dir(&self.logs) {
+            return Ok(None);
+        }
+        let Some(newest) = self.list_snapshots(disk)?.into_iter().next() else { return Ok(None) };
+        let why = format!(
+            "the transaction log directory is missing; without it, all writes after {} are lost. Mount the disk (in a container, the \
+             volume) of dataLogDir, or move the logs there. If the logs no longer exist, create the directory",
+            newest.name,
+        );
+        Ok(Some(StoreError::Folder { path: self.logs.clone(), why }))
+    }
+
+    fn refuse_swapped<D: Disk>(&self, disk: &D) -> Result<(), StoreError> {
+        for (dir, prefix, role, kind) in [
+            (&self.logs, "snapshot.", "dataLogDir", "snapshots"),
+            (&self.snapshots, "log.", "dataDir", "transaction logs"),
+        ] {
+            let names = if disk.is_dir(dir) { list(disk, dir)? } else { Vec::new() };
+            if let Some(name) = names.iter().find(|name| name.starts_with(prefix)) {
+                let why = format!("{role} contains {kind} ({name}); check whether dataDir and dataLogDir are swapped");
+                return Err(StoreError::Folder { path: dir.clone(), why });
+            }
+        }
+        Ok(())
+    }
+
+    /// The logs that are read, as `Dirs::list_log_files` gives them. Of `log.5` and `log.5.bak`, a copy that somebody has left there,
+    /// the first counts; the original reads either or both.
+    pub fn list_logs<D: Disk>(&self, disk: &D) -> Result<Vec<LogName>, StoreError> {
+        let mut logs = self.list_log_files(disk)?;
+        logs.dedup_by_key(|log| log.zxid);
+        Ok(logs)
+    }
+
+    /// The logs, oldest first, without a gap even while a server writes there: of the files that are made during a listing
+    /// it may give a later one and not an earlier one. Those up to its newest all stand there when the next one begins.
+    pub(crate) fn list_log_files<D: Disk>(&self, disk: &D) -> Result<Vec<LogName>, StoreError> {
+        let sorted = || -> Result<Vec<_>, StoreError> {
+            let mut logs: Vec<_> = list(disk, &self.logs)?.iter().filter_map(|name| LogName::parse(name)).collect();
+            logs.sort();
+            Ok(logs)
+        };
+        let newest = sorted()?.pop();
+        let mut logs = sorted()?;
+        logs.retain(|log| Some(log) <= newest.as_ref());
+        Ok(logs)
+    }
+
+    /// The snapshots, newest first. Files that are still being written are not among them.
+    pub fn list_snapshots<D: Disk>(&self, disk: &D) -> Result<Vec<SnapshotName>, StoreError> {
+        let names = list(disk, &self.snapshots)?.into_iter();
+        let mut snapshots: Vec<_> =
+            names.filter(|name| !is_temporary(name)).filter_map(|name| SnapshotName::parse(&name)).collect();
+        snapshots.sort_by(|a, b| b.cmp(a));
+        Ok(snapshots)
+    }
+
+    /// Where the snapshots behind `after` up to `upto` stand. Logs that pass one without its transaction do not lead up to it:
+    /// they are what was here before a copy, which a server of Apache's leaves where it is.
+    pub fn snapshots_within<D: Disk>(&self, disk: &D, after: Zxid, upto: Zxid) -> Result<Vec<Zxid>, StoreError> {
+        if mutant::is(Mutant::CopyPassedOver) {
+            return Ok(Vec::new());
+        }
+        let all = self.list_snapshots(disk)?.into_iter().map(|snapshot| snapshot.zxid);
+        Ok(all.filter(|zxid| after < *zxid && *zxid <= upto).collect())
+    }
+
+    /// From where on [`Dirs::snapshots_within`] knows of every copy: the oldest snapshot. Before it a purge may have taken one away, and
+    /// where the logs go on to another epoch there, nobody can tell whether transactions are missing.
+    pub fn copies_known_from<D: Disk>(&self, disk: &D) -> Result<Zxid, StoreError> {
+        Ok(self.list_snapshots(disk)?.last().map_or(Zxid::ZERO, |oldest| oldest.zxid))
+    }
+
+    /// Snapshots that were never finished.
+    pub(crate) fn list_unfinished_snapshots<D: Disk>(&self, disk: &D) -> Result<Vec<LogName>, StoreError> {
+        let names = list(disk, &self.snapshots)?.into_iter().filter(|name| is_temporary(name));
+        let zxid = |name: &str| zxid_of(name.strip_prefix(UNFINISHED).unwrap_or(name), SNAPSHOT_PREFIX);
+        Ok(names.filter_map(|name| Some(LogName { zxid: zxid(&name)?, name })).collect())
+    }
+
+    /// Where the log that starts with `zxid` stands.
+    pub fn log_path(&self, zxid: Zxid) -> PathBuf {
+        self.logs.join(format!("{LOG_PREFIX}.{:x}", zxid.0))
+    }
+
+    /// Where the snapshot of `zxid` stands.
+    pub fn snapshot_path(&self, zxid: Zxid, compression: Compression) -> PathBuf {
+        self.snapshots.join(format!("{SNAPSHOT_PREFIX}.{:x}{}", zxid.0, compression.suffix()))
+    }
+
+    /// Where it stands until it is whole.
+    pub(crate) fn unfinished_snapshot_path(&self, zxid: Zxid, compression: Compression) -> PathBuf {
+        self.snapshots.join(format!("{UNFINISHED}{SNAPSHOT_PREFIX}.{:x}{}.tmp", zxid.0, compression.suffix()))
+    }
+
+    /// The marker that allows an empty folder to become a new database: where zkServer-initialize.sh leaves it, beside the
+    /// snapshots. Where the logs have a folder of their own, the original never finds it there: it looks beside the logs,
+    /// which is the second place, if it is another one (`org.apache.zookeeper.server.persistence.FileTxnSnapLog`).
+    pub fn initialize_paths(&self) -> impl Iterator<Item = PathBuf> {
+        let beside = |folder: &Path| folder.parent().unwrap_or(folder).join(INITIALIZE);
+        let (first, second) = (beside(&self.snapshots), beside(&self.logs));
+        let other = (second != first).then_some(second);
+        std::iter::once(first).chain(other)
+    }
+
+    /// Whether there is such a marker.
+    pub fn may_initialize<D: Disk>(&self, disk: &D) -> bool {
+        self.initialize_paths().any(|path| disk.is_file(&path))
+    }
+
+    /// The newest snapshot and when it was last written, in seconds since the Unix epoch; for who only shows it.
+    pub fn newest_snapshot(&self) -> Option<(Zxid, i64)> {
+        let newest = self.list_snapshots(&RealDisk).ok()?.into_iter().next()?;
+        let written = std::fs::metadata(self.snapshots.join(&newest.name)).and_then(|data| data.modified()).ok()?;
+        let seconds = written.duration_since(std::time::UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
+        Some((newest.zxid, seconds))
+    }
+
+    /// Whether there is room to go on after a full disk.
+    pub fn have_space<D: Disk>(&self, disk: &D) -> bool {
+        [&self.snapshots, &self.logs]
+            .into_iter()
+            .all(|dir| disk.free_space(dir).is_ok_and(|free| free >= SPACE_TO_RESTART))
+            && self.can_write(disk, SPACE_TO_RESTART)
+    }
+
+    /// Whether a file of this size fits into each directory.
+    pub(crate) fn can_write<D: Disk>(&self, disk: &D, bytes: u64) -> bool {
+        [&self.snapshots, &self.logs].into_iter().all(|dir| !fill(disk, dir, bytes).is_err_and(|error| is_full(&error)))
+    }
+
+    /// Makes the paths of the directories durable. A script may have created them without an fsync, and a power cut
+    /// would then remove them with all their files.
+    pub(crate) fn sync_parents(&self) {
+        for parent in self.parents() {
+            match RealDisk.sync_dir(&parent) {
+                // This user cannot have created anything in such a directory.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+                Err(error) => {
+                    tracing::warn!(dir = %parent.display(), %error, "cannot fsync a parent of the data directory")
+                }
+                Ok(()) => {}
+            }
+        }
+    }
+
+    /// The ancestors of both directories up to their mount points, and those of symbolic links on the way.
+    fn parents(&self) -> BTreeSet<PathBuf> {
+        let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+        let mut parents = BTreeSet::new();
+        for dir in [&self.snapshots, &self.logs].into_iter().filter_map(|dir| std::path::absolute(dir).ok()) {
+            let links = dir.ancestors().filter(|path| path.is_symlink()).filter_map(Path::parent);
+            let real = dir.canonicalize().ok().and_then(|real| Some(real.parent()?.to_owned()));
+            for start in links.filter_map(|holder| holder.canonicalize().ok()).chain(real) {
+                parents.extend(start.ancestors().take_while(|path| device(path) == device(&start)).map(Path::to_owned));
+            }
+        }
+        parents
+    }
+
+    /// How much the files take, with those that a copy has replaced.
+    pub fn sizes<D: Disk>(&self, disk: &D) -> Result<Sizes, StoreError> {
+        let mut sizes = Sizes::default();
+        for log in self.list_log_files(disk)? {
+            sizes.logs += length(disk, &self.logs.join(log.name))?;
+        }
+        for snapshot in self.list_snapshots(disk)? {
+            sizes.snapshots += length(disk, &self.snapshots.join(snapshot.name))?;
+        }
+        for path in superseded(disk, self)? {
+            let is_log = path.file_name().is_some_and(|name| name.to_string_lossy().contains("-log."));
+            *(if is_log { &mut sizes.logs } else { &mut sizes.snapshots }) += length(disk, &path)?;
+        }
+        Ok(sizes)
+    }
+}
+
+/// Bytes of all files below a folder, as the original shows them (`ZooKeeperServer.getDirSize`).
+pub fn size_below(folder: &Path) -> u64 {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    // What was removed meanwhile is nothing.
+    let files = entries.filter_map(|entry| Some((entry.path(), entry.metadata().ok()?)));
+    files.map(|(path, file)| if file.is_dir() { size_below(&path) } else { file.len() }).sum()
+}
+
+/// Writes a test file: free bytes tell nothing of quotas, nor of how many files there may be.
+fn fill<D: Disk>(disk: &D, dir: &Path, size: u64) -> io::Result<()> {
+    let path = dir.join(SPACE_TEST);
+    let file = disk.create(&path)?;
+    let bytes = vec![0; 1 << 20];
+    let mut offsets = (0..size).step_by(bytes.len());
+    let filled = offsets.try_for_each(|offset| file.write_all_at(&bytes, offset)).and_then(|()| file.sync_data());
+    disk.remove(&path)?;
+    filled
+}
+
+/// The length of a file; 0 for one that was removed meanwhile.
+pub(crate) fn length<D: Disk>(disk: &D, path: &Path) -> Result<u64, StoreError> {
+    match disk.open(path).and_then(|file| DiskFile::len(&file)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+        result => result.map_err(StoreError::io(path, "read the file size")),
+    }
+}
+
+/// Creates `dir` with its parents, each name durable.
+fn create_durably<D: Disk>(disk: &D, dir: &Path) -> Result<(), StoreError> {
+    let parent = match dir.parent() {
+        Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
+        Some(parent) => parent,
+        None => return Ok(()),
+    };
+    if !disk.is_dir(parent) {
+        create_durably(disk, parent)?;
+    }
+    match disk.create_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && disk.is_dir(dir) => {}
+        result => result.map_err(refused(dir, "cannot be created"))?,
+    }
+    disk.sync_dir(parent).map_err(refused(parent, "cannot be created"))
+}
+
+/// A folder that cannot be used. To a service nearly everything is read-only (`ProtectSystem=strict`), whoever owns it.
+fn refused(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> StoreError {
+    let path = path.to_owned();
+    move |error| {
+        let why = match error.kind() {
+            io::ErrorKind::ReadOnlyFilesystem => {
+                "the data directory is on a file system that is read-only for this process; under systemd, list dataDir and \
+                 dataLogDir in ReadWritePaths= (systemctl edit oxkeeper)"
+                    .into()
+            }
+            _ => format!("the data directory {what}: {error}"),
+        };
+        StoreError::Folder { path, why }
+    }
+}
+
+fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<String>, StoreError> {
+    disk.list(dir).map_err(StoreError::io(dir, "list the directory"))
+}
+
+fn is_temporary(name: &str) -> bool {
+    name.ends_with(".tmp")
+}
+
+/// The zxid of a file name. Part 1 counts, further parts are not looked at (`org.apache.zookeeper.server.persistence.Util`).
+fn zxid_of(name: &str, prefix: &str) -> Option<Zxid> {
+    let mut parts = name.split('.');
+    if parts.next() != Some(prefix) {
+        return None;
+    }
+    let zxid = i64::from_str_radix(parts.next()?, 16).ok()?;
+    (zxid >= 0).then_some(Zxid(zxid))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::fs::sim_disk::{Faults, SimDisk};
+
+    #[test]
+    fn names_tell_zxid_and_compression() {
+        assert_eq!(zxid_of("log.1d99", "log"), Some(Zxid(0x1d99)));
+        assert_eq!(zxid_of("snapshot.400000007.gz", "snapshot"), Some(Zxid(0x4_0000_0007)));
+        for bad in ["log", "log.", "log.zzz", "log.-1", "snapshot.1", "log.ffffffffffffffff", "xlog.1", "log1"] {
+            assert_eq!(zxid_of(bad, "log"), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn listings_are_sorted_by_number_and_skip_strangers() {
+        let disk = SimDisk::new(1);
+        let dirs = Dirs::new(Path::new("/data"), None);
+        dirs.open(&disk, true).unwrap();
+        for name in ["log.9", "log.10", "log.zzz", "snapshot.2", "snapshot.ff.tmp", "snapshot.10.gz", "README", "myid"]
+        {
+            disk.create(&dirs.logs.join(name)).unwrap();
+        }
+        assert_eq!(dirs.list_logs(&disk).unwrap().iter().map(|l| l.zxid.0).collect::<Vec<_>>(), [0x9, 0x10]);
+        let snapshots = dirs.list_snapshots(&disk).unwrap();
+        assert_eq!(
+            snapshots.iter().map(|s| (s.zxid.0, s.compression)).collect::<Vec<_>>(),
+            [(0x10, Compression::Gz), (0x2, Compression::None)]
+        );
+    }
+
+    #[test]
+    fn a_listing_has_no_gap_while_logs_are_made() {
+        let folder = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(folder.path(), None);
+        dirs.open(&RealDisk, true).unwrap();
+        std::thread::scope(|scope| {
+            let server = scope.spawn(|| {
+                for zxid in 1..=20_000 {
+                    RealDisk.create(&dirs.log_path(Zxid(zxid))).unwrap();
+                }
+            });
+            while !server.is_finished() {
+                let logs = dirs.list_logs(&RealDisk).unwrap();
+                let gap = logs.iter().zip(1..).find(|(log, zxid)| log.zxid.0 != *zxid);
+                assert_eq!(gap, None, "of {}", logs.len());
+            }
+        });
+    }
+
+    #[test]
+    fn the_size_of_a_folder_is_that_of_everything_in_it() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::create_dir(folder.path().join("kept")).unwrap();
+        for name in ["log.1", "snapshot.0", "currentEpoch", "kept/log.0"] {
+            std::fs::write(folder.path().join(name), "12").unwrap();
+        }
+        assert_eq!((size_below(folder.path()), size_below(Path::new("/nowhere"))), (8, 0));
+    }
+
+    #[test]
+    fn the_parents_to_fsync_include_those_of_symbolic_links() {
+        let top = tempfile::tempdir().unwrap();
+        let top = top.path().canonicalize().unwrap();
+        for dir in ["disk/data", "links"] {
+            std::fs::create_dir_all(top.join(dir)).unwrap();
+        }
+        std::os::unix::fs::symlink(top.join("disk/data"), top.join("links/data")).unwrap();
+        let dirs = Dirs::new(&top.join("links/data"), Some(&top.join("logs")));
+        dirs.open(&RealDisk, true).unwrap();
+        let parents = dirs.parents();
+        let below: Vec<_> = parents.iter().filter_map(|path| path.strip_prefix(&top).ok()?.to_str()).collect();
+        assert_eq!(below, ["", "disk", "disk/data", "links", "logs"]);
+    }
+
+    #[test]
+    fn a_missing_folder_is_refused_without_autocreate() {
+        let disk = SimDisk::new(1);
+        let dirs = Dirs::new(Path::new("/data"), None);
+        assert_eq!(dirs.open(&disk, false).unwrap_err().exit_code(), 3);
+        dirs.open(&disk, true).unwrap();
+        dirs.open(&disk, false).unwrap();
+    }
+
+    #[test]
+    fn free_bytes_over_a_quota_are_no_space() {
+        let disk = SimDisk::new(1);
+        let dirs = Dirs::new(Path::new("/data"), None);
+        dirs.open(&disk, true).unwrap();
+        for (quota, has_space) in [(1 << 20, false), (1 << 30, true)] {
+            disk.set_faults(Faults { quota, ..Faults::default() });
+            assert_eq!((dirs.have_space(&disk), disk.list(&dirs.logs).unwrap().len()), (has_space, 0));
+        }
+    }
+
+    /// Of a service: the operator looked for wrong permissions, and there were none.
+    #[test]
+    fn a_read_only_file_system_is_no_question_of_permissions() {
+        let why = |code| refused(Path::new("/data"), "is not writable")(io::Error::from_raw_os_error(code)).to_string();
+        assert!(why(libc::EROFS).contains("ReadWritePaths="), "{}", why(libc::EROFS));
+        assert!(why(libc::EACCES).contains("is not writable"), "{}", why(libc::EACCES));
+    }
+
+    /// Its disk was mounted late, and the server began anew behind the last snapshot.
+    #[test]
+    fn a_log_folder_that_is_missing_beside_data_is_noticed() {
+        let disk = SimDisk::new(1);
+        let dirs = Dirs::new(Path::new("/data"), Some(Path::new("/datalog")));
+        assert!(dirs.lost_logs(&disk).unwrap().is_none(), "there is nothing yet");
+        Dirs::new(Path::new("/data"), None).open(&disk, true).unwrap();
+        assert!(dirs.lost_logs(&disk).unwrap().is_none(), "nothing was ever written");
+        // The only one until the first 50,000 transactions are there.
+        disk.create(&dirs.snapshots.join("snapshot.0")).unwrap();
+        assert!(dirs.lost_logs(&disk).unwrap().unwrap().to_string().contains("after snapshot.0"));
+        create_durably(&disk, &dirs.logs).unwrap();
+        assert!(dirs.lost_logs(&disk).unwrap().is_none());
+    }
+
+    #[test]
+    fn swapped_folders_are_refused() {
+        let disk = SimDisk::new(1);
+        let dirs = Dirs::new(Path::new("/data"), Some(Path::new("/datalog")));
+        dirs.open(&disk, true).unwrap();
+        disk.create(&dirs.logs.join("snapshot.0")).unwrap();
+        let error = dirs.open(&disk, true).unwrap_err();
+        assert_eq!(error.exit_code(), 3);
+        assert!(error.to_string().contains("swapped"), "{error}");
+    }
+}

@@ -1,0 +1,208 @@
+//! The machine's own file system behind [`Disk`]. No rule of the store lives here, only system calls.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::Path;
+use std::sync::Once;
+
+use super::{Disk, DiskFile};
+
+/// What the kernel calls the file systems whose direct writes were looked at (`statfs(2)`).
+#[cfg(target_os = "linux")]
+const EXT4: u64 = 0xEF53;
+#[cfg(target_os = "linux")]
+const XFS: u64 = 0x5846_5342;
+
+/// The machine's file system.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RealDisk;
+
+impl Disk for RealDisk {
+    type File = File;
+
+    fn create(&self, path: &Path) -> io::Result<File> {
+        OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)
+    }
+
+    fn create_like(&self, path: &Path, like: &Path) -> io::Result<File> {
+        let like = fs::metadata(like)?;
+        // One that a crash has left may be open to more, or to nobody.
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+        // Root may give it to anybody, others to groups of their own. Another group may do what everybody may.
+        let everybody = like.mode() & 0o707;
+        let is_given = fchown(&file, None, Some(like.gid())).is_ok();
+        let mode = if is_given { like.mode() & 0o777 } else { everybody | (everybody & 0o007) << 3 };
+        let _ = fchown(&file, Some(like.uid()), None);
+        // Where that cannot be, the file stays its owner's alone.
+        let _ = file.set_permissions(fs::Permissions::from_mode(mode));
+        Ok(file)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<File> {
+        File::open(path)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn open_uncached(&self, path: &Path) -> io::Result<File> {
+        OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits() as i32).open(path)
+    }
+
+    fn open_write(&self, path: &Path) -> io::Result<File> {
+        OpenOptions::new().read(true).write(true).open(path)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn open_durable(&self, path: &Path) -> io::Result<File> {
+        use rustix::fs::OFlags;
+        let flags = OFlags::DIRECT | OFlags::DSYNC;
+        let file = OpenOptions::new().write(true).custom_flags(flags.bits() as i32).open(path)?;
+        // Others may take the flags and leave the rest to somebody else.
+        match rustix::fs::fstatfs(&file)?.f_type as u64 {
+            EXT4 | XFS => Ok(file),
+            _ => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn open_durable(&self, _path: &Path) -> io::Result<File> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            // Names of the store are ASCII; anything else is somebody else's file.
+            if !entry.file_type()?.is_dir()
+                && let Ok(name) = entry.file_name().into_string()
+            {
+                names.push(name);
+            }
+        }
+        Ok(names)
+    }
+
+    fn is_dir(&self, dir: &Path) -> bool {
+        dir.is_dir()
+    }
+
+    fn is_file(&self, path: &Path) -> bool {
+        path.is_file()
+    }
+
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        fs::create_dir(dir)
+    }
+
+    fn check_writable(&self, dir: &Path) -> io::Result<()> {
+        Ok(rustix::fs::access(dir, rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK)?)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        match File::open(dir)?.sync_all() {
+            // vboxsf and some others sync only files. There is nothing better to be had, and the original never syncs a folder.
+            Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
+                static SAID: Once = Once::new();
+                SAID.call_once(|| {
+                    tracing::warn!(dir = %dir.display(), %error, "this file system cannot fsync directories: a power failure may lose newly created files");
+                });
+                Ok(())
+            }
+            synced => synced,
+        }
+    }
+
+    fn free_space(&self, dir: &Path) -> io::Result<u64> {
+        let space = rustix::fs::statvfs(dir)?;
+        Ok(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+}
+
+impl DiskFile for File {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        FileExt::read_at(self, buffer, offset)
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        FileExt::write_at(self, bytes, offset)
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        File::set_len(self, length)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        File::sync_data(self)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
+        match rustix::fs::seek(self, rustix::fs::SeekFrom::Data(offset)) {
+            Ok(position) => Ok(Some(position)),
+            Err(rustix::io::Errno::NXIO) => Ok(None),
+            // A file system that cannot tell holes from data.
+            Err(rustix::io::Errno::INVAL | rustix::io::Errno::OPNOTSUPP) => Ok(Some(offset)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
+        Ok(Some(offset))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A shared folder of VirtualBox: the server did not start there.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_file_system_that_syncs_no_folders_will_do() {
+        RealDisk.sync_dir(Path::new("/proc")).unwrap();
+    }
+
+    #[test]
+    fn the_calls_do_what_the_trait_says() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let file = RealDisk.create(&path).unwrap();
+        DiskFile::write_all_at(&file, b"abc", 4096 * 300).unwrap();
+        assert_eq!(DiskFile::len(&file).unwrap(), 4096 * 300 + 3);
+        let data = file.next_data(0).unwrap().unwrap();
+        assert!(data <= 4096 * 300, "{data}");
+        file.sync_data().unwrap();
+        let mut bytes = [1; 8];
+        assert_eq!(RealDisk.open(&path).unwrap().read_full_at(&mut bytes, 4096 * 300 - 2).unwrap(), 5);
+        assert_eq!(&bytes[..5], b"\0\0abc");
+        DiskFile::set_len(&file, 8192).unwrap();
+        assert_eq!(file.next_data(8192).unwrap(), None);
+        RealDisk.rename(&path, &dir.path().join("other")).unwrap();
+        RealDisk.create_dir(&dir.path().join("sub")).unwrap();
+        assert!(RealDisk.is_dir(&dir.path().join("sub")) && !RealDisk.is_file(&path));
+        assert_eq!(RealDisk.list(dir.path()).unwrap(), ["other"]);
+        RealDisk.sync_dir(dir.path()).unwrap();
+        RealDisk.check_writable(dir.path()).unwrap();
+        assert!(RealDisk.free_space(dir.path()).unwrap() > 0);
+        RealDisk.remove(&dir.path().join("other")).unwrap();
+        assert!(RealDisk.list(dir.path()).unwrap().is_empty());
+    }
+}

@@ -1,0 +1,342 @@
+//! Takes back transactions that never became history: cuts the logs behind one, and sets aside every snapshot that has seen
+//! a later one. Only files are changed; the caller has closed the log before and recovers anew afterwards. Zab decides
+//! when and where to cut.
+//!
+//! Stricter than `FileTxnLog.truncate` of the original, which leaves newer snapshots in place, so that the next start brings
+//! the transactions back (ZOOKEEPER-4837), and which cuts behind a later record when the wanted one is missing.
+
+use std::path::{Path, PathBuf};
+
+use super::supersede::set_tail_aside;
+use crate::disk::format::log_framing::FRAME_HEAD;
+use crate::disk::format::log_reader::{LogReader, ReadOptions};
+use crate::disk::format::restore::{NodeRefused, Restore, SnapshotNode};
+use crate::disk::format::watermark::lower_watermark;
+use crate::disk::fs::Disk;
+use crate::disk::fs::dirs::{Dirs, SnapshotName};
+use crate::disk::fs::error::StoreError;
+use crate::disk::fs::set_aside::{CUT, set_aside};
+use crate::disk::procedures::recovery::replay::{load, looks_whole, truncate_log};
+use crate::mutant::{self, Mutant};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::txn::{TxnDigest, TxnRecord};
+
+/// What was taken back.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Truncated {
+    /// Snapshots set aside.
+    pub snapshots: Vec<String>,
+    /// Logs set aside.
+    pub logs: Vec<String>,
+    /// The log that was cut, and its length now.
+    pub cut: Option<(PathBuf, u64)>,
+}
+
+/// Makes `zxid` the last transaction on disk, or changes nothing and says why that cannot be: then the data must come
+/// from another server as a whole. A power cut on the way leaves a history that ends somewhere between.
+pub fn truncate<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, options: ReadOptions) -> Result<Truncated, StoreError> {
+    truncate_served(disk, dirs, zxid, options, false)
+}
+
+/// The same. `has_served`: every snapshot that does not record its last transaction was written before the server last
+/// served clients, at `zxid` or earlier, and so holds nothing later. The snapshot of a SNAP sync is such a one.
+pub(crate) fn truncate_served<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    zxid: Zxid,
+    options: ReadOptions,
+    has_served: bool,
+) -> Result<Truncated, StoreError> {
+    let cannot = |why: String| StoreError::CannotTruncate { dir: dirs.logs.clone(), zxid, why };
+    let snapshots = dirs.list_snapshots(disk)?;
+    let base = newest_before(disk, dirs, &snapshots, zxid, has_served).map_err(|why| cannot(why.into()))?;
+    let options = ReadOptions { accept_damage: false, ..options };
+    let end = end_of(disk, dirs, base.zxid, zxid, options).map_err(|error| cannot(error.to_string()))?;
+    if end.is_none() && base.zxid != zxid {
+        return Err(cannot(format!("the logs after {} do not lead up to it", base.name)));
+    }
+
+    lower_watermark(disk, dirs, zxid)?;
+    let mut truncated = Truncated::default();
+    // The newest first, each for good before the next: what is left never has a hole.
+    let kept = mutant::is(Mutant::TruncKeepsSnapshots);
+    for snapshot in snapshots.into_iter().take_while(|snapshot| *snapshot != base && !kept) {
+        set_aside(disk, &dirs.snapshots, &snapshot.name, CUT)?;
+        truncated.snapshots.push(snapshot.name);
+    }
+    for log in dirs.list_log_files(disk)?.into_iter().rev().take_while(|log| log.zxid > zxid) {
+        set_aside(disk, &dirs.logs, &log.name, CUT)?;
+        truncated.logs.push(log.name);
+    }
+    // A file that starts behind the cut is gone already.
+    if let Some(Cut { path, length, next }) = end.filter(|cut| disk.is_file(&cut.path)) {
+        if let Some(next) = next {
+            set_tail_aside(disk, &path, next, length);
+        }
+        truncate_log(disk, &path, length).map_err(StoreError::io(&path, "truncate the log"))?;
+        truncated.cut = Some((path, length));
+    }
+    Ok(truncated)
+}
+
+/// The newest snapshot that has seen nothing after `zxid`. Its name alone does not tell: it may hold changes from the
+/// time while it was written. One that cannot be read is no reason to do without the others. The error says why there is none.
+pub fn base_snapshot<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    snapshots: &[SnapshotName],
+    zxid: Zxid,
+) -> Result<SnapshotName, &'static str> {
+    newest_before(disk, dirs, snapshots, zxid, false)
+}
+
+fn newest_before<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    snapshots: &[SnapshotName],
+    zxid: Zxid,
+    has_served: bool,
+) -> Result<SnapshotName, &'static str> {
+    let mut why = "no valid snapshot is old enough";
+    for name in snapshots.iter().filter(|name| name.zxid <= zxid) {
+        if !matches!(looks_whole(disk, dirs, name), Ok(true)) {
+            continue;
+        }
+        let mut latest = Latest(name.zxid);
+        let Ok(Ok(summary)) = load(disk, dirs, name, &mut latest) else { continue };
+        // Neither section says where the walk over the tree ended: access lists and sessions may be from any time.
+        let Some(ended) = summary.seen().or(has_served.then_some(zxid)) else {
+            why = "the snapshots that may be old enough do not record their last transaction (they come from a SNAP sync, \
+                 or from Apache ZooKeeper before 3.6): such data can only be restored completely";
+            continue;
+        };
+        if ended.max(latest.0) <= zxid {
+            return Ok(name.clone());
+        }
+    }
+    Err(why)
+}
+
+/// Where a log is cut.
+struct Cut {
+    path: PathBuf,
+    length: u64,
+    /// The first transaction behind, if there is one that can be read.
+    next: Option<Zxid>,
+}
+
+/// Where in the logs to cut, when they lead from `base` to `zxid` without a gap: behind the record of `zxid`. `None`
+/// when that is not there; for the base itself, which needs no record, then before the one that follows. Where a snapshot stands
+/// without its transaction, a copy was installed, and what is before it belongs to another history.
+fn end_of<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    base: Zxid,
+    zxid: Zxid,
+    options: ReadOptions,
+) -> Result<Option<Cut>, StoreError> {
+    let mut reader = LogReader::open(disk, dirs, base, Some(base), options)?;
+    let mut unseen = dirs.snapshots_within(disk, base, zxid)?;
+    while let Some(record) = reader.next_record()? {
+        let (found, end) = (record.zxid, record.offset + (FRAME_HEAD + record.body.len() + 1) as u64);
+        unseen.retain(|snapshot| *snapshot != found);
+        let (length, behind) = match found {
+            found if found < zxid => continue,
+            found if found == zxid && unseen.is_empty() => (end, None),
+            _ if base == zxid => (record.offset, Some(found)),
+            _ => return Ok(None),
+        };
+        let Some(path) = reader.path().map(Path::to_owned) else { return Ok(None) };
+        let next = behind.or_else(|| reader.next_record().ok()?.map(|record| record.zxid));
+        let next = next.filter(|_| reader.path() == Some(&path));
+        return Ok(Some(Cut { path, length, next }));
+    }
+    Ok(None)
+}
+
+/// Remembers the latest transaction that any node has seen.
+struct Latest(Zxid);
+
+impl Restore for Latest {
+    fn clear(&mut self) {}
+    fn session(&mut self, _: i64, _: i32) {}
+    fn acl(&mut self, _: i64, _: Vec<Acl>) {}
+    fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
+        let stat = &node.stat;
+        // The ensemble's configuration carries its own version as mzxid, which is no transaction of this log.
+        if node.path != crate::wire::proto::path::CONFIG {
+            self.0 = self.0.max(Zxid(stat.czxid.max(stat.mzxid).max(stat.pzxid)));
+        }
+        Ok(())
+    }
+    fn snapshot_done(&mut self, _: Zxid, _: Option<(Zxid, TxnDigest)>, _: Option<Zxid>) {}
+    fn replay(&mut self, _: &TxnRecord<'_>, _: &[u8]) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::disk::Compression;
+    use crate::disk::DiskFile;
+    use crate::disk::tests::golden::case;
+    use crate::disk::tests::log::{Collect, Records, record};
+    use crate::disk::tests::naive_tree::NaiveTree;
+    use crate::disk::{LogOptions, LogWriter, RecoverOptions, SimDisk, SnapshotWriter, recover};
+
+    const LAST_KEPT: Zxid = Zxid(0x1_0000_001d);
+
+    #[test]
+    fn golden_transactions_that_were_taken_back_stay_away() {
+        // In the second folder a snapshot newer than the cut lies about, with which the original brings them back.
+        for name in ["trunc-before", "trunc-dirty-before"] {
+            let (disk, dirs, options, _) = case(name);
+            let truncated = truncate(&disk, &dirs, LAST_KEPT, options.read).unwrap();
+            assert_eq!(truncated.snapshots.is_empty(), name == "trunc-before", "{truncated:?}");
+            let mut tree = NaiveTree::new(1);
+            let recovered = recover(&disk, &dirs, &options, &mut tree).unwrap();
+            assert_eq!((recovered.last_zxid, recovered.replayed, tree.nodes.len()), (LAST_KEPT, 29, 29));
+            assert_eq!(tree.mismatches, 0);
+        }
+    }
+
+    const SNAPSHOTS: [(i64, i64); 4] = [(0, 0), (3, 5), (7, 7), (9, 12)];
+
+    /// Transactions 1 to 15 in three files, and snapshots whose walks ended when the table says.
+    fn folder(seed: u64) -> (SimDisk, Dirs, Records) {
+        let (disk, dirs) = (SimDisk::new(seed), Dirs::new(Path::new("/data"), None));
+        dirs.open(&disk, true).unwrap();
+        let mut log = LogWriter::new(&disk, &dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
+        let records: Records = (1..=15).map(|zxid| (zxid, record(zxid, Some(b"data")))).collect();
+        for (zxid, body) in &records {
+            log.append(Zxid(*zxid), body);
+            if zxid % 5 == 0 {
+                log.roll().unwrap();
+            }
+        }
+        for (zxid, ended) in SNAPSHOTS {
+            let none = [].into_iter();
+            let mut writer = SnapshotWriter::begin(&disk, &dirs, Zxid(zxid), Compression::None, &[], none).unwrap();
+            writer.node("", None, -1, &Default::default()).unwrap();
+            writer.finish(None, Some(Zxid(ended))).unwrap();
+        }
+        (disk, dirs, records)
+    }
+
+    #[test]
+    fn the_snapshot_of_a_snap_sync_is_a_base_once_the_server_has_served() {
+        let (disk, dirs, _) = folder(1);
+        dirs.list_snapshots(&disk)
+            .unwrap()
+            .iter()
+            .for_each(|old| disk.remove(&dirs.snapshots.join(&old.name)).unwrap());
+        let mut writer = SnapshotWriter::begin(&disk, &dirs, Zxid(10), Compression::None, &[], [].into_iter()).unwrap();
+        writer.node("", None, -1, &Default::default()).unwrap();
+        writer.finish(None, None).unwrap();
+        for has_served in [false, true] {
+            assert_eq!(truncate_served(&disk, &dirs, Zxid(13), ReadOptions::default(), has_served).is_ok(), has_served);
+        }
+    }
+
+    #[test]
+    fn every_cut_leaves_the_transactions_up_to_it_and_no_later_snapshot() {
+        for zxid in 0..=15 {
+            let (disk, dirs, records) = folder(1);
+            truncate(&disk, &dirs, Zxid(zxid), ReadOptions::default()).unwrap();
+            let mut found = Collect::default();
+            let recovered = recover(&disk, &dirs, &RecoverOptions::default(), &mut found).unwrap();
+            let base = SNAPSHOTS.iter().rev().find(|(_, ended)| *ended <= zxid).unwrap().0;
+            assert_eq!(recovered.snapshot.unwrap().0.zxid, Zxid(base), "{zxid}");
+            assert_eq!(found.records, records[base as usize..zxid as usize], "{zxid}");
+            assert_eq!(recovered.last_zxid, Zxid(zxid));
+            // What was taken back is data again without its prefix.
+            let all = disk.fork();
+            for name in all.list(&dirs.logs).unwrap().iter().filter_map(|name| name.strip_prefix(CUT)) {
+                all.rename(&dirs.logs.join(format!("{CUT}{name}")), &dirs.logs.join(name)).unwrap();
+            }
+            let mut found = Collect::default();
+            assert_eq!(recover(&all, &dirs, &RecoverOptions::default(), &mut found).unwrap().last_zxid, Zxid(15));
+            assert!(found.records.iter().eq(&records[15 - found.records.len()..]), "{zxid}");
+            // And the log goes on from the cut.
+            let mut log = LogWriter::new(&disk, &dirs, LogOptions::default());
+            log.append(Zxid(zxid + 1), &record(zxid + 1, None));
+            log.commit().unwrap();
+        }
+    }
+
+    #[test]
+    fn without_an_unbroken_way_nothing_is_changed() {
+        let (disk, dirs, _) = folder(1);
+        disk.remove(&dirs.logs.join("log.1")).unwrap();
+        disk.remove(&dirs.snapshots.join("snapshot.7")).unwrap();
+        let before = (disk.list(&dirs.logs).unwrap(), disk.used());
+        for zxid in [4, 8, 11] {
+            let error = truncate(&disk, &dirs, Zxid(zxid), ReadOptions::default()).unwrap_err();
+            assert!(matches!(error, StoreError::CannotTruncate { .. }), "{zxid}: {error}");
+        }
+        let error = truncate(&disk, &dirs, Zxid(20), ReadOptions::default()).unwrap_err();
+        assert!(error.to_string().contains("do not lead up to it"), "{error}");
+        assert_eq!((disk.list(&dirs.logs).unwrap(), disk.used()), before);
+    }
+
+    /// The power went before what the copy replaces was set aside: a new epoch fits behind any last transaction.
+    #[test]
+    fn logs_from_before_a_copy_do_not_lead_past_it() {
+        let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+        dirs.open(&disk, true).unwrap();
+        let snapshot = |zxid, seen| {
+            let none = [].into_iter();
+            let mut writer = SnapshotWriter::begin(&disk, &dirs, zxid, Compression::None, &[], none).unwrap();
+            writer.node("", None, -1, &Default::default()).unwrap();
+            writer.finish(None, seen).unwrap();
+        };
+        snapshot(Zxid::ZERO, Some(Zxid::ZERO));
+        snapshot(Zxid::new(4, 9), None);
+        let mut log = LogWriter::new(&disk, &dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
+        for zxid in [Zxid::new(1, 1), Zxid::new(6, 1), Zxid::new(6, 2)] {
+            log.append(zxid, &record(zxid.0, None));
+            log.roll().unwrap();
+        }
+        let error = truncate(&disk, &dirs, Zxid::new(6, 1), ReadOptions::default()).unwrap_err();
+        assert!(matches!(error, StoreError::CannotTruncate { .. }), "{error}");
+        // Nor does a start go back behind a copy that has become unreadable.
+        let copy = disk.open_write(&dirs.snapshot_path(Zxid::new(4, 9), Compression::None)).unwrap();
+        copy.write_all_at(&[0], 0).unwrap();
+        let error = recover(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default()).unwrap_err();
+        assert!(error.to_string().contains("do not lead up to it"), "{error}");
+    }
+
+    /// Those of 3.5 and before end with their nodes.
+    #[test]
+    fn a_snapshot_that_does_not_say_what_it_has_seen_is_not_called_too_new() {
+        let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+        dirs.open(&disk, true).unwrap();
+        let mut writer = SnapshotWriter::begin(&disk, &dirs, Zxid(3), Compression::None, &[], [].into_iter()).unwrap();
+        writer.node("", None, -1, &Default::default()).unwrap();
+        writer.finish(None, None).unwrap();
+        let why = |zxid| base_snapshot(&disk, &dirs, &dirs.list_snapshots(&disk).unwrap(), Zxid(zxid)).unwrap_err();
+        assert!(why(2).contains("old enough") && why(3).contains("restored completely"));
+    }
+
+    #[test]
+    fn a_power_cut_on_the_way_leaves_a_history_without_a_hole() {
+        let mut unfinished = 0;
+        for seed in 0..400 {
+            let (disk, dirs, records) = folder(seed);
+            let zxid = Zxid((seed % 15) as i64);
+            disk.burn_fuse(seed / 15 % 12);
+            let done = truncate(&disk, &dirs, zxid, ReadOptions::default()).is_ok();
+            disk.power_cut();
+            let mut found = Collect::default();
+            let recovered = recover(&disk, &dirs, &RecoverOptions::default(), &mut found).unwrap();
+            let base = recovered.snapshot.unwrap().0.zxid.0;
+            assert_eq!(found.records, records[base as usize..recovered.last_zxid.0 as usize], "seed {seed}");
+            assert!(recovered.last_zxid >= zxid && (!done || recovered.last_zxid == zxid), "seed {seed}");
+            unfinished += u64::from(!done);
+            truncate(&disk, &dirs, zxid, ReadOptions::default()).unwrap();
+        }
+        assert!(unfinished > 50, "{unfinished}");
+    }
+}
