@@ -32,7 +32,7 @@ const FIELDS_MAX: usize = 64;
 /// The bytes of a notification before its configuration.
 const NOTIFICATION_HEAD: usize = 44;
 
-/// Without fields, it only announces that its sender has the extension.
+/// A list of fields. An empty list only announces that the sender supports the extension.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Extension(pub Vec<Field>);
 
@@ -40,11 +40,11 @@ pub struct Extension(pub Vec<Field>);
 pub enum Field {
     /// First in a packet that an observer master relays: its link to the observer.
     Via(LinkId),
-    /// That observer has disconnected.
+    /// The observer that `Via` names has disconnected.
     Departed,
     /// The learner's heartbeats keep these sessions alive from now on.
     Claims(Vec<SessionId>),
-    /// They no longer do.
+    /// The learner's heartbeats no longer keep these sessions alive.
     Releases(Vec<SessionId>),
     /// The leader cannot keep these claimed sessions alive: they have ended.
     Refusals(Vec<SessionId>),
@@ -55,7 +55,7 @@ pub enum Field {
         quorum_age_ms: i64,
     },
     Leader(LeaderReport),
-    /// The notification that carries it is no vote.
+    /// A voter's status. The notification that carries this field does not count as a vote.
     Voter(VoterReport),
     /// Last in its packet: up to which zxid these sessions have received their watch events.
     Receipts(Vec<(SessionId, Zxid)>),
@@ -64,18 +64,18 @@ pub enum Field {
 /// From a learner that serves, to the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// On the learner's monotonic clock. The leader only repeats it.
+    /// The send time on the learner's monotonic clock. The leader only echoes it.
     pub sent_ms: i64,
-    /// One bit for each cause for which the learner finds itself sick.
+    /// One bit for each reason for which the learner considers itself unhealthy.
     pub causes: i64,
-    /// An observer without the extension learns from it.
+    /// The learner is the observer master of an observer without the extension.
     pub has_stock_observers: bool,
 }
 
 /// From the leader to a learner.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeaderReport {
-    /// It has received nothing from a quorum for the leader timeout.
+    /// The leader has received nothing from a quorum for the leader timeout.
     pub lacks_quorum: bool,
     /// All its learners use leases, so replacing it early gives no lock a second owner.
     pub is_replaceable: bool,
@@ -88,11 +88,11 @@ pub struct LeaderReport {
 /// From a voter to every other member, on the election port.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VoterReport {
-    /// It has no leader, or its leader is silent (Raft's pre-vote).
+    /// The voter has no leader, or its leader is silent (Raft's pre-vote).
     pub wants_election: bool,
-    /// The epoch in which it serves fresh data, or 0.
+    /// The epoch in which the voter serves fresh data, or 0.
     pub serving_epoch: i64,
-    /// The voters whose reports reach it.
+    /// The voters whose reports the sender receives.
     pub receives: Vec<ServerId>,
 }
 
@@ -116,7 +116,7 @@ impl Field {
 
     /// `None` for an unknown tag.
     fn from_numbers(tag: i32, numbers: &[i64]) -> Result<Option<Field>, DecodeError> {
-        /// No sum of such times overflows.
+        /// Limits the times from a peer, so that sums of them cannot overflow.
         const MS_MAX: i64 = 1 << 48;
         Ok(Some(match (tag, numbers) {
             (1, &[link, ..]) => Field::Via(link.cast_unsigned()),
@@ -173,7 +173,7 @@ impl Extension {
         Ok(Extension(fields))
     }
 
-    /// The encoded quorum packet that carries it.
+    /// Encodes the extension as a quorum packet.
     pub fn packet(&self) -> Bytes {
         Packet::with(PACKET, Zxid(-1), self.encode()).encode()
     }
@@ -185,7 +185,7 @@ impl Extension {
         Some(link)
     }
 
-    /// What follows the `notification` that was decoded from `frame`.
+    /// Decodes the extension that follows `notification` in its `frame`.
     pub fn after(notification: &Notification, frame: &[u8]) -> Option<Extension> {
         Extension::decode(frame.get(NOTIFICATION_HEAD + notification.config.len()..)?).ok()
     }
@@ -199,7 +199,7 @@ fn is_greeting(packet_kind: i32) -> bool {
     matches!(packet_kind, kind::FOLLOWERINFO | kind::OBSERVERINFO | kind::LEADERINFO)
 }
 
-/// Adds the announcement to an encoded packet, if that is a greeting and the announcement `is_wanted`.
+/// Adds the announcement to an encoded FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet, if it `is_wanted`.
 pub fn announce(encoded: Bytes, is_wanted: impl FnOnce() -> bool) -> Bytes {
     if !Reader::unlimited(&encoded).int().is_ok_and(is_greeting) || !is_wanted() {
         return encoded;
@@ -210,7 +210,7 @@ pub fn announce(encoded: Bytes, is_wanted: impl FnOnce() -> bool) -> Bytes {
     packet.encode()
 }
 
-/// Whether this is a greeting with the announcement.
+/// Whether this is a FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet with the announcement.
 pub fn is_announced(packet: &Packet) -> bool {
     let decodes = |id: &Id| BASE64_STANDARD.decode(id.id.as_bytes()).is_ok_and(|it| Extension::decode(&it).is_ok());
     is_greeting(packet.kind) && packet.ids.iter().flatten().any(|id| id.scheme == SCHEME && decodes(id))

@@ -1,5 +1,5 @@
-//! Fast Leader Election: servers tell each other whom they would follow, adopt the better vote, and are decided once a
-//! quorum agrees and nobody better was heard of for a moment. A server that has a leader tells those that look for one.
+//! Fast Leader Election. LOOKING servers exchange votes and adopt any better vote. A server decides when a quorum
+//! agrees and no better vote arrives within a short wait. A server that has a leader answers LOOKING servers with it.
 
 use super::ballot::{Ballot, Ballots, is_as_long, is_better};
 use super::membership::{Compared, Membership};
@@ -9,34 +9,36 @@ use crate::consensus::zab::ServerId;
 use crate::wire::proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a quorum waits for somebody better (`FastLeaderElection.finalizeWait`), ms.
+/// How long to wait for a better vote once a quorum agrees (`FastLeaderElection.finalizeWait`).
 const FINALIZE_WAIT_MS: i64 = 200;
 /// How long a leader that has handed over votes for its successor, ms.
 const NOMINATION_MS: i64 = 1_000;
-/// Servers without a vote that are answered once there is a leader; more have to ask again.
-const ASKING_MAX: usize = 64;
+/// The limit on unlisted servers that are notified when a leader is elected. Further ones must resend their
+/// notification. Also limits the reported configuration differences.
+const NON_VOTERS_MAX: usize = 64;
 
-/// A member that has a leader parses the configuration in a vote only if it exceeds its own by at most this many bytes. It
-/// could only log the difference, and parsing delays its pings and writes.
+/// A member that has a leader parses the configuration in a vote only if it exceeds its own by at most this many bytes.
+/// It could only log the difference, and parsing delays its pings and writes.
 const COMPARED_EXCESS_MAX: usize = 4 << 10;
 
-/// Servers whose last question is remembered.
+/// The limit on servers whose last answered vote is recorded.
 const ANSWERED_MAX: usize = 256;
 
-/// While somebody is to get a vote, the next round has its turn with each repetition but the first, which comes too soon for some
-/// to agree. The pauses of the others, ms, are between these.
-const TURN_MS: std::ops::RangeInclusive<i64> = 800..=3200;
+/// The bounds of the resend interval while a proposed configuration adds a voter. Each resend then starts a new round
+/// (see [`Membership::may_stand`]), but only once the interval has reached the lower bound: shorter rounds would not
+/// give all servers time to agree.
+const ROUND_INTERVAL_MS: std::ops::RangeInclusive<i64> = 800..=3200;
 
-/// Rounds are counted one by one; a number beyond this is nobody's, and would leave no number for the next round.
+/// Rounds increase by one, so no real election reaches this value. Ignoring higher ones prevents an overflow.
 const ROUND_MAX: i64 = 1 << 60;
 
-/// How long to wait for votes before saying one's own again, ms: `fastleader.minNotificationInterval`, doubled each
+/// How long to wait for votes before resending the notification: `fastleader.minNotificationInterval`, doubled each
 /// time up to `fastleader.maxNotificationInterval`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pauses {
-    /// The first.
+    /// The initial interval.
     pub min_ms: i64,
-    /// The longest.
+    /// The longest interval.
     pub max_ms: i64,
 }
 
@@ -46,37 +48,38 @@ impl Default for Pauses {
     }
 }
 
-/// What the owner has to do.
+/// An action or event for the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// Tell this server, dialling it if need be. What waits for it already is out of date.
+    /// Send a notification to this server, connecting first if necessary. It supersedes any that is still queued.
     Send(ServerId, Notification),
     /// The election is over.
     Decided(PeerState, Vote),
-    /// A server knows a later configuration; whoever may should install it ([`Election::install`]).
+    /// This server has sent a newer configuration. If reconfiguration is enabled, call [`Election::install`].
     Newer(ServerId, Box<Ensemble>),
-    /// The configuration of this server says something else under the same version, or cannot be read. Said once for
-    /// each text; its votes count all the same.
+    /// This server's configuration has the same version but other content, or cannot be parsed. Each difference is
+    /// reported once, and the server's votes still count.
     Differs(ServerId, String),
-    /// A server whose vote made this one the leader looks for a leader again (`Leader.reportLookingSid`).
+    /// A voter that elected this leader is LOOKING again (`Leader.reportLookingSid`).
     Deserted(ServerId),
-    /// A voter looks for a leader, while this server leads without an election. It follows only whom a quorum follows without it.
+    /// A voter is LOOKING while this server leads by a hand-over. That voter joins only once the leader has a quorum
+    /// without it.
     Unaware(ServerId),
 }
 
 #[derive(Debug)]
 struct Search {
-    /// The vote for itself.
+    /// This server's vote for itself.
     initial: Vote,
     proposal: Vote,
     ballots: Ballots,
     repeat_ms: i64,
     repeat_at_ms: i64,
-    /// A quorum agrees; unless somebody better is heard of, this is when it counts.
+    /// Set when a quorum agrees: the time at which the proposal becomes final, unless a better vote arrives.
     final_at_ms: Option<i64>,
-    /// Another voter has spoken since the last repetition.
-    heard: bool,
-    /// The voters that could not be reached, and have not spoken since.
+    /// Another voter's notification has arrived since the last resend.
+    has_received: bool,
+    /// The voters that could not be reached and have sent nothing since.
     unreachable: BTreeSet<ServerId>,
     /// The successor that this server votes for, and until when.
     nominee: Option<(ServerId, i64)>,
@@ -91,25 +94,25 @@ pub struct Election {
     /// The logical clock: the number of this server's last election.
     round: i64,
     state: PeerState,
-    /// What others are told once there is a leader.
+    /// The vote that this server reports once it has a leader.
     current: Vote,
     search: Option<Search>,
-    /// Neither looks nor has a leader.
-    rests: bool,
-    /// What voters that look have said meanwhile. A server of the original may not say it again for a minute.
+    /// The previous role has ended, and the next election has not started.
+    is_between_roles: bool,
+    /// The LOOKING notifications that arrived in that interval. A Java server may not resend its vote for a minute.
     missed: BTreeMap<ServerId, Notification>,
-    /// While leading: those whose votes made it so; `None` where the role was handed on.
+    /// While leading: the voters that elected this server, or `None` after a hand-over.
     electors: Option<BTreeSet<ServerId>>,
-    /// Servers without a vote that asked for the leader when there was none. They hear of each one from then on: their next question
-    /// may be a minute away, and a term may end before.
-    asking: BTreeSet<ServerId>,
-    /// Who was answered last: what it had said, and when.
+    /// The non-voters that sent a notification while there was no leader. They are notified after every later election,
+    /// because their next resend may be a minute away and a leader may not last that long.
+    waiting_non_voters: BTreeSet<ServerId>,
+    /// For each server, the last vote that was answered, and when.
     answered: BTreeMap<ServerId, (Vote, i64)>,
     /// Each voter's last vote for itself, which names the epoch and the last zxid of its data.
     own_votes: BTreeMap<ServerId, Vote>,
-    /// Of each server whose configuration is another: what was last said of it.
-    remarks: Vec<(ServerId, String)>,
-    /// What the oracle says, where there is one: whether this server may go on alone.
+    /// For each server with a different configuration, the difference that was last reported.
+    reported_differences: Vec<(ServerId, String)>,
+    /// The oracle's answer, if one is configured: whether this server may continue alone.
     oracle: Option<bool>,
     /// Whether all voters took part in the last election and chose its leader.
     was_unanimous: bool,
@@ -129,30 +132,30 @@ impl Election {
             state: PeerState::Looking,
             current,
             search: None,
-            rests: false,
+            is_between_roles: false,
             missed: BTreeMap::new(),
             electors: None,
-            asking: BTreeSet::new(),
+            waiting_non_voters: BTreeSet::new(),
             answered: BTreeMap::new(),
             own_votes: BTreeMap::new(),
-            remarks: Vec::new(),
+            reported_differences: Vec::new(),
             oracle: None,
             was_unanimous: false,
             nominee: None,
         }
     }
 
-    /// What this server is.
+    /// This server's state.
     pub fn state(&self) -> PeerState {
         self.state
     }
 
-    /// What it tells others.
+    /// The vote that this server sends in its notifications.
     pub fn vote(&self) -> Vote {
         self.search.as_ref().map_or(self.current, |search| search.proposal)
     }
 
-    /// The configuration in force.
+    /// The active configuration, and the proposed one if there is any.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
@@ -160,7 +163,7 @@ impl Election {
     /// Begins a round, with the last transaction in this server's log, committed or not, and its current epoch.
     pub fn look(&mut self, zxid: Zxid, epoch: i64, now_ms: i64, out: &mut Vec<Output>) {
         self.round += 1;
-        self.rests = false;
+        self.is_between_roles = false;
         self.state = PeerState::Looking;
         let initial = self.own_vote(zxid, epoch);
         self.search = Some(Search {
@@ -170,19 +173,19 @@ impl Election {
             repeat_ms: self.pauses.min_ms,
             repeat_at_ms: now_ms.saturating_add(self.pauses.min_ms),
             final_at_ms: None,
-            heard: false,
+            has_received: false,
             unreachable: BTreeSet::new(),
             nominee: self.nominee.take().map(|id| (id, now_ms.saturating_add(NOMINATION_MS))),
         });
         self.begin(self.round, now_ms);
-        self.tell_all(out);
+        self.notify_voters(out);
         self.count(now_ms);
-        for (from, told) in std::mem::take(&mut self.missed) {
-            self.receive(from, &told, now_ms, out);
+        for (from, notification) in std::mem::take(&mut self.missed) {
+            self.receive(from, &notification, now_ms, out);
         }
     }
 
-    /// The next search begins with a vote for this server, which has all transactions of this one.
+    /// Makes the next election begin with a vote for `successor`, which must have all of this server's transactions.
     pub(crate) fn nominate(&mut self, successor: ServerId) {
         self.nominee = Some(successor);
     }
@@ -195,12 +198,12 @@ impl Election {
         }
     }
 
-    /// The term is over, and the next round has not begun: whoever asks for the leader waits until then.
+    /// Reports that the role has ended. Notifications are not answered until the next election starts.
     pub fn rest(&mut self) {
-        self.rests = true;
+        self.is_between_roles = true;
     }
 
-    /// Goes on in this round.
+    /// Moves to `round` and resets the proposal.
     fn begin(&mut self, round: i64, now_ms: i64) {
         self.round = round;
         let Some(search) = &mut self.search else { return };
@@ -208,19 +211,20 @@ impl Election {
         search.initial.round = round;
         search.proposal = search.initial;
         if let Some((leader, _)) = search.nominee.filter(|(_, until_ms)| now_ms < *until_ms) {
-            // Of equal logs the highest id would win. Zab does not rely on the vote: the leader checks its followers' logs.
-            // After a SNAP sync in an idle epoch, a follower votes with the start of that epoch.
+            // Claim a longer log for the nominee, because among equal logs the highest id would win. This is safe: in
+            // discovery the leader checks its followers' logs. The claim must also exceed the start of the epoch, with
+            // which a follower votes after a SNAP sync in an idle epoch.
             let last = search.initial.zxid.max(Zxid(search.initial.epoch << 32));
             search.proposal = Vote { leader, zxid: last.next(), ..search.initial };
         }
         if !self.membership.may_stand(self.me, round) {
-            // An empty log of no epoch: nobody agrees with that, and everybody answers with a candidate of his own.
+            // Send the worst possible vote. No server adopts it, and each replies with its own candidate.
             let leader = self.membership.voters_now().next().unwrap_or(self.me);
             search.proposal = Vote { leader, zxid: Zxid::ZERO, round, epoch: -1 };
         }
         search.final_at_ms = None;
         if self.membership.takes_turns() {
-            // The whole of it, for everybody.
+            // Restart the timer, so that the round lasts a full interval on every server.
             search.repeat_at_ms = now_ms.saturating_add(search.repeat_ms);
         }
     }
@@ -234,28 +238,29 @@ impl Election {
         }
     }
 
-    /// Takes up another configuration, with this server's last transaction and epoch. A search begins anew.
+    /// Switches to another configuration. A running election restarts with this last zxid and epoch.
     pub fn install(&mut self, membership: Membership, zxid: Zxid, epoch: i64, now_ms: i64, out: &mut Vec<Output>) {
         self.membership = membership;
-        self.remarks.clear();
-        self.asking.clear();
+        self.reported_differences.clear();
+        self.waiting_non_voters.clear();
         if self.search.is_some() {
             self.look(zxid, epoch, now_ms, out);
         } else {
-            // Who followed without a vote may have one now, and then counts for those who come later.
+            // A promoted observer must report FOLLOWING, so that servers that join later count it for the leader's
+            // quorum.
             self.state = self.state_under(self.current.leader);
         }
     }
 
-    /// The leader and its followers have agreed on a new epoch: later joiners must hear of it in the vote.
+    /// Puts the newly established epoch into this server's vote, for servers that join later.
     pub fn set_epoch(&mut self, epoch: i64) {
         self.current.epoch = epoch;
     }
 
-    /// The next role was handed on without an election (`QuorumPeer.processReconfig`, the designated leader).
+    /// Adopts the designated leader without an election (`QuorumPeer.processReconfig`). Returns the new state.
     pub fn hand_over(&mut self, leader: ServerId) -> PeerState {
         self.search = None;
-        self.rests = false;
+        self.is_between_roles = false;
         self.missed.clear();
         self.electors = None;
         self.current.leader = leader;
@@ -263,12 +268,12 @@ impl Election {
         self.state
     }
 
-    /// What the oracle says now; `None` without one. It is asked only where two servers vote.
-    pub fn set_oracle(&mut self, says: Option<bool>) {
-        self.oracle = says;
+    /// Sets the oracle's current answer, or `None` if there is no oracle. It matters only with exactly two voters.
+    pub fn set_oracle(&mut self, allows: Option<bool>) {
+        self.oracle = allows;
     }
 
-    /// The epoch of a voter's data, as far as it has told it.
+    /// A voter's `currentEpoch`, according to its last vote for itself.
     pub fn epoch_of(&self, voter: ServerId) -> Option<i64> {
         self.own_vote_of(voter).map(|vote| vote.epoch)
     }
@@ -277,18 +282,18 @@ impl Election {
         self.own_votes.get(&voter).copied()
     }
 
-    /// Whether all voters took part in the last election and chose its leader, which so has the longest history.
+    /// Whether all voters took part in the last election and chose its leader, which therefore has the longest history.
     pub(crate) fn was_unanimous(&self) -> bool {
         self.was_unanimous
     }
 
-    /// Whether this notification shows that a voter which elected this server is in another election now. A repetition of
-    /// the vote that elected it does not.
-    pub(crate) fn is_abandoned_by(&self, from: ServerId, told: &Notification) -> bool {
-        let leads = self.state == PeerState::Leading && !self.rests;
+    /// Whether this notification shows that a voter which elected this server is in another election now. A repetition
+    /// of the vote that elected it does not.
+    pub(crate) fn is_abandoned_by(&self, from: ServerId, notification: &Notification) -> bool {
+        let leads = self.state == PeerState::Leading && !self.is_between_roles;
         let elected = self.electors.as_ref().is_some_and(|electors| electors.contains(&from));
-        let repeats = (told.vote.leader, told.vote.round) == (self.me, self.current.round);
-        leads && elected && told.state == PeerState::Looking && !repeats
+        let repeats = (notification.vote.leader, notification.vote.round) == (self.me, self.current.round);
+        leads && elected && notification.state == PeerState::Looking && !repeats
     }
 
     /// Why the election has found no leader so far, for the log. `connected` tells which servers have a connection.
@@ -322,131 +327,139 @@ impl Election {
         Some(search.final_at_ms.map_or(search.repeat_at_ms, |at| at.min(search.repeat_at_ms)))
     }
 
-    /// Time has passed.
+    /// Finalizes the election or resends the notifications, if either is due.
     pub fn tick(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         let Some(search) = &mut self.search else { return };
         let proposal = search.proposal;
         if search.final_at_ms.is_some_and(|at| now_ms >= at) {
             if !self.membership.is_voter(self.me) {
-                // Its vote may be waited for, by a configuration of which it has not heard.
-                self.tell_all(out);
+                // The voters may need this server's vote, under a proposed configuration that it has not received.
+                self.notify_voters(out);
             }
             return self.decide(proposal, out);
         }
         if now_ms < search.repeat_at_ms {
             return;
         }
-        let turns = self.membership.takes_turns() && self.membership.is_voter(self.me);
-        // Turns come by repetitions, also for who repeats himself quickly.
-        let longest =
-            if turns { self.pauses.max_ms.clamp(*TURN_MS.start(), *TURN_MS.end()) } else { self.pauses.max_ms };
+        let alternates = self.membership.takes_turns() && self.membership.is_voter(self.me);
+        // Resends advance the rounds, so the interval must reach `ROUND_INTERVAL_MS` even if the configured maximum is
+        // lower.
+        let longest = if alternates {
+            self.pauses.max_ms.clamp(*ROUND_INTERVAL_MS.start(), *ROUND_INTERVAL_MS.end())
+        } else {
+            self.pauses.max_ms
+        };
         search.repeat_ms = search.repeat_ms.saturating_mul(2).min(longest);
         search.repeat_at_ms = now_ms.saturating_add(search.repeat_ms);
-        // The other of two voters is silent, and somebody who knows better than the network says to go on without it. Whoever it
-        // was for when it still spoke, it is not there to lead.
-        let silent = !std::mem::replace(&mut search.heard, false) && search.initial.zxid != Zxid(-1);
+        // If the other of two voters is silent and the oracle allows it, this server elects itself. It drops any vote
+        // for the other voter, which is not available to lead.
+        let silent = !std::mem::replace(&mut search.has_received, false) && search.initial.zxid != Zxid(-1);
         if silent && self.oracle == Some(true) && self.membership.is_pair() && self.membership.is_voter(self.me) {
             search.proposal = search.initial;
             let alone = search.initial;
             return self.decide(alone, out);
         }
-        if turns && search.final_at_ms.is_none() && search.repeat_ms >= *TURN_MS.start() {
+        if alternates && search.final_at_ms.is_none() && search.repeat_ms >= *ROUND_INTERVAL_MS.start() {
             self.begin(self.round + 1, now_ms);
         }
-        self.tell_all(out);
+        self.notify_voters(out);
     }
 
-    /// A notification has come in.
-    pub fn receive(&mut self, from: ServerId, told: &Notification, now_ms: i64, out: &mut Vec<Output>) {
+    /// Handles a notification from another server.
+    pub fn receive(&mut self, from: ServerId, notification: &Notification, now_ms: i64, out: &mut Vec<Output>) {
         if from == self.me {
             return;
         }
-        if self.search.is_some() || told.config.len() <= self.membership.text().len() + COMPARED_EXCESS_MAX {
-            self.compare(from, &told.config, out);
+        if self.search.is_some() || notification.config.len() <= self.membership.text().len() + COMPARED_EXCESS_MAX {
+            self.compare(from, &notification.config, out);
         }
         if !self.membership.is_voter(from) {
-            // Only who looks: two servers that do not know each other as voters would answer without end.
-            return if told.state == PeerState::Looking {
-                self.hear_asking(from, told.vote, now_ms, out)
+            // Answer only LOOKING senders. Otherwise two servers that regard each other as non-voters would reply
+            // forever.
+            return if notification.state == PeerState::Looking {
+                self.on_non_voter(from, notification.vote, now_ms, out)
             };
         }
-        if told.state == PeerState::Looking && told.vote.leader == from {
-            self.own_votes.insert(from, told.vote);
+        if notification.state == PeerState::Looking && notification.vote.leader == from {
+            self.own_votes.insert(from, notification.vote);
         }
-        let voice = self.membership.is_voter(self.me);
+        let is_voter = self.membership.is_voter(self.me);
         let Some(search) = &mut self.search else {
-            if told.state == PeerState::Looking && self.rests {
-                self.missed.insert(from, told.clone());
-            } else if told.state == PeerState::Looking {
+            if notification.state == PeerState::Looking && self.is_between_roles {
+                self.missed.insert(from, notification.clone());
+            } else if notification.state == PeerState::Looking {
                 match &self.electors {
                     _ if self.state != PeerState::Leading => {}
                     Some(electors) => out.extend(electors.contains(&from).then_some(Output::Deserted(from))),
                     None => out.push(Output::Unaware(from)),
                 }
-                if self.is_news(from, told.vote, now_ms) {
-                    out.push(Output::Send(from, self.told(self.state, self.current)));
+                if self.should_answer(from, notification.vote, now_ms) {
+                    out.push(Output::Send(from, self.notification(self.state, self.current)));
                 }
             }
             return;
         };
-        search.heard = true;
+        search.has_received = true;
         search.unreachable.remove(&from);
-        if told.state == PeerState::Looking && told.vote.round < self.round {
-            if voice {
+        if notification.state == PeerState::Looking && notification.vote.round < self.round {
+            if is_voter {
                 let proposal = search.proposal;
-                if self.is_news(from, told.vote, now_ms) {
-                    out.push(Output::Send(from, self.told(PeerState::Looking, proposal)));
+                if self.should_answer(from, notification.vote, now_ms) {
+                    out.push(Output::Send(from, self.notification(PeerState::Looking, proposal)));
                 }
                 return;
             }
-            // Who has no voice joins the round of those that have one, and does not call them to its own. They may wait for it: a
-            // configuration of which it has not heard may give it a vote.
-            self.begin(told.vote.round.max(0), now_ms);
+            // A non-voter adopts the voters' round, even a lower one. They may need its vote, under a proposed
+            // configuration that it has not received.
+            self.begin(notification.vote.round.max(0), now_ms);
         }
-        // A server of the original that follows whom a reconfiguration has named gives that vote no round: -1.
-        let first = if told.state == PeerState::Looking { 0 } else { -1 };
-        if !self.membership.is_voter(told.vote.leader) || !(first..ROUND_MAX).contains(&told.vote.round) {
+        // A Java server that follows a designated leader reports the round -1.
+        let first = if notification.state == PeerState::Looking { 0 } else { -1 };
+        if !self.membership.is_voter(notification.vote.leader) || !(first..ROUND_MAX).contains(&notification.vote.round)
+        {
             return;
         }
-        let ballot = Ballot { state: told.state, vote: told.vote, version: told.version };
-        match told.state {
-            PeerState::Looking => self.hear_candidate(from, ballot, now_ms, out),
-            PeerState::Following | PeerState::Leading => self.hear_settled(from, ballot, out),
+        let ballot = Ballot { state: notification.state, vote: notification.vote, version: notification.version };
+        match notification.state {
+            PeerState::Looking => self.on_looking_vote(from, ballot, now_ms, out),
+            PeerState::Following | PeerState::Leading => self.on_settled_vote(from, ballot, out),
             PeerState::Observing => {}
         }
     }
 
-    /// Observers, and servers that this configuration does not know yet, are answered and not listened to. The original
-    /// answers while it looks, too; an observer answers that, and so on: here the answer comes once it helps.
-    fn hear_asking(&mut self, from: ServerId, vote: Vote, now_ms: i64, out: &mut Vec<Output>) {
-        if self.search.is_none() && !self.rests {
-            if !self.is_news(from, vote, now_ms) {
+    /// Handles a notification from an observer or an unlisted server, whose vote does not count. Java replies even
+    /// while LOOKING, which starts an endless exchange with the observer. This server replies once it has a leader.
+    fn on_non_voter(&mut self, from: ServerId, vote: Vote, now_ms: i64, out: &mut Vec<Output>) {
+        if self.search.is_none() && !self.is_between_roles {
+            if !self.should_answer(from, vote, now_ms) {
                 return;
             }
-            out.push(Output::Send(from, self.told(self.state, Vote { round: self.round, ..self.current })));
-        } else if self.membership.active().members.contains_key(&from) || self.asking.len() < ASKING_MAX {
-            self.asking.insert(from);
+            out.push(Output::Send(from, self.notification(self.state, Vote { round: self.round, ..self.current })));
+        } else if self.membership.active().members.contains_key(&from) || self.waiting_non_voters.len() < NON_VOTERS_MAX
+        {
+            self.waiting_non_voters.insert(from);
         }
     }
 
-    /// Whether to answer a vote. A server of the original that does not know this one as a voter answers each answer, and says the same
-    /// again; who was started again says it again, too, but after a moment.
-    fn is_news(&mut self, from: ServerId, vote: Vote, now_ms: i64) -> bool {
+    /// Whether to answer a vote. A Java server that regards this one as a non-voter answers every reply with the same
+    /// vote, so immediate duplicates are ignored. A later duplicate is answered, because its sender may have restarted.
+    fn should_answer(&mut self, from: ServerId, vote: Vote, now_ms: i64) -> bool {
         if self.answered.len() >= ANSWERED_MAX {
             self.answered.clear();
         }
         let before = self.answered.get(&from);
-        let is_news = before.is_none_or(|(said, at)| *said != vote || now_ms - at >= self.pauses.min_ms / 2);
-        if is_news {
+        let should_answer =
+            before.is_none_or(|(previous, at)| *previous != vote || now_ms - at >= self.pauses.min_ms / 2);
+        if should_answer {
             self.answered.insert(from, (vote, now_ms));
         }
-        is_news
+        should_answer
     }
 
-    /// Somebody looks for a leader as well, in this round or a later one.
-    fn hear_candidate(&mut self, from: ServerId, ballot: Ballot, now_ms: i64, out: &mut Vec<Output>) {
+    /// Handles a LOOKING vote of this round or a later one.
+    fn on_looking_vote(&mut self, from: ServerId, ballot: Ballot, now_ms: i64, out: &mut Vec<Output>) {
         let Some(search) = &mut self.search else { return };
-        // A database that was never initialized has no say.
+        // A server with an uninitialized database takes no part in the vote.
         if search.initial.zxid == Zxid(-1) || ballot.vote.zxid == Zxid(-1) {
             return;
         }
@@ -462,30 +475,30 @@ impl Election {
             search.proposal = Vote { round: self.round, ..ballot.vote };
             search.final_at_ms = None;
         }
-        let begins = search.ballots.put(from, ballot);
+        let is_newly_looking = search.ballots.put(from, ballot);
         if (later || better) && self.membership.is_voter(self.me) {
-            self.tell_all(out);
+            self.notify_voters(out);
         } else if later || better {
-            // Servers of the original answer at once whom they do not know as a voter, and an answer to that would have no end.
+            // Defer the new vote. Java servers answer a non-voter at once, so an immediate send would loop forever.
             search.repeat_at_ms = search.repeat_at_ms.min(now_ms.saturating_add(self.pauses.min_ms));
-        } else if begins && search.proposal != ballot.vote {
-            // It has just begun to look, and what was told it before that is lost. The original leaves it to the next
-            // repetition.
+        } else if is_newly_looking && search.proposal != ballot.vote {
+            // The sender has just entered LOOKING, and discarded the votes that it received earlier. Resend now; Java
+            // waits for the next interval.
             let proposal = search.proposal;
-            out.push(Output::Send(from, self.told(PeerState::Looking, proposal)));
+            out.push(Output::Send(from, self.notification(PeerState::Looking, proposal)));
         }
         self.count(now_ms);
     }
 
-    /// Somebody has a leader. It is joined when a quorum follows it and it says itself that it leads.
-    fn hear_settled(&mut self, from: ServerId, ballot: Ballot, out: &mut Vec<Output>) {
+    /// Handles a FOLLOWING or LEADING vote. Joins that leader if a quorum supports it and it reports LEADING itself.
+    fn on_settled_vote(&mut self, from: ServerId, ballot: Ballot, out: &mut Vec<Output>) {
         let Some(search) = &mut self.search else { return };
         if ballot.vote.round == self.round {
             search.ballots.put(from, ballot);
         }
         search.ballots.put_settled(from, ballot);
         let led = search.ballots.is_led(&ballot, &self.membership, self.me, self.round, search.proposal);
-        // Of two voters the other leads alone, by leave of its oracle; this one's says not to.
+        // The other of two voters leads alone with its oracle's permission, and this server's oracle denies permission.
         let yields = ballot.state == PeerState::Leading
             && ballot.vote.leader == from
             && self.membership.is_pair()
@@ -498,7 +511,7 @@ impl Election {
         }
     }
 
-    /// Looks whether a quorum agrees with the proposal.
+    /// Schedules the decision if a quorum agrees with the proposal, and cancels it otherwise.
     fn count(&mut self, now_ms: i64) {
         let me = self.me;
         let Some(search) = &mut self.search else { return };
@@ -506,14 +519,15 @@ impl Election {
         let leader = search.proposal.leader;
         let agrees = |id| id == me || search.ballots.agrees(id, &mine);
         let is_decided = |id| agrees(id) || id != leader && search.unreachable.contains(&id);
-        // Voters of the original answer who has no voice also while they look, and then still name the leader that is lost. If it leads
-        // again, they say so.
+        // LOOKING Java voters answer a non-voter with their previous leader, so that vote proves nothing. If that
+        // leader is elected again, they report FOLLOWING.
         let is_lost = leader == self.current.leader && !self.membership.is_voter(me);
         let possible = self.membership.is_voter(leader) && self.membership.may_lead(leader) && !is_lost;
         if !possible || !self.membership.is_quorum(agrees) {
             search.final_at_ms = None;
         } else if self.current.round > 0 && self.membership.voters().into_iter().all(is_decided) {
-            // No better vote can arrive. The first election does wait: members that start together refuse each other for a moment.
+            // No better vote can arrive. The first election does wait: members that start together refuse each other
+            // for a moment.
             search.final_at_ms = Some(now_ms);
         } else if search.final_at_ms.is_none() {
             search.final_at_ms = Some(now_ms.saturating_add(FINALIZE_WAIT_MS));
@@ -533,13 +547,14 @@ impl Election {
             self.electors = Some(voters.into_iter().filter(|id| search.ballots.agrees(*id, &mine)).collect());
         }
         out.push(Output::Decided(self.state, vote));
-        let answer = self.told(self.state, vote);
-        // A leader says so to all voters: who knows of a proposed configuration may wait for more votes than were needed here.
+        let answer = self.notification(self.state, vote);
+        // A leader notifies all voters: one that has seen a proposed configuration may be waiting for a larger quorum
+        // than this server needed.
         let leads = self.state == PeerState::Leading;
         let voters = self.membership.voters().into_iter().filter(|id| *id != self.me);
         let later = voters.filter(|id| leads || !self.membership.votes_now(*id));
-        let told: BTreeSet<ServerId> = self.asking.iter().copied().chain(later).collect();
-        out.extend(told.into_iter().map(|id| Output::Send(id, answer.clone())));
+        let recipients: BTreeSet<ServerId> = self.waiting_non_voters.iter().copied().chain(later).collect();
+        out.extend(recipients.into_iter().map(|id| Output::Send(id, answer.clone())));
     }
 
     fn state_under(&self, leader: ServerId) -> PeerState {
@@ -552,38 +567,38 @@ impl Election {
         }
     }
 
-    /// Says what is to be said of another server's configuration, once for each thing to say.
+    /// Compares another server's configuration with this one's, and reports each difference once.
     fn compare(&mut self, from: ServerId, text: &[u8], out: &mut Vec<Output>) {
-        let (remark, output) = match self.membership.compare(text) {
-            Compared::Known => return self.remarks.retain(|(id, _)| *id != from),
-            // Taken up only by those that look for a leader: the others get it from theirs.
+        let (difference, output) = match self.membership.compare(text) {
+            Compared::Known => return self.reported_differences.retain(|(id, _)| *id != from),
+            // Only a LOOKING server adopts a configuration from a vote. The others receive it from their leader.
             Compared::Newer(_) if self.search.is_none() => return,
             Compared::Newer(theirs) => (format!("version {:x}", theirs.version), Output::Newer(from, theirs)),
             Compared::Differs(why) => (why.clone(), Output::Differs(from, why)),
         };
-        let said = self.remarks.iter().position(|(id, _)| *id == from);
-        match said {
-            Some(at) if self.remarks[at].1 == remark => {}
+        let index = self.reported_differences.iter().position(|(id, _)| *id == from);
+        match index {
+            Some(at) if self.reported_differences[at].1 == difference => {}
             Some(at) => {
-                self.remarks[at].1 = remark;
+                self.reported_differences[at].1 = difference;
                 out.push(output);
             }
-            None if self.remarks.len() < ASKING_MAX => {
-                self.remarks.push((from, remark));
+            None if self.reported_differences.len() < NON_VOTERS_MAX => {
+                self.reported_differences.push((from, difference));
                 out.push(output);
             }
             None => {}
         }
     }
 
-    fn told(&self, state: PeerState, vote: Vote) -> Notification {
+    fn notification(&self, state: PeerState, vote: Vote) -> Notification {
         Notification::new(state, vote, self.membership.text())
     }
 
-    fn tell_all(&self, out: &mut Vec<Output>) {
-        let told = self.told(PeerState::Looking, self.vote());
+    fn notify_voters(&self, out: &mut Vec<Output>) {
+        let notification = self.notification(PeerState::Looking, self.vote());
         let others = self.membership.voters().into_iter().filter(|id| *id != self.me);
-        out.extend(others.map(|id| Output::Send(id, told.clone())));
+        out.extend(others.map(|id| Output::Send(id, notification.clone())));
     }
 }
 

@@ -1,29 +1,29 @@
-//! The first bytes on a connection of the election, sent by the server that dials (`QuorumCnxManager.InitialMessage`).
+//! The first message on an election connection, sent by the initiator (`QuorumCnxManager.InitialMessage`).
 
 use crate::consensus::zab::ServerId;
 use crate::wire::jute::{DecodeError, Reader, lossy};
 use std::net::IpAddr;
 
-/// The longest list of addresses that is read.
+/// The maximum length of the address list, in bytes.
 pub const HANDSHAKE_ADDRESS_MAX: i32 = 2048;
 
-/// One address follows.
+/// The protocol version of a message with one address.
 const ONE_ADDRESS: i64 = -65536;
-/// Addresses follow, separated by `|`.
+/// The protocol version of a message with several addresses, separated by `|`.
 const ADDRESSES: i64 = -65535;
 
-/// Who dials, and where it can be dialled back.
+/// The initiator's id and election addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Greeting {
-    /// The dialler's id.
+    /// The initiator's server id.
     pub server: ServerId,
     /// `host:port`, or several; empty from a server before 3.5.
     pub addresses: Vec<String>,
 }
 
 impl Greeting {
-    /// The bytes. They must leave in one write: the original reads the address with a single call and hangs up when it
-    /// gets less.
+    /// Encodes the message. Send it in one write: Java reads the address with a single call, and closes the connection
+    /// after a short read.
     pub fn encode(&self) -> Vec<u8> {
         let version = if self.addresses.len() > 1 { ADDRESSES } else { ONE_ADDRESS };
         let text = self.addresses.join("|");
@@ -35,8 +35,7 @@ impl Greeting {
         out
     }
 
-    /// How many more bytes a stranger's greeting has, given those that were read: first the version, then what it asks
-    /// for; 0 when it is whole.
+    /// How many more bytes to read, given the start of a message. Call it again after each read, until it returns 0.
     pub fn wanted(bytes: &[u8]) -> Result<usize, DecodeError> {
         let mut reader = Reader::unlimited(bytes);
         if bytes.len() < 8 {
@@ -59,7 +58,7 @@ impl Greeting {
         Ok((20 + length as usize).saturating_sub(bytes.len()))
     }
 
-    /// Where the dialler can be dialled: its addresses without those that mean every interface of its own machine.
+    /// The addresses at which the initiator can be reached. Wildcard addresses are omitted.
     pub fn dialable(&self) -> Result<Vec<(String, u16)>, DecodeError> {
         let parse = |text: &String| {
             let (host, port) = text.rsplit_once(':')?;
@@ -88,7 +87,7 @@ impl Greeting {
 mod tests {
     use super::*;
 
-    /// As a connection reads it.
+    /// Reads incrementally, as a connection does.
     fn read(mut source: &[u8]) -> Result<Greeting, DecodeError> {
         let mut bytes = Vec::new();
         loop {
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_those_of_the_original() {
+    fn the_encoding_matches_java() {
         // Captured from 3.9.5.
         let one = b"\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x0f127.0.0.1:12212";
         let greeting = Greeting { server: 2, addresses: vec!["127.0.0.1:12212".into()] };
@@ -128,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_get_an_error() {
+    fn malformed_messages_are_rejected() {
         for bytes in [
             &b"GET / H"[..],
             b"\xff\xff\xff\xff\xff\xff\x00\x07\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x01a",

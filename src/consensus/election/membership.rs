@@ -1,5 +1,5 @@
-//! Whose votes count, and the text of the configuration that travels with each vote (`QuorumVerifier`). While members are
-//! being changed, two configurations count at once: a quorum is one of both.
+//! The voters of an election, and the configuration text that is sent with each vote (`QuorumVerifier`). During a
+//! reconfiguration, a candidate needs quorums of both the active and the proposed configuration.
 
 use crate::config::{Ensemble, Flaw};
 use crate::consensus::zab::ServerId;
@@ -15,14 +15,14 @@ pub struct Membership {
     text: String,
 }
 
-/// What another server's configuration is to this server's.
+/// How another server's configuration compares with this server's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Compared {
-    /// It says the same, or is an older one.
+    /// The other configuration is equivalent or older.
     Known,
-    /// It is a later one, which this server has yet to take up.
+    /// The other configuration has a higher version.
     Newer(Box<Ensemble>),
-    /// It has the same version, and says something else; or it cannot be read.
+    /// The other configuration has the same version but other content, or cannot be parsed.
     Differs(String),
 }
 
@@ -78,34 +78,35 @@ impl Membership {
         self.voters.is_quorum(&is_in)
     }
 
-    /// Whether this server may lead: those whose vote weighs nothing never do. Who votes only in the proposed configuration may, as
-    /// in the original: it can have the longest log.
+    /// Whether a server may lead. One of weight 0 never does. As in Java, a server that votes only in the proposed
+    /// configuration may lead, because it can have the longest log.
     pub fn may_lead(&self, id: ServerId) -> bool {
         let votes_next = || self.next.as_ref().is_some_and(|next| next.weight(id) > 0);
         if self.votes_now(id) { self.voters.weight(id) > 0 } else { votes_next() }
     }
 
-    /// Whether somebody is to get its first vote by the proposed configuration. Rounds of an election take turns then: see
-    /// [`Membership::may_stand`].
+    /// Whether the proposed configuration adds a voter. Election rounds then alternate between two sets of candidates:
+    /// see [`Membership::may_stand`].
     pub fn takes_turns(&self) -> bool {
         self.next.as_ref().is_some_and(|next| next.ids().any(|id| !self.votes_now(id)))
     }
 
-    /// Whether a server is put forward in this round. In every second one only those are who vote by the active configuration: who has not
-    /// heard of the proposed one could follow nobody else. In the others everybody is, for the longest log may be with who is to get a
-    /// vote. (A server of the original in that place never puts itself forward.)
+    /// Whether a server may be a candidate in this round. Odd rounds exclude the voters that the proposed configuration
+    /// adds, because a server that has not seen the proposal cannot follow them. Even rounds include them, because one
+    /// of them may have the longest log. A Java server in that position never votes for itself.
     pub fn may_stand(&self, id: ServerId, round: i64) -> bool {
         round % 2 == 0 || self.votes_now(id) || !self.is_voter(id)
     }
 
-    /// Whether an oracle is asked at all: of two voters none is a quorum without the other.
+    /// Whether there are exactly two voters and no proposed configuration. Only then is the oracle consulted.
     pub fn is_pair(&self) -> bool {
         self.next.is_none() && self.voters.ids().count() == 2
     }
 
-    /// Looks at the configuration that came with a vote. Addresses are not compared: a member may know itself by others.
+    /// Compares the configuration in a notification with the active one. Addresses are ignored, because a member may
+    /// list itself under another address, such as 0.0.0.0.
     pub fn compare(&self, text: &[u8]) -> Compared {
-        // Before 3.5 there is none.
+        // Servers before 3.5 send no configuration.
         if text.is_empty() || text == self.text.as_bytes() {
             return Compared::Known;
         }
@@ -135,8 +136,8 @@ impl Membership {
     }
 }
 
-/// Reads a text as it travels between servers. Without a participant it is none: a Java server that is told such a text
-/// never elects again.
+/// Parses a configuration from another server. It must have a participant: a Java server that receives one without
+/// stops taking part in elections.
 fn parse(text: &[u8]) -> Result<Ensemble, Flaw> {
     let text = std::str::from_utf8(text).map_err(|_| Flaw::Unreadable("it is not valid UTF-8".into()))?;
     Ensemble::parse_text(text, false, true)
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_configuration_is_handed_over_and_an_earlier_one_is_not() {
+    fn only_a_higher_version_is_reported_as_newer() {
         let here = Membership::new(ensemble(&THREE.replace("version=0", "version=100000002")), None);
         let later = THREE.replace("version=0", "version=200000001");
         assert_eq!(here.compare(later.as_bytes()), Compared::Newer(Box::new(ensemble(&later))));
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_is_survived() {
+    fn malformed_text_is_reported_as_a_difference() {
         let here = Membership::new(ensemble(THREE), None);
         let long = vec![b'x'; 64 << 10];
         let texts: [&[u8]; 6] = [b"version=0", b"\xff\xfe\0", b"server.1=", b"version=zz", b"\\u00", &long];

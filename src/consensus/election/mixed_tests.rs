@@ -1,5 +1,5 @@
-//! Elections while a configuration is proposed, among Oxkeepers and servers of the original: with a quorum of both configurations
-//! up, somebody leads in the end, whoever is up, whatever the logs are, and in whichever order they speak.
+//! Elections among Oxkeeper and Java servers while a configuration is proposed. If quorums of both configurations are
+//! up, a leader is eventually elected, for any set of servers, any logs and any order of messages.
 
 use super::fast_leader_election::{Election, Output, Pauses};
 use super::membership::Membership;
@@ -10,11 +10,11 @@ use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How long a leader waits for its followers, ms (`initLimit`).
-const PATIENCE_MS: i64 = 20_000;
-const NOBODY: i64 = i64::MIN;
+const INIT_LIMIT_MS: i64 = 20_000;
+const NO_CANDIDATE: i64 = i64::MIN;
 
-/// What `FastLeaderElection.lookForLeader` of 3.9 does.
-struct Original {
+/// A model of `FastLeaderElection.lookForLeader` in 3.9.
+struct JavaElection {
     me: i64,
     membership: Membership,
     round: i64,
@@ -28,13 +28,13 @@ struct Original {
     is_final: bool,
 }
 
-impl Original {
+impl JavaElection {
     fn new(me: i64, membership: Membership) -> Self {
         let vote = Vote { leader: me, zxid: Zxid::ZERO, round: 0, epoch: 0 };
         let (received, settled) = (BTreeMap::new(), BTreeMap::new());
-        // Not before it begins.
+        // Any state but LOOKING, so that no timer runs before `look`.
         let state = PeerState::Observing;
-        Original {
+        JavaElection {
             me,
             membership,
             round: 0,
@@ -53,15 +53,15 @@ impl Original {
         (self.state, self.is_final, self.pause_ms) = (PeerState::Looking, false, 200);
         self.received.clear();
         self.settled.clear();
-        // Who has no vote yet has no candidate: `getInitId`.
-        let leader = if self.membership.votes_now(self.me) { self.me } else { NOBODY };
+        // A server that does not vote in the active configuration has no candidate (`getInitId`).
+        let leader = if self.membership.votes_now(self.me) { self.me } else { NO_CANDIDATE };
         self.initial = Vote { leader, zxid: Zxid(log.1), round: 0, epoch: log.0 };
         self.due_ms = now_ms + self.pause_ms;
-        self.say(self.round + 1, self.initial, out);
+        self.send_vote(self.round + 1, self.initial, out);
         self.count(now_ms);
     }
 
-    fn say(&mut self, round: i64, vote: Vote, out: &mut Vec<Output>) {
+    fn send_vote(&mut self, round: i64, vote: Vote, out: &mut Vec<Output>) {
         self.round = round;
         self.vote = Vote { round, ..vote };
         self.received.insert(self.me, (self.state, self.vote));
@@ -95,13 +95,13 @@ impl Original {
         if self.is_final {
             return self.decide(self.vote, out);
         }
-        self.say(self.round, self.vote, out);
+        self.send_vote(self.round, self.vote, out);
         self.pause_ms = (self.pause_ms * 2).min(60_000);
         self.due_ms = now_ms + self.pause_ms;
     }
 
-    fn receive(&mut self, from: i64, told: &Notification, now_ms: i64, out: &mut Vec<Output>) {
-        let (looks, vote) = (told.state == PeerState::Looking, told.vote);
+    fn receive(&mut self, from: i64, notification: &Notification, now_ms: i64, out: &mut Vec<Output>) {
+        let (looks, vote) = (notification.state == PeerState::Looking, notification.vote);
         if !self.membership.is_voter(from) || looks && (self.state != PeerState::Looking || vote.round < self.round) {
             out.push(self.answer(from));
         }
@@ -120,28 +120,28 @@ impl Original {
             if vote.round > self.round {
                 self.received.clear();
                 let best = if self.is_better(&vote, &self.initial) { vote } else { self.initial };
-                self.say(vote.round, best, out);
+                self.send_vote(vote.round, best, out);
             } else if self.is_better(&vote, &self.vote) {
-                self.say(self.round, vote, out);
+                self.send_vote(self.round, vote, out);
             }
-            self.received.insert(from, (told.state, vote));
+            self.received.insert(from, (notification.state, vote));
             return self.count(now_ms);
         }
         for of_round in [true, false] {
             if of_round && vote.round != self.round {
                 continue;
             }
-            let heard = if of_round { &mut self.received } else { &mut self.settled };
-            heard.insert(from, (told.state, vote));
+            let votes = if of_round { &mut self.received } else { &mut self.settled };
+            votes.insert(from, (notification.state, vote));
             let agrees = |id: i64| {
-                heard.get(&id).is_some_and(|(state, other)| match state {
+                votes.get(&id).is_some_and(|(state, other)| match state {
                     PeerState::Looking => *other == vote,
                     _ => (other.leader, other.epoch) == (vote.leader, vote.epoch),
                 })
             };
             let leads = match vote.leader == self.me {
                 true => vote.round == self.round,
-                false => heard.get(&vote.leader).is_some_and(|(state, _)| *state == PeerState::Leading),
+                false => votes.get(&vote.leader).is_some_and(|(state, _)| *state == PeerState::Leading),
             };
             if leads && self.membership.is_quorum(agrees) {
                 self.round = vote.round;
@@ -153,17 +153,17 @@ impl Original {
 
 enum Voter {
     Ours(Box<Election>),
-    Original(Box<Original>),
+    Java(Box<JavaElection>),
 }
 
 struct Server {
     voter: Voter,
     log: (i64, i64),
-    /// Knows of the proposed configuration.
-    heard: bool,
-    /// Counts its elections.
+    /// Whether the server has seen the proposed configuration.
+    saw_proposal: bool,
+    /// The number of elections that the server has started.
     election: u64,
-    /// While leading: who follows.
+    /// Set while the server leads.
     followers: Option<BTreeSet<i64>>,
 }
 
@@ -171,14 +171,14 @@ impl Server {
     fn membership(&self) -> &Membership {
         match &self.voter {
             Voter::Ours(election) => election.membership(),
-            Voter::Original(original) => &original.membership,
+            Voter::Java(java) => &java.membership,
         }
     }
 
     fn due_ms(&self) -> Option<i64> {
         match &self.voter {
             Voter::Ours(election) => election.deadline_ms(),
-            Voter::Original(original) => (original.state == PeerState::Looking).then_some(original.due_ms),
+            Voter::Java(java) => (java.state == PeerState::Looking).then_some(java.due_ms),
         }
     }
 }
@@ -186,9 +186,9 @@ impl Server {
 #[derive(Debug, Clone)]
 enum Event {
     Look,
-    /// A vote of this server.
-    Told(i64, Box<Notification>),
-    /// It dials its leader, for the nth time.
+    /// A notification arrives from this server.
+    Notified(i64, Box<Notification>),
+    /// The server connects to this leader, after this many failed attempts.
     Dials(i64, u32),
 }
 
@@ -197,9 +197,9 @@ fn configuration(voters: &BTreeSet<i64>, version: i64) -> Membership {
     Membership::parse(format!("{lines}version={version}").as_bytes()).unwrap()
 }
 
-/// An ensemble of which enough are up: either a quorum of both configurations has heard of the proposed one, or it needs to follow only
-/// somebody who has a vote already.
-fn ensemble(random: &mut StdRng, originals: bool) -> Option<BTreeMap<i64, Server>> {
+/// A random ensemble that can elect a leader: either quorums of both configurations have seen the proposal, or they can
+/// agree on a voter of the active configuration.
+fn ensemble(random: &mut StdRng, with_java: bool) -> Option<BTreeMap<i64, Server>> {
     let size = random.random_range(3..7);
     let mut pick = || (1..=size).filter(|_| random.random_bool(0.7)).collect::<BTreeSet<i64>>();
     let (now, next) = (pick(), pick());
@@ -212,32 +212,32 @@ fn ensemble(random: &mut StdRng, originals: bool) -> Option<BTreeMap<i64, Server
         if random.random_bool(0.25) {
             continue;
         }
-        let (original, heard) = (originals && random.random(), random.random_bool(0.7));
-        let (membership, log) = match heard {
+        let (java, saw_proposal) = (with_java && random.random(), random.random_bool(0.7));
+        let (membership, log) = match saw_proposal {
             true => (both.clone(), (random.random_range(1..3), random.random_range(6..9))),
             false => (Membership::new(now.clone(), None), (1, 5)),
         };
-        let voter = match original {
-            true => Voter::Original(Box::new(Original::new(id, membership))),
+        let voter = match java {
+            true => Voter::Java(Box::new(JavaElection::new(id, membership))),
             false => Voter::Ours(Box::new(Election::new(id, membership, Pauses::default()))),
         };
-        up.insert(id, Server { voter, log, heard, election: 0, followers: None });
+        up.insert(id, Server { voter, log, saw_proposal, election: 0, followers: None });
     }
     let may_agree = |voters_now: bool| {
         let stands = |(id, server): &(&i64, &Server)| {
-            server.heard && (both.votes_now(**id) || !voters_now && matches!(server.voter, Voter::Ours(_)))
+            server.saw_proposal && (both.votes_now(**id) || !voters_now && matches!(server.voter, Voter::Ours(_)))
         };
         let best = up.iter().filter(stands).map(|(_, server)| server.log).max();
-        let follows = |id: i64, server: &Server| server.heard || voters_now && both.votes_now(id);
+        let follows = |id: i64, server: &Server| server.saw_proposal || voters_now && both.votes_now(id);
         both.is_quorum(|id| up.get(&id).is_some_and(|server| follows(id, server) && Some(server.log) <= best))
     };
     (may_agree(false) || may_agree(true)).then_some(up)
 }
 
-/// When somebody leads a quorum, ms; `None` if nobody does within ten minutes.
+/// The time in ms at which a leader has a quorum, or `None` if that takes over ten minutes.
 fn ends_after(mut servers: BTreeMap<i64, Server>, random: &mut StdRng) -> Option<i64> {
     let mut events: BTreeMap<(i64, u64), (i64, u64, Event)> = BTreeMap::new();
-    let mut on_the_way: BTreeMap<(i64, i64), i64> = BTreeMap::new();
+    let mut last_arrival: BTreeMap<(i64, i64), i64> = BTreeMap::new();
     let mut count = 0;
     let mut steps = 0;
     let mut soon: VecDeque<(i64, i64, u64, Event)> =
@@ -253,8 +253,8 @@ fn ends_after(mut servers: BTreeMap<i64, Server>, random: &mut StdRng) -> Option
             Some((at, id)) => (at, id, None),
             None => {
                 let ((at, _), (id, election, event)) = events.pop_first()?;
-                let told = matches!(event, Event::Told(..));
-                if if told { servers[&id].election == 0 } else { servers[&id].election != election } {
+                let is_vote = matches!(event, Event::Notified(..));
+                if if is_vote { servers[&id].election == 0 } else { servers[&id].election != election } {
                     continue;
                 }
                 (at, id, Some(event))
@@ -291,32 +291,36 @@ fn ends_after(mut servers: BTreeMap<i64, Server>, random: &mut StdRng) -> Option
         let server = servers.get_mut(&me).unwrap();
         match (&mut server.voter, event) {
             (Voter::Ours(election), None) => election.tick(now, &mut out),
-            (Voter::Original(original), None) => original.tick(now, &mut out),
-            (Voter::Ours(election), Some(Event::Told(from, told))) => election.receive(from, &told, now, &mut out),
-            (Voter::Original(original), Some(Event::Told(from, told))) => original.receive(from, &told, now, &mut out),
+            (Voter::Java(java), None) => java.tick(now, &mut out),
+            (Voter::Ours(election), Some(Event::Notified(from, notification))) => {
+                election.receive(from, &notification, now, &mut out)
+            }
+            (Voter::Java(java), Some(Event::Notified(from, notification))) => {
+                java.receive(from, &notification, now, &mut out)
+            }
             (voter, _) => {
                 server.election += 1;
                 match voter {
                     Voter::Ours(election) => election.look(Zxid(server.log.1), server.log.0, now, &mut out),
-                    Voter::Original(original) => original.look(server.log, now, &mut out),
+                    Voter::Java(java) => java.look(server.log, now, &mut out),
                 }
             }
         }
         let election = server.election;
         for output in out {
             match output {
-                Output::Send(to, told) if servers.contains_key(&to) && random.random_bool(0.99) => {
-                    let before = on_the_way.get(&(me, to)).copied().unwrap_or(0);
+                Output::Send(to, notification) if servers.contains_key(&to) && random.random_bool(0.99) => {
+                    let before = last_arrival.get(&(me, to)).copied().unwrap_or(0);
                     let at = before.max(now + random.random_range(1..20));
-                    on_the_way.insert((me, to), at);
-                    soon.push_back((at, to, 0, Event::Told(me, Box::new(told))));
+                    last_arrival.insert((me, to), at);
+                    soon.push_back((at, to, 0, Event::Notified(me, Box::new(notification))));
                 }
                 Output::Decided(PeerState::Leading, _) => {
                     servers.get_mut(&me).unwrap().followers = Some(BTreeSet::from([me]));
                     if servers[&me].membership().is_quorum(|id| id == me) {
                         return Some(now);
                     }
-                    soon.push_back((now + PATIENCE_MS, me, election, Event::Look));
+                    soon.push_back((now + INIT_LIMIT_MS, me, election, Event::Look));
                 }
                 Output::Decided(_, vote) => soon.push_back((now + 3, me, election, Event::Dials(vote.leader, 0))),
                 _ => {}
@@ -325,13 +329,13 @@ fn ends_after(mut servers: BTreeMap<i64, Server>, random: &mut StdRng) -> Option
     }
 }
 
-fn all_end(originals: bool, longest_ms: i64) {
+fn all_end(with_java: bool, longest_ms: i64) {
     let mut times = Vec::new();
     for seed in 0..4000 {
         let random = &mut StdRng::seed_from_u64(seed);
-        let Some(servers) = ensemble(random, originals) else { continue };
+        let Some(servers) = ensemble(random, with_java) else { continue };
         let took = ends_after(servers, random).filter(|took| *took < longest_ms);
-        times.push(took.unwrap_or_else(|| panic!("seed {seed}: nobody leads after {longest_ms} ms")));
+        times.push(took.unwrap_or_else(|| panic!("seed {seed}: no leader after {longest_ms} ms")));
     }
     times.sort_unstable();
     assert!(
@@ -347,8 +351,8 @@ fn elections_end_while_a_configuration_is_proposed() {
     all_end(false, 60_000);
 }
 
-/// One of the original that is to get a vote cannot join whom the others follow already, and waits until they begin anew.
+/// A Java server that is being promoted cannot join an already elected leader, and waits for the next election.
 #[test]
-fn elections_with_servers_of_the_original_end_while_a_configuration_is_proposed() {
+fn elections_with_java_servers_end_while_a_configuration_is_proposed() {
     all_end(true, 600_000);
 }

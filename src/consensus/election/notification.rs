@@ -1,4 +1,4 @@
-//! What servers tell each other in an election (`FastLeaderElection.Notification`).
+//! The message that carries a vote (`FastLeaderElection.Notification`).
 
 use crate::consensus::zab::ServerId;
 use crate::wire::jute::{DecodeError, Reader};
@@ -7,19 +7,19 @@ use crate::wire::proto::Zxid;
 /// The longest notification that is read (`QuorumCnxManager.PACKETMAXSIZE`).
 pub const NOTIFICATION_MAX: usize = 512 << 10;
 
-/// The form that is written: with the peer epoch and the configuration.
+/// The format version that this server sends. It includes the peer epoch and the configuration.
 pub(super) const VERSION: i32 = 2;
 
-/// What a server is at the moment.
+/// A server's state (`QuorumPeer.ServerState`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum PeerState {
-    /// Without a leader.
+    /// The server has no leader.
     Looking,
-    /// Follows one.
+    /// The server follows a leader as a voter.
     Following,
-    /// Is one.
+    /// The server is the leader.
     Leading,
-    /// Follows one without a vote.
+    /// The server follows a leader as a non-voter.
     Observing,
 }
 
@@ -27,7 +27,7 @@ impl PeerState {
     const ALL: [PeerState; 4] = [PeerState::Looking, PeerState::Following, PeerState::Leading, PeerState::Observing];
 }
 
-/// For whom, and why.
+/// A candidate and the state of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Vote {
     /// The candidate.
@@ -40,21 +40,22 @@ pub struct Vote {
     pub epoch: i64,
 }
 
-/// A vote and what its sender is.
+/// A vote with its sender's state and configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notification {
     /// The sender's state.
     pub state: PeerState,
     /// Its vote.
     pub vote: Vote,
-    /// The form it was written in: 0 before 3.4.6, 1 without, 2 with the configuration.
+    /// The format version: 0 before 3.4.6, 1 without the configuration, and 2 with it.
     pub version: i32,
-    /// The text of the sender's configuration; empty where the form has none.
+    /// The text of the sender's configuration. Empty before version 2.
     pub config: Vec<u8>,
 }
 
 impl Notification {
-    /// In the newest form. The text must name a participant: a Java server that gets one without never elects again.
+    /// A notification in the newest format. `config` must have a participant: a Java server that receives one without
+    /// stops taking part in elections.
     pub fn new(state: PeerState, vote: Vote, config: &str) -> Self {
         Notification { state, vote, version: VERSION, config: config.as_bytes().to_vec() }
     }
@@ -72,7 +73,7 @@ impl Notification {
         out
     }
 
-    /// Reads a payload of any form.
+    /// Decodes a payload of any format version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::unlimited(bytes);
         let state = reader.int()?;
@@ -81,26 +82,26 @@ impl Notification {
             .and_then(|at| PeerState::ALL.get(at).copied())
             .ok_or(DecodeError::Value(i64::from(state)))?;
         let (leader, zxid, round) = (reader.long()?, Zxid(reader.long()?), reader.long()?);
-        let mut told = Notification {
+        let mut notification = Notification {
             state,
             vote: Vote { leader, zxid, round, epoch: i64::from(zxid.epoch()) },
             version: 0,
             config: Vec::new(),
         };
         if reader.is_empty() {
-            return Ok(told);
+            return Ok(notification);
         }
-        told.vote.epoch = reader.long()?;
-        // A payload of 40 bytes has room for a version, and the original takes it for one without.
+        notification.vote.epoch = reader.long()?;
+        // Java treats a payload of 40 bytes as version 0, although it has space for a version field.
         if bytes.len() != 40 {
-            told.version = reader.int()?;
+            notification.version = reader.int()?;
         }
-        if told.version >= VERSION {
+        if notification.version >= VERSION {
             let length = reader.int()?;
             let length = usize::try_from(length).map_err(|_| DecodeError::Length(length))?;
-            told.config = reader.take(length)?.to_vec();
+            notification.config = reader.take(length)?.to_vec();
         }
-        Ok(told)
+        Ok(notification)
     }
 }
 
@@ -109,18 +110,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_are_those_of_the_original() {
+    fn the_encoding_matches_java() {
         // Captured from 3.9.5, the text of the configuration shortened.
         let mut bytes = Vec::new();
         for hex in ["00000001", "0000000000000002", "0000000000000000", "0000000000000001", "0000000000000001"] {
             bytes.extend((0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()));
         }
         bytes.extend_from_slice(b"\x00\x00\x00\x02\x00\x00\x00\x09version=0");
-        let told = Notification::decode(&bytes).unwrap();
-        assert_eq!(told.state, PeerState::Following);
-        assert_eq!(told.vote, Vote { leader: 2, zxid: Zxid(0), round: 1, epoch: 1 });
-        assert_eq!(told.config, b"version=0");
-        assert_eq!(told.encode(), bytes);
+        let notification = Notification::decode(&bytes).unwrap();
+        assert_eq!(notification.state, PeerState::Following);
+        assert_eq!(notification.vote, Vote { leader: 2, zxid: Zxid(0), round: 1, epoch: 1 });
+        assert_eq!(notification.config, b"version=0");
+        assert_eq!(notification.encode(), bytes);
     }
 
     #[test]
@@ -137,8 +138,8 @@ mod tests {
         let mut negative = bytes.clone();
         negative[40] = 0xff;
         assert!(Notification::decode(&negative).is_err());
-        let mut stranger = bytes;
-        stranger[3] = 9;
-        assert!(Notification::decode(&stranger).is_err());
+        let mut unknown_state = bytes;
+        unknown_state[3] = 9;
+        assert!(Notification::decode(&unknown_state).is_err());
     }
 }

@@ -6,7 +6,7 @@
 //! Both configurations are also saved in the data directory (`saved`). A start uses them if the configuration files are
 //! read-only or outdated (`startup`).
 //!
-//! Files are accessed through `store`. Must not depend on leader election, the data tree or the server.
+//! Files are accessed through `disk`. Must not depend on leader election, the data tree or the server.
 
 mod rules;
 mod saved;
@@ -23,11 +23,11 @@ use std::path::{Path, PathBuf};
 /// Longest zoo.cfg.
 const CONFIG_BYTES_MAX: usize = 16 << 20;
 
-/// Both configurations of a member.
+/// A member's active and last seen configurations.
 #[derive(Debug)]
 pub struct Membership<D> {
     disk: D,
-    /// Those of the data.
+    /// The data directories.
     dirs: Option<Dirs>,
     me: ServerId,
     /// This server's addresses at the start; a later configuration may not list it.
@@ -39,39 +39,39 @@ pub struct Membership<D> {
     last_seen: Ensemble,
 }
 
-/// What a new configuration changes for the server that activates it.
+/// The effects of a new configuration on the server that activates it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Activated {
-    /// The members differ, and not the version alone.
+    /// More than the version has changed.
     pub differs: bool,
-    /// This server is something else now.
+    /// This server has changed from participant to observer, or the reverse.
     pub role_changed: bool,
-    /// Clients are to be served here, and elsewhere before.
+    /// This server's new client address, if it has changed.
     pub client: Option<ClientAddress>,
-    /// The leader before is no voter any more, or has another address.
+    /// The previous leader is no longer a voter, or has another quorum address.
     pub leader_gone: bool,
 }
 
-/// What an activated configuration makes of a term.
+/// The effect of an activated configuration on this server's current role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consequence {
-    /// It goes on.
+    /// The role continues.
     Nothing,
-    /// It is over.
+    /// The role ends now.
     Ends,
-    /// It is over once the learners have heard who leads on.
+    /// The leader steps down once its learners have received the designated leader.
     EndsBehindLearners,
 }
 
 impl Activated {
-    /// Nothing at all.
+    /// No change.
     pub const NOTHING: Activated = Activated { differs: false, role_changed: false, client: None, leader_gone: false };
 
-    /// What becomes of the term of this server, that leads or learns from `leader`, when that has said who leads on
-    /// (`QuorumPeer.processReconfig`).
+    /// The effect on this server's role (`QuorumPeer.processReconfig`). `leader` is the current leader, `leads` is
+    /// whether that is this server, and `designated` is the leader that the commit named.
     pub fn consequence(&self, leads: bool, leader: ServerId, designated: Option<ServerId>) -> Consequence {
         let handed_over = designated.is_some_and(|designated| designated != leader);
-        // Nobody else could lead on: the next term is this server's as well, at its new address.
+        // No other server could be designated, so this one leads the next epoch too, at its new address.
         let moves = leads && self.leader_gone && designated == Some(leader);
         let ends = match designated {
             Some(_) => self.role_changed || handed_over || moves,
@@ -79,7 +79,6 @@ impl Activated {
         };
         match self.differs && ends {
             false => Consequence::Nothing,
-            // A leader goes when its learners have heard.
             true if leads && !moves && (handed_over || !self.role_changed) => Consequence::EndsBehindLearners,
             true => Consequence::Ends,
         }
@@ -87,7 +86,7 @@ impl Activated {
 }
 
 impl<D: Disk> Membership<D> {
-    /// What a configuration lists; reads the proposed one if there is one.
+    /// Takes the active configuration, and the proposed one if there is any, from `config`.
     pub fn new(disk: D, config: &Config, me: ServerId) -> Self {
         let active = config.more.ensemble.clone();
         let last_seen = match &config.more.next_ensemble {
@@ -106,12 +105,12 @@ impl<D: Disk> Membership<D> {
         }
     }
 
-    /// Of a server whose configurations were read elsewhere, with membership changes enabled or not.
+    /// Uses configurations that the caller has read. `enabled` is `reconfigEnabled`.
     pub fn of(disk: D, file: PathBuf, me: ServerId, enabled: bool, active: Ensemble, last_seen: Ensemble) -> Self {
         Membership { disk, dirs: None, me, own: None, file: Some(file), enabled, active, last_seen }
     }
 
-    /// Keeps zoo.cfg as the operator wrote it, before the first rewrite takes the members out of it.
+    /// Copies zoo.cfg to zoo.cfg.bak, before the first rewrite removes its server lines.
     pub fn back_up(&self) -> Result<(), StoreError> {
         let Some(file) = self.file.as_deref().filter(|_| self.enabled) else { return Ok(()) };
         let text =
@@ -121,17 +120,18 @@ impl<D: Disk> Membership<D> {
         self.tolerate(written, &backup).map(drop)
     }
 
-    /// A configuration is proposed. Durable when this returns, so that it may be acknowledged. Without
-    /// `reconfigEnabled` nothing happens.
+    /// Records a proposed configuration. It is durable when this returns, so the proposal may be acknowledged. Does
+    /// nothing without `reconfigEnabled`.
     pub fn propose(&mut self, next: Ensemble) -> Result<(), StoreError> {
         if !self.proposes(&next) {
             return Ok(());
         }
         if next.version <= self.active.version {
             self.last_seen = next;
-            return self.settle();
+            return self.save_and_clean_up();
         }
-        // A start may refuse configuration files that are older than the data, so the data goes back first.
+        // A start may refuse configuration files that are older than the data directory's copy. So when the version
+        // decreases, write that copy first.
         if next.version < self.last_seen.version {
             self.last_seen = next.clone();
             self.save()?;
@@ -145,10 +145,10 @@ impl<D: Disk> Membership<D> {
         self.save()
     }
 
-    /// Before an election: withdraws a proposed configuration that is lost. The history ends at `last`, and `made` is
-    /// the configuration in its tree.
-    pub fn forget_lost(&mut self, last: i64, made: Option<&[u8]>) -> Result<(), StoreError> {
-        self.after_loss(last, made).map_or(Ok(()), |next| self.propose(next))
+    /// Before an election: withdraws a proposed configuration that is lost. The history ends at `last`, and `in_tree`
+    /// is the configuration in its tree.
+    pub fn forget_lost(&mut self, last: i64, in_tree: Option<&[u8]>) -> Result<(), StoreError> {
+        self.after_loss(last, in_tree).map_or(Ok(()), |next| self.propose(next))
     }
 
     /// Proposes the configuration of a received snapshot if it is newer than any that this server knows.
@@ -166,25 +166,25 @@ impl<D: Disk> Membership<D> {
             self.write(&file, &next)?;
         }
         let activated = self.switch_to(next, leader);
-        self.settle().map(|()| activated)
+        self.save_and_clean_up().map(|()| activated)
     }
 
-    /// A copy for the member core, which decides and leaves the saving to this one.
+    /// A clone without file access, for the member core. The core decides, and this instance saves the results.
     pub(crate) fn without_files(&self) -> Membership<()> {
         let (me, enabled, active, last_seen) = (self.me, self.enabled, self.active.clone(), self.last_seen.clone());
         Membership { disk: (), dirs: None, me, own: None, file: None, enabled, active, last_seen }
     }
 
-    /// At a start. The server before may have been killed between a rename and its sync: what was read is made durable, for it is
-    /// not written again before it is acknowledged.
+    /// Makes the files that were read at startup durable. The previous process may have been killed between a rename
+    /// and its fsync, and a configuration is not written again before it is acknowledged.
     pub fn start(&self) -> Result<(), StoreError> {
-        if let Some(folder) = self.file.as_deref().filter(|_| self.enabled).map(folder_of)
-            && let Err(error) = self.disk.sync_dir(&folder)
+        if let Some(directory) = self.file.as_deref().filter(|_| self.enabled).map(folder_of)
+            && let Err(error) = self.disk.sync_dir(&directory)
         {
-            // Some file systems that nobody writes to know no sync.
-            tracing::warn!(directory = %folder.display(), %error, "cannot fsync the configuration directory");
+            // Some read-only file systems do not support fsync.
+            tracing::warn!(directory = %directory.display(), %error, "cannot fsync the configuration directory");
         }
-        self.settle()
+        self.save_and_clean_up()
     }
 
     /// Saves both configurations in the data directory. Unlike a failure in the configuration directory, a failure here
@@ -198,8 +198,9 @@ impl<D: Disk> Membership<D> {
         Saved { own, active: self.active.clone(), last_seen: self.last_seen().clone() }.write(&self.disk, dirs)
     }
 
-    /// Saves the state, and removes the `.next` file if nothing is proposed. A crash right after the rewrite of zoo.cfg leaves one.
-    fn settle(&self) -> Result<(), StoreError> {
+    /// Saves the state, and removes the `.next` file if nothing is proposed. A crash right after the rewrite of zoo.cfg
+    /// leaves one.
+    fn save_and_clean_up(&self) -> Result<(), StoreError> {
         self.save()?;
         let Some(file) = self.file.as_ref().filter(|_| self.enabled && !self.is_pending()) else { return Ok(()) };
         let path = beside(file, NEXT);
@@ -209,7 +210,7 @@ impl<D: Disk> Membership<D> {
         Ok(())
     }
 
-    /// The dynamic file first: zoo.cfg must never name one that is not there.
+    /// Writes the dynamic file and then zoo.cfg, which must never refer to a missing file.
     fn write(&self, file: &Path, next: &Ensemble) -> Result<(), StoreError> {
         let path = beside(file, &dynamic::dynamic_ending(next.version));
         let written = replace_small(&self.disk, &path, dynamic::dynamic_text(next, false).as_bytes());
@@ -220,12 +221,12 @@ impl<D: Disk> Membership<D> {
             Ok(before) => before,
             Err(error) => return self.tolerate(Err(error), file).map(drop),
         };
-        // It was read at the start; who breaks it afterwards hears of it at the next start.
+        // zoo.cfg was valid at startup. If an operator has broken it since, log an error and keep running.
         let absolute = std::path::absolute(&path).unwrap_or(path);
         match dynamic::static_text_for(&before, &absolute, next.members.get(&self.me)) {
             Ok(text) if text.as_bytes() == before => Ok(()),
             Ok(text) => {
-                // It may hold passwords.
+                // Keep the permissions, because zoo.cfg may contain passwords.
                 let written = replace_small_like(&self.disk, file, text.as_bytes(), file);
                 self.tolerate(written, file).map(drop)
             }
@@ -236,13 +237,13 @@ impl<D: Disk> Membership<D> {
         }
     }
 
-    /// Whether a file was written. Where the operator lets nobody write, as with a file or folder mounted into a container, or has taken
-    /// the directory away, this server continues as Apache ZooKeeper does: it knows the configuration while it runs, and finds it in the data
-    /// directory at the next start.
+    /// Returns whether a file was written. If the configuration directory is read-only, as with a mount in a container,
+    /// or was removed, this server continues as Apache ZooKeeper does. It keeps the configuration in memory, and finds
+    /// it in the data directory at the next start.
     fn tolerate(&self, written: io::Result<()>, path: &Path) -> Result<bool, StoreError> {
         use io::ErrorKind::{NotFound, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
-        // Where the data has no space either, the server ends, waits for some and knows everything again. Elsewhere it would not
-        // wait, and end again.
+        // If the data directory is full too, fail: the server then waits for free space and recovers. If only the
+        // configuration directory is full, it would not wait and would fail repeatedly, so continue.
         let only_here = || self.dirs.as_ref().is_some_and(|dirs| dirs.have_space(&self.disk));
         match written {
             Ok(()) => Ok(true),
@@ -264,7 +265,7 @@ impl<D: Disk> Membership<D> {
     }
 }
 
-/// A configuration that another server has accepted already.
+/// Parses a configuration that another server has already validated.
 pub fn parse(text: &[u8]) -> Result<Ensemble, Flaw> {
     let text = std::str::from_utf8(text).map_err(|_| Flaw::Unreadable("it is not valid UTF-8".into()))?;
     Ensemble::parse_text(text, false, true)
@@ -283,11 +284,11 @@ mod tests {
     use crate::disk::{DiskFile, RealDisk, SimDisk};
     use std::collections::BTreeMap;
 
-    /// The files of a folder, with what belongs to the machine written as in the test data.
-    fn files(folder: &Path) -> BTreeMap<String, String> {
-        let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
+    /// The files of a directory, with its path replaced by the one in the test data.
+    fn files(directory: &Path) -> BTreeMap<String, String> {
+        let entries = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap());
         let files = entries.filter(|entry| entry.path().is_file());
-        let text = |path: PathBuf| std::fs::read_to_string(path).unwrap().replace(folder.to_str().unwrap(), "/zk/1");
+        let text = |path: PathBuf| std::fs::read_to_string(path).unwrap().replace(directory.to_str().unwrap(), "/zk/1");
         files.map(|entry| (entry.file_name().into_string().unwrap(), text(entry.path()))).collect()
     }
 
@@ -303,35 +304,35 @@ mod tests {
         Config::load(file, &SystemProperties::default()).unwrap()
     }
 
-    /// The same sequence as the original was led through, and file by file what it left.
+    /// Repeats a sequence of reconfigurations that was recorded on a Java server, and compares the resulting files.
     #[test]
-    fn files_are_as_the_original_leaves_them() {
+    fn the_files_match_those_of_the_java_server() {
         for name in ["in-line", "static"] {
             let home = tempfile::tempdir().unwrap();
-            let folder = home.path().canonicalize().unwrap();
-            std::fs::create_dir_all(folder.join("data/version-2")).unwrap();
-            std::fs::write(folder.join("data/myid"), "1\n").unwrap();
-            let file = folder.join("zoo.cfg");
+            let directory = home.path().canonicalize().unwrap();
+            std::fs::create_dir_all(directory.join("data/version-2")).unwrap();
+            std::fs::write(directory.join("data/myid"), "1\n").unwrap();
+            let file = directory.join("zoo.cfg");
             let before = std::fs::read_to_string(recorded(name).join("0-before/1/zoo.cfg")).unwrap();
-            std::fs::write(&file, before.replace("/zk/1", folder.to_str().unwrap())).unwrap();
+            std::fs::write(&file, before.replace("/zk/1", directory.to_str().unwrap())).unwrap();
             let mut membership = Membership::new(RealDisk, &load(&file), 1);
             membership.back_up().unwrap();
             // The first leader gives the configuration the version of its epoch.
             let first = Ensemble { version: 1 << 32, ..membership.active().clone() };
             membership.propose(first.clone()).unwrap();
             membership.activate(first, Some(3)).unwrap();
-            assert_eq!(files(&folder), files(&recorded(name).join("1-started/1")), "{name}");
+            assert_eq!(files(&directory), files(&recorded(name).join("1-started/1")), "{name}");
             let steps = std::fs::read_to_string(recorded(name).join("steps.txt")).unwrap();
             for step in steps.trim().split("\n\n") {
                 let (step, text) = step.split_once('\n').unwrap();
                 membership.propose(parsed(text)).unwrap();
-                assert!(membership.is_pending() && folder.join("zoo.cfg.dynamic.next").is_file());
+                assert!(membership.is_pending() && directory.join("zoo.cfg.dynamic.next").is_file());
                 membership.activate(parsed(text), Some(3)).unwrap();
                 assert!(!membership.is_pending());
-                // As a crash in the middle leaves it.
-                std::fs::write(folder.join("zoo.cfg.dynamic.next"), "version=1\n").unwrap();
+                // A crash during the activation leaves this file behind.
+                std::fs::write(directory.join("zoo.cfg.dynamic.next"), "version=1\n").unwrap();
                 membership.start().unwrap();
-                assert_eq!(files(&folder), files(&recorded(name).join(step).join("1")), "{name} {step}");
+                assert_eq!(files(&directory), files(&recorded(name).join(step).join("1")), "{name} {step}");
                 let found = load(&file);
                 assert!(found.more.ensemble.is_same(membership.active()), "{name} {step}");
                 assert_eq!(found.more.ensemble.version, membership.active().version);
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_holds_a_later_configuration_makes_it_a_proposed_one_on_disk() {
+    fn a_newer_configuration_in_a_snapshot_is_saved_as_proposed() {
         let disk = SimDisk::new(1);
         disk.create_dir(Path::new("/etc")).unwrap();
         let mut membership = simulated(&disk, true);
@@ -371,9 +372,10 @@ mod tests {
         assert!(disk.is_file(Path::new("/etc/zoo.cfg.dynamic.next")));
     }
 
-    /// Its leader died right after it was asked: until the next reconfiguration the server wanted quorums of something that nobody knew.
+    /// The leader may crash right after proposing. Otherwise this server would require quorums of a configuration that
+    /// no other server has, until the next reconfiguration.
     #[test]
-    fn a_proposal_that_is_in_no_log_is_forgotten_when_a_leader_is_looked_for() {
+    fn an_unlogged_proposal_is_withdrawn_before_an_election() {
         let disk = SimDisk::new(1);
         disk.create_dir(Path::new("/etc")).unwrap();
         let (mut membership, next) = (simulated(&disk, true), Path::new("/etc/zoo.cfg.dynamic.next"));
@@ -384,10 +386,11 @@ mod tests {
         assert!(!membership.is_pending() && !disk.is_file(next));
         membership.propose(parsed("server.1=h1:2888:3888:participant\nversion=9")).unwrap();
         membership.forget_lost(20, Some(b"server.1=h1:2888:3888:participant\nversion=5")).unwrap();
-        assert!(!membership.is_pending() && !disk.is_file(next), "a copy took the place of the log that had it");
+        assert!(!membership.is_pending() && !disk.is_file(next), "a snapshot has replaced the log that had it");
     }
 
-    /// The proposal behind it had taken its place in the file: this server would have elected by the configuration before both.
+    /// The lost proposal has overwritten the logged one in the `.next` file. Without this rule, the server would elect
+    /// with the configuration that preceded both.
     #[test]
     fn a_lost_proposal_leaves_the_configuration_that_the_log_holds() {
         let disk = SimDisk::new(1);
@@ -409,7 +412,7 @@ mod tests {
         let mut membership = simulated(&SimDisk::new(1), true);
         assert!(!membership.awaits(7));
         membership.last_seen.version = 1 << 32;
-        assert!(!membership.awaits(7), "the first term begins with them");
+        assert!(!membership.awaits(7), "the first epoch begins with the configured members");
     }
 
     #[test]
@@ -434,11 +437,11 @@ mod tests {
         );
         assert!(activated(observer, 2).role_changed);
         let leads_elsewhere = activated(seven("h1:2888", "h1:2889"), 1);
-        assert_eq!(leads_elsewhere.consequence(true, 1, Some(1)), Consequence::Ends, "nobody else could lead on");
+        assert_eq!(leads_elsewhere.consequence(true, 1, Some(1)), Consequence::Ends, "no other leader was designated");
         assert_eq!(leads_elsewhere.consequence(true, 1, Some(2)), Consequence::EndsBehindLearners);
         assert_eq!(activated(seven("h2:2888", "h2:2889"), 1).consequence(true, 1, Some(1)), Consequence::Nothing);
         let gone = format!("{}\nserver.3=h3:1:2\nversion=7", TWO.lines().nth(1).unwrap());
-        assert!(!activated(gone.clone(), 2).role_changed, "who is not listed is no observer");
+        assert!(!activated(gone.clone(), 2).role_changed, "an unlisted server is not an observer");
         assert!(activated(gone, 1).leader_gone);
         assert_eq!(activated(seven("version=7", "version=4"), 2), Activated::NOTHING, "an old one");
         let mut disabled = simulated(&disk, false);
@@ -447,32 +450,32 @@ mod tests {
         assert_eq!((disabled.active().version, disabled.is_pending()), (5, false));
     }
 
-    /// A zoo.cfg that is mounted into a container can be read, and nothing can take its place: each member ended in its first term.
+    /// A zoo.cfg that is mounted into a container can be read but not replaced. That must not stop the server.
     #[test]
-    fn a_member_goes_on_where_nobody_may_write() {
+    fn a_member_continues_with_a_read_only_configuration_directory() {
         let active = parsed(&format!("{TWO}version=5"));
-        // No file can be made there, whoever asks.
+        // Not even root can create a file in /sys.
         let mut membership = Membership::of(RealDisk, "/sys/zoo.cfg".into(), 1, true, active.clone(), active);
-        let goes_on = |membership: &Membership<_>, code| {
+        let continues = |membership: &Membership<_>, code| {
             membership.tolerate(Err(io::Error::from_raw_os_error(code)), Path::new("/etc/zoo.cfg")).ok() == Some(false)
         };
         for (code, expected) in [(libc::EBUSY, true), (libc::EROFS, true), (libc::EACCES, true), (libc::EIO, false)] {
-            assert_eq!(goes_on(&membership, code), expected, "{code}");
+            assert_eq!(continues(&membership, code), expected, "{code}");
         }
-        assert!(!goes_on(&membership, libc::ENOSPC), "the data may have no space either");
+        assert!(!continues(&membership, libc::ENOSPC), "the data may have no space either");
         let data = tempfile::tempdir().unwrap();
         let dirs = Dirs::new(data.path(), None);
         dirs.open(&RealDisk, true).unwrap();
         membership.dirs = Some(dirs);
-        assert!(goes_on(&membership, libc::ENOSPC) && goes_on(&membership, libc::EDQUOT));
+        assert!(continues(&membership, libc::ENOSPC) && continues(&membership, libc::EDQUOT));
         membership.propose(parsed(&format!("{TWO}version=6"))).unwrap();
         membership.activate(parsed(&format!("{TWO}version=6")), Some(2)).unwrap();
         assert_eq!(membership.active().version, 6);
     }
 
-    /// The next leader would have taken it for a reconfiguration in progress, for as long as it led.
+    /// Otherwise the next leader would report a reconfiguration in progress for its whole epoch.
     #[test]
-    fn an_outdated_proposal_is_none() {
+    fn an_outdated_proposal_is_ignored() {
         let active = parsed(&format!("{TWO}version=5"));
         let outdated = parsed(&format!("{TWO}version=4"));
         let membership = Membership::of(SimDisk::new(1), "/etc/zoo.cfg".into(), 1, true, active, outdated);
@@ -480,19 +483,19 @@ mod tests {
     }
 
     #[test]
-    fn a_member_goes_on_when_its_configuration_is_taken_away() {
+    fn a_member_continues_when_its_configuration_files_are_removed() {
         let disk = SimDisk::new(1);
         let mut membership = simulated(&disk, true);
         membership.propose(parsed(&format!("{TWO}version=6"))).unwrap();
         membership.activate(parsed(&format!("{TWO}version=6")), Some(2)).unwrap();
-        // Now the folder is there, and zoo.cfg is not.
+        // Now the directory exists, but zoo.cfg does not.
         disk.create_dir(Path::new("/etc")).unwrap();
         membership.activate(parsed(&format!("{TWO}version=7")), Some(2)).unwrap();
         assert_eq!(membership.active().version, 7);
     }
 
     #[test]
-    fn who_may_not_read_the_passwords_in_zoo_cfg_may_not_read_its_successor_or_copy() {
+    fn the_rewritten_zoo_cfg_and_its_backup_keep_the_permissions() {
         use std::os::unix::fs::PermissionsExt;
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("zoo.cfg");
@@ -511,9 +514,9 @@ mod tests {
         }
     }
 
-    /// The simulator's seed 1950: the reconfiguration waited for a vote that an observer cannot give.
+    /// Simulator seed 1950: the reconfiguration waited for a vote that an observer cannot give.
     #[test]
-    fn who_is_to_get_a_vote_observes_no_more() {
+    fn an_observer_acts_as_a_follower_once_its_promotion_is_proposed() {
         let disk = SimDisk::new(1);
         disk.create_dir(Path::new("/etc")).unwrap();
         let observing = format!("server.3=h3:2888:3888\n{}", TWO.replacen("participant", "observer", 1));
@@ -545,7 +548,7 @@ mod tests {
         }
     }
 
-    /// DURABLE: what was proposed is known after any crash, and zoo.cfg always names a dynamic file that is whole.
+    /// DURABLE: a saved proposal survives any crash, and zoo.cfg always refers to a complete dynamic file.
     #[test]
     fn a_power_cut_leaves_the_old_configuration_or_the_new() {
         let zoo_cfg = Path::new("/etc/zoo.cfg");

@@ -17,7 +17,7 @@ impl<D> Membership<D> {
 
     /// The configuration that was proposed last, or the active one if none is pending.
     pub fn last_seen(&self) -> &Ensemble {
-        // An outdated one can be left, by a crash or a leader that had not heard of the active one.
+        // `last_seen` can be older than `active`, after a crash or from a leader that had not seen the active one.
         if self.is_pending() { &self.last_seen } else { &self.active }
     }
 
@@ -26,8 +26,8 @@ impl<D> Membership<D> {
         self.last_seen.version > self.active.version
     }
 
-    /// Whether this server has no vote by the will of the active configuration, nor will have one by that of the proposed:
-    /// that can become active only if those who get a vote acknowledge it.
+    /// Whether this server is an observer in both the active and the proposed configuration. A promoted observer acts
+    /// as a follower at once, because the reconfiguration may need its ACK.
     pub fn observes(&self) -> bool {
         let observes = |ensemble: &Ensemble| ensemble.role(self.me) == PeerType::Observer;
         observes(&self.active) && (!self.is_pending() || observes(&self.last_seen))
@@ -36,22 +36,22 @@ impl<D> Membership<D> {
     /// The configurations with which a new leader begins.
     pub fn term(&self) -> (zab::Membership, Pending) {
         let pending = if self.is_pending() {
-            Pending::Proposed(self.told(&self.last_seen))
+            Pending::Proposed(self.for_zab(&self.last_seen))
         } else if self.enabled && self.active.version == 0 {
             Pending::Unversioned
         } else {
             Pending::Nothing
         };
-        (self.told(&self.active), pending)
+        (self.for_zab(&self.active), pending)
     }
 
-    /// The configuration that was proposed last, as Zab wants it.
+    /// The last proposed configuration, converted for [`zab::Leader`].
     pub fn proposed(&self) -> zab::Membership {
-        self.told(&self.last_seen)
+        self.for_zab(&self.last_seen)
     }
 
-    /// A configuration as Zab wants it, when this server leads in the active one.
-    fn told(&self, ensemble: &Ensemble) -> zab::Membership {
+    /// Converts a configuration for [`zab::Leader`], assuming that this server is the current leader.
+    fn for_zab(&self, ensemble: &Ensemble) -> zab::Membership {
         let address = |ensemble: &Ensemble| {
             let member = ensemble.members.get(&self.me).filter(|member| member.role == PeerType::Participant)?;
             Some(member.addresses.iter().map(|at| (at.host.clone(), at.quorum_port)).collect::<Vec<_>>())
@@ -61,8 +61,8 @@ impl<D> Membership<D> {
         zab::Membership { voters: Voters::of(ensemble), text, version: ensemble.version, leads_on }
     }
 
-    /// Whether the configuration of this version, found in the data, is not active yet and still counts. While nothing is
-    /// proposed it does not: an operator has written other members into the files.
+    /// Whether a configuration of version `found` in the data still awaits activation. If no reconfiguration is
+    /// pending, it does not: an operator has replaced the server list in the files.
     pub fn awaits(&self, found: i64) -> bool {
         self.proposes_transaction() && found > self.active.version
     }
@@ -82,26 +82,35 @@ impl<D> Membership<D> {
         self.enabled && next.version > self.active.version
     }
 
-    /// What replaces the proposed configuration, if that is lost. The history ends at `last`, and `made` is the
-    /// configuration in its tree.
+    /// The replacement for the proposed configuration, if its transaction is lost. The history ends at `last`, and
+    /// `in_tree` is the configuration in its tree.
     ///
     /// A proposal after `last` was never acknowledged here; a member that has it proposes it again. An earlier one that
     /// the tree lacks was in a log that a snapshot has replaced. A configuration in the tree goes on counting, whether
     /// it is active here or not.
-    pub(crate) fn after_loss(&self, last: i64, made: Option<&[u8]>) -> Option<Ensemble> {
-        let (proposed, made) = (self.last_seen.version, made.and_then(|text| parse(text).ok()));
-        let is_in_tree = made.as_ref().is_some_and(|made| made.version >= proposed);
+    pub(crate) fn after_loss(&self, last: i64, in_tree: Option<&[u8]>) -> Option<Ensemble> {
+        let (proposed, in_tree) = (self.last_seen.version, in_tree.and_then(|text| parse(text).ok()));
+        let is_in_tree = in_tree.as_ref().is_some_and(|in_tree| in_tree.version >= proposed);
         let is_lost = self.is_pending() && (proposed > last || self.proposes_transaction() && !is_in_tree);
-        is_lost.then(|| made.filter(|made| made.version > self.active.version).unwrap_or_else(|| self.active.clone()))
+        is_lost.then(|| {
+            in_tree.filter(|in_tree| in_tree.version > self.active.version).unwrap_or_else(|| self.active.clone())
+        })
     }
 
-    /// The configuration in a received snapshot, if it is newer than any that this server knows. It counts as proposed
-    /// until the leader says more. A member that held its transaction without knowing it would elect by the old voters alone.
+    /// The configuration in a received snapshot, if it is newer than the last seen one. It counts as proposed until the
+    /// leader activates it. Otherwise a member could have the reconfig transaction and still elect with only the old
+    /// voters.
     pub(crate) fn newer(&self, text: Option<&[u8]>) -> Option<Ensemble> {
         parse(text?).ok().filter(|next| next.version > self.last_seen.version)
     }
 
     pub(super) fn switch_to(&mut self, next: Ensemble, leader: Option<ServerId>) -> Activated {
+        assert!(
+            next.version > self.active.version,
+            "D12: activating {:x} after {:x}",
+            next.version,
+            self.active.version
+        );
         let observed = self.observes();
         if next.version > self.last_seen.version {
             self.last_seen = next.clone();

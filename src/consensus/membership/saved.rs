@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// The name of the file.
 pub(super) const FILE: &str = "membership";
-/// Addresses of this server that are remembered.
+/// The limit on the entries of [`Saved::own`].
 const OWN_ADDRESSES_MAX: usize = 16;
 
 /// The content of the file: three paragraphs, in the order of these fields, and a fourth with their CRC-32.
@@ -67,7 +67,7 @@ impl Saved {
         let mut own = before.as_deref().and_then(Saved::parse).map_or_else(Vec::new, |saved| saved.own);
         for address in self.own.drain(..) {
             if !own.contains(&address) {
-                // The first ones stay: a read-only zoo.cfg has the oldest.
+                // Keep the oldest addresses, because a read-only zoo.cfg still lists them.
                 own.truncate(OWN_ADDRESSES_MAX - 1);
                 own.push(address);
             }

@@ -114,8 +114,8 @@ pub(crate) fn is_from_reconfig(ensemble: &Ensemble) -> bool {
     ensemble.version as u32 > 0
 }
 
-/// Whether the configured list has the voters of `held`, whatever their addresses. A server that waits for `reconfig -add`
-/// also lists itself, and a majority of one more voter still overlaps every majority of `held`.
+/// Whether the configured list has the voters of `held`, whatever their addresses. A server that waits for
+/// `reconfig -add` also lists itself, and a majority of one more voter still overlaps every majority of `held`.
 fn quorums_intersect(config: &Config, held: &Ensemble) -> bool {
     let mut configured = config.more.ensemble.clone();
     configured.members.retain(|id, _| Some(*id) != config.more.my_id || held.members.contains_key(id));
@@ -149,7 +149,7 @@ fn adopt(config: &Config, saved: &Saved, logged: Option<&Ensemble>) -> Option<Co
     adopted.is_quorum().then_some(adopted)
 }
 
-/// Brings the configuration files up to date where they are writable, for Apache ZooKeeper reads only those.
+/// Updates the configuration files if they are writable, because Apache ZooKeeper reads only those.
 fn rewrite_files<D: Disk + Clone>(disk: &D, config: &Config, mut adopted: Config) -> Result<Config, StoreError> {
     let version = adopted.more.ensemble.version;
     let (Some(file), Some(me), true) = (&config.more.file, config.more.my_id, version > config.more.ensemble.version)
@@ -172,7 +172,8 @@ fn rewrite_files<D: Disk + Clone>(disk: &D, config: &Config, mut adopted: Config
     Ok(adopted)
 }
 
-/// Makes this and later starts ignore the memberships up to `version`. The reset file goes last, so a crash repeats this.
+/// Makes this and later starts ignore the memberships up to `version`. The reset file goes last, so a crash repeats
+/// this.
 fn discard_held(disk: &impl Disk, dirs: &Dirs, version: i64) -> Result<(), StoreError> {
     let path = dirs.snapshots.join(OVERRIDDEN_FILE);
     if version > 0 {
@@ -220,7 +221,7 @@ mod tests {
             Server { home, dirs, logged: None }
         }
 
-        /// It started alone, and a reconfiguration to `next` was proposed.
+        /// A server that started as the only member and has a proposed reconfiguration to `next`.
         fn proposed(next: &Ensemble) -> (Server, Membership<RealDisk>) {
             let server = Server { logged: Some(next.clone()), ..Server::new() };
             let mut membership = Membership::new(RealDisk, &server.config(&format!("{ENABLED}{}", lines(&[1]))), 1);
@@ -300,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn writable_files_are_brought_up_to_date() {
+    fn writable_files_are_updated() {
         let server = Server::reconfigured(&members(&[1, 2, 3], GROWN));
         let file = server.home.path().join("conf/zoo.cfg");
         server.start_with(&[1]).unwrap();

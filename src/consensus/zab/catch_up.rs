@@ -1,75 +1,80 @@
-//! How a learner gets in step (`LearnerHandler.syncFollower`): with a copy of everything or with transactions from the log files
-//! where memory does not reach back far enough, and with the rest from memory. It joins last: what happens meanwhile waits
-//! in no queue, and is history to it, which it applies before it serves.
+//! The steps of synchronizing one learner (`LearnerHandler.syncFollower`). If the history in memory does not reach back
+//! far enough, the learner first gets a snapshot or transactions from the log files. The rest comes from memory. The
+//! learner joins the broadcast last, so no packets queue up for it during a long sync: transactions that commit
+//! meanwhile are part of the sync, and the learner applies them before it serves.
 //!
-//! Whoever has its connection asks for the [`Next`] thing, does it, and asks again. What it does then may take long: others
-//! write meanwhile.
+//! The caller gets the [`Next`] step, performs it, and repeats. A step may take long, and commits continue meanwhile.
+//! The choice between DIFF, TRUNC and SNAP is in `history/diff_trunc_snap.rs`.
 
 use super::{Lacks, Packet, Plan, Violation, kind};
 use crate::wire::proto::Zxid;
 
-/// What a learner gets now.
+/// The next step of a sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing, until fewer others get a copy, or what they lack.
+    /// Wait for a permit of the throttle on concurrent syncs (`LearnerSyncThrottler`).
     Turn {
-        /// It will get a copy.
+        /// True for a SNAP permit, false for a DIFF permit.
         by_copy: bool,
     },
-    /// Nothing for a moment.
+    /// Wait briefly, because the tree has not applied enough for the snapshot yet.
     Pause,
-    /// These packets.
+    /// Send these packets.
     Send(Vec<Packet>),
-    /// What the log files hold behind `from` and up to `to`, each as [`Packet::history`].
+    /// Send the transactions after `from` and up to `to` from the log files, each as [`Packet::history`].
     Files {
-        /// Comes first. With it the files may still be refused, before anything is sent: see [`CatchUp::refused`].
+        /// The DIFF packet, if this step opens the sync. In that case the caller may still fall back to SNAP before it
+        /// sends anything: see [`CatchUp::refused`].
         head: Option<Packet>,
-        /// It has this one.
+        /// The last transaction that the learner has.
         from: Zxid,
-        /// The last.
+        /// The last transaction to send.
         to: Zxid,
     },
-    /// This packet, and a copy of everything, which begins now or later.
+    /// Send this SNAP packet, and then a snapshot that is started now or later.
     Copy(Packet),
-    /// It has joined: what comes first, if it has not heard yet how it gets in step, and then what was put out for it.
+    /// The learner has joined the broadcast. Send the DIFF or TRUNC packet, if there is one, and then the outputs of
+    /// the join.
     Joined(Plan, Option<Packet>),
 }
 
-/// How far it is.
+/// The progress of a sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// It has heard nothing, and has no turn.
+    /// Nothing was sent, and the sync has no permit.
     New,
-    /// It may get what it lacks.
-    Turn,
-    /// It may get a copy, once the tree has all that was decided by then. It may have some of that on its disk, which few others have, and
-    /// loses it with the copy.
-    CopyTurn(Option<Zxid>),
-    /// It has heard how it gets in step: nothing but transactions can follow.
-    Told,
+    /// The sync has a DIFF permit.
+    DiffPermit,
+    /// The sync has a SNAP permit, and waits until the tree has applied everything that was committed when the permit
+    /// was granted. The learner may be part of the quorum that logged those transactions, and the snapshot replaces its
+    /// log (D1).
+    SnapPermit(Option<Zxid>),
+    /// DIFF, TRUNC or SNAP was sent. Only transactions can follow.
+    Started,
 }
 
-/// A learner that is brought up to date.
+/// The state of one learner's sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CatchUp {
-    /// With what it was sent, it has everything up to here.
     reached: Zxid,
     stage: Stage,
 }
 
 impl CatchUp {
-    /// Of a learner whose log ends at `peer`. With nothing (-1) it gets a copy.
+    /// Starts the sync of a learner whose log ends at `peer`. A learner without data (-1) gets a snapshot.
     pub fn new(peer: Zxid) -> Self {
         CatchUp { reached: peer, stage: Stage::New }
     }
 
-    /// With what it was sent, it has everything up to here.
+    /// The learner's last zxid once it has received everything sent so far.
     pub fn reached(&self) -> Zxid {
         self.reached
     }
 
-    /// What comes next for a learner that `lacks` this behind what it has reached, when `newest` is the last transaction in the
-    /// tree, `tree` its zxid, and `decided` what a quorum has. `join` lets it have everything from here on: in the same moment, or it might lack more again.
+    /// Returns the next step for a learner that `lacks` this after [`CatchUp::reached`]. `newest` is the last
+    /// transaction in the tree, `tree` is the tree's zxid, and `decided` is the last committed zxid. `join` adds the
+    /// learner to the broadcast. It must see the same history as `lacks`, or the learner could have fallen behind
+    /// again.
     pub fn next(
         &mut self,
         lacks: Lacks,
@@ -79,39 +84,39 @@ impl CatchUp {
         join: impl FnOnce(Zxid) -> Option<Plan>,
     ) -> Result<Next, Violation> {
         Ok(match (self.stage, lacks) {
-            (Stage::CopyTurn(until), _) if tree < until.unwrap_or(decided) => {
-                self.stage = Stage::CopyTurn(until.or(Some(decided)));
+            (Stage::SnapPermit(until), _) if tree < until.unwrap_or(decided) => {
+                self.stage = Stage::SnapPermit(until.or(Some(decided)));
                 Next::Pause
             }
-            (Stage::CopyTurn(_), _) => {
-                *self = CatchUp { reached: newest, stage: Stage::Told };
+            (Stage::SnapPermit(_), _) => {
+                *self = CatchUp { reached: newest, stage: Stage::Started };
                 Next::Copy(Packet::bare(kind::SNAP, tree))
             }
-            (Stage::Told, Lacks::Everything) => {
+            (Stage::Started, Lacks::Everything) => {
                 return Err(Violation(format!("the transactions after {} are no longer available", self.reached)));
             }
-            (Stage::New | Stage::Turn, lacks) if self.needs_copy(&lacks) => {
-                self.stage = Stage::CopyTurn(None);
+            (Stage::New | Stage::DiffPermit, lacks) if self.needs_snapshot(&lacks) => {
+                self.stage = Stage::SnapPermit(None);
                 Next::Turn { by_copy: true }
             }
-            // To look into the files is work too, and much may happen until its turn comes.
+            // Reading the log files needs a permit too. Plan only after the wait, during which the history may advance.
             (Stage::New, _) => {
-                self.stage = Stage::Turn;
+                self.stage = Stage::DiffPermit;
                 Next::Turn { by_copy: false }
             }
             (_, Lacks::Files(to)) => {
                 let from = std::mem::replace(&mut self.reached, to);
-                Next::Files { head: self.head(kind::DIFF, to), from, to }
+                Next::Files { head: self.opening_packet(kind::DIFF, to), from, to }
             }
             (_, Lacks::Much(first)) => {
                 self.reached = first.last().map_or(self.reached, |(zxid, _)| *zxid);
                 let first = first.into_iter().flat_map(|(zxid, record)| Packet::history(zxid, record));
-                Next::Send(self.head(kind::DIFF, newest).into_iter().chain(first).collect())
+                Next::Send(self.opening_packet(kind::DIFF, newest).into_iter().chain(first).collect())
             }
             (stage, _) => match join(self.reached) {
-                Some(plan @ Plan::Diff { to, .. }) => Next::Joined(plan, self.head(kind::DIFF, to)),
-                Some(plan @ Plan::Trunc(last)) if stage != Stage::Told => {
-                    Next::Joined(plan, self.head(kind::TRUNC, last))
+                Some(plan @ Plan::Diff { to, .. }) => Next::Joined(plan, self.opening_packet(kind::DIFF, to)),
+                Some(plan @ Plan::Trunc(last)) if stage != Stage::Started => {
+                    Next::Joined(plan, self.opening_packet(kind::TRUNC, last))
                 }
                 Some(plan) => {
                     return Err(Violation(format!(
@@ -124,19 +129,20 @@ impl CatchUp {
         })
     }
 
-    /// The log files do not hold all that it lacks, or too much of it: it gets a copy.
+    /// Falls back to SNAP, because the log files lack some of the needed transactions or the DIFF would be too large.
     pub fn refused(&mut self) {
         *self = CatchUp::new(Zxid(-1));
     }
 
-    /// The first snapshot of a server may hold what no log does: who has nothing gets no files.
-    fn needs_copy(&self, lacks: &Lacks) -> bool {
+    /// A learner without data is never synchronized from the log files: a server's first snapshot may contain data that
+    /// is in no log.
+    fn needs_snapshot(&self, lacks: &Lacks) -> bool {
         matches!(lacks, Lacks::Everything) || matches!(lacks, Lacks::Files(_)) && self.reached <= Zxid::ZERO
     }
 
-    /// Tells it how it gets in step, once.
-    fn head(&mut self, how: i32, zxid: Zxid) -> Option<Packet> {
-        (std::mem::replace(&mut self.stage, Stage::Told) != Stage::Told).then(|| Packet::bare(how, zxid))
+    /// The packet that opens the sync, or `None` if one was already sent.
+    fn opening_packet(&mut self, packet_kind: i32, zxid: Zxid) -> Option<Packet> {
+        (std::mem::replace(&mut self.stage, Stage::Started) != Stage::Started).then(|| Packet::bare(packet_kind, zxid))
     }
 }
 
@@ -145,15 +151,15 @@ mod tests {
     use super::*;
     use crate::consensus::zab::History;
 
-    /// A leader that remembers `recent_max` transactions; a record is as long as its number.
-    struct Led(History);
+    /// A leader that retains `recent_max` transactions. The length of each record is the counter of its zxid.
+    struct TestLeader(History);
 
-    impl Led {
+    impl TestLeader {
         fn new(recent_max: usize, count: u32) -> Self {
-            let mut led = Led(History::new(Zxid::new(1, 0), recent_max));
-            led.0.awaited_max = 0;
-            led.writes(count);
-            led
+            let mut leader = TestLeader(History::new(Zxid::new(1, 0), recent_max));
+            leader.0.awaited_max = 0;
+            leader.writes(count);
+            leader
         }
 
         fn writes(&mut self, count: u32) {
@@ -165,27 +171,27 @@ mod tests {
             self.0.fast_forward();
         }
 
-        /// What comes next: a line for each packet, or for what else is to be done.
+        /// Takes the next step and describes it.
         fn next(&self, learner: &mut CatchUp) -> String {
             let (lacks, newest) = (self.0.lacks(learner.reached(), 10), self.0.newest());
-            let said = |packet: &Packet| match packet.kind {
+            let describe = |packet: &Packet| match packet.kind {
                 kind::DIFF => format!("DIFF {}", packet.zxid.counter()),
                 kind::TRUNC => format!("TRUNC {}", packet.zxid.counter()),
                 kind::SNAP => format!("SNAP {}", packet.zxid.counter()),
                 kind::PROPOSAL => format!("+{}", packet.zxid.counter()),
                 _ => String::new(),
             };
-            let head = |head: Option<Packet>| head.iter().map(|head| said(head) + ", ").collect::<String>();
+            let head = |head: Option<Packet>| head.iter().map(|head| describe(head) + ", ").collect::<String>();
             match learner.next(lacks, newest, self.0.applied(), self.0.decided(), |peer| Some(self.0.plan(peer))) {
-                Ok(Next::Turn { by_copy }) => if by_copy { "turn for a copy" } else { "turn" }.into(),
+                Ok(Next::Turn { by_copy }) => if by_copy { "SNAP permit" } else { "DIFF permit" }.into(),
                 Ok(Next::Pause) => "pause".into(),
                 Ok(Next::Send(packets)) => {
-                    packets.iter().map(said).filter(|said| !said.is_empty()).collect::<Vec<_>>().join(" ")
+                    packets.iter().map(describe).filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" ")
                 }
                 Ok(Next::Files { head: first, from, to }) => {
                     format!("{}files {}-{}", head(first), from.counter(), to.counter())
                 }
-                Ok(Next::Copy(first)) => format!("{}copy", head(Some(first))),
+                Ok(Next::Copy(first)) => format!("{}snapshot", head(Some(first))),
                 Ok(Next::Joined(_, first)) => format!("{}joins at {}", head(first), learner.reached().counter()),
                 Err(violation) => violation.0,
             }
@@ -193,85 +199,84 @@ mod tests {
     }
 
     #[test]
-    fn a_little_comes_with_joining() {
-        let led = Led::new(500, 3);
+    fn a_short_diff_is_sent_with_the_join() {
+        let leader = TestLeader::new(500, 3);
         for (peer, joins) in [(3, "DIFF 3, joins at 3"), (2, "DIFF 3, joins at 2"), (7, "TRUNC 3, joins at 7")] {
             let mut learner = CatchUp::new(Zxid::new(1, peer));
-            assert_eq!([led.next(&mut learner), led.next(&mut learner)], ["turn", joins]);
+            assert_eq!([leader.next(&mut learner), leader.next(&mut learner)], ["DIFF permit", joins]);
         }
     }
 
-    /// All of it at once would be more than may wait for a member.
+    /// The whole DIFF at once could exceed the limit of the learner's send queue.
     #[test]
-    fn much_comes_in_portions_under_one_head() {
-        let mut led = Led::new(500, 8);
+    fn a_long_diff_is_sent_in_batches_after_one_diff_packet() {
+        let mut leader = TestLeader::new(500, 8);
         let mut learner = CatchUp::new(Zxid::new(1, 1));
-        assert_eq!(led.next(&mut learner), "turn");
-        assert_eq!(led.next(&mut learner), "DIFF 8 +2 +3 +4 +5");
-        led.writes(1);
-        assert_eq!(led.next(&mut learner), "+6 +7");
-        led.writes(1);
-        assert_eq!(led.next(&mut learner), "+8 +9");
-        assert_eq!(led.next(&mut learner), "joins at 9");
+        assert_eq!(leader.next(&mut learner), "DIFF permit");
+        assert_eq!(leader.next(&mut learner), "DIFF 8 +2 +3 +4 +5");
+        leader.writes(1);
+        assert_eq!(leader.next(&mut learner), "+6 +7");
+        leader.writes(1);
+        assert_eq!(leader.next(&mut learner), "+8 +9");
+        assert_eq!(leader.next(&mut learner), "joins at 9");
     }
 
     #[test]
-    fn what_memory_does_not_hold_comes_from_files_also_behind_a_portion() {
-        let mut led = Led::new(4, 9);
+    fn evicted_transactions_come_from_the_log_files_even_after_a_batch() {
+        let mut leader = TestLeader::new(4, 9);
         let mut learner = CatchUp::new(Zxid::new(1, 2));
-        assert_eq!(led.next(&mut learner), "turn");
-        // Others write while it waits.
-        led.writes(1);
-        assert_eq!(led.next(&mut learner), "DIFF 10, files 2-10");
-        led.writes(3);
-        assert_eq!(led.next(&mut learner), "+11");
-        led.writes(9);
-        assert_eq!(led.next(&mut learner), "files 11-22");
-        assert_eq!(led.next(&mut learner), "joins at 22");
+        assert_eq!(leader.next(&mut learner), "DIFF permit");
+        // A write commits while the sync waits for its permit.
+        leader.writes(1);
+        assert_eq!(leader.next(&mut learner), "DIFF 10, files 2-10");
+        leader.writes(3);
+        assert_eq!(leader.next(&mut learner), "+11");
+        leader.writes(9);
+        assert_eq!(leader.next(&mut learner), "files 11-22");
+        assert_eq!(leader.next(&mut learner), "joins at 22");
     }
 
     #[test]
-    fn a_copy_comes_once_and_is_followed_by_what_happened_meanwhile() {
-        let mut led = Led::new(4, 9);
+    fn a_snapshot_is_sent_once_and_followed_by_later_commits() {
+        let mut leader = TestLeader::new(4, 9);
         let mut refused = CatchUp::new(Zxid::new(1, 2));
-        assert_eq!([led.next(&mut refused), led.next(&mut refused)], ["turn", "DIFF 9, files 2-9"]);
+        assert_eq!([leader.next(&mut refused), leader.next(&mut refused)], ["DIFF permit", "DIFF 9, files 2-9"]);
         refused.refused();
-        // Who has nothing gets no files: the first snapshot may hold what they do not.
+        // A learner without data needs SNAP: the first snapshot may contain data that is in no log.
         for mut learner in [refused, CatchUp::new(Zxid(-1)), CatchUp::new(Zxid::ZERO), CatchUp::new(Zxid::new(3, 0))] {
-            assert_eq!(led.next(&mut learner), "turn for a copy");
-            led.writes(1);
-            let last = led.0.last().counter();
-            assert_eq!(led.next(&mut learner), format!("SNAP {last}, copy"));
-            led.writes(6);
-            assert_eq!(led.next(&mut learner), format!("files {last}-{}", last + 6));
-            assert_eq!(led.next(&mut learner), format!("joins at {}", last + 6));
+            assert_eq!(leader.next(&mut learner), "SNAP permit");
+            leader.writes(1);
+            let last = leader.0.last().counter();
+            assert_eq!(leader.next(&mut learner), format!("SNAP {last}, snapshot"));
+            leader.writes(6);
+            assert_eq!(leader.next(&mut learner), format!("files {last}-{}", last + 6));
+            assert_eq!(leader.next(&mut learner), format!("joins at {}", last + 6));
         }
     }
 
-    /// The learner might be one of the few that have it on disk, and what it has goes with the copy.
+    /// The learner may be part of the quorum that logged a transaction, and the snapshot replaces its log.
     #[test]
-    fn a_copy_waits_until_the_tree_has_what_a_quorum_has() {
-        let mut led = Led::new(4, 9);
+    fn a_snapshot_waits_until_committed_transactions_are_applied() {
+        let mut leader = TestLeader::new(4, 9);
         let mut learner = CatchUp::new(Zxid(-1));
-        assert_eq!(led.next(&mut learner), "turn for a copy");
+        assert_eq!(leader.next(&mut learner), "SNAP permit");
         for decided in [12, 14] {
-            while led.0.last() < Zxid::new(1, decided) {
-                led.0.append(led.0.last().next(), Default::default()).unwrap();
+            while leader.0.last() < Zxid::new(1, decided) {
+                leader.0.append(leader.0.last().next(), Default::default()).unwrap();
             }
-            led.0.decide(Zxid::new(1, decided), |_, _| {});
-            assert_eq!(led.next(&mut learner), "pause");
+            leader.0.decide(Zxid::new(1, decided), |_, _| {});
+            assert_eq!(leader.next(&mut learner), "pause");
         }
-        led.0.synced(Zxid::new(1, 12));
-        led.0.advance(Zxid::new(1, 14), |_, _| {});
-        assert_eq!(led.next(&mut learner), "SNAP 12, copy", "it does not wait for ever");
+        leader.0.synced(Zxid::new(1, 12));
+        leader.0.advance(Zxid::new(1, 14), |_, _| {});
+        assert_eq!(leader.next(&mut learner), "SNAP 12, snapshot", "later commits do not extend the wait");
     }
 
-    /// What it was sent cannot be taken back by another head.
     #[test]
-    fn who_was_told_how_it_gets_in_step_is_told_nothing_else() {
+    fn a_started_diff_cannot_become_trunc_or_snap() {
         let mut learner = CatchUp::new(Zxid::new(1, 1));
-        let led = Led::new(500, 8);
-        assert_eq!([led.next(&mut learner), led.next(&mut learner)], ["turn", "DIFF 8 +2 +3 +4 +5"]);
+        let leader = TestLeader::new(500, 8);
+        assert_eq!([leader.next(&mut learner), leader.next(&mut learner)], ["DIFF permit", "DIFF 8 +2 +3 +4 +5"]);
         let (lacks, last) = (Lacks::Everything, Zxid::new(1, 8));
         assert!(learner.next(lacks, last, last, last, |_| unreachable!("it cannot join")).is_err());
         for plan in [Plan::Trunc(Zxid::new(1, 4)), Plan::Snap] {

@@ -1,6 +1,6 @@
-//! What a server has logged, applied, and still remembers (`ZKDatabase.committedLog` and the proposals behind it), across
-//! roles. A committed transaction is applied once it is in this server's own log, or earlier if the caller allows that
-//! because the disk is slow.
+//! The in-memory tail of a server's transaction history: recently applied transactions (`ZKDatabase.committedLog`) and
+//! the proposals after them. It is kept across role changes. A committed transaction is applied once it is in this
+//! server's own log, or earlier if the caller allows that because the disk is slow.
 
 use super::Violation;
 use crate::mutant::{self, Mutant};
@@ -11,74 +11,76 @@ use std::collections::VecDeque;
 /// Bytes of applied transactions that stay in memory. A learner that lacks older ones gets them from the log files.
 const RECENT_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes of transactions remembered beyond the usual number, for a learner that is being brought up to date.
+/// Bytes of applied transactions that stay in memory during a learner's sync, regardless of `commitLogCount`.
 const AWAITED_MAX: usize = 64 << 20;
 
-/// Memory that a leader's own disk may cost by being behind those of a quorum; from there on, the ensemble goes at its pace.
+/// Bytes that may wait for a leader's disk when it is slower than the quorum. Above this, commits wait for that disk.
 const LAG_MAX: usize = 64 << 20;
-/// What a transaction that is not applied yet takes beside its record, roughly: the request, and what it changes.
+/// Estimated memory of an unapplied transaction in addition to its record: the request and its outstanding changes.
 const OVERHEAD: usize = 1 << 10;
 
-/// How a learner is brought up to date (`LearnerHandler.syncFollower`).
+/// How a learner is synchronized (`LearnerHandler.syncFollower`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Plan {
-    /// What it lacks behind this transaction follows; the second is the last that follows.
+    /// DIFF: the learner's log is a prefix of this server's, and it receives the missing transactions.
     Diff {
-        /// The last that it has in common with this server.
+        /// The last transaction that both servers have.
         from: Zxid,
-        /// The last committed one.
+        /// The last committed transaction.
         to: Zxid,
     },
-    /// It must take back what comes after this transaction; the rest follows.
+    /// TRUNC: the learner truncates its log after this transaction, and then receives the missing transactions.
     Trunc(Zxid),
-    /// It gets everything.
+    /// SNAP: the learner replaces its data with a snapshot.
     Snap,
 }
 
-/// What a learner has to be sent before it can join with the little that is left.
+/// The data that a learner must receive before it can join the broadcast.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lacks {
-    /// Little: it may join.
+    /// None: the join itself sends the remaining transactions.
     Little,
-    /// More than can wait for it at once: these come first.
+    /// This batch of transactions, because too many are missing to queue them all at once.
     Much(Vec<(Zxid, Bytes)>),
-    /// Transactions up to this one that only the log files may hold.
+    /// The transactions up to this zxid, from the log files: memory does not reach back far enough.
     Files(Zxid),
-    /// A copy of everything.
+    /// A snapshot.
     Everything,
 }
 
-/// Transactions by their place on the way: appended, on disk, applied.
+/// The latest transactions, and how far they are logged, committed and applied.
 #[derive(Debug)]
 pub struct History {
-    /// Applied ones, for learners that were away.
+    /// Applied transactions, retained for DIFF syncs.
     recent: VecDeque<(Zxid, Bytes)>,
-    /// The one in front of them.
+    /// The zxid that precedes `recent`.
     before_recent: Zxid,
     recent_max: usize,
     recent_bytes: usize,
     recent_bytes_max: usize,
-    /// A learner is being brought up to date, and will lack what happens meanwhile.
-    awaited: bool,
-    /// Beyond the usual number, transactions of so many bytes in all are remembered then.
+    /// See [`History::await_learner`].
+    is_syncing_learner: bool,
+    /// Bytes of applied transactions that are retained during a learner's sync, regardless of their number.
     pub awaited_max: usize,
-    /// Handed to the log, not applied.
+    /// Transactions that were appended to the log and are not applied.
     pending: VecDeque<(Zxid, Bytes)>,
-    /// Their records.
+    /// The total size of the records in `pending`.
     pending_bytes: usize,
     logged: Zxid,
-    /// On a leader: where a quorum's disks are. Nobody is told to take back anything up to here.
+    /// On a leader: the last zxid that a quorum has logged. A TRUNC never removes a transaction up to here (D1).
     decided: Zxid,
     applied: Zxid,
-    /// The last applied transaction, or where the files ended at first: never the start of an own epoch.
+    /// The last applied transaction, or the zxid that was loaded from disk. [`History::begin_epoch`] does not change
+    /// it.
     newest: Zxid,
-    /// What the log has had to write since then.
-    due: Option<(Zxid, i64)>,
+    /// The zxid that the log must reach next, and since when. See [`History::stuck`].
+    log_target: Option<(Zxid, i64)>,
     applies_ahead: bool,
 }
 
 impl History {
-    /// Of a server whose log ends at `last`, all of it applied. Remembers `recent_max` transactions (`commitLogCount`).
+    /// The history of a server that has logged and applied everything up to `last`. It retains `recent_max` applied
+    /// transactions (`commitLogCount`).
     pub fn new(last: Zxid, recent_max: usize) -> Self {
         let (recent, pending) = (VecDeque::new(), VecDeque::new());
         History {
@@ -87,7 +89,7 @@ impl History {
             recent_max,
             recent_bytes: 0,
             recent_bytes_max: RECENT_BYTES_MAX,
-            awaited: false,
+            is_syncing_learner: false,
             awaited_max: AWAITED_MAX,
             pending,
             pending_bytes: 0,
@@ -95,12 +97,12 @@ impl History {
             decided: last,
             applied: last,
             newest: last,
-            due: None,
+            log_target: None,
             applies_ahead: false,
         }
     }
 
-    /// Everything anew, after the files were replaced.
+    /// Restarts the history at `last`, after the files were replaced or truncated. The limits stay.
     pub fn reset(&mut self, last: Zxid) {
         let (awaited_max, recent_bytes_max) = (self.awaited_max, self.recent_bytes_max);
         *self = History { awaited_max, recent_bytes_max, ..History::new(last, self.recent_max) };
@@ -132,15 +134,15 @@ impl History {
         self.applies_ahead && self.recent_bytes + unlogged() * OVERHEAD <= self.recent_bytes_max + LAG_MAX
     }
 
-    /// The transactions in memory after `behind` and up to `upto`. Unlogged ones are always in memory.
-    pub(super) fn zxids_in(&self, behind: Zxid, upto: Zxid) -> impl Iterator<Item = Zxid> {
-        let from = if behind < self.applied { self.retained_until(behind) } else { self.recent.len() };
-        let both = self.recent.range(from..).chain(self.pending_in(behind, upto));
+    /// The transactions in memory after `after` and up to `upto`. Unlogged ones are always in memory.
+    pub(super) fn zxids_in(&self, after: Zxid, upto: Zxid) -> impl Iterator<Item = Zxid> {
+        let from = if after < self.applied { self.retained_until(after) } else { self.recent.len() };
+        let both = self.recent.range(from..).chain(self.pending_in(after, upto));
         both.map(|(zxid, _)| *zxid).take_while(move |zxid| *zxid <= upto)
     }
 
     fn retains_too_much(&self) -> bool {
-        let is_awaited = self.awaited && self.recent_bytes <= self.awaited_max;
+        let is_awaited = self.is_syncing_learner && self.recent_bytes <= self.awaited_max;
         !is_awaited && (self.recent.len() > self.recent_max || self.recent_bytes > self.recent_bytes_max)
     }
 
@@ -149,12 +151,12 @@ impl History {
         self.pending.back().map_or(self.applied, |(zxid, _)| *zxid)
     }
 
-    /// The last one that is on this server's disk.
+    /// The last transaction that is durable in this server's log.
     pub fn logged(&self) -> Zxid {
         self.logged
     }
 
-    /// The last one that the tree has seen.
+    /// The last zxid that is applied to the tree.
     pub fn applied(&self) -> Zxid {
         self.applied
     }
@@ -164,7 +166,8 @@ impl History {
         &self.pending
     }
 
-    /// A transaction goes to the log. A hole must not be spread: it follows the last one, or begins an epoch.
+    /// Records that a transaction is appended to the log. Fails unless it directly follows the last transaction or is
+    /// the first of a later epoch, so that a gap is never replicated (C2, D7).
     pub fn append(&mut self, zxid: Zxid, record: Bytes) -> Result<(), Violation> {
         let last = self.last();
         if !zxid.follows(last) {
@@ -181,49 +184,51 @@ impl History {
         self.logged = self.logged.max(zxid);
     }
 
-    /// Where the log is, if for longer than this it has not written the next transaction, or on a leader what a quorum had by then: its
-    /// clients wait for that. To be asked again and again.
-    pub fn stuck(&mut self, now_ms: i64, patience_ms: i64) -> Option<Zxid> {
-        self.due = match self.due {
-            Some((due, since)) if self.logged < due => Some((due, since)),
+    /// Detects a stalled log, and returns the last logged zxid in that case. The log is stalled if it takes longer than
+    /// `timeout_ms` to reach its target: the next transaction, or on a leader the last commit at the time the target
+    /// was set, for which the leader's own clients wait. Call this periodically.
+    pub fn stuck(&mut self, now_ms: i64, timeout_ms: i64) -> Option<Zxid> {
+        self.log_target = match self.log_target {
+            Some((log_target, since)) if self.logged < log_target => Some((log_target, since)),
             _ => {
                 let next = self.zxids_in(self.logged, Zxid(i64::MAX)).next();
                 next.map(|next| (self.decided.max(next), now_ms))
             }
         };
-        self.due.filter(|(_, since)| now_ms - since > patience_ms).map(|_| self.logged)
+        self.log_target.filter(|(_, since)| now_ms - since > timeout_ms).map(|_| self.logged)
     }
 
-    /// As leader: everything up to `zxid` is on the disks of a quorum, and will be history whatever becomes of this server; `each` sees
-    /// what is news.
+    /// On a leader: marks everything up to `zxid` as committed. A quorum has logged it, so it survives the loss of this
+    /// server. Calls `each` for every newly committed transaction.
     pub fn decide(&mut self, zxid: Zxid, mut each: impl FnMut(Zxid, &Bytes)) {
         let before = std::mem::replace(&mut self.decided, zxid);
         self.pending_in(before, zxid).for_each(|(zxid, record)| each(*zxid, record));
     }
 
-    /// Transactions that are not applied, behind the first and up to the second.
-    fn pending_in(&self, behind: Zxid, upto: Zxid) -> impl DoubleEndedIterator<Item = &(Zxid, Bytes)> {
+    /// The unapplied transactions in the range (`after`, `upto`].
+    fn pending_in(&self, after: Zxid, upto: Zxid) -> impl DoubleEndedIterator<Item = &(Zxid, Bytes)> {
         let at = |limit| self.pending.partition_point(|(zxid, _)| *zxid <= limit);
-        let from = at(behind);
+        let from = at(after);
         self.pending.range(from..at(upto).max(from))
     }
 
-    /// Where a quorum's disks are, as a leader knows it; elsewhere what is applied.
+    /// On a leader, the last zxid that a quorum has logged. On a learner, the last applied zxid.
     pub fn decided(&self) -> Zxid {
         self.decided
     }
 
-    /// Whether so much waits to be applied that memory runs out if it goes on.
+    /// Whether the unapplied transactions exceed their memory limit.
     pub fn lags_behind(&self) -> bool {
         self.pending_bytes + self.pending.len() * OVERHEAD > LAG_MAX
     }
 
-    /// Proposals on which nothing is decided, oldest first.
+    /// The uncommitted proposals, oldest first.
     pub fn undecided(&self) -> impl Iterator<Item = &(Zxid, Bytes)> {
         self.pending_in(self.decided, Zxid(i64::MAX))
     }
 
-    /// Applies what is committed and on disk; `each` sees every transaction once. Returns how far, if that is news.
+    /// Marks the transactions that are committed and logged as applied, and calls `each` once for each of them. Returns
+    /// the last of them, if there is any.
     pub fn advance(&mut self, committed: Zxid, mut each: impl FnMut(Zxid, &Bytes)) -> Option<Zxid> {
         let logged = if self.may_apply_ahead() || mutant::is(Mutant::AppliedBeforeLogged) {
             Zxid(i64::MAX)
@@ -231,50 +236,60 @@ impl History {
             self.logged
         };
         let limit = committed.min(logged);
-        let mut news = None;
+        let mut newly_applied = None;
         while let Some((zxid, record)) = self.pending.pop_front_if(|(zxid, _)| *zxid <= limit) {
             each(zxid, &record);
             (self.applied, self.newest) = (zxid, zxid);
-            news = Some(zxid);
+            newly_applied = Some(zxid);
             self.pending_bytes -= record.len();
             self.recent_bytes += record.len();
             self.recent.push_back((zxid, record));
         }
+        assert!(
+            !self.pending.is_empty() || self.pending_bytes == 0,
+            "BOUNDED: {} bytes of no transaction",
+            self.pending_bytes
+        );
         while self.retains_too_much() {
             let Some((zxid, record)) = self.recent.pop_front_if(|(zxid, _)| *zxid <= self.logged) else { break };
             (self.before_recent, self.recent_bytes) = (zxid, self.recent_bytes - record.len());
         }
         self.decided = self.decided.max(self.applied);
-        news
+        newly_applied
     }
 
-    /// Whether a learner is being brought up to date: more is remembered then, or it would lack something again when it is done, and
-    /// depend on the log files.
-    pub fn await_learner(&mut self, awaited: bool) {
-        self.awaited = awaited;
+    /// Sets whether a learner is being synchronized. More transactions are retained meanwhile. Otherwise the learner
+    /// would be too far behind again at the end of its sync, and would depend on the log files.
+    pub fn await_learner(&mut self, is_syncing_learner: bool) {
+        self.is_syncing_learner = is_syncing_learner;
     }
 
-    /// The end of a role: what is on disk counts as history, as it would after a restart.
+    /// At the end of a role: applies all logged transactions, committed or not, as a restart would.
     pub fn fast_forward(&mut self) -> Option<Zxid> {
-        assert!(self.logged >= self.last(), "the log was not written out");
+        assert!(self.logged >= self.last(), "D9: the log ends at {}, before {}", self.logged, self.last());
         self.advance(Zxid(i64::MAX), |_, _| {})
     }
 
-    /// A leader's epoch begins: its zxid is nobody's transaction, yet the last that was seen.
+    /// Moves a leader's last zxid to the start of its epoch. That zxid has the counter 0 and belongs to no transaction.
     pub fn begin_epoch(&mut self, start: Zxid) {
-        assert!(self.pending.is_empty() && start >= self.applied, "epoch {start} begins on unfinished business");
+        assert!(
+            self.pending.is_empty() && start >= self.applied,
+            "I9: the epoch starts at {start} before the earlier history is applied"
+        );
         (self.applied, self.logged, self.decided) = (start, start, start);
     }
 
-    /// Undoes [`History::begin_epoch`] if no transaction has followed, as a restart would. The other members have never heard of that
-    /// zxid: to a new leader, this member would seem to be ahead of it, or to need a snapshot. Returns the last zxid.
+    /// Undoes [`History::begin_epoch`] if no transaction has followed, as a restart would. No other member has that
+    /// zxid in its log, so a new leader would conclude that this member is ahead or needs a snapshot. Returns the last
+    /// zxid.
     pub(crate) fn forget_epoch_start(&mut self) -> Zxid {
         assert!(self.pending.is_empty(), "transactions are not applied");
         (self.applied, self.logged, self.decided) = (self.newest, self.newest, self.newest);
         self.newest
     }
 
-    /// The oldest and the newest that is remembered; with nothing remembered, behind the last one.
+    /// The oldest and the newest retained zxid (`minCommittedLog`, `maxCommittedLog`). If no transaction is retained,
+    /// both are the last applied transaction.
     fn bounds(&self) -> (Zxid, Zxid) {
         match (self.recent.front(), self.recent.back()) {
             (Some(first), Some(last)) => (first.0, last.0),
@@ -282,25 +297,26 @@ impl History {
         }
     }
 
-    /// Whether a server whose log ends at `peer` lacks nothing but what is remembered, from the first of it. Not one that has nothing:
-    /// data may begin with a snapshot that is named after no transaction.
-    fn leads_up_to_memory(&self, peer: Zxid) -> bool {
-        let leads = |first: Zxid| peer.next() == first || peer == self.before_recent && peer > Zxid::ZERO;
-        self.recent.front().map_or(peer == self.newest, |(first, _)| leads(*first))
+    /// Whether a log that ends at `peer` directly precedes the retained transactions. Matching `before_recent` is not
+    /// enough for an empty log: this server's data may begin with a snapshot at zxid 0.
+    fn adjoins_retained(&self, peer: Zxid) -> bool {
+        let adjoins = |first: Zxid| peer.next() == first || peer == self.before_recent && peer > Zxid::ZERO;
+        self.recent.front().map_or(peer == self.newest, |(first, _)| adjoins(*first))
     }
 
-    /// The newest logged transaction in memory, if a learner at `peer` may lack some that only the log files hold. Once it has that one,
-    /// as many may follow as memory holds before it lacks anything again.
+    /// If a learner at `peer` may need transactions that are only in the log files, returns the zxid up to which to
+    /// read them. This is the newest logged transaction in memory, not the oldest, so that the learner stays within the
+    /// retained range for as many further commits as possible.
     pub fn missing_from_memory(&self, peer: Zxid) -> Option<Zxid> {
         let (min, mut max) = self.bounds();
         if max > self.logged {
             max = self.retained_until(self.logged).checked_sub(1).map_or(self.before_recent, |at| self.recent[at].0);
         }
-        (peer != self.applied && peer < min && !self.leads_up_to_memory(peer)).then_some(max)
+        (peer != self.applied && peer < min && !self.adjoins_retained(peer)).then_some(max)
     }
 
-    /// What a learner whose log ends at `peer` lacks, when it should be sent no more than about `portion` bytes at once.
-    pub fn lacks(&self, peer: Zxid, portion: usize) -> Lacks {
+    /// The data to send next to a learner whose log ends at `peer`. A batch has about `batch_bytes` bytes at most.
+    pub fn lacks(&self, peer: Zxid, batch_bytes: usize) -> Lacks {
         if let Some(newest) = self.missing_from_memory(peer) {
             return Lacks::Files(newest);
         }
@@ -310,7 +326,7 @@ impl History {
             Plan::Diff { from, .. } => {
                 let mut bytes = 0;
                 let fits = |(_, record): &&(Zxid, Bytes)| {
-                    let fits = bytes < portion;
+                    let fits = bytes < batch_bytes;
                     bytes += record.len();
                     fits
                 };
@@ -323,12 +339,12 @@ impl History {
         }
     }
 
-    /// The last applied transaction; the start of an epoch is none.
+    /// The last applied transaction. Unlike [`History::applied`], it ignores the start of this leader's epoch.
     pub fn newest(&self) -> Zxid {
         self.newest
     }
 
-    /// How a learner whose log ends at `peer` gets in step.
+    /// Chooses DIFF, TRUNC or SNAP for a learner whose log ends at `peer`, using only the transactions in memory.
     pub fn plan(&self, peer: Zxid) -> Plan {
         let (min, max) = self.bounds();
         let starts_epoch = peer.counter() == 0;
@@ -338,11 +354,12 @@ impl History {
         }
         let to = if decided > self.applied { decided } else { max };
         if peer > max && !starts_epoch {
-            // The original cuts behind the first transaction that is not before the one it is told: it has to be one.
+            // The learner has uncommitted proposals. A Java learner truncates after the first transaction at or above
+            // the zxid in TRUNC, so that zxid must be a real transaction and not the start of an epoch.
             let last = if peer > to { to } else { max };
             return if last.counter() == 0 { Plan::Snap } else { Plan::Trunc(last) };
         }
-        if self.leads_up_to_memory(peer) {
+        if self.adjoins_retained(peer) {
             return Plan::Diff { from: peer, to };
         }
         if peer < min || peer > max {
@@ -351,15 +368,15 @@ impl History {
         let at = self.recent.partition_point(|(zxid, _)| *zxid < peer);
         match (self.recent.get(at), at.checked_sub(1).and_then(|before| self.recent.get(before))) {
             (Some((zxid, _)), _) if *zxid == peer => Plan::Diff { from: peer, to },
-            // The start of an epoch: the learner has everything before it, which ends at the one before.
+            // A learner at the start of an epoch has all transactions of the earlier epochs.
             (Some(_), Some((before, _))) if starts_epoch => Plan::Diff { from: *before, to },
-            // It has one that never became history: cut before it, unless that was in another epoch.
+            // The learner's last transaction was never committed. As in Java, TRUNC does not cross an epoch boundary.
             (Some((next, _)), Some((before, _))) if next.epoch() == peer.epoch() => Plan::Trunc(*before),
             _ => Plan::Snap,
         }
     }
 
-    /// What is remembered behind `from`, and what is decided.
+    /// The committed transactions in memory after `from`, applied or not.
     pub fn after(&self, from: Zxid) -> impl DoubleEndedIterator<Item = &(Zxid, Bytes)> {
         let recent = self.recent.range(self.recent.partition_point(|(zxid, _)| *zxid <= from)..);
         recent.chain(self.pending_in(from, self.decided))
@@ -386,21 +403,21 @@ mod tests {
     }
 
     #[test]
-    fn plans_are_those_of_the_original() {
+    fn plans_match_the_java_server() {
         let mut history = history(&[(1, 1), (1, 2), (1, 3), (2, 1), (2, 2)]);
         for (peer, plan) in [
             (z(2, 2), Plan::Diff { from: z(2, 2), to: z(2, 2) }),
             (z(1, 1), Plan::Diff { from: z(1, 1), to: z(2, 2) }),
             (z(1, 3), Plan::Diff { from: z(1, 3), to: z(2, 2) }),
             (z(2, 3), Plan::Trunc(z(2, 2))),
-            // It has one of epoch 1 that nobody else has, and the next is of another epoch.
+            // The learner has an uncommitted transaction of epoch 1, and the next committed one is of epoch 2.
             (z(1, 4), Plan::Snap),
             (z(2, 0), Plan::Diff { from: z(1, 3), to: z(2, 2) }),
             (z(1, 0), Plan::Diff { from: z(1, 0), to: z(2, 2) }),
             (z(0, 9), Plan::Snap),
             (Zxid::ZERO, Plan::Snap),
             (z(3, 0), Plan::Snap),
-            // It says that it has nothing.
+            // The learner reports that it has no data.
             (Zxid(-1), Plan::Snap),
         ] {
             assert_eq!(history.plan(peer), plan, "{peer}");
@@ -415,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_remembers_nothing_lets_nobody_in_who_lacks_something() {
+    fn without_retained_transactions_a_lagging_learner_needs_files_or_a_snapshot() {
         let mut history = History::new(z(1, 5), 500);
         assert_eq!(history.plan(z(1, 4)), Plan::Snap, "the last one is on disk, and not in memory");
         assert_eq!(history.missing_from_memory(z(1, 4)), Some(z(1, 5)));
@@ -423,33 +440,33 @@ mod tests {
         history.begin_epoch(z(2, 0));
         assert_eq!(history.plan(z(1, 5)), Plan::Diff { from: z(1, 5), to: z(1, 5) });
         assert_eq!((history.plan(z(1, 4)), history.missing_from_memory(z(1, 4))), (Plan::Snap, Some(z(1, 5))));
-        // What was proposed in this epoch, and is not committed, is taken back to a transaction that the other has.
+        // An uncommitted proposal of this epoch is truncated to a real transaction, not to the start of the epoch.
         assert_eq!(history.plan(z(2, 1)), Plan::Trunc(z(1, 5)));
     }
 
     /// A leader whose disk is slower than those of the others would keep its own clients waiting, longer and longer.
     #[test]
-    fn a_log_that_writes_on_is_stuck_when_it_is_too_far_behind_a_quorum() {
+    fn a_progressing_log_is_stalled_when_it_is_too_far_behind_the_quorum() {
         let mut history = History::new(Zxid::ZERO, 500);
         (1..=9).for_each(|counter| history.append(z(1, counter), Bytes::new()).unwrap());
-        let mut asked = |logged, decided, now_ms| {
+        let mut check = |logged, decided, now_ms| {
             history.synced(z(1, logged));
             history.decide(z(1, decided), |_, _| {});
             history.stuck(now_ms, 10)
         };
-        assert_eq!(asked(1, 5, 0), None);
-        assert_eq!(asked(2, 6, 10), None);
-        assert_eq!(asked(4, 7, 11), Some(z(1, 4)), "a quorum had the fifth long ago");
-        assert_eq!(asked(5, 7, 12), None, "it has that, and is to have the seventh now");
-        assert_eq!(asked(7, 7, 22), None);
-        assert_eq!(asked(7, 7, 33), Some(z(1, 7)), "it has stood still since");
-        assert_eq!(asked(9, 9, 34), None);
-        assert_eq!(asked(9, 9, 99), None, "there is nothing to write");
+        assert_eq!(check(1, 5, 0), None);
+        assert_eq!(check(2, 6, 10), None);
+        assert_eq!(check(4, 7, 11), Some(z(1, 4)), "a quorum had the fifth long ago");
+        assert_eq!(check(5, 7, 12), None, "the target is now the seventh");
+        assert_eq!(check(7, 7, 22), None);
+        assert_eq!(check(7, 7, 33), Some(z(1, 7)), "no progress within the timeout");
+        assert_eq!(check(9, 9, 34), None);
+        assert_eq!(check(9, 9, 99), None, "there is nothing to write");
     }
 
-    /// A copy was thrown away when the first write of a term came while it was sent.
+    /// The first write of an epoch must not invalidate a snapshot that is being sent.
     #[test]
-    fn who_has_all_but_the_first_write_of_a_term_gets_that() {
+    fn a_learner_at_the_end_of_the_previous_epoch_gets_a_diff() {
         let mut history = History::new(z(1, 5), 2);
         history.begin_epoch(z(2, 0));
         for (counter, last) in [(1, z(1, 5)), (2, z(1, 5)), (3, z(2, 1))] {
@@ -462,20 +479,20 @@ mod tests {
         assert_eq!(
             history.missing_from_memory(z(1, 5)),
             Some(z(2, 3)),
-            "it is not the last one in front of memory any more"
+            "the learner's log no longer adjoins the retained transactions"
         );
     }
 
-    /// A Java member would keep the first transaction behind the start of an epoch, which nobody else has.
+    /// A Java learner would keep the first transaction of that epoch, which was never committed.
     #[test]
-    fn nothing_is_taken_back_up_to_the_start_of_an_epoch() {
+    fn trunc_never_targets_the_start_of_an_epoch() {
         let mut history = History::new(z(3, 0), 500);
         history.begin_epoch(z(4, 0));
         assert_eq!(history.plan(z(3, 1)), Plan::Snap);
         assert_eq!(History::new(Zxid::ZERO, 500).plan(z(1, 1)), Plan::Snap);
     }
 
-    /// While it was sent what memory does not hold, others have written: it must not lack something again at once.
+    /// Commits during a sync from the log files must not put the learner outside the retained range at once.
     #[test]
     fn a_member_that_gets_transactions_from_files_keeps_up_with_writes() {
         let mut history = History::new(Zxid::ZERO, 4);
@@ -491,9 +508,9 @@ mod tests {
         assert_eq!(history.plan(reached), Plan::Diff { from: reached, to: Zxid::new(1, 13) });
     }
 
-    /// A copy takes longer than five hundred writes do, and the files may be slow to read, or damaged.
+    /// Sending a snapshot takes longer than 500 writes, and the log files may be slow to read or damaged.
     #[test]
-    fn what_happens_while_a_member_is_brought_up_to_date_is_remembered() {
+    fn more_transactions_are_retained_during_a_sync() {
         let mut history = History::new(z(1, 0), 4);
         let write = |history: &mut History, counters: std::ops::RangeInclusive<u32>, size: usize| {
             counters.for_each(|counter| history.append(z(1, counter), vec![0; size].into()).unwrap());
@@ -514,13 +531,13 @@ mod tests {
     #[test]
     fn bounded_retained_transactions_are_limited_in_bytes() {
         let record = Bytes::from(vec![0; 1 << 20]);
-        for (limit, awaited, retained) in
+        for (limit, is_syncing_learner, retained) in
             [(usize::MAX, false, 32), (8 << 20, false, 8), (8 << 20, true, 8), (1, false, 0)]
         {
             let mut history = History::new(Zxid::ZERO, 500);
             history.limit_bytes(limit);
             history.reset(z(1, 0));
-            history.await_learner(awaited);
+            history.await_learner(is_syncing_learner);
             (1..=100).for_each(|counter| history.append(z(1, counter), record.clone()).unwrap());
             history.synced(z(1, 100));
             history.fast_forward();
@@ -530,28 +547,28 @@ mod tests {
         }
     }
 
-    /// All of it at once would be more than may wait for a member, which was cut off and came back for ever.
+    /// The whole DIFF at once could overflow the send queue, and the learner would be disconnected at every attempt.
     #[test]
-    fn a_member_that_lacks_much_gets_it_in_portions() {
+    fn a_long_diff_is_split_into_batches() {
         let mut history = History::new(z(1, 0), 500);
         for counter in 1..=9 {
             history.append(z(1, counter), vec![0; 10].into()).unwrap();
         }
         history.synced(z(1, 9));
         history.fast_forward();
-        let (mut reached, mut portions) = (z(1, 1), Vec::new());
-        while let Lacks::Much(portion) = history.lacks(reached, 25) {
-            portions.push(portion.len());
-            reached = portion.last().unwrap().0;
+        let (mut reached, mut batches) = (z(1, 1), Vec::new());
+        while let Lacks::Much(batch) = history.lacks(reached, 25) {
+            batches.push(batch.len());
+            reached = batch.last().unwrap().0;
         }
-        assert_eq!((portions, reached), (vec![3, 3], z(1, 7)));
+        assert_eq!((batches, reached), (vec![3, 3], z(1, 7)));
         assert_eq!(history.lacks(reached, 25), Lacks::Little);
         assert_eq!(history.lacks(z(3, 0), 25), Lacks::Everything);
         assert_eq!(History::new(z(1, 5), 500).lacks(z(1, 2), 25), Lacks::Files(z(1, 5)));
     }
 
     #[test]
-    fn a_peer_in_a_gap_of_its_own_epoch_is_cut_before_it() {
+    fn a_learner_in_a_gap_of_its_own_epoch_is_truncated() {
         let mut history = History::new(Zxid::ZERO, 500);
         history.recent = [1, 2, 5].map(|counter| (Zxid::new(1, counter), Bytes::new())).into();
         history.applied = Zxid::new(1, 5);
@@ -570,7 +587,7 @@ mod tests {
         assert_eq!(history.advance(Zxid(5), |zxid, _| seen.push(zxid)), Some(Zxid(5)));
         assert_eq!(history.advance(Zxid(7), |zxid, _| seen.push(zxid)), Some(Zxid(6)));
         assert_eq!((seen, history.recent.len()), (vec![Zxid(5), Zxid(6)], 1));
-        assert!(history.append(Zxid(9), Bytes::new()).is_err(), "a hole");
+        assert!(history.append(Zxid(9), Bytes::new()).is_err(), "a gap");
         assert!(history.append(Zxid(7), Bytes::new()).is_err(), "twice");
         assert!(history.append(Zxid::new(1, 2), Bytes::new()).is_err(), "an epoch begins with 1");
         assert!(history.append(Zxid::new(1, 1), Bytes::new()).is_ok());

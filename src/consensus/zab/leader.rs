@@ -1,5 +1,5 @@
-//! A term as leader (`Leader`, `LearnerHandler`): agree on an epoch, agree that this history is the one, bring learners in
-//! step; then it broadcasts.
+//! Zab's leader for one epoch (`Leader`, `LearnerHandler`). This file has the state, the packet dispatch, the
+//! synchronization phase and the timeouts. The other two phases are in `discovery` and `broadcast`.
 
 mod broadcast;
 mod discovery;
@@ -14,40 +14,41 @@ use crate::mutant::{self, Mutant};
 use crate::wire::jute::Reader;
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
-use doubts::Doubts;
+use doubts::LeadershipChecks;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use doubts::Client;
 pub(crate) use safeguards::{Safeguards, Shortfall};
 
-/// So many numbers of an epoch are left unused: a term ends before it runs out of them.
+/// The leader steps down when only this many zxids of its epoch are left, so that the counter never overflows.
 const ZXIDS_LEFT: u32 = 1 << 24;
 
-/// A term moves the epoch no further than this, whatever members say: there are only 2^31, and one that was taken up is gone for good.
-/// Who really is further ahead does not accept the epoch, and is reached by later terms.
+/// The most by which learners can raise the epoch in one discovery. There are only 2^31 epochs and none can be reused,
+/// so one packet must not exhaust them. A learner that really is further ahead rejects the epoch, until later elections
+/// reach its own.
 const EPOCHS_AHEAD_MAX: i64 = 1 << 16;
 
-/// Who votes, and the text that says so.
+/// A quorum configuration, as the leader needs it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
     /// The voters.
     pub voters: Voters,
-    /// The configuration, as it travels.
+    /// The serialized configuration, as sent in NEWLEADER.
     pub text: Bytes,
-    /// Its version: the zxid of the transaction that made it.
+    /// The version: the zxid of the reconfig transaction.
     pub version: i64,
-    /// Whether the server that leads votes in it, and can be reached where it was.
+    /// Whether the current leader can stay the leader: it is a voter in this configuration, at the same quorum address.
     pub leads_on: bool,
 }
 
-/// What becomes the active configuration together with the history that a term begins with.
+/// The configuration that a new leader activates when a quorum has acknowledged NEWLEADER.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Pending {
-    /// Nothing: it is active already.
+    /// None: the active configuration stays.
     Nothing,
-    /// A configuration that was proposed when an earlier term ended.
+    /// A configuration that was proposed in an earlier epoch and is not active yet.
     Proposed(Membership),
-    /// The active one has never had a version, and gets that of the epoch (`Leader.lead`).
+    /// The active configuration has no version yet, and gets the first zxid of the epoch (`Leader.lead`).
     Unversioned,
 }
 
@@ -62,42 +63,42 @@ impl Membership {
     }
 }
 
-/// How far the term has come.
+/// The leader's phase. Zab's discovery phase is split into its two round trips.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// A quorum has to tell which epochs it has accepted.
+    /// Waiting for FOLLOWERINFO, with the accepted epoch, from a quorum.
     Discovery,
-    /// A quorum has to accept the epoch.
+    /// Waiting for ACKEPOCH from a quorum.
     Accepting,
-    /// A quorum has to have this history on disk.
+    /// Waiting for a quorum to log the leader's history and acknowledge NEWLEADER.
     Synchronization,
     /// Transactions are proposed.
     Broadcast,
 }
 
-/// How far a learner has come.
+/// A learner's progress through the handshake with this leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// It has to say who it is.
+    /// Waiting for FOLLOWERINFO or OBSERVERINFO.
     Greeting,
-    /// It waits for the epoch.
+    /// The leader has not chosen the new epoch yet.
     Waiting,
-    /// It has to accept the epoch.
+    /// LEADERINFO was sent. Waiting for ACKEPOCH.
     Accepting,
-    /// It waits until the leader is agreed upon; its log ends here.
+    /// ACKEPOCH arrived with this last zxid. Waiting for the rest of the quorum.
     Accepted(Zxid),
-    /// It is about to be brought up to date.
+    /// The caller is sending the sync, and has not called [`Leader::join`] yet.
     Joining,
-    /// It has to say that everything up to here is on its disk.
+    /// Waiting for the ACK of NEWLEADER, which confirms that the learner has logged everything up to this zxid.
     Synchronizing(Zxid),
-    /// It waits for the others.
+    /// The learner has acknowledged NEWLEADER. Waiting for the rest of the quorum.
     Ready,
-    /// It serves.
+    /// UPTODATE was sent, so the learner may serve clients.
     Serving,
 }
 
 impl Step {
-    /// What the leader waits for, for messages.
+    /// The event that the leader waits for, as named in error messages.
     fn awaited(self) -> &'static str {
         match self {
             Step::Greeting => "FOLLOWERINFO or OBSERVERINFO",
@@ -118,13 +119,13 @@ impl Step {
 /// Numbers of learners.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Learners {
-    /// All that have said who they are.
+    /// Learners that have sent FOLLOWERINFO or OBSERVERINFO.
     pub connected: usize,
-    /// Those that acknowledge what is proposed.
+    /// Followers that receive proposals.
     pub followers: usize,
-    /// Those among them that are in no configuration yet.
+    /// The subset of `followers` that does not vote in the active configuration.
     pub without_vote: usize,
-    /// Those that get what is committed.
+    /// Observers that receive commits.
     pub observers: usize,
 }
 
@@ -133,81 +134,82 @@ struct Link {
     member: ServerId,
     observer: bool,
     step: Step,
-    /// When its patience ends in this step.
+    /// When the current step times out.
     deadline_ms: i64,
-    /// A proposal that it has not acknowledged, and since when it has acknowledged none.
+    /// An unacknowledged proposal, and the time since which the learner's ACKs have made no progress.
     awaited: Option<(Zxid, i64)>,
     acked: Zxid,
-    /// The last round of [`Doubts`] that it has answered.
+    /// The last round of [`LeadershipChecks`] that the learner has answered.
     round: i64,
-    /// Questions of its own that wait there.
-    doubts: usize,
-    /// The last commit came before its acknowledgement.
+    /// The number of this learner's REVALIDATE requests that wait for a leadership check.
+    revalidations: usize,
+    /// The last transaction was committed before this learner acknowledged it.
     done_without: bool,
     /// A later connection has the same server id.
     is_replaced: bool,
 }
 
 impl Link {
-    /// Whether it is being brought up to date, and not for too long: it would have to begin again if its leader left, but meanwhile
-    /// writes wait for it.
+    /// Whether the learner's sync is being sent and has not timed out. Such a learner keeps the leader from stepping
+    /// down, which would restart the sync. The time is limited because writes may be waiting for this learner.
     fn joins(&self, now_ms: i64) -> bool {
         self.step == Step::Joining && now_ms < self.deadline_ms
     }
 
-    /// Whether proposals go to it.
+    /// Whether the learner receives the broadcast: PROPOSAL and COMMIT, or INFORM for an observer.
     fn gets_proposals(&self) -> bool {
         let late = mutant::is(Mutant::ForwardingLate);
         matches!(self.step, Step::Ready | Step::Serving) || matches!(self.step, Step::Synchronizing(_)) && !late
     }
 }
 
-/// A leader.
+/// The state machine of a leader, from its election until it steps down.
 #[derive(Debug)]
 pub struct Leader {
     me: ServerId,
     active: Membership,
-    /// A reconfiguration on its way: from this zxid on, transactions want a quorum of both.
+    /// A proposed reconfiguration. From this zxid on, a commit needs quorums of both configurations (D12).
     next: Option<(Zxid, Membership)>,
     times: Times,
     history: History,
-    /// Where the history ends with which the term began, and its epoch.
+    /// This server's `currentEpoch` and last zxid when it was elected (`Leader.leaderStateSummary`).
     initial: (i64, Zxid),
     phase: Phase,
     epoch: i64,
-    /// The latest epoch of another member that this term goes behind.
-    believed_max: i64,
-    /// Members that told an epoch, and whether they acknowledge transactions.
-    told: BTreeMap<ServerId, bool>,
-    /// Voters that accepted the epoch.
+    /// A learner's accepted epoch counts only up to this value. See [`EPOCHS_AHEAD_MAX`].
+    credible_epoch_max: i64,
+    /// The members that have reported their accepted epoch in discovery. The value is false for an observer.
+    reported: BTreeMap<ServerId, bool>,
+    /// The members whose ACKEPOCH counts. The value is false for an observer.
     accepted: BTreeMap<ServerId, bool>,
     safeguards: Safeguards,
     /// Members that have no data of this ensemble.
     empty: BTreeSet<ServerId>,
-    /// Where each voter's disk is, as far as it said so in this term by its present connection.
+    /// The last zxid that each voter has acknowledged on its latest connection. Includes this server's own log.
     logged: BTreeMap<ServerId, Zxid>,
     links: BTreeMap<LinkId, Link>,
     committed: Zxid,
-    /// Each waits for a transaction and for a round of pings.
+    /// Forwarded `sync` requests. Each waits for the commit of a transaction and for a round of pings.
     syncs: VecDeque<(Zxid, i64, LinkId)>,
-    doubts: Doubts,
+    checks: LeadershipChecks,
     phase_deadline_ms: i64,
     next_ping_ms: i64,
-    /// When a quorum was last heard.
+    /// The last time at which a quorum followed this leader.
     healthy_ms: i64,
-    /// What becomes active with the history.
+    /// The configuration to activate with this epoch. Discovery moves it to `next`.
     pending: Pending,
-    /// Another leads on: nothing is committed here any more. Learners go when they hear of it; since when they may.
+    /// Set once a reconfiguration has designated another leader. This server then commits nothing more, and waits for
+    /// its learners to disconnect. The inner value is the start of that wait, which the next tick sets.
     retired: Option<Option<i64>>,
-    /// An oracle lets this server go on without the other one of two.
+    /// The oracle allows this server to continue without the other of two voters.
     granted: bool,
-    /// When a voter that elected this leader was heard to be in another election.
+    /// When a voter that elected this leader was first seen in another election.
     abandoned_ms: Option<i64>,
     ended: bool,
 }
 
 impl Leader {
-    /// Begins a term. `history` has applied everything it has.
+    /// Starts discovery after this server was elected. All transactions in `history` must be applied.
     #[allow(clippy::too_many_arguments)]
     pub fn new(
         me: ServerId,
@@ -237,19 +239,20 @@ impl Leader {
             empty: BTreeSet::from_iter((epochs.current <= 0).then_some(me)),
             initial: (epochs.current, history.last()),
             epoch: epochs.accepted + 1,
-            believed_max: epochs.accepted + EPOCHS_AHEAD_MAX,
+            credible_epoch_max: epochs.accepted + EPOCHS_AHEAD_MAX,
             phase_deadline_ms: now_ms + times.init_ms,
             next_ping_ms: now_ms,
             healthy_ms: now_ms,
             pending,
-            ..Leader::bare(me, active, history, times)
+            ..Leader::initial_state(me, active, history, times)
         };
-        leader.told.insert(me, true);
-        leader.settle_epoch(now_ms, out);
+        leader.reported.insert(me, true);
+        leader.try_choose_epoch(now_ms, out);
         leader
     }
 
-    /// A standalone server: it serves at once, alone, in the epoch of its files, and remembers nothing for others.
+    /// A standalone server: a quorum of one that serves at once in the epoch of `last`, and retains no transactions for
+    /// learners.
     pub fn alone(me: ServerId, last: Zxid) -> Self {
         let times = Times { tick_ms: i64::MAX, init_ms: i64::MAX, sync_ms: i64::MAX };
         let active = Membership { voters: Voters::majority([me]), text: Bytes::new(), version: 0, leads_on: true };
@@ -257,12 +260,12 @@ impl Leader {
             phase: Phase::Broadcast,
             epoch: i64::from(last.epoch()),
             logged: BTreeMap::from([(me, last)]),
-            ..Leader::bare(me, active, History::new(last, 0), times)
+            ..Leader::initial_state(me, active, History::new(last, 0), times)
         }
     }
 
-    /// Before anything was said, and without an end to its patience.
-    fn bare(me: ServerId, active: Membership, history: History, times: Times) -> Self {
+    /// The initial state, without deadlines.
+    fn initial_state(me: ServerId, active: Membership, history: History, times: Times) -> Self {
         Leader {
             me,
             active,
@@ -273,15 +276,15 @@ impl Leader {
             history,
             phase: Phase::Discovery,
             epoch: 0,
-            believed_max: 0,
-            told: BTreeMap::new(),
+            credible_epoch_max: 0,
+            reported: BTreeMap::new(),
             accepted: BTreeMap::new(),
             safeguards: Safeguards::default(),
             empty: BTreeSet::new(),
             logged: BTreeMap::new(),
             links: BTreeMap::new(),
             syncs: VecDeque::new(),
-            doubts: Doubts::default(),
+            checks: LeadershipChecks::default(),
             phase_deadline_ms: i64::MAX,
             next_ping_ms: i64::MAX,
             healthy_ms: 0,
@@ -298,12 +301,12 @@ impl Leader {
         self.history
     }
 
-    /// What is remembered, and what is on its way.
+    /// The retained and the outstanding transactions.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// The epoch of this term, once it is agreed on.
+    /// This leader's epoch, once discovery has chosen it.
     pub fn epoch(&self) -> Option<i64> {
         (self.phase != Phase::Discovery).then_some(self.epoch)
     }
@@ -313,7 +316,7 @@ impl Leader {
         self.phase == Phase::Broadcast
     }
 
-    /// Who learns from this leader (`LeaderZooKeeperServer.registerMetrics`).
+    /// Counts the learners, for the metrics (`LeaderZooKeeperServer.registerMetrics`).
     pub fn count(&self) -> Learners {
         let synced =
             |observer: bool| self.links.values().filter(move |link| link.gets_proposals() && link.observer == observer);
@@ -325,20 +328,20 @@ impl Leader {
         }
     }
 
-    /// Observers that get what is committed, by their links.
+    /// The link and id of each observer that receives commits.
     pub fn observers(&self) -> impl Iterator<Item = (LinkId, ServerId)> + '_ {
         let observing = self.links.iter().filter(|(_, link)| link.observer && link.gets_proposals());
         observing.map(|(id, link)| (*id, link.member))
     }
 
-    /// Members that acknowledge what is proposed now, or will in a moment, this one included: a new configuration needs a quorum of them.
-    /// Observers do not, so it could never be committed with them (`Leader.isQuorumSynced`).
+    /// This server and the followers that receive proposals. A new configuration needs a quorum of them. Observers are
+    /// excluded: they send no ACK, so they cannot help to commit it (`Leader.isQuorumSynced`).
     pub fn in_step(&self) -> impl Iterator<Item = ServerId> + '_ {
         let voting = self.links.values().filter(|link| !link.observer && link.gets_proposals());
         std::iter::once(self.me).chain(voting.map(|link| link.member))
     }
 
-    /// The voters that serve clients, each after the last transaction that it has logged.
+    /// The last acknowledged zxid and the id of each voting follower that serves clients.
     pub(crate) fn voting_followers(&self) -> impl Iterator<Item = (Zxid, ServerId)> + '_ {
         let votes =
             |link: &&Link| link.step == Step::Serving && !link.observer && self.active.voters.contains(link.member);
@@ -350,22 +353,22 @@ impl Leader {
         self.links.iter().filter(|(_, link)| link.step == Step::Serving).map(|(id, _)| *id)
     }
 
-    /// Who is at the other end of a link, once it said so.
+    /// The server id of the learner on a link, once the learner has sent it.
     pub fn member(&self, link: LinkId) -> Option<ServerId> {
         self.links.get(&link).map(|link| link.member).filter(|member| *member >= 0)
     }
 
-    /// Whether a later connection has come with the server id of this one.
+    /// Whether a newer connection has presented the same server id as this link.
     pub(crate) fn is_replaced(&self, link: LinkId) -> bool {
         self.links.get(&link).is_some_and(|link| link.is_replaced)
     }
 
-    /// Whether who is at the other end of a link acknowledges what is proposed.
+    /// Whether the learner on a link connected as a follower, and so acknowledges proposals.
     pub fn votes(&self, link: LinkId) -> bool {
         self.links.get(&link).is_some_and(|link| !link.observer)
     }
 
-    /// Syncs that wait for a transaction.
+    /// The number of forwarded `sync` requests that are not answered yet.
     pub fn pending_syncs(&self) -> usize {
         self.syncs.len()
     }
@@ -376,12 +379,12 @@ impl Leader {
         self.links.iter().filter(|(_, link)| link.done_without).map(|(id, _)| *id)
     }
 
-    /// Whether a reconfiguration is on its way.
+    /// Whether a reconfiguration is proposed and not active yet.
     pub fn reconfigures(&self) -> bool {
         self.next.is_some()
     }
 
-    /// Somebody has connected.
+    /// Registers a new connection on the quorum port.
     pub fn opened(&mut self, link: LinkId, now_ms: i64) {
         let opened = Link {
             member: -1,
@@ -391,22 +394,23 @@ impl Leader {
             awaited: None,
             acked: Zxid::ZERO,
             round: 0,
-            doubts: 0,
+            revalidations: 0,
             done_without: false,
             is_replaced: false,
         };
         self.links.insert(link, opened);
     }
 
-    /// A connection is gone. With it goes what the oracle said before: it is asked anew by whoever is alone from now on.
+    /// Removes a closed connection. Also discards the oracle's permission: a leader that has just lost its follower
+    /// must consult the oracle again.
     pub fn closed(&mut self, link: LinkId) {
         self.links.remove(&link);
         self.syncs.retain(|(.., waiting)| *waiting != link);
-        self.doubts.forget(link);
+        self.checks.forget(link);
         self.granted = false;
     }
 
-    /// A packet has come. A violation ends the link, with a [`Output::Close`].
+    /// Handles a packet from a learner. A protocol violation closes the link with [`Output::Close`].
     pub fn receive(&mut self, link: LinkId, packet: Packet, now_ms: i64, out: &mut Vec<Output>) {
         // The reason is in the output as well.
         let _ = self.try_receive(link, packet, now_ms, out);
@@ -434,29 +438,31 @@ impl Leader {
     fn handle(&mut self, id: LinkId, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Rejection> {
         let step = self.links[&id].step;
         match (step, packet.kind) {
-            (Step::Greeting, kind::FOLLOWERINFO | kind::OBSERVERINFO) => Ok(self.greeted(id, &packet, now_ms, out)?),
-            (Step::Accepting, kind::ACKEPOCH) => Ok(self.epoch_accepted(id, &packet, now_ms, out)?),
-            // The original's learners before 3.8.5 and 3.9.2 log on another thread, which may be quicker (ZOOKEEPER-4685).
-            (Step::Synchronizing(_), kind::ACK) if packet.zxid.counter() > 0 => {
-                self.acknowledged_early(id, packet.zxid)
+            (Step::Greeting, kind::FOLLOWERINFO | kind::OBSERVERINFO) => {
+                Ok(self.on_learner_info(id, &packet, now_ms, out)?)
             }
-            (Step::Synchronizing(upto), kind::ACK) => self.in_step_with(id, upto, &packet, now_ms, out),
-            (Step::Ready | Step::Serving, what) => {
+            (Step::Accepting, kind::ACKEPOCH) => Ok(self.on_ack_epoch(id, &packet, now_ms, out)?),
+            // Java learners before 3.8.5 and 3.9.2 log on another thread, whose ACKs can overtake the ACK of NEWLEADER
+            // (ZOOKEEPER-4685).
+            (Step::Synchronizing(_), kind::ACK) if packet.zxid.counter() > 0 => self.on_early_ack(id, packet.zxid),
+            (Step::Synchronizing(upto), kind::ACK) => self.on_new_leader_ack(id, upto, &packet, now_ms, out),
+            (Step::Ready | Step::Serving, packet_kind) => {
                 let link = self.links.get_mut(&id).expect("looked up above");
                 link.deadline_ms = now_ms + self.times.sync_ms;
-                match what {
-                    kind::ACK if !link.observer => self.acknowledged(id, packet.zxid, now_ms, out),
+                match packet_kind {
+                    kind::ACK if !link.observer => self.on_ack(id, packet.zxid, now_ms, out),
                     kind::PING => {
-                        self.doubts.answered(link, packet.zxid);
+                        self.checks.answered(link, packet.zxid);
                         out.push(Output::Touched(packet.data.unwrap_or_default()));
-                        self.settle_doubts(out);
+                        self.advance_checks(out);
                         Ok(())
                     }
                     kind::REVALIDATE => {
                         out.push(Output::Revalidate { link: id, data: packet.data.unwrap_or_default(), sure: false });
                         Ok(())
                     }
-                    // Another leads on: writes are not taken any more, and a sync behind one would seem to answer it.
+                    // After a hand-over, writes are dropped. Drop syncs too: the learner would mistake the reply to a
+                    // sync for the reply to an earlier write.
                     kind::REQUEST if self.retired.is_some() => Ok(()),
                     kind::REQUEST => {
                         let data = packet.data.unwrap_or_default();
@@ -469,7 +475,7 @@ impl Leader {
                         }
                         Ok(())
                     }
-                    // As in the original, what is unknown does no harm.
+                    // Unknown packet types are ignored, as in Java.
                     _ => Ok(()),
                 }
             }
@@ -477,18 +483,19 @@ impl Leader {
         }
     }
 
-    fn ask_to_join(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
-        let link = self.links.get_mut(&id).expect("the caller has it");
+    fn start_sync(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
+        let link = self.links.get_mut(&id).expect("the caller checked that the link exists");
         let Step::Accepted(peer) = link.step else { return };
         link.step = Step::Joining;
         link.deadline_ms = now_ms + self.times.init_ms + self.times.sync_ms;
         out.push(Output::Join { link: id, member: link.member, peer });
     }
 
-    /// Brings a learner up to date whose log ends at `peer` (or that was sent everything up to `peer`, as a copy or from files):
-    /// decides how, queues what it lacks from memory, and lets it have every proposal from here on, all in one step. The
-    /// head of the plan goes out before the packets of this step. When only a copy helps, nothing has happened. `None` when the link
-    /// is gone, or has no business here.
+    /// Completes the sync of a learner that has everything up to `peer`, in its own log or from a snapshot or log files
+    /// that were just sent. In one step, this chooses the plan, queues the missing transactions from memory and
+    /// NEWLEADER, and adds the learner to the broadcast. The caller must send DIFF or TRUNC before these outputs.
+    ///
+    /// If the plan is SNAP, nothing changes. Returns `None` if the link is closed or is not waiting for a sync.
     pub fn join(&mut self, id: LinkId, peer: Zxid, out: &mut Vec<Output>) -> Option<Plan> {
         let link = self.links.get_mut(&id).filter(|link| link.step == Step::Joining)?;
         let plan = self.history.plan(peer);
@@ -497,13 +504,14 @@ impl Leader {
             put_history(id, *zxid, record, out);
             upto = *zxid;
         }
-        // What NEWLEADER tells is in force for a learner once it serves. So it tells what comes into force with this term,
-        // and later what is in force; a reconfiguration that is only proposed comes behind it, as a proposal.
+        // A learner activates the configuration in NEWLEADER when it starts to serve. So before the broadcast phase,
+        // send the configuration that this epoch activates, and afterwards the active one. An uncommitted
+        // reconfiguration follows as an ordinary proposal.
         let broadcast = self.phase == Phase::Broadcast && !mutant::is(Mutant::ProposedInForce);
-        let known = self.next.as_ref().filter(|_| !broadcast).map_or(&self.active, |(_, next)| next);
-        let new_leader = Packet::with(kind::NEWLEADER, Zxid(self.epoch << 32), known.text.clone());
-        // In front of NEWLEADER, as the original's leader has them, proposals are forgotten by followers of 3.8 and before 3.9.3, which
-        // leave when the commit comes (ZOOKEEPER-4394).
+        let config = self.next.as_ref().filter(|_| !broadcast).map_or(&self.active, |(_, next)| next);
+        let new_leader = Packet::with(kind::NEWLEADER, Zxid(self.epoch << 32), config.text.clone());
+        // Send outstanding proposals after NEWLEADER, unlike a Java leader. Java followers of 3.8, and of 3.9 before
+        // 3.9.3, drop proposals that precede it and then disconnect at their COMMIT (ZOOKEEPER-4394).
         let pending = self.history.undecided().filter(|_| !link.observer);
         let proposals = pending.map(|(zxid, record)| Packet::with(kind::PROPOSAL, *zxid, record.clone()));
         let packets = [new_leader].into_iter().chain(proposals);
@@ -513,15 +521,17 @@ impl Leader {
         Some(plan)
     }
 
-    /// Everything that a learner lacked was given to its socket: only now it can be expected to be in step in time.
+    /// Reports that the whole sync was written to the learner's socket. Only now does `initLimit` start for the ACK of
+    /// NEWLEADER.
     pub fn brought(&mut self, id: LinkId, now_ms: i64) {
         if let Some(link) = self.links.get_mut(&id).filter(|link| matches!(link.step, Step::Synchronizing(_))) {
             link.deadline_ms = now_ms + self.times.init_ms;
         }
     }
 
-    /// A learner has this on disk, and has not said yet that it is in step: it counts from then on, and is not said again.
-    fn acknowledged_early(&mut self, id: LinkId, zxid: Zxid) -> Result<(), Rejection> {
+    /// Records an ACK that overtook the ACK of NEWLEADER. The learner will not repeat it, and it counts only once
+    /// NEWLEADER is acknowledged.
+    fn on_early_ack(&mut self, id: LinkId, zxid: Zxid) -> Result<(), Rejection> {
         let last = self.history.last();
         let link = self.links.get_mut(&id).filter(|link| !link.observer && zxid <= last);
         let Some(link) = link else {
@@ -531,8 +541,8 @@ impl Leader {
         Ok(())
     }
 
-    /// A learner has everything up to `upto` on disk.
-    fn in_step_with(
+    /// Handles the ACK of NEWLEADER: the learner has logged everything up to `upto`.
+    fn on_new_leader_ack(
         &mut self,
         id: LinkId,
         upto: Zxid,
@@ -543,34 +553,34 @@ impl Leader {
         if packet.zxid != Zxid(self.epoch << 32) {
             return Err(Rejection::UnexpectedAck { zxid: packet.zxid, last: self.history.last() });
         }
-        let link = self.links.get_mut(&id).expect("the caller has it");
+        let link = self.links.get_mut(&id).expect("the caller checked that the link exists");
         link.step = Step::Ready;
         link.acked = link.acked.max(upto);
         link.deadline_ms = now_ms + self.times.sync_ms;
-        // What was proposed meanwhile waited behind what it lacked.
+        // Proposals were queued behind the sync, so their ACK timeout starts now.
         link.awaited = link.awaited.map(|(zxid, _)| (zxid, now_ms));
         if !link.observer {
             let (member, acked) = (link.member, link.acked);
             self.logged.insert(member, acked);
         }
         if self.phase == Phase::Broadcast {
-            self.let_serve(id, out);
+            self.send_up_to_date(id, out);
             self.commit(None, out);
         } else {
-            self.settle_history(now_ms, out);
+            self.try_start_broadcast(now_ms, out);
         }
         Ok(())
     }
 
-    /// Once a quorum has this history on disk, clients are served.
-    fn settle_history(&mut self, now_ms: i64, out: &mut Vec<Output>) {
-        let in_step = |id: ServerId| {
+    /// Enters the broadcast phase once a quorum has acknowledged NEWLEADER (`Leader.waitForNewLeaderAck`).
+    fn try_start_broadcast(&mut self, now_ms: i64, out: &mut Vec<Output>) {
+        let is_synced = |id: ServerId| {
             id == self.me || self.links.values().any(|link| link.member == id && link.step == Step::Ready)
         };
         let alone = self.granted_alone();
-        let next = self.next.as_ref().is_none_or(|(_, next)| next.voters.decide(alone, in_step));
-        let quorum = self.active.voters.decide(alone, in_step) || mutant::is(Mutant::ServesBeforeQuorum);
-        if self.phase != Phase::Synchronization || !quorum || !next || !self.earlier_voters_agree(in_step) {
+        let next = self.next.as_ref().is_none_or(|(_, next)| next.voters.decide(alone, is_synced));
+        let quorum = self.active.voters.decide(alone, is_synced) || mutant::is(Mutant::ServesBeforeQuorum);
+        if self.phase != Phase::Synchronization || !quorum || !next || !self.earlier_voters_agree(is_synced) {
             return;
         }
         self.phase = Phase::Broadcast;
@@ -580,7 +590,7 @@ impl Leader {
         self.healthy_ms = now_ms;
         self.next_ping_ms = now_ms;
         out.push(Output::Serve { epoch: self.epoch });
-        // Behind it: when another leads on, this server takes no writes.
+        // `Activate` must follow `Serve`: if it designates another leader, this server must end up accepting no writes.
         if let Some(leader) = self.next.as_ref().map(|_| self.designated(Zxid::ZERO)) {
             self.activate(leader, out);
         }
@@ -588,23 +598,24 @@ impl Leader {
             self.links.iter().filter(|(_, link)| link.step == Step::Ready).map(|(id, _)| *id).collect();
         for id in ready {
             self.links.get_mut(&id).expect("just found").deadline_ms = now_ms + self.times.sync_ms;
-            self.let_serve(id, out);
+            self.send_up_to_date(id, out);
         }
     }
 
-    fn ping(&mut self, now_ms: i64, whom: impl Fn(&Link) -> bool, out: &mut Vec<Output>) {
+    fn ping(&mut self, now_ms: i64, is_recipient: impl Fn(&Link) -> bool, out: &mut Vec<Output>) {
         self.next_ping_ms = now_ms + self.times.tick_ms / 2;
         let ping = Packet::bare(kind::PING, self.history.last()).encode();
-        let pinged = self.links.iter().filter(|(_, link)| whom(link));
+        let pinged = self.links.iter().filter(|(_, link)| is_recipient(link));
         out.extend(pinged.map(|(id, _)| Output::Send { link: *id, packet: ping.clone() }));
     }
 
-    fn let_serve(&mut self, id: LinkId, out: &mut Vec<Output>) {
-        let link = self.links.get_mut(&id).expect("the caller has it");
+    fn send_up_to_date(&mut self, id: LinkId, out: &mut Vec<Output>) {
+        let link = self.links.get_mut(&id).expect("the caller checked that the link exists");
+        assert_eq!((self.phase, link.step), (Phase::Broadcast, Step::Ready), "I2: early UPTODATE on link {id}");
         link.step = Step::Serving;
         out.push(Output::Send { link: id, packet: Packet::bare(kind::UPTODATE, Zxid(-1)).encode() });
-        // Observers get no proposals. One that is to have a vote must hear of it, to come back as somebody who acknowledges; one of the
-        // original lets it pass.
+        // Observers get no proposals, except for a reconfiguration that makes them voters: they must reconnect as
+        // followers to acknowledge it. A Java observer ignores the packet.
         let joins = self.next.as_ref().filter(|(_, next)| link.observer && next.voters.contains(link.member));
         let proposed = |(zxid, _): &&(Zxid, Bytes)| joins.is_some_and(|(since, _)| since == zxid);
         if let Some((zxid, record)) = self.history.pending().iter().find(proposed) {
@@ -617,8 +628,8 @@ impl Leader {
             out.push(Output::End(why));
         }
     }
-    /// What the oracle says: whether this server may go on while the other one of two voters is away. What waits for that is
-    /// decided at once.
+    /// Passes in the oracle's answer: whether this server may continue without the other of two voters. If it may, the
+    /// current phase proceeds at once.
     pub fn hear_oracle(&mut self, grants: bool, now_ms: i64, out: &mut Vec<Output>) {
         self.granted = grants;
         let alone = self.granted_alone();
@@ -626,28 +637,29 @@ impl Leader {
             return;
         }
         match self.phase {
-            Phase::Discovery => self.settle_epoch(now_ms, out),
-            Phase::Accepting => self.settle_leader(now_ms, out),
-            Phase::Synchronization => self.settle_history(now_ms, out),
+            Phase::Discovery => self.try_choose_epoch(now_ms, out),
+            Phase::Accepting => self.try_start_synchronization(now_ms, out),
+            Phase::Synchronization => self.try_start_broadcast(now_ms, out),
             Phase::Broadcast => self.commit(alone, out),
         }
-        self.settle_doubts(out);
+        self.advance_checks(out);
     }
 
-    /// This server, if the oracle lets it decide alone: as long as no voter is in step.
+    /// This server's id, if the oracle allows it to act as a quorum and no follower is synchronized.
     fn granted_alone(&self) -> Option<ServerId> {
-        let in_step = |link: &Link| !link.observer && matches!(link.step, Step::Ready | Step::Serving);
-        let followed = || self.links.values().any(in_step);
+        let is_synced = |link: &Link| !link.observer && matches!(link.step, Step::Ready | Step::Serving);
+        let followed = || self.links.values().any(is_synced);
         (self.granted && !followed()).then_some(self.me)
     }
 
-    /// Time has passed: pings, patience, and whether a quorum still follows.
+    /// Sends pings, enforces the timeouts, and steps down if the quorum is lost.
     pub fn tick(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         self.tick_deaf(now_ms, now_ms, out);
     }
 
-    /// The same, where what learners have said since `heard_ms` may be unread.
-    pub fn tick_deaf(&mut self, heard_ms: i64, now_ms: i64, out: &mut Vec<Output>) {
+    /// [`Leader::tick`] for a caller that has read its input only up to `read_until_ms`. Learners time out by that
+    /// time, because their later packets may still be unread.
+    pub fn tick_deaf(&mut self, read_until_ms: i64, now_ms: i64, out: &mut Vec<Output>) {
         if self.ended {
             return;
         }
@@ -657,14 +669,14 @@ impl Leader {
             .filter_map(|(id, link)| {
                 let unacked = link
                     .awaited
-                    .filter(|(_, since)| heard_ms - since > self.times.sync_ms && link.step == Step::Serving);
+                    .filter(|(_, since)| read_until_ms - since > self.times.sync_ms && link.step == Step::Serving);
                 match (link.step, unacked) {
                     (_, Some((zxid, _))) => Some((*id, format!("no ACK of proposal {zxid} within syncLimit"))),
-                    // Bringing up to date ends by itself, with its connection.
+                    // A sync that is being sent has no timeout here. It completes, or its connection fails.
                     (Step::Joining, _) => None,
-                    // It sends nothing until a quorum has synchronized.
+                    // The learner sends nothing until a quorum has synchronized.
                     (Step::Ready, _) if self.phase != Phase::Broadcast => None,
-                    (step, _) => (heard_ms >= link.deadline_ms)
+                    (step, _) => (read_until_ms >= link.deadline_ms)
                         .then(|| (*id, format!("{} expired while waiting for {}", step.limit(), step.awaited()))),
                 }
             })
@@ -676,7 +688,7 @@ impl Leader {
             if now_ms >= self.phase_deadline_ms {
                 self.end(format!("no quorum within initLimit: {}", self.shortfall()), out);
             } else if now_ms >= self.next_ping_ms {
-                // Those that are in step wait no longer than `sync_ms` for a word.
+                // Synchronized learners disconnect after `syncLimit` without a packet.
                 self.ping(now_ms, |link| link.step == Step::Ready, out);
             }
             return;
@@ -690,15 +702,17 @@ impl Leader {
         }
         if now_ms >= self.next_ping_ms {
             self.ping(now_ms, Link::gets_proposals, out);
-            self.ask_again(now_ms, out);
+            self.retry_checks(now_ms, out);
         }
-        // The unlogged transactions stay in memory, and the others can do without this server.
+        // Step down if the log is stalled: unlogged transactions accumulate in memory, and the other members can
+        // continue without this server.
         if let Some(logged) = self.history.stuck(now_ms, self.times.sync_ms).filter(|_| !self.links.is_empty()) {
             self.end(format!("the transaction log is stalled: nothing after {logged} was fsynced within syncLimit; check the disk, or whether this process was paused"), out);
             return;
         }
         let follows = |id: ServerId| {
-            // An observer that is to get a vote acknowledges nothing before it comes back as a voter: without this term.
+            // An observer that is being promoted does not count: it sends no ACK until it reconnects as a follower,
+            // which may take a new election.
             let voting =
                 |link: &Link| link.member == id && !link.observer && (link.joins(now_ms) || link.gets_proposals());
             id == self.me || self.links.values().any(voting)

@@ -1,8 +1,8 @@
-//! A term as follower or observer (`Learner`, `Follower`, `Observer`): accept the leader's epoch, get in step, then log,
-//! acknowledge and apply what the leader proposes and commits.
+//! Zab's follower and observer for one connection to the leader (`Learner`, `Follower`, `Observer`). The learner
+//! accepts the leader's epoch, synchronizes, and then logs, acknowledges and applies the leader's transactions.
 //!
-//! The order at NEWLEADER is: the leader's history on disk, then the epoch, then the answer. No proposal is acknowledged
-//! before it is on disk, and none before that answer.
+//! At NEWLEADER, the learner makes the synchronized history durable, then `currentEpoch`, and only then sends the ACK
+//! (D3). It acknowledges a proposal only after that ACK, and only when the proposal is durable (D2).
 
 use super::observers::Observers;
 use super::{History, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
@@ -15,7 +15,7 @@ use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// A learner's only connection.
+/// The link id of a learner's connection to its leader.
 pub const LEADER: LinkId = 0;
 
 /// Committed transactions of a newer epoch that may wait for NEWLEADER, in bytes.
@@ -23,31 +23,31 @@ const HELD_MAX: usize = 64 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// The leader has to tell its epoch.
+    /// Waiting for LEADERINFO.
     Discovery,
-    /// The leader has to tell how to get in step.
-    Head,
-    /// The files are changed.
-    Files,
-    /// What was missing comes.
+    /// Waiting for DIFF, TRUNC or SNAP.
+    AwaitingSyncMode,
+    /// The caller is truncating the log or installing a snapshot.
+    Installing,
+    /// Receiving the missing transactions, until NEWLEADER.
     Synchronization,
-    /// The leader's history goes to disk, up to here.
+    /// NEWLEADER has arrived. Waiting until the log is durable up to this zxid.
     Persisting(Zxid),
-    /// The leader has to wait for a quorum.
-    InStep,
+    /// NEWLEADER is acknowledged. Waiting for UPTODATE, which the leader sends once it has a quorum.
+    Synced,
     /// Clients are served.
     Broadcast,
 }
 
 impl Phase {
-    /// What the learner waits for, for messages.
+    /// The event that the learner waits for, as named in error messages.
     fn awaited(self) -> &'static str {
         match self {
             Phase::Discovery => "LEADERINFO",
-            Phase::Head => "DIFF, TRUNC or SNAP",
-            Phase::Files | Phase::Persisting(_) => "this server's disk",
+            Phase::AwaitingSyncMode => "DIFF, TRUNC or SNAP",
+            Phase::Installing | Phase::Persisting(_) => "this server's disk",
             Phase::Synchronization => "NEWLEADER",
-            Phase::InStep => "UPTODATE",
+            Phase::Synced => "UPTODATE",
             Phase::Broadcast => "PING",
         }
     }
@@ -67,38 +67,39 @@ pub struct Learner {
     epoch: i64,
     phase: Phase,
     history: History,
-    /// Proposals that are not handed to the log yet, in order; the first `committed` of them are committed.
+    /// Proposals received during the sync and not yet appended to the log. The first `committed_proposals` are
+    /// committed.
     proposals: VecDeque<(Zxid, Bytes)>,
     committed_proposals: usize,
-    /// Bytes of those that are committed.
-    held: usize,
-    /// The last commit told.
+    /// The size of those committed proposals, in bytes.
+    held_bytes: usize,
+    /// The last committed zxid.
     committed: Zxid,
-    /// The last transaction that the leader had made when it spoke of a session.
-    made: Zxid,
-    /// Up to here the leader knows that this server has it on disk.
+    /// The leader's last zxid, as reported in its replies to REVALIDATE.
+    leader_zxid: Zxid,
+    /// The last zxid that was acknowledged to the leader.
     acked: Zxid,
-    /// The leader said UPTODATE: clients are served once everything up to here is applied. Before that the tree may be a copy
-    /// that holds parts of what is yet to come.
+    /// Set at UPTODATE: clients are served once this zxid is applied. Until then the tree may be a fuzzy snapshot that
+    /// contains parts of later transactions (ATOMIC).
     serves_from: Option<Zxid>,
     /// The leader's configuration, until it is active.
     config: Option<Bytes>,
-    /// Up to here everything came as a copy, or was left when the rest was taken back.
-    copied: Zxid,
-    /// Reconfigurations that are committed and not applied, with who leads on.
+    /// The zxid of the SNAP or TRUNC, if the sync began with one.
+    installed_zxid: Zxid,
+    /// The zxid and the designated leader of each reconfiguration that is committed and not applied.
     activations: VecDeque<(Zxid, ServerId)>,
-    /// Who learns from this follower while it serves.
+    /// The observers of this follower. Set while it serves.
     observers: Option<Observers>,
-    /// In this epoch the leader is asked for a copy of everything.
-    copy_in: Option<i64>,
+    /// Request a SNAP sync if the leader has this epoch.
+    snapshot_in_epoch: Option<i64>,
     /// The highest current epoch that ACKEPOCH reports, if this server's history must not count.
     abstains: Option<i32>,
     deadline_ms: i64,
 }
 
 impl Learner {
-    /// Connected to the leader: begins with the greeting. `history` has applied everything it has; `version` is that of the
-    /// active configuration.
+    /// Starts discovery on a new connection by sending FOLLOWERINFO or OBSERVERINFO. All transactions in `history` must
+    /// be applied. `version` is that of the active configuration.
     #[allow(clippy::too_many_arguments)]
     pub fn new(
         me: ServerId,
@@ -113,7 +114,7 @@ impl Learner {
         let mut info = me.to_bytes();
         PROTOCOL.encode(&mut info);
         version.encode(&mut info);
-        let what = if observer { kind::OBSERVERINFO } else { kind::FOLLOWERINFO };
+        let packet_kind = if observer { kind::OBSERVERINFO } else { kind::FOLLOWERINFO };
         let (committed, acked) = (history.applied(), history.applied());
         let learner = Learner {
             me,
@@ -125,28 +126,28 @@ impl Learner {
             history,
             proposals: VecDeque::new(),
             committed_proposals: 0,
-            held: 0,
+            held_bytes: 0,
             committed,
-            made: Zxid::ZERO,
+            leader_zxid: Zxid::ZERO,
             acked,
             serves_from: None,
             config: None,
-            copied: Zxid::ZERO,
+            installed_zxid: Zxid::ZERO,
             activations: VecDeque::new(),
             observers: None,
-            copy_in: None,
+            snapshot_in_epoch: None,
             abstains: None,
             deadline_ms: now_ms + times.init_ms,
         };
-        learner.send(&Packet::with(what, Zxid(epochs.accepted << 32), info), out);
+        learner.send(&Packet::with(packet_kind, Zxid(epochs.accepted << 32), info), out);
         learner
     }
 
-    /// What the leader of the epoch accepted last wanted to be taken back cannot be: should it lead still, it is told that
-    /// there is nothing here, as by a server that lost its disk, and sends everything. Of a later leader's choice this
-    /// server's history is a part, and it says what it has.
+    /// Requests a SNAP sync after a failed TRUNC. If the leader still has the last accepted epoch, this server reports
+    /// an empty log, as if it had lost its disk. To a leader of a later epoch it reports its real last zxid, because
+    /// that leader's discovery must take this server's history into account.
     pub fn want_copy(&mut self) {
-        self.copy_in = Some(self.epochs.accepted);
+        self.snapshot_in_epoch = Some(self.epochs.accepted);
     }
 
     /// Reports no history, so that the leader sends a snapshot and does not count this server for its epoch. With a
@@ -155,7 +156,7 @@ impl Learner {
         self.abstains = Some(current);
     }
 
-    /// The epoch of the leader, once it has told it.
+    /// The leader's epoch, or 0 before LEADERINFO.
     pub(crate) fn epoch(&self) -> i64 {
         self.epoch
     }
@@ -165,17 +166,17 @@ impl Learner {
         self.history
     }
 
-    /// What is remembered, and what is on its way.
+    /// The retained and the outstanding transactions.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// This server.
+    /// This server's id.
     pub fn me(&self) -> ServerId {
         self.me
     }
 
-    /// Whether it votes nowhere.
+    /// Whether this server is connected as an observer.
     pub fn observes(&self) -> bool {
         self.observer
     }
@@ -185,59 +186,59 @@ impl Learner {
         self.phase == Phase::Broadcast && self.serves_from.is_none()
     }
 
-    /// The last commit told by the leader.
+    /// The last zxid that the leader has reported as committed.
     pub fn committed(&self) -> Zxid {
         self.committed
     }
 
-    /// The last transaction that the leader is known to have made: what clients ask for now comes behind it. An observer hears of it
-    /// later.
+    /// The last zxid that the leader is known to have assigned. Requests that are forwarded now get higher ones. An
+    /// observer may not have received this transaction yet.
     pub fn last_made(&self) -> Zxid {
-        self.made.max(self.history.last())
+        self.leader_zxid.max(self.history.last())
     }
 
     /// Takes over [`Learner::last_made`] of an earlier connection.
     pub(crate) fn note_made(&mut self, zxid: Zxid) {
-        self.made = self.made.max(zxid);
+        self.leader_zxid = self.leader_zxid.max(zxid);
     }
 
     fn send(&self, packet: &Packet, out: &mut Vec<Output>) {
         out.push(Output::Send { link: LEADER, packet: packet.encode() });
     }
 
-    /// A packet has come. A violation ends the term.
+    /// Handles a packet from the leader. After a protocol violation, the caller must end the role.
     pub fn receive(&mut self, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Violation> {
         Ok(self.try_receive(packet, now_ms, out)?)
     }
 
     /// [`Learner::receive`] with a typed reason.
     pub(crate) fn try_receive(&mut self, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Rejection> {
-        let patience = match self.phase {
-            Phase::InStep | Phase::Broadcast => self.times.sync_ms,
+        let timeout_ms = match self.phase {
+            Phase::Synced | Phase::Broadcast => self.times.sync_ms,
             _ => self.times.init_ms,
         };
-        self.deadline_ms = now_ms + patience;
+        self.deadline_ms = now_ms + timeout_ms;
         match self.phase {
-            Phase::Discovery => self.discovered(&packet, out),
-            Phase::Head => Ok(self.head(&packet, out)?),
-            Phase::Files => Err(self.phase.unexpected(packet.kind)),
-            Phase::Synchronization | Phase::Persisting(_) | Phase::InStep => Ok(self.synchronize(packet, now_ms, out)?),
+            Phase::Discovery => self.on_leader_info(&packet, out),
+            Phase::AwaitingSyncMode => Ok(self.on_sync_mode(&packet, out)?),
+            Phase::Installing => Err(self.phase.unexpected(packet.kind)),
+            Phase::Synchronization | Phase::Persisting(_) | Phase::Synced => Ok(self.synchronize(packet, now_ms, out)?),
             Phase::Broadcast => Ok(self.broadcast(packet, out)?),
         }
     }
 
-    fn discovered(&mut self, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Rejection> {
+    fn on_leader_info(&mut self, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Rejection> {
         if packet.kind != kind::LEADERINFO {
             return Err(self.phase.unexpected(packet.kind));
         }
         self.epoch = packet.zxid.0 >> 32;
         let late = mutant::is(Mutant::AcceptedEpochLate);
-        self.copy_in.take_if(|epoch| *epoch != self.epoch);
+        self.snapshot_in_epoch.take_if(|epoch| *epoch != self.epoch);
         let current = match self.epoch.cmp(&self.epochs.accepted) {
             std::cmp::Ordering::Less => {
                 return Err(Rejection::StaleLeader { epoch: self.epoch, accepted: self.epochs.accepted });
             }
-            // It was promised before, perhaps to this leader: this server does not count a second time.
+            // This server has already accepted this epoch, from this leader or another. It must not count twice (I1).
             std::cmp::Ordering::Equal => -1,
             std::cmp::Ordering::Greater => {
                 if !late {
@@ -247,68 +248,69 @@ impl Learner {
             }
         };
         let current = self.abstains.map_or(current, |highest| highest.min(current));
-        self.copy_in = self.abstains.map(|_| self.epoch).or(self.copy_in);
-        let last = if self.copy_in.is_some() { Zxid(-1) } else { self.history.last() };
+        self.snapshot_in_epoch = self.abstains.map(|_| self.epoch).or(self.snapshot_in_epoch);
+        let last = if self.snapshot_in_epoch.is_some() { Zxid(-1) } else { self.history.last() };
         self.send(&Packet::with(kind::ACKEPOCH, last, current.to_bytes()), out);
         if late {
             out.push(Output::WriteEpoch(EpochFile::Accepted, self.epoch));
         }
-        self.phase = Phase::Head;
+        self.phase = Phase::AwaitingSyncMode;
         Ok(())
     }
 
-    fn head(&mut self, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Violation> {
+    fn on_sync_mode(&mut self, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Violation> {
         match packet.kind {
-            kind::DIFF | kind::TRUNC if self.copy_in.is_some() => {
+            kind::DIFF | kind::TRUNC if self.snapshot_in_epoch.is_some() => {
                 return Err(Violation::new("the leader sent DIFF or TRUNC, but this server needs a SNAP sync"));
             }
             kind::DIFF => self.phase = Phase::Synchronization,
             kind::TRUNC => {
-                self.phase = Phase::Files;
+                self.phase = Phase::Installing;
                 out.push(Output::Truncate(packet.zxid));
             }
             kind::SNAP => {
-                self.phase = Phase::Files;
+                self.phase = Phase::Installing;
                 out.push(Output::Install(packet.zxid));
             }
             kind::PING => {}
-            what => return Err(self.phase.unexpected(what).into()),
+            packet_kind => return Err(self.phase.unexpected(packet_kind).into()),
         }
         Ok(())
     }
 
-    /// A copy of everything, up to this transaction, or what the files hold up to it, is on disk and in the tree.
+    /// Reports that a SNAP or TRUNC is done: the files and the tree now end at `zxid`.
     pub fn installed(&mut self, zxid: Zxid, now_ms: i64) {
-        assert_eq!(self.phase, Phase::Files, "a snapshot was installed outside a SNAP or TRUNC sync");
+        assert_eq!(self.phase, Phase::Installing, "a snapshot was installed outside a SNAP or TRUNC sync");
+        assert!(self.proposals.is_empty(), "D10: {} proposals precede the sync to {zxid}", self.proposals.len());
         self.history.reset(zxid);
-        (self.committed, self.acked, self.copied) = (zxid, zxid, zxid);
+        (self.committed, self.acked, self.installed_zxid) = (zxid, zxid, zxid);
         self.phase = Phase::Synchronization;
         self.deadline_ms = now_ms + self.times.init_ms;
     }
 
-    /// The files took their time: only now it listens again.
+    /// Restarts the `initLimit` timeout after disk work, during which no packets were read.
     pub fn listens(&mut self, now_ms: i64) {
         self.deadline_ms = now_ms + self.times.init_ms;
     }
 
     fn synchronize(&mut self, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Violation> {
-        let Packet { kind: what, zxid, data, .. } = packet;
+        let Packet { kind: packet_kind, zxid, data, .. } = packet;
         let data = data.unwrap_or_default();
-        match what {
-            kind::PROPOSAL => self.proposed(zxid, data, out)?,
-            kind::COMMIT => self.told_commit(zxid, out)?,
+        match packet_kind {
+            kind::PROPOSAL => self.queue_proposal(zxid, data, out)?,
+            kind::COMMIT => self.commit_during_sync(zxid, out)?,
             kind::COMMITANDACTIVATE => {
                 self.activates(zxid, &data)?;
-                self.told_commit(zxid, out)?;
+                self.commit_during_sync(zxid, out)?;
             }
             kind::INFORM => {
-                self.proposed(zxid, data, out)?;
-                self.told_commit(zxid, out)?;
+                self.queue_proposal(zxid, data, out)?;
+                self.commit_during_sync(zxid, out)?;
             }
             kind::INFORMANDACTIVATE => {
                 self.activates(zxid, &data)?;
-                self.proposed(zxid, data.slice(8..), out)?;
-                self.told_commit(zxid, out)?;
+                self.queue_proposal(zxid, data.slice(8..), out)?;
+                self.commit_during_sync(zxid, out)?;
             }
             kind::NEWLEADER if self.phase == Phase::Synchronization => {
                 if zxid != Zxid(self.epoch << 32) {
@@ -329,22 +331,23 @@ impl Learner {
                 out.push(Output::Flush);
                 self.persisted(now_ms, out);
             }
-            kind::UPTODATE if self.phase == Phase::InStep => self.up_to_date(out)?,
+            kind::UPTODATE if self.phase == Phase::Synced => self.up_to_date(out)?,
             kind::NEWLEADER | kind::UPTODATE => {
-                return Err(self.phase.unexpected(what).into());
+                return Err(self.phase.unexpected(packet_kind).into());
             }
-            // Without an answer, as in the original.
+            // Other packets, including PING, get no reply during the sync, as in Java.
             _ => {}
         }
         Ok(())
     }
 
-    /// A proposal, while getting in step. Twice the same does no harm; a hole would.
-    fn proposed(&mut self, zxid: Zxid, record: Bytes, out: &mut Vec<Output>) -> Result<(), Violation> {
+    /// Queues a proposal during the sync. A duplicate is ignored, and a gap is a violation (C2).
+    fn queue_proposal(&mut self, zxid: Zxid, record: Bytes, out: &mut Vec<Output>) -> Result<(), Violation> {
         let before = self.proposals.back().map_or(self.history.last(), |(zxid, _)| *zxid);
         if zxid <= before {
-            // A copy is made some time after NEWLEADER was: it may hold a reconfiguration of which that does not tell.
-            if zxid <= self.copied
+            // The leader may serialize the snapshot after it has built NEWLEADER. The snapshot can then contain a newer
+            // configuration than that packet.
+            if zxid <= self.installed_zxid
                 && let Some(text) = self.check(zxid, &record, out)?
             {
                 self.config = Some(text);
@@ -359,7 +362,7 @@ impl Learner {
         Ok(())
     }
 
-    /// Whether a record is what it is said to be; returns the configuration that it makes.
+    /// Checks that a record can be decoded and has this zxid. Returns the new configuration if it is a reconfig.
     fn check(&self, zxid: Zxid, record: &[u8], out: &mut Vec<Output>) -> Result<Option<Bytes>, Violation> {
         let decoded = TxnRecord::decode(record)
             .map_err(|error| Violation(format!("PROPOSAL {zxid} cannot be decoded: {error}")))?;
@@ -373,12 +376,12 @@ impl Learner {
         Ok(configuration)
     }
 
-    /// A commit, while getting in step: of the oldest proposal without one.
-    fn told_commit(&mut self, zxid: Zxid, out: &mut Vec<Output>) -> Result<(), Violation> {
+    /// Handles a commit during the sync. It must be for the oldest uncommitted proposal (C3).
+    fn commit_during_sync(&mut self, zxid: Zxid, out: &mut Vec<Output>) -> Result<(), Violation> {
         let next = self.proposals.get(self.committed_proposals);
         let (next, length) = next.map_or((None, 0), |(zxid, record)| (Some(*zxid), record.len()));
         if Some(zxid) != next {
-            // What a copy holds already is told once more.
+            // The leader may resend transactions that the snapshot already contains.
             return match zxid <= self.committed {
                 true => Ok(()),
                 false => Err(misplaced_commit(zxid, next)),
@@ -386,21 +389,21 @@ impl Learner {
         }
         self.committed = zxid;
         self.committed_proposals += 1;
-        self.held += length;
-        // History of an epoch that this server has reached goes to the log at once, so that no queue grows with it. What is
-        // newer waits for NEWLEADER, as long as it is not too much: a log ahead of its epoch is a folder that the original refuses to
-        // start from.
+        self.held_bytes += length;
+        // Transactions up to `currentEpoch` are logged at once, so that they do not accumulate in memory. Those of a
+        // later epoch wait for NEWLEADER, within `HELD_MAX`: a Java server refuses to start if its log is ahead of
+        // `currentEpoch` (D5).
         let reached = i64::from(zxid.epoch()) <= self.epochs.current;
-        if self.phase == Phase::Synchronization && (reached || self.held > HELD_MAX) {
+        if self.phase == Phase::Synchronization && (reached || self.held_bytes > HELD_MAX) {
             self.log_committed(out)?;
         }
         Ok(())
     }
 
     fn log_committed(&mut self, out: &mut Vec<Output>) -> Result<(), Violation> {
-        self.held = 0;
+        self.held_bytes = 0;
         for _ in 0..std::mem::take(&mut self.committed_proposals) {
-            let (zxid, record) = self.proposals.pop_front().expect("committed ones are among them");
+            let (zxid, record) = self.proposals.pop_front().expect("the committed proposals are a prefix of the queue");
             self.history.append(zxid, record.clone())?;
             out.push(Output::Append { zxid, record });
         }
@@ -410,7 +413,7 @@ impl Learner {
     fn activates(&mut self, zxid: Zxid, data: &[u8]) -> Result<(), Violation> {
         let leader = Reader::unlimited(data).long();
         let leader = leader.map_err(|_| Violation::new("a reconfiguration commit lacks the designated leader"))?;
-        // What a copy holds already is told once more.
+        // The leader may resend transactions that the snapshot already contains.
         if zxid > self.committed {
             self.activations.push_back((zxid, leader));
         }
@@ -437,7 +440,7 @@ impl Learner {
         self.advance(out);
     }
 
-    /// The leader's history is on disk: then the epoch, then the answer.
+    /// Once the synchronized history is durable, writes `currentEpoch` and then acknowledges NEWLEADER (D3).
     fn persisted(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         let Phase::Persisting(upto) = self.phase else { return };
         if self.history.logged() < upto && !mutant::is(Mutant::NewLeaderAckBeforeLog) {
@@ -446,17 +449,19 @@ impl Learner {
         self.acked = upto;
         out.push(Output::WriteEpoch(EpochFile::Current, self.epoch));
         self.send(&Packet::bare(kind::ACK, Zxid(self.epoch << 32)), out);
-        self.phase = Phase::InStep;
+        self.phase = Phase::Synced;
         self.deadline_ms = now_ms + self.times.init_ms;
     }
 
     fn up_to_date(&mut self, out: &mut Vec<Output>) -> Result<(), Violation> {
         self.send(&Packet::bare(kind::ACK, Zxid(self.epoch << 32)), out);
         self.phase = Phase::Broadcast;
-        // A leader of the original tells of what is only proposed in its term, too. In force it is when its commit comes.
-        let proposed = Zxid(self.epoch << 32).max(self.committed);
-        let in_force = |text: &Bytes| version_of(text).is_none_or(|version| version <= proposed);
-        if let Some(text) = self.config.take().filter(|text| in_force(text) || mutant::is(Mutant::ProposedInForce)) {
+        // A Java leader's NEWLEADER may carry an uncommitted reconfiguration of its epoch. Such a configuration becomes
+        // active only with its commit.
+        let committed = Zxid(self.epoch << 32).max(self.committed);
+        let is_committed = |text: &Bytes| version_of(text).is_none_or(|version| version <= committed);
+        if let Some(text) = self.config.take().filter(|text| is_committed(text) || mutant::is(Mutant::ProposedInForce))
+        {
             out.push(Output::Activate { text: Some(text), leader: None });
         }
         if mutant::is(Mutant::PendingDropped) {
@@ -474,33 +479,34 @@ impl Learner {
 
     fn serve(&mut self, out: &mut Vec<Output>) {
         if self.serves_from.take_if(|zxid| self.history.applied() >= *zxid).is_some() {
+            assert_eq!(self.phase, Phase::Broadcast, "ATOMIC: serving epoch {} before UPTODATE", self.epoch);
             self.observers = (!self.observer).then(|| Observers::new(self.me, self.epoch, self.times));
             out.push(Output::Serve { epoch: self.epoch });
         }
     }
 
     fn broadcast(&mut self, packet: Packet, out: &mut Vec<Output>) -> Result<(), Violation> {
-        let Packet { kind: what, zxid, data, .. } = packet;
+        let Packet { kind: packet_kind, zxid, data, .. } = packet;
         let data = data.unwrap_or_default();
-        match what {
-            // It only tells that a vote is to be given to this server.
+        match packet_kind {
+            // An observer receives only the proposal that promotes it. It records the configuration and logs nothing.
             kind::PROPOSAL if self.observer => drop(self.check(zxid, &data, out)?),
-            kind::PROPOSAL => self.learn(zxid, data, out)?,
+            kind::PROPOSAL => self.log_proposal(zxid, data, out)?,
             kind::COMMIT => self.commit(zxid, out)?,
             kind::COMMITANDACTIVATE => {
                 self.activates(zxid, &data)?;
                 self.commit(zxid, out)?;
             }
             kind::INFORM => {
-                self.learn(zxid, data, out)?;
+                self.log_proposal(zxid, data, out)?;
                 self.commit(zxid, out)?;
             }
             kind::INFORMANDACTIVATE => {
                 self.activates(zxid, &data)?;
-                self.learn(zxid, data.slice(8..), out)?;
+                self.log_proposal(zxid, data.slice(8..), out)?;
                 self.commit(zxid, out)?;
             }
-            // They may come by the thousand: no sessions are looked through for them.
+            // A leadership check. These can be very frequent, so the reply does not collect the touched sessions.
             kind::PING if super::ROUNDS.contains(&zxid.0) => {
                 out.push(Output::Send { link: LEADER, packet: Packet::with(kind::PING, zxid, Bytes::new()).encode() });
             }
@@ -510,13 +516,14 @@ impl Learner {
                 self.note_made(zxid);
                 out.push(Output::Revalidated(data));
             }
-            // As in the original, what is unknown does no harm.
+            // Unknown packet types are ignored, as in Java.
             _ => {}
         }
         Ok(())
     }
 
-    fn learn(&mut self, zxid: Zxid, record: Bytes, out: &mut Vec<Output>) -> Result<(), Violation> {
+    fn log_proposal(&mut self, zxid: Zxid, record: Bytes, out: &mut Vec<Output>) -> Result<(), Violation> {
+        assert!(self.proposals.is_empty(), "C2: {zxid} overtakes {} proposals of the sync", self.proposals.len());
         self.check(zxid, &record, out)?;
         self.history.append(zxid, record.clone())?;
         out.push(Output::Append { zxid, record });
@@ -535,8 +542,8 @@ impl Learner {
             return Err(misplaced_commit(zxid, next));
         }
         if let (Some(observers), Some((_, record))) = (&mut self.observers, next) {
-            let leads_on = self.activations.iter().find(|(at, _)| *at == zxid).map(|(_, leader)| *leader);
-            observers.committed(zxid, record, leads_on, out);
+            let designated = self.activations.iter().find(|(at, _)| *at == zxid).map(|(_, leader)| *leader);
+            observers.committed(zxid, record, designated, out);
         }
         self.committed = zxid;
         self.advance(out);
@@ -546,26 +553,26 @@ impl Learner {
     fn advance(&mut self, out: &mut Vec<Output>) {
         let mut activated = Vec::new();
         let activations = &mut self.activations;
-        self.history.await_learner(self.observers.as_ref().is_some_and(Observers::awaits));
+        self.history.await_learner(self.observers.as_ref().is_some_and(Observers::is_syncing));
         // Applying a reconfiguration saves it, and no file may be ahead of the log.
         let limit = if activations.is_empty() { self.committed } else { self.committed.min(self.history.logged()) };
-        let news = self.history.advance(limit, |zxid, record| {
+        let newly_applied = self.history.advance(limit, |zxid, record| {
             if let Some((_, leader)) = activations.pop_front_if(|(at, _)| *at <= zxid) {
                 let text = TxnRecord::decode(record).ok().and_then(|record| configuration_of(&record));
                 activated.push(Output::Activate { text, leader: Some(leader) });
             }
         });
-        if let Some(zxid) = news {
+        if let Some(zxid) = newly_applied {
             out.push(Output::Apply(zxid));
             out.append(&mut activated);
             self.serve(out);
         }
     }
 
-    /// Time has passed: whether the leader is still heard.
+    /// Ends the role if the leader has timed out, and runs the timers of this follower's observers.
     pub fn tick(&mut self, now_ms: i64, out: &mut Vec<Output>) {
-        if self.phase != Phase::Files && now_ms >= self.deadline_ms {
-            let limit = if matches!(self.phase, Phase::InStep | Phase::Broadcast) { "syncLimit" } else { "initLimit" };
+        if self.phase != Phase::Installing && now_ms >= self.deadline_ms {
+            let limit = if matches!(self.phase, Phase::Synced | Phase::Broadcast) { "syncLimit" } else { "initLimit" };
             out.push(Output::End(format!("{limit} expired while waiting for {}", self.phase.awaited())));
         }
         if let Some(observers) = &mut self.observers {
@@ -573,7 +580,7 @@ impl Learner {
         }
     }
 
-    /// Ends the role if this server's disk hangs. The leader would not notice that of an observer.
+    /// Ends the role if this server's disk hangs. The leader cannot detect that on an observer, which sends no ACKs.
     pub fn watch_disk(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         let stuck = self.history.stuck(now_ms, self.times.sync_ms);
         if let Some(logged) = stuck.filter(|_| self.phase == Phase::Broadcast) {
@@ -583,7 +590,7 @@ impl Learner {
         }
     }
 
-    /// An observer has connected. It is sent away by a follower that does not serve.
+    /// Registers an observer's connection, or closes it if this follower does not serve yet.
     pub fn observer_opened(&mut self, link: LinkId, now_ms: i64, out: &mut Vec<Output>) {
         match &mut self.observers {
             Some(observers) => observers.opened(link, now_ms),
@@ -593,26 +600,27 @@ impl Learner {
         }
     }
 
-    /// Something else was sent to the leader for what an observer's client is said to want (`Observers::refuse`).
+    /// Rejects an observer's request because its session has moved. Returns the xid of the placeholder request that the
+    /// caller forwards instead. See `Observers::refuse`.
     pub fn refuse(&mut self, link: LinkId, session: SessionId, xid: i32) -> i32 {
         self.observers.as_mut().map_or(xid, |observers| observers.refuse(link, session, xid))
     }
 
-    /// An observer's connection is gone.
+    /// Removes an observer's closed connection.
     pub fn observer_closed(&mut self, link: LinkId) {
         if let Some(observers) = &mut self.observers {
             observers.closed(link);
         }
     }
 
-    /// A packet of an observer has come; `version` is that of the active configuration.
+    /// Handles a packet from an observer. `version` is that of the active configuration.
     pub fn receive_of(&mut self, link: LinkId, packet: Packet, version: i64, now_ms: i64, out: &mut Vec<Output>) {
         if let Some(observers) = &mut self.observers {
             observers.receive(link, packet, version, now_ms, out);
         }
     }
 
-    /// Brings an observer up to date, as a leader does: see [`super::Leader::join`]. `config` is the active configuration.
+    /// Completes an observer's sync, like [`super::Leader::join`]. `config` is the active configuration.
     pub fn join_observer(&mut self, link: LinkId, peer: Zxid, config: Bytes, out: &mut Vec<Output>) -> Option<Plan> {
         let observers = self.observers.as_mut()?;
         observers.join(link, peer, &self.history, self.committed, config, out)
@@ -625,7 +633,7 @@ impl Learner {
         }
     }
 
-    /// Observers that are told what is committed, by their links.
+    /// The link and id of each observer that receives commits from this follower.
     pub fn observers(&self) -> impl Iterator<Item = (LinkId, ServerId)> + '_ {
         self.observers.iter().flat_map(Observers::informed)
     }
@@ -638,13 +646,13 @@ fn misplaced_commit(zxid: Zxid, next: Option<Zxid>) -> Violation {
     })
 }
 
-/// The version of a configuration: the transaction that made it, or the start of an epoch.
+/// The version of a configuration: the zxid of its reconfig transaction, or the start of an epoch.
 fn version_of(text: &[u8]) -> Option<Zxid> {
     let version = text.rsplit(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"version="))?;
     i64::from_str_radix(std::str::from_utf8(version).ok()?.trim(), 16).ok().map(Zxid)
 }
 
-/// What a reconfiguration makes of the ensemble.
+/// The new configuration, if the record is a reconfig transaction.
 pub(super) fn configuration_of(record: &TxnRecord<'_>) -> Option<Bytes> {
     match &record.txn {
         Txn::SetData { data, .. } if record.header.op == OpCode::RECONFIG.0 => data.map(Bytes::copy_from_slice),

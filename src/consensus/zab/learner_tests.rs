@@ -35,8 +35,8 @@ impl Follower {
         Follower { learner, out }
     }
 
-    fn receive(&mut self, what: i32, zxid: Zxid, data: Option<Bytes>) -> Result<(), Violation> {
-        self.learner.receive(Packet { kind: what, zxid, data, ids: None }, 0, &mut self.out)
+    fn receive(&mut self, packet_kind: i32, zxid: Zxid, data: Option<Bytes>) -> Result<(), Violation> {
+        self.learner.receive(Packet { kind: packet_kind, zxid, data, ids: None }, 0, &mut self.out)
     }
 
     fn propose(&mut self, zxid: Zxid) -> Result<(), Violation> {
@@ -47,7 +47,7 @@ impl Follower {
         self.learner.logged(zxid, 0, &mut self.out);
     }
 
-    /// What was put out, packets by type and zxid.
+    /// Takes the outputs as text. A packet is shown as its type and zxid.
     fn take(&mut self) -> Vec<String> {
         let shown = |output| match output {
             Output::Send { link, packet } => {
@@ -61,9 +61,9 @@ impl Follower {
         std::mem::take(&mut self.out).into_iter().map(shown).collect()
     }
 
-    /// Observer 9 says something by connection 7.
-    fn hear(&mut self, what: i32, zxid: Zxid, data: Option<Vec<u8>>) {
-        let packet = Packet { kind: what, zxid, data: data.map(Bytes::from), ids: None };
+    /// Delivers a packet from observer 9 on link 7.
+    fn observer_sends(&mut self, packet_kind: i32, zxid: Zxid, data: Option<Vec<u8>>) {
+        let packet = Packet { kind: packet_kind, zxid, data: data.map(Bytes::from), ids: None };
         self.learner.receive_of(7, packet, 5, 0, &mut self.out);
     }
 
@@ -71,14 +71,14 @@ impl Follower {
         Some([&member.to_bytes()[..], &PROTOCOL.to_bytes(), &version.to_bytes()].concat())
     }
 
-    /// With an observer whose log ends at 1:1.
+    /// A serving follower with an observer whose log ends at 1:1.
     fn observed() -> Self {
         let mut follower = Follower::serving();
         follower.learner.observer_opened(7, 0, &mut follower.out);
-        follower.hear(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
-        follower.hear(kind::ACKEPOCH, z(1, 1), Some(1i32.to_bytes()));
+        follower.observer_sends(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
+        follower.observer_sends(kind::ACKEPOCH, z(1, 1), Some(1i32.to_bytes()));
         follower.learner.join_observer(7, z(1, 1), Bytes::from_static(b"config"), &mut follower.out);
-        follower.hear(kind::ACK, z(2, 0), None);
+        follower.observer_sends(kind::ACK, z(2, 0), None);
         follower.take();
         follower
     }
@@ -101,7 +101,7 @@ impl Follower {
 }
 
 #[test]
-fn the_epoch_is_promised_on_disk_before_the_answer_and_once_only() {
+fn the_accepted_epoch_is_durable_before_ackepoch_and_counts_once() {
     let mut follower = Follower::new(false);
     assert_eq!(follower.take(), ["send 11 0x100000000"]);
     follower.receive(kind::LEADERINFO, z(2, 0), None).unwrap();
@@ -130,9 +130,9 @@ fn at_newleader_the_log_comes_first_then_the_epoch_then_the_answer() {
     let order = ["Apply(Zxid(0x100000003))", "WriteEpoch(Current, 2)", "send 3 0x200000000"];
     assert_eq!(follower.take(), order, "and no ACK of a proposal");
     follower.receive(kind::COMMIT, z(1, 4), None).unwrap();
-    assert_eq!(follower.take(), Vec::<String>::new(), "not before the others have it too");
+    assert_eq!(follower.take(), Vec::<String>::new(), "nothing more is logged before UPTODATE");
     follower.receive(kind::UPTODATE, Zxid(-1), None).unwrap();
-    // A copy may hold parts of what was committed meanwhile: clients see it once it is whole.
+    // A fuzzy snapshot may contain parts of the commits during the sync, so serving waits until they are applied.
     assert_eq!(follower.take(), ["send 3 0x200000000", "append 0x100000004"]);
     follower.logged(z(1, 4));
     assert_eq!(follower.take(), ["send 3 0x100000004", "Apply(Zxid(0x100000004))", "Serve { epoch: 2 }"]);
@@ -166,28 +166,28 @@ fn proposals_are_acknowledged_from_disk_and_applied_when_committed() {
 }
 
 #[test]
-fn holes_and_lies_end_the_term_in_every_phase() {
-    assert!(Follower::synchronizing().propose(z(1, 3)).is_err(), "a hole");
+fn gaps_and_invalid_packets_are_violations_in_every_phase() {
+    assert!(Follower::synchronizing().propose(z(1, 3)).is_err(), "a gap");
     assert!(Follower::synchronizing().propose(z(2, 2)).is_err(), "an epoch begins with 1");
     assert!(Follower::synchronizing().receive(kind::COMMIT, z(1, 2), None).is_err(), "nothing was proposed");
     assert!(Follower::synchronizing().receive(kind::UPTODATE, Zxid(-1), None).is_err(), "no NEWLEADER before");
     assert!(Follower::synchronizing().receive(kind::NEWLEADER, z(3, 0), None).is_err(), "another epoch");
     assert!(Follower::synchronizing().receive(kind::PROPOSAL, z(1, 2), Some(record(z(1, 3)))).is_err());
-    assert!(Follower::serving().propose(z(2, 2)).is_err(), "a hole");
+    assert!(Follower::serving().propose(z(2, 2)).is_err(), "a gap");
     assert!(Follower::serving().receive(kind::PROPOSAL, z(2, 1), Some(Bytes::from_static(b"x"))).is_err());
     assert!(Follower::new(false).receive(kind::DIFF, Zxid::ZERO, None).is_err(), "no epoch yet");
-    for what in [kind::COMMITANDACTIVATE, kind::INFORMANDACTIVATE] {
-        assert!(Follower::serving().receive(what, z(2, 1), Some(Bytes::from_static(b"short"))).is_err());
+    for packet_kind in [kind::COMMITANDACTIVATE, kind::INFORMANDACTIVATE] {
+        assert!(Follower::serving().receive(packet_kind, z(2, 1), Some(Bytes::from_static(b"short"))).is_err());
     }
 }
 
 #[test]
-fn what_a_copy_holds_already_is_told_once_more() {
+fn transactions_that_the_snapshot_contains_are_skipped() {
     let mut follower = Follower::new(false);
     follower.receive(kind::LEADERINFO, z(2, 0), None).unwrap();
     follower.receive(kind::SNAP, z(1, 8), None).unwrap();
     assert_eq!(follower.out.last(), Some(&Output::Install(z(1, 8))));
-    assert!(follower.receive(kind::PROPOSAL, z(1, 9), None).is_err(), "the copy is not there");
+    assert!(follower.receive(kind::PROPOSAL, z(1, 9), None).is_err(), "the snapshot is not installed");
     follower.learner.installed(z(1, 8), 0);
     follower.take();
     for zxid in [z(1, 7), z(1, 8), z(1, 9)] {
@@ -197,7 +197,8 @@ fn what_a_copy_holds_already_is_told_once_more() {
     assert_eq!(follower.take(), ["append 0x100000009"]);
 }
 
-/// BOUNDED: a new member has no epoch, and gets everything that was written while it was sent a copy before NEWLEADER.
+/// BOUNDED: a new member has no epoch yet, and receives all commits from the time of the snapshot transfer before
+/// NEWLEADER.
 #[test]
 fn bounded_much_history_of_a_newer_epoch_does_not_wait_for_newleader() {
     let mut follower = Follower::synchronizing();
@@ -219,7 +220,7 @@ fn bounded_much_history_of_a_newer_epoch_does_not_wait_for_newleader() {
     }
 }
 
-/// What a reconfiguration leaves in the log.
+/// The log record of a reconfig transaction.
 fn reconfiguration(zxid: Zxid, text: &'static str) -> Bytes {
     let header = TxnHeader { client_id: 1, cxid: 0, zxid: zxid.0, time_ms: 0, op: OpCode::RECONFIG.0 };
     let data = Some(text.as_bytes());
@@ -229,37 +230,37 @@ fn reconfiguration(zxid: Zxid, text: &'static str) -> Bytes {
     out.into()
 }
 
-/// The simulator's seed 16: a reconfiguration between the plan and the copy was in the copy and never in force.
+/// Simulator seed 16: a reconfiguration that committed between the sync plan and the snapshot was never activated.
 #[test]
-fn a_reconfiguration_in_a_copy_that_newleader_does_not_tell_of_comes_into_force() {
+fn a_reconfiguration_in_the_snapshot_is_activated_even_if_newleader_lacks_it() {
     for observer in [false, true] {
         let mut follower = Follower::new(observer);
         follower.receive(kind::LEADERINFO, z(2, 0), None).unwrap();
         follower.receive(kind::SNAP, z(2, 5), None).unwrap();
         follower.learner.installed(z(2, 5), 0);
         follower.receive(kind::NEWLEADER, z(2, 0), Some(Bytes::from_static(b"before"))).unwrap();
-        let made = reconfiguration(z(2, 4), "in the copy");
-        let to_lead = 3i64.to_bytes();
+        let reconfig = reconfiguration(z(2, 4), "in the copy");
+        let designated = 3i64.to_bytes();
         if observer {
-            let with_leader = [&to_lead[..], &made].concat();
+            let with_leader = [&designated[..], &reconfig].concat();
             follower.receive(kind::INFORMANDACTIVATE, z(2, 4), Some(with_leader.into())).unwrap();
         } else {
-            follower.receive(kind::PROPOSAL, z(2, 4), Some(made)).unwrap();
-            follower.receive(kind::COMMITANDACTIVATE, z(2, 4), Some(to_lead.into())).unwrap();
+            follower.receive(kind::PROPOSAL, z(2, 4), Some(reconfig)).unwrap();
+            follower.receive(kind::COMMITANDACTIVATE, z(2, 4), Some(designated.into())).unwrap();
         }
         follower.take();
         follower.receive(kind::UPTODATE, Zxid(-1), None).unwrap();
-        let told = follower.take();
+        let sent = follower.take();
         let activated = Output::Activate { text: Some("in the copy".into()), leader: None };
-        assert_eq!(told[1], format!("{activated:?}"), "{told:?}");
-        // The next one has its own leader.
+        assert_eq!(sent[1], format!("{activated:?}"), "{sent:?}");
+        // The next reconfiguration is activated with its own designated leader.
         let next = reconfiguration(z(2, 6), "next");
-        let to_lead = 5i64.to_bytes();
+        let designated = 5i64.to_bytes();
         if observer {
-            follower.receive(kind::INFORMANDACTIVATE, z(2, 6), Some([&to_lead[..], &next].concat().into())).unwrap();
+            follower.receive(kind::INFORMANDACTIVATE, z(2, 6), Some([&designated[..], &next].concat().into())).unwrap();
         } else {
             follower.receive(kind::PROPOSAL, z(2, 6), Some(next)).unwrap();
-            follower.receive(kind::COMMITANDACTIVATE, z(2, 6), Some(to_lead.into())).unwrap();
+            follower.receive(kind::COMMITANDACTIVATE, z(2, 6), Some(designated.into())).unwrap();
         }
         follower.logged(z(2, 6));
         let activated = Output::Activate { text: Some("next".into()), leader: Some(5) };
@@ -267,10 +268,10 @@ fn a_reconfiguration_in_a_copy_that_newleader_does_not_tell_of_comes_into_force(
     }
 }
 
-/// The simulator's seed 866. A leader of the original tells of what is only proposed as if it were in force.
+/// Simulator seed 866. A Java leader sends an uncommitted configuration in NEWLEADER as if it were active.
 #[test]
-fn what_is_only_proposed_comes_into_force_with_its_commit() {
-    for (text, in_force) in [
+fn a_proposed_configuration_is_activated_only_by_its_commit() {
+    for (text, is_active) in [
         ("version=200000004", false),
         ("version=200000003", true),
         ("version=200000000", true),
@@ -284,7 +285,7 @@ fn what_is_only_proposed_comes_into_force_with_its_commit() {
         follower.receive(kind::NEWLEADER, z(2, 0), Some(Bytes::from_static(text.as_bytes()))).unwrap();
         follower.take();
         follower.receive(kind::UPTODATE, Zxid(-1), None).unwrap();
-        assert_eq!(follower.take().iter().any(|told| told.starts_with("Activate")), in_force, "{text}");
+        assert_eq!(follower.take().iter().any(|sent| sent.starts_with("Activate")), is_active, "{text}");
         follower.logged(z(2, 4));
         follower.receive(kind::COMMITANDACTIVATE, z(2, 4), Some(3i64.to_bytes().into())).unwrap();
         let activated = Output::Activate { text: Some("version=200000004".into()), leader: Some(3) };
@@ -293,7 +294,7 @@ fn what_is_only_proposed_comes_into_force_with_its_commit() {
 }
 
 #[test]
-fn an_observer_logs_what_it_is_told_and_acknowledges_nothing() {
+fn an_observer_logs_informs_and_acknowledges_nothing() {
     let mut observer = Follower::new(true);
     observer.receive(kind::LEADERINFO, z(2, 0), None).unwrap();
     observer.receive(kind::DIFF, z(1, 1), None).unwrap();
@@ -304,20 +305,20 @@ fn an_observer_logs_what_it_is_told_and_acknowledges_nothing() {
     assert_eq!(observer.take(), ["append 0x200000001"]);
     observer.logged(z(2, 1));
     assert_eq!(observer.take(), ["Apply(Zxid(0x200000001))"]);
-    // A vote is to be given to it.
+    // The proposal that promotes the observer.
     observer.receive(kind::PROPOSAL, z(2, 2), Some(reconfiguration(z(2, 2), "next"))).unwrap();
     assert_eq!(observer.out, [Output::Seen(Bytes::from_static(b"next"))]);
 }
 
 #[test]
-fn who_cannot_take_back_asks_the_same_leader_for_everything_and_a_later_one_for_what_it_lacks() {
+fn a_failed_trunc_requests_a_snapshot_only_in_the_same_epoch() {
     for (epoch, last) in [(1, Zxid(-1)), (2, z(1, 1))] {
         let mut follower = Follower::new(false);
         follower.learner.want_copy();
         follower.take();
         follower.receive(kind::LEADERINFO, z(epoch, 0), None).unwrap();
-        let told = follower.take();
-        assert_eq!(told.last(), Some(&format!("send {} {last}", kind::ACKEPOCH)));
+        let sent = follower.take();
+        assert_eq!(sent.last(), Some(&format!("send {} {last}", kind::ACKEPOCH)));
         assert_eq!(follower.receive(kind::DIFF, z(1, 1), None).is_err(), epoch == 1);
     }
 }
@@ -332,7 +333,7 @@ fn a_silent_leader_is_left() {
 }
 
 #[test]
-fn an_observer_gets_in_step_with_a_follower_and_is_told_what_the_leader_has_committed() {
+fn an_observer_syncs_with_a_follower_and_receives_commits() {
     let mut follower = Follower::serving();
     follower.propose(z(2, 1)).unwrap();
     follower.logged(z(2, 1));
@@ -343,9 +344,9 @@ fn an_observer_gets_in_step_with_a_follower_and_is_told_what_the_leader_has_comm
     follower.receive(kind::COMMIT, z(2, 2), None).unwrap();
     follower.take();
     follower.learner.observer_opened(7, 0, &mut follower.out);
-    follower.hear(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
-    assert_eq!(follower.take(), ["send 17 0x200000000 to 7"], "in the leader's epoch, without waiting for anybody");
-    follower.hear(kind::ACKEPOCH, z(1, 1), Some(1i32.to_bytes()));
+    follower.observer_sends(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
+    assert_eq!(follower.take(), ["send 17 0x200000000 to 7"], "LEADERINFO with the leader's epoch, at once");
+    follower.observer_sends(kind::ACKEPOCH, z(1, 1), Some(1i32.to_bytes()));
     assert_eq!(follower.take(), ["Join { link: 7, member: 9, peer: Zxid(0x100000001) }"]);
     let plan = follower.learner.join_observer(7, z(1, 1), Bytes::from_static(b"config"), &mut follower.out);
     assert_eq!(plan, Some(Plan::Diff { from: z(1, 1), to: z(2, 1) }));
@@ -353,8 +354,8 @@ fn an_observer_gets_in_step_with_a_follower_and_is_told_what_the_leader_has_comm
     let packets = ["2 0x200000001", "4 0x200000001", "2 0x200000002", "4 0x200000002", "10 0x200000000"];
     assert_eq!(follower.take(), packets.map(|packet| format!("send {packet} to 7")));
     follower.receive(kind::COMMIT, z(2, 3), None).unwrap();
-    assert_eq!(follower.take(), ["send 8 0x200000003 to 7"], "behind NEWLEADER, before it has answered");
-    follower.hear(kind::ACK, z(2, 0), None);
+    assert_eq!(follower.take(), ["send 8 0x200000003 to 7"], "INFORM follows NEWLEADER without waiting for its ACK");
+    follower.observer_sends(kind::ACK, z(2, 0), None);
     assert_eq!(follower.take(), ["send 12 0xffffffffffffffff to 7"]);
     assert_eq!(follower.learner.observers().collect::<Vec<_>>(), [(7, 9)]);
     follower.propose(z(2, 4)).unwrap();
@@ -365,49 +366,49 @@ fn an_observer_gets_in_step_with_a_follower_and_is_told_what_the_leader_has_comm
     assert_eq!(packet.data.unwrap(), [&3i64.to_bytes()[..], &record(z(2, 4))].concat());
 }
 
-/// It heard nothing of the activation, which went out before it came.
+/// INFORMANDACTIVATE was sent before this observer connected.
 #[test]
-fn an_observer_that_joins_hears_of_a_configuration_that_is_committed_and_not_applied_yet() {
+fn a_joining_observer_receives_a_committed_but_unapplied_configuration() {
     let mut follower = Follower::serving();
-    let made = reconfiguration(z(2, 1), "the next");
-    follower.receive(kind::PROPOSAL, z(2, 1), Some(made)).unwrap();
+    let reconfig = reconfiguration(z(2, 1), "the next");
+    follower.receive(kind::PROPOSAL, z(2, 1), Some(reconfig)).unwrap();
     follower.receive(kind::COMMITANDACTIVATE, z(2, 1), Some(3i64.to_bytes().into())).unwrap();
     follower.learner.observer_opened(7, 0, &mut follower.out);
-    follower.hear(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
-    follower.hear(kind::ACKEPOCH, z(1, 1), Some(1i32.to_bytes()));
+    follower.observer_sends(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
+    follower.observer_sends(kind::ACKEPOCH, z(1, 1), Some(1i32.to_bytes()));
     follower.learner.join_observer(7, z(1, 1), Bytes::from_static(b"before"), &mut follower.out).unwrap();
     let Some(Output::Send { link: 7, packet }) = follower.out.pop() else { panic!("{:?}", follower.out) };
     let packet = Packet::decode(&mut (&packet[..]).into(), 1 << 20).unwrap().unwrap();
     assert_eq!((packet.kind, packet.data), (kind::NEWLEADER, Some(Bytes::from_static(b"the next"))));
 }
 
-/// The disk of this follower is slower than those of the others. The observer would have taken back what is committed, and read its whole
-/// tree anew.
+/// This follower's disk is slower than the quorum's. A TRUNC would make the observer drop committed transactions and
+/// reload its whole tree.
 #[test]
-fn an_observer_that_has_more_than_this_disk_gets_what_follows() {
+fn an_observer_ahead_of_the_followers_disk_gets_a_diff() {
     let mut follower = Follower::serving();
     (1..=3).for_each(|counter| follower.propose(z(2, counter)).unwrap());
     (1..=3).for_each(|counter| follower.receive(kind::COMMIT, z(2, counter), None).unwrap());
     follower.learner.observer_opened(7, 0, &mut follower.out);
-    follower.hear(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
-    follower.hear(kind::ACKEPOCH, z(2, 2), Some(1i32.to_bytes()));
+    follower.observer_sends(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
+    follower.observer_sends(kind::ACKEPOCH, z(2, 2), Some(1i32.to_bytes()));
     follower.take();
     let plan = follower.learner.join_observer(7, z(2, 2), Bytes::new(), &mut follower.out);
     assert_eq!(plan, Some(Plan::Diff { from: z(2, 2), to: z(2, 2) }));
     assert_eq!(
         follower.take(),
-        ["2 0x200000003", "4 0x200000003", "10 0x200000000"].map(|told| format!("send {told} to 7"))
+        ["2 0x200000003", "4 0x200000003", "10 0x200000000"].map(|sent| format!("send {sent} to 7"))
     );
 }
 
-/// Its client came back by this observer, and a late wish to come back by another one was heard last: each write would fail, and nothing
-/// would ever mend that.
+/// A client reconnects through this observer, and then a delayed REVALIDATE from another observer moves its session.
+/// Unless SessionMoved makes the client reconnect, all its writes fail.
 #[test]
-fn a_client_that_is_said_to_have_left_its_observer_is_sent_away_by_it() {
+fn an_observer_receives_session_moved_for_a_moved_session() {
     let mut follower = Follower::observed();
     let refused = follower.learner.refuse(7, 77, 5);
-    assert_eq!(follower.learner.refuse(7, 77, 5), refused, "it may count anew");
-    assert!(refused < -1000, "no client counts like that");
+    assert_eq!(follower.learner.refuse(7, 77, 5), refused, "a client may reuse an xid");
+    assert!(refused < -1000, "clients use no such xid");
     for (zxid, xid, expected) in [(z(2, 1), 5, ErrorCode::BAD_ARGUMENTS), (z(2, 2), refused, ErrorCode::SESSION_MOVED)]
     {
         let header = TxnHeader { client_id: 77, cxid: xid, zxid: zxid.0, time_ms: 0, op: OpCode::ERROR.0 };
@@ -416,11 +417,11 @@ fn a_client_that_is_said_to_have_left_its_observer_is_sent_away_by_it() {
         follower.receive(kind::PROPOSAL, zxid, Some(error.into())).unwrap();
         follower.take();
         follower.receive(kind::COMMIT, zxid, None).unwrap();
-        let told = follower.out.iter().find_map(|output| match output {
+        let sent = follower.out.iter().find_map(|output| match output {
             Output::Send { link: 7, packet } => Packet::decode(&mut (&packet[..]).into(), 1 << 20).unwrap(),
             _ => None,
         });
-        let record = told.unwrap().data.unwrap();
+        let record = sent.unwrap().data.unwrap();
         let TxnRecord { header, txn: Txn::Error { err }, .. } = TxnRecord::decode(&record).unwrap() else {
             panic!("{record:?}")
         };
@@ -428,9 +429,9 @@ fn a_client_that_is_said_to_have_left_its_observer_is_sent_away_by_it() {
     }
 }
 
-/// Its leader does not wait for an observer.
+/// The leader cannot detect this on an observer, which sends no ACKs.
 #[test]
-fn a_member_whose_disk_hangs_ends_its_term() {
+fn a_learner_whose_disk_hangs_ends_its_role() {
     let mut follower = Follower::serving();
     follower.propose(z(2, 1)).unwrap();
     for (now_ms, ends) in [(0, false), (TIMES.sync_ms, false), (TIMES.sync_ms + 1, true)] {
@@ -441,39 +442,31 @@ fn a_member_whose_disk_hangs_ends_its_term() {
 }
 
 #[test]
-fn what_an_observer_asks_goes_to_the_leader_and_the_answers_come_back() {
+fn a_follower_relays_observer_requests_and_their_replies() {
     let mut follower = Follower::observed();
     let request = |op: OpCode| Some([&77i64.to_bytes()[..], &1i32.to_bytes(), &op.0.to_bytes(), b"body"].concat());
-    follower.hear(kind::REQUEST, Zxid(-1), request(OpCode::CREATE));
+    follower.observer_sends(kind::REQUEST, Zxid(-1), request(OpCode::CREATE));
     assert!(follower.take()[0].starts_with("Request { link: 7"));
-    follower.hear(kind::REQUEST, Zxid(-1), request(OpCode::SYNC));
-    assert_eq!(
-        follower.take(),
-        ["SyncOf(7)", "send 1 0xffffffffffffffff"],
-        "it takes its place, then the leader is asked"
-    );
+    follower.observer_sends(kind::REQUEST, Zxid(-1), request(OpCode::SYNC));
+    assert_eq!(follower.take(), ["SyncOf(7)", "send 1 0xffffffffffffffff"], "the sync is queued and then forwarded");
     let answer = Bytes::from([&77i64.to_bytes()[..], &[1]].concat());
-    follower.hear(kind::REVALIDATE, Zxid(-1), Some([&77i64.to_bytes()[..], &4000i32.to_bytes()].concat()));
+    follower.observer_sends(kind::REVALIDATE, Zxid(-1), Some([&77i64.to_bytes()[..], &4000i32.to_bytes()].concat()));
     assert!(follower.take()[0].starts_with("Revalidate { link: 7"));
     follower.receive(kind::REVALIDATE, Zxid(-1), Some(answer)).unwrap();
     assert!(follower.take()[0].starts_with("Revalidated"));
-    follower.hear(kind::PING, Zxid(0), Some(vec![0; 12]));
+    follower.observer_sends(kind::PING, Zxid(0), Some(vec![0; 12]));
     assert!(follower.take()[0].starts_with("Touched"));
     follower.receive(kind::PING, Zxid(i64::MIN + 1), None).unwrap();
-    assert_eq!(
-        follower.take(),
-        ["send 5 0x8000000000000001"],
-        "a round of the leader's doubts is answered without sessions"
-    );
+    assert_eq!(follower.take(), ["send 5 0x8000000000000001"], "a leadership check is answered without sessions");
 }
 
 #[test]
-fn strangers_and_silent_ones_are_sent_away_by_a_follower_and_the_term_goes_on() {
+fn a_follower_disconnects_invalid_and_silent_observers_and_keeps_its_role() {
     let closed = |out: Vec<String>| out.len() == 1 && out[0].starts_with("Close { link: 7");
     let mut early = Follower::synchronizing();
     early.learner.observer_opened(7, 0, &mut early.out);
     assert!(closed(early.take()), "it does not follow yet");
-    for (what, data) in [
+    for (packet_kind, data) in [
         (kind::FOLLOWERINFO, Follower::greeting(9, 5)),
         (kind::OBSERVERINFO, Follower::greeting(9, 6)),
         (kind::OBSERVERINFO, Follower::greeting(4, 5)),
@@ -484,17 +477,17 @@ fn strangers_and_silent_ones_are_sent_away_by_a_follower_and_the_term_goes_on() 
     ] {
         let mut follower = Follower::serving();
         follower.learner.observer_opened(7, 0, &mut follower.out);
-        follower.hear(what, z(1, 0), data);
-        assert!(closed(follower.take()), "packet {what}");
-        follower.hear(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
-        assert!(follower.take().is_empty(), "what comes behind the end is not heard");
+        follower.observer_sends(packet_kind, z(1, 0), data);
+        assert!(closed(follower.take()), "packet {packet_kind}");
+        follower.observer_sends(kind::OBSERVERINFO, z(1, 0), Follower::greeting(9, 5));
+        assert!(follower.take().is_empty(), "packets on a closed link are ignored");
     }
     for data in [None, Some(vec![0; 15])] {
         let mut follower = Follower::observed();
-        follower.hear(kind::REQUEST, Zxid(-1), data);
+        follower.observer_sends(kind::REQUEST, Zxid(-1), data);
         assert!(closed(follower.take()));
         let mut follower = Follower::observed();
-        follower.hear(kind::REVALIDATE, Zxid(-1), Some(vec![1; 11]));
+        follower.observer_sends(kind::REVALIDATE, Zxid(-1), Some(vec![1; 11]));
         assert!(closed(follower.take()));
     }
     let mut follower = Follower::observed();

@@ -31,143 +31,148 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Id;
 use bytes::Bytes;
 
-/// In place of a zxid, a ping that only asks whether its learner is still there tells its round (`leader/doubts`).
+/// The ping of a leadership check carries its round in the zxid field, as an offset into this range. See
+/// `leader/leadership_check.rs`.
 pub(crate) const ROUNDS: std::ops::Range<i64> = i64::MIN..-1;
 
 /// A server's id in the ensemble (`myid`).
 pub type ServerId = i64;
 
-/// A connection between two servers; never used again in a process. A learner's only one is 0.
+/// Identifies a connection between two servers. A process never reuses an id, except for [`LEADER`].
 pub type LinkId = u64;
 
-/// Something the other side said that cannot be: its connection ends, the process lives.
+/// A protocol violation by the peer. It closes the connection and does not stop the process.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Violation(pub String);
 
 impl Violation {
-    /// With this reason.
+    /// Creates a violation with a reason for the log.
     pub fn new(why: impl Into<String>) -> Self {
         Violation(why.into())
     }
 }
 
-/// Times of an ensemble, in milliseconds.
+/// The ensemble's timeouts, in milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub struct Times {
     /// `tickTime`.
     pub tick_ms: i64,
-    /// `tickTime * initLimit`: to agree and to get in step.
+    /// `tickTime * initLimit`: the timeout of discovery and synchronization.
     pub init_ms: i64,
-    /// `tickTime * syncLimit`: to be silent.
+    /// `tickTime * syncLimit`: how long a synchronized peer may be silent.
     pub sync_ms: i64,
 }
 
-/// What has to be done now, in this order.
+/// An action for the caller, which must perform the actions in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// A packet leaves.
+    /// Send a packet.
     Send {
-        /// By which connection.
+        /// The connection to send it on.
         link: LinkId,
-        /// Encoded.
+        /// The encoded packet.
         packet: Bytes,
     },
-    /// A connection ends.
+    /// Close a connection.
     Close {
-        /// Which.
+        /// The connection to close.
         link: LinkId,
-        /// Why.
+        /// The reason, for the log.
         why: String,
     },
-    /// An epoch goes to disk; everything behind this output must wait until it is there.
+    /// Write an epoch file. All later outputs must wait until it is durable.
     WriteEpoch(EpochFile, i64),
-    /// As learner: a transaction goes to the log. (A leader's caller hands its own to the log itself.)
+    /// As learner: append a transaction to the log. On a leader, the caller appends without this output.
     Append {
         /// Its zxid.
         zxid: Zxid,
         /// Header, body and digest.
         record: Bytes,
     },
-    /// The log is to be synced, also if nothing was appended; answered by `logged`.
+    /// Fsync the log, even if nothing was appended, and then call `logged`.
     Flush,
-    /// Transactions up to this one are applied.
+    /// Apply the transactions up to this zxid to the tree.
     Apply(Zxid),
-    /// As leader, or as follower with observers: a learner waits to be brought up to date; answered by [`Leader::join`],
-    /// [`Learner::join_observer`], or the end of the link.
+    /// As leader or observer master: synchronize a learner. Finish with [`Leader::join`] or [`Learner::join_observer`],
+    /// or close the link.
     Join {
-        /// Its connection.
+        /// The learner's connection.
         link: LinkId,
-        /// Who.
+        /// The learner's server id.
         member: ServerId,
-        /// Where its log ends.
+        /// The last zxid in the learner's log.
         peer: Zxid,
     },
     /// As learner: truncate the log after this zxid (TRUNC sync).
     Truncate(Zxid),
-    /// As learner: a copy of everything follows on the connection; answered by [`Learner::installed`].
+    /// As learner: install the snapshot that follows on the connection (SNAP sync), and then call
+    /// [`Learner::installed`].
     Install(Zxid),
-    /// A quorum has this history: clients are served from here on.
+    /// A quorum is synchronized: start serving clients.
     Serve {
-        /// The epoch of the term.
+        /// The leader's epoch.
         epoch: i64,
     },
     /// As leader: a voter has accepted a later epoch than this one; answered by [`Leader::outrun`].
     Outrun {
-        /// Its connection.
+        /// The voter's connection.
         link: LinkId,
-        /// Who.
+        /// The voter's server id.
         member: ServerId,
-        /// The epoch.
+        /// The voter's `acceptedEpoch`.
         accepted: i64,
     },
-    /// As leader that an oracle lets go on alone: transactions wait for its word of now; answered by [`Leader::hear_oracle`].
+    /// As leader without a follower: commits wait for a fresh answer of the oracle. Pass it to [`Leader::hear_oracle`].
     AskOracle,
-    /// As leader: a client of a learner wants something. As follower with observers: one of them asks the leader for it.
+    /// A learner has forwarded a client's request. A leader processes it, and an observer master relays it to the
+    /// leader.
     Request {
         /// The learner's connection.
         link: LinkId,
         /// Session, xid, operation, record.
         data: Bytes,
-        /// Who the client is.
+        /// The client's authenticated identities.
         ids: Vec<Id>,
     },
-    /// As leader: a client of a learner wants its session back; the answer goes to the link. As follower with observers: one of them
-    /// asks the leader for it.
+    /// A learner's client is reconnecting to its session. A leader answers on the link, and an observer master relays
+    /// the request to the leader.
     Revalidate {
         /// The learner's connection.
         link: LinkId,
         /// Session and timeout.
         data: Bytes,
-        /// It has waited for a quorum, and only its answer is left to do. Otherwise it has just come: see [`Leader::may_answer`].
+        /// True if the leadership check has passed and only the answer remains. False for a new request: see
+        /// [`Leader::may_answer`].
         sure: bool,
     },
     /// As leader: the answer to [`Leader::refuse`].
     Refuse {
-        /// Who has asked.
+        /// The client's connection.
         client: Client,
-        /// Whether it is told that its session has expired. Otherwise no quorum has answered: it loses its connection, and tries elsewhere.
+        /// If true, report the session as expired. If false, leadership is unconfirmed: close the connection, so that
+        /// the client tries another server.
         expired: bool,
     },
-    /// As leader, or as follower with observers: sessions that a learner has heard, 12 bytes each.
+    /// As leader or observer master: touch the sessions in a learner's PING. Each has 12 bytes, its id and its timeout.
     Touched(Bytes),
-    /// As follower with observers: a sync of this observer takes its place behind those that the leader was asked for.
+    /// As observer master: queue this observer's `sync` behind the syncs that were already forwarded to the leader.
     SyncOf(LinkId),
-    /// As learner: the leader wants to know which sessions were heard; the answer carries this zxid.
+    /// As learner: answer the leader's PING with this zxid and the sessions that were touched since the last PING.
     Pong(Zxid),
-    /// As learner: the oldest sync is answered.
+    /// As learner: the leader has answered the oldest forwarded `sync`.
     Synced,
-    /// As learner: whether a session lives: session, answer.
+    /// As learner: the leader's reply to REVALIDATE, with the session id and whether the session is valid.
     Revalidated(Bytes),
-    /// A configuration was proposed, or told by the leader: it is kept on disk beside the active one.
+    /// Save this configuration as the last seen one. It was proposed, or sent in NEWLEADER.
     Seen(Bytes),
-    /// A configuration is the active one from here on.
+    /// Make a configuration the active one.
     Activate {
         /// Its text; absent when it is the one of the transaction that was applied last.
         text: Option<Bytes>,
-        /// Who leads on, by the will of the old leader.
+        /// The leader that the old leader has designated for the new configuration.
         leader: Option<ServerId>,
     },
-    /// The role is over: a new election.
+    /// End the role for this reason, and start an election.
     End(String),
 }

@@ -1,9 +1,9 @@
-//! What a follower does for observers that learn from it instead of the leader (`ObserverMaster`,
-//! `ObserverMasterLearnerHandler`): it brings them in step from its own history, tells them what the leader has committed,
-//! and relays what their clients want. It decides nothing: no observer counts for a quorum, and the epoch is the leader's.
+//! A follower that serves observers in place of the leader (`ObserverMaster`, `ObserverMasterLearnerHandler`). It
+//! synchronizes them from its own history, forwards the leader's commits to them, and relays their clients' requests.
+//! It takes no consensus decision: observers count for no quorum, and the epoch is the leader's.
 
 use super::learner::configuration_of;
-use super::packet::{greeting, put_history};
+use super::packet::{parse_learner_info, put_history};
 use super::{History, LEADER, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::session::SessionId;
@@ -12,23 +12,23 @@ use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// How far an observer has come.
+/// An observer's progress through the handshake with this follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// It has to say who it is.
+    /// Waiting for OBSERVERINFO.
     Greeting,
-    /// It has to accept the epoch.
+    /// Waiting for ACKEPOCH.
     Accepting,
-    /// It is about to be brought up to date.
+    /// The caller is sending the sync, and has not called [`Observers::join`] yet.
     Joining,
-    /// It has to say that what it was sent is on its disk.
+    /// Waiting for the ACK of NEWLEADER.
     Synchronizing,
-    /// It serves.
+    /// UPTODATE was sent, so the observer may serve clients.
     Serving,
 }
 
 impl Step {
-    /// What the follower waits for, for messages.
+    /// The event that the follower waits for, as named in error messages.
     fn awaited(self) -> &'static str {
         match self {
             Step::Greeting => "OBSERVERINFO",
@@ -44,7 +44,7 @@ impl Step {
 struct Observer {
     member: ServerId,
     step: Step,
-    /// When its patience ends in this step.
+    /// When the current step times out.
     deadline_ms: i64,
 }
 
@@ -61,30 +61,28 @@ pub(super) struct Observers {
     epoch: i64,
     times: Times,
     links: BTreeMap<LinkId, Observer>,
-    /// Requests that something else was sent for, because the session was said to have moved.
+    /// The link, session and xid of each outstanding placeholder request. See [`Observers::refuse`].
     refused: Vec<(LinkId, SessionId, i32)>,
     next_ping_ms: i64,
 }
 
 impl Observers {
-    /// None yet, in the leader's epoch.
+    /// `epoch` is the leader's.
     pub fn new(me: ServerId, epoch: i64, times: Times) -> Self {
         let (links, refused) = (BTreeMap::new(), Vec::new());
         Observers { me, epoch, times, links, refused, next_ping_ms: 0 }
     }
 
-    /// Those that are told what is committed.
+    /// The observers that receive INFORM packets.
     pub fn informed(&self) -> impl Iterator<Item = (LinkId, ServerId)> + '_ {
         self.links.iter().filter(|(_, link)| link.is_informed()).map(|(id, link)| (*id, link.member))
     }
 
-    /// Somebody has connected.
     pub fn opened(&mut self, link: LinkId, now_ms: i64) {
         let deadline_ms = now_ms + self.times.init_ms;
         self.links.insert(link, Observer { member: -1, step: Step::Greeting, deadline_ms });
     }
 
-    /// A connection is gone.
     pub fn closed(&mut self, link: LinkId) {
         self.links.remove(&link);
         self.refused.retain(|(waiting, ..)| *waiting != link);
@@ -95,7 +93,7 @@ impl Observers {
         out.push(Output::Close { link, why });
     }
 
-    /// A packet has come. A violation ends the link, with a [`Output::Close`].
+    /// Handles a packet from an observer. A protocol violation closes the link with [`Output::Close`].
     pub fn receive(&mut self, link: LinkId, packet: Packet, version: i64, now_ms: i64, out: &mut Vec<Output>) {
         if self.links.contains_key(&link)
             && let Err(violation) = self.handle(link, packet, version, now_ms, out)
@@ -113,9 +111,9 @@ impl Observers {
         out: &mut Vec<Output>,
     ) -> Result<(), Violation> {
         let init_ms = self.times.init_ms;
-        let link = self.links.get_mut(&id).expect("the caller has seen it");
+        let link = self.links.get_mut(&id).expect("the caller checked that the link exists");
         match (link.step, packet.kind) {
-            (Step::Greeting, kind::OBSERVERINFO) => return self.greeted(id, &packet, version, now_ms, out),
+            (Step::Greeting, kind::OBSERVERINFO) => return self.on_observer_info(id, &packet, version, now_ms, out),
             (Step::Accepting, kind::ACKEPOCH) => {
                 link.step = Step::Joining;
                 out.push(Output::Join { link: id, member: link.member, peer: packet.zxid });
@@ -124,12 +122,12 @@ impl Observers {
                 (link.step, link.deadline_ms) = (Step::Serving, now_ms + self.times.sync_ms);
                 out.push(Output::Send { link: id, packet: Packet::bare(kind::UPTODATE, Zxid(-1)).encode() });
             }
-            (Step::Serving, what) => {
+            (Step::Serving, packet_kind) => {
                 link.deadline_ms = now_ms + self.times.sync_ms;
                 let data = packet.data.clone().unwrap_or_default();
-                match what {
+                match packet_kind {
                     kind::PING => out.push(Output::Touched(data)),
-                    // The leader would hang up on this follower.
+                    // If this were relayed, the leader would disconnect this follower.
                     kind::REVALIDATE if data.len() < 12 => {
                         return Err(Violation::new("REVALIDATE packet lacks the session id or the timeout"));
                     }
@@ -144,7 +142,7 @@ impl Observers {
                             out.push(Output::Request { link: id, data, ids: packet.ids.unwrap_or_default() });
                         }
                     }
-                    // As in the original, what is unknown does no harm.
+                    // Unknown packet types are ignored, as in Java.
                     _ => {}
                 }
                 return Ok(());
@@ -157,7 +155,7 @@ impl Observers {
         Ok(())
     }
 
-    fn greeted(
+    fn on_observer_info(
         &mut self,
         id: LinkId,
         packet: &Packet,
@@ -165,7 +163,7 @@ impl Observers {
         now_ms: i64,
         out: &mut Vec<Output>,
     ) -> Result<(), Violation> {
-        let member = greeting(packet, self.me, version)?;
+        let member = parse_learner_info(packet, self.me, version)?;
         let deadline_ms = now_ms + self.times.init_ms;
         self.links.insert(id, Observer { member, step: Step::Accepting, deadline_ms });
         let info = Packet::with(kind::LEADERINFO, Zxid(self.epoch << 32), PROTOCOL.to_bytes());
@@ -173,12 +171,13 @@ impl Observers {
         Ok(())
     }
 
-    /// Whether one is being brought up to date.
-    pub fn awaits(&self) -> bool {
+    /// Whether a sync is being sent to any observer.
+    pub fn is_syncing(&self) -> bool {
         self.links.values().any(|link| link.step == Step::Joining)
     }
 
-    /// As [`super::Leader::join`]. What is committed and not applied here yet is told at once: others have it on disk.
+    /// Like [`super::Leader::join`]. Also sends the committed transactions that this follower has not applied yet,
+    /// because a quorum has logged them.
     pub fn join(
         &mut self,
         id: LinkId,
@@ -190,15 +189,15 @@ impl Observers {
     ) -> Option<Plan> {
         let link = self.links.get_mut(&id).filter(|link| link.step == Step::Joining)?;
         let pending = history.pending().iter().take_while(|(zxid, _)| *zxid <= committed);
-        // It may have been told more than this server has on its own disk.
+        // The observer may have committed transactions that this follower has not applied yet.
         let is_ahead = pending.clone().any(|(zxid, _)| *zxid == peer);
         if !is_ahead && i64::from(peer.epoch()) == self.epoch && peer > committed {
-            // Or than it has heard of: the leader knows more.
+            // The observer has commits that this follower has not even received. They must not be truncated.
             return None;
         }
         let plan = if is_ahead { Plan::Diff { from: peer, to: peer } } else { history.plan(peer) };
         let (Plan::Diff { from, .. } | Plan::Trunc(from)) = plan else { return Some(plan) };
-        // With them another configuration may be in force.
+        // The committed but unapplied transactions may include a reconfiguration.
         let reconfigured =
             pending.clone().filter_map(|(_, record)| configuration_of(&TxnRecord::decode(record).ok()?)).last();
         history
@@ -218,49 +217,52 @@ impl Observers {
         }
     }
 
-    /// An observer spoke for a client that is said to be elsewhere: the error that the leader makes of that is told to it as
-    /// SessionMoved. Should the client be there all the same, it is sent away, comes back, and is where it is. Returns the number under which
-    /// the leader is to make it: where the client is now, it may wait for an answer of the same number.
+    /// Rejects an observer's request whose session has moved. The caller forwards a placeholder, and the observer
+    /// receives the resulting error transaction as SessionMoved. If the client is in fact still on that observer, it is
+    /// disconnected, and its reconnect corrects the session's owner.
+    ///
+    /// Returns the xid for the placeholder. It differs from `xid`, because the client may be waiting for a reply with
+    /// that xid on its new server.
     pub fn refuse(&mut self, link: LinkId, session: SessionId, xid: i32) -> i32 {
         if self.links.contains_key(&link) {
-            self.refused.push((link, session, other(xid)));
+            self.refused.push((link, session, placeholder_xid(xid)));
         }
-        other(xid)
+        placeholder_xid(xid)
     }
 
-    /// The link that waits for this error, and what it is told.
+    /// If `record` is the error of a placeholder, returns the observer's link and the record rewritten as SessionMoved.
     fn refusal(&mut self, record: &Bytes) -> Option<(LinkId, Bytes)> {
         let header = TxnHeader::decode(&mut Reader::unlimited(record)).ok()?;
         let is_it = |(_, session, xid): &(LinkId, SessionId, i32)| (*session, *xid) == (header.client_id, header.cxid);
         let refused = self.refused.iter().position(is_it).filter(|_| header.op == OpCode::ERROR.0)?;
         let (link, ..) = self.refused.remove(refused);
-        let mut moved = TxnHeader { cxid: other(header.cxid), ..header }.to_bytes();
+        let mut moved = TxnHeader { cxid: placeholder_xid(header.cxid), ..header }.to_bytes();
         ErrorCode::SESSION_MOVED.0.encode(&mut moved);
         moved.extend_from_slice(record.get(moved.len()..)?);
         Some((link, moved.into()))
     }
 
-    /// The leader has committed a transaction; with it another may lead on.
-    pub fn committed(&mut self, zxid: Zxid, record: &Bytes, leads_on: Option<ServerId>, out: &mut Vec<Output>) {
+    /// Forwards a commit to the observers. `designated` is the designated leader if the transaction is a reconfig.
+    pub fn committed(&mut self, zxid: Zxid, record: &Bytes, designated: Option<ServerId>, out: &mut Vec<Output>) {
         if self.links.is_empty() {
             return;
         }
-        let packet = match leads_on {
+        let packet = match designated {
             None => Packet::with(kind::INFORM, zxid, record.clone()),
             Some(leader) => Packet::with(kind::INFORMANDACTIVATE, zxid, [&leader.to_bytes()[..], record].concat()),
         };
         let packet = packet.encode();
         let refusal = if self.refused.is_empty() { None } else { self.refusal(record) };
-        let told = |link| match &refusal {
+        let packet_for = |link| match &refusal {
             Some((refused, moved)) if *refused == link => Packet::with(kind::INFORM, zxid, moved.clone()).encode(),
             _ => packet.clone(),
         };
-        out.extend(self.informed().map(|(link, _)| Output::Send { link, packet: told(link) }));
+        out.extend(self.informed().map(|(link, _)| Output::Send { link, packet: packet_for(link) }));
     }
 
-    /// Time has passed: pings, and patience.
+    /// Sends pings and enforces the timeouts.
     pub fn tick(&mut self, last: Zxid, now_ms: i64, out: &mut Vec<Output>) {
-        // Bringing up to date ends by itself, with its connection.
+        // A sync that is being sent has no timeout here. It completes, or its connection fails.
         let late = self.links.iter().filter(|(_, link)| link.step != Step::Joining && now_ms >= link.deadline_ms);
         let late: Vec<_> =
             late.map(|(id, link)| (*id, format!("timed out while waiting for {}", link.step.awaited()))).collect();
@@ -273,7 +275,7 @@ impl Observers {
     }
 }
 
-/// A number that no client gives to a request, and back.
-fn other(xid: i32) -> i32 {
+/// Maps an xid to one that clients do not use. The function is its own inverse.
+fn placeholder_xid(xid: i32) -> i32 {
     xid ^ i32::MIN
 }

@@ -1,5 +1,5 @@
-//! Packets of the quorum port (`QuorumPacket`): records that follow each other without a frame. Decoding is told how long
-//! a packet may be, and believes no length before the bytes are there.
+//! The packets of the quorum port (`QuorumPacket`): jute records without a length prefix. The decoder limits their
+//! size, and allocates nothing for a declared length until the bytes have arrived.
 
 use super::{LinkId, Output, ServerId, Violation};
 use crate::wire::jute::{Encode, Reader, lossy, put_text};
@@ -31,19 +31,19 @@ pub mod kind {
     pub const INFORMANDACTIVATE: i32 = 19;
 }
 
-/// What is spoken (`LearnerInfo.protocolVersion`).
+/// The version of the quorum protocol (`LearnerInfo.protocolVersion`).
 pub const PROTOCOL: i32 = 0x10000;
-/// Bytes of all identities in a packet. A server of the original lets a client collect as many as it likes, of up to 1 MB.
+/// The total size of the identities in a packet. A Java server lets a client add any number, of up to 1 MB each.
 const IDS_BYTES_MAX: usize = 16 << 20;
 
-/// A packet.
+/// A decoded `QuorumPacket`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Packet {
     /// Type, one of [`kind`].
     pub kind: i32,
-    /// Transaction id, or what the type makes of it.
+    /// A zxid, whose meaning depends on the packet type.
     pub zxid: Zxid,
-    /// Data; absent is not empty.
+    /// The payload. `None` is null, which differs from empty on the wire.
     pub data: Option<Bytes>,
     /// Identities of a client.
     pub ids: Option<Vec<Id>>,
@@ -60,7 +60,7 @@ impl Packet {
         Packet { kind, zxid, data: Some(data.into()), ids: None }
     }
 
-    /// A transaction of history for a learner that gets in step: proposed and committed.
+    /// The PROPOSAL and COMMIT that transfer one committed transaction during a sync.
     pub fn history(zxid: Zxid, record: impl Into<Bytes>) -> [Self; 2] {
         [Packet::with(kind::PROPOSAL, zxid, record), Packet::bare(kind::COMMIT, zxid)]
     }
@@ -85,23 +85,24 @@ impl Packet {
         out.into()
     }
 
-    /// Takes a packet with at most `max` bytes of data off the front; `None` while it is not whole.
+    /// Removes a packet with at most `max` bytes of data from the front of `buffer`. Returns `None` if it is
+    /// incomplete.
     pub fn decode(buffer: &mut BytesMut, max: usize) -> Result<Option<Packet>, Violation> {
-        let mut look = Look { bytes: buffer, at: 0 };
-        let Some((kind, zxid, data, ids)) = look.packet(max)? else { return Ok(None) };
-        let bytes = buffer.split_to(look.at).freeze();
+        let mut cursor = Cursor { bytes: buffer, at: 0 };
+        let Some((kind, zxid, data, ids)) = cursor.packet(max)? else { return Ok(None) };
+        let bytes = buffer.split_to(cursor.at).freeze();
         Ok(Some(Packet { kind, zxid, data: data.map(|range| bytes.slice(range)), ids }))
     }
 }
 
 type Parts = (i32, Zxid, Option<std::ops::Range<usize>>, Option<Vec<Id>>);
 
-struct Look<'a> {
+struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl Look<'_> {
+impl Cursor<'_> {
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let array = self.bytes.get(self.at..)?.first_chunk()?;
         self.at += N;
@@ -112,7 +113,7 @@ impl Look<'_> {
         self.array().map(i32::from_be_bytes)
     }
 
-    /// `Ok(None)`: not there yet; `Ok(Some(None))`: absent.
+    /// Returns `Ok(None)` if more bytes are needed, and `Ok(Some(None))` for a null buffer.
     #[allow(clippy::option_option)]
     fn buffer(&mut self, max: usize) -> Result<Option<Option<std::ops::Range<usize>>>, Violation> {
         let Some(length) = self.int() else { return Ok(None) };
@@ -136,7 +137,7 @@ impl Look<'_> {
         let Some(data) = self.buffer(max)? else { return Ok(None) };
         let Some(count) = self.int() else { return Ok(None) };
         let begin = self.at;
-        // Nothing is made of them until the last one is there.
+        // Allocate the identities only when all of them have arrived.
         for _ in 0..i64::from(count) * 2 {
             let Some(_) = self.buffer(IDS_BYTES_MAX)? else { return Ok(None) };
             if self.at - begin > IDS_BYTES_MAX {
@@ -151,9 +152,9 @@ impl Look<'_> {
     }
 }
 
-/// Who greets with FOLLOWERINFO or OBSERVERINFO, if that may be: `me` is greeted, whose active configuration has this
-/// version.
-pub(super) fn greeting(packet: &Packet, me: ServerId, version: i64) -> Result<ServerId, Violation> {
+/// Validates FOLLOWERINFO or OBSERVERINFO and returns the learner's id. `me` and `version` are the receiver's id and
+/// active configuration version.
+pub(super) fn parse_learner_info(packet: &Packet, me: ServerId, version: i64) -> Result<ServerId, Violation> {
     let info = packet.data.as_deref().unwrap_or_default();
     let member = long_of(info).ok_or_else(|| Violation::new("FOLLOWERINFO or OBSERVERINFO lacks the server id"))?;
     if info.len() < 12 {
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_comes_in_pieces_and_nothing_hostile_takes_memory() {
+    fn partial_packets_wait_and_invalid_lengths_are_rejected() {
         let ids = vec![Id::new("digest", "me:x"), Id::new("ip", "127.0.0.1")];
         let mut packet = Packet::with(kind::REQUEST, Zxid(-1), &b"body"[..]);
         packet.ids = Some(ids);
@@ -222,9 +223,9 @@ mod tests {
         }
     }
 
-    /// Who has nothing but a connection to a server of the original may call itself what it likes: that ends no link between members.
+    /// Any client of a Java server can add arbitrary identities. They must not break the link between two members.
     #[test]
-    fn identities_are_as_long_and_as_strange_as_a_client_of_the_original_makes_them() {
+    fn long_and_malformed_identities_from_java_servers_are_accepted() {
         let long = "x".repeat(1 << 20);
         let packet = Packet { ids: Some(vec![Id::new("digest", &long); 3]), ..Packet::bare(kind::REQUEST, Zxid(-1)) };
         assert_eq!(Packet::decode(&mut BytesMut::from(&packet.encode()[..]), 4), Ok(Some(packet.clone())));

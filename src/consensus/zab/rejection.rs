@@ -1,5 +1,5 @@
-//! Why a packet was rejected, as a type. The public interface reports a [`Violation`], which is only text; the simulator
-//! needs to tell a protocol bug from an ordinary refusal without depending on the wording.
+//! Why a packet was rejected, as a type. The public interface reports a [`Violation`], which is only text; the
+//! simulator needs to tell a protocol bug from an ordinary refusal without depending on the wording.
 
 use super::{Violation, kind};
 use crate::wire::proto::Zxid;

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Voters {
     ids: BTreeSet<ServerId>,
-    /// Of a hierarchical system: group and weight of everybody in a group. Who has no vote, or is no member any more, still adds to
-    /// what the group weighs.
+    /// For hierarchical quorums: the group and weight of each server in a group. Observers and removed servers still
+    /// add to their group's total weight, as in Java.
     groups: Option<BTreeMap<ServerId, (i64, i64)>>,
 }
 
@@ -46,7 +46,7 @@ impl Voters {
         self.ids.contains(&id)
     }
 
-    /// What the vote of this server weighs; a candidate of weight 0 never leads.
+    /// The weight of a server's vote. A candidate of weight 0 never leads.
     pub fn weight(&self, id: ServerId) -> i64 {
         match &self.groups {
             _ if !self.contains(id) => 0,
@@ -60,7 +60,7 @@ impl Voters {
         let Some(groups) = &self.groups else {
             return 2 * self.ids.iter().filter(|id| is_in(**id)).count() > self.ids.len();
         };
-        // For each group its weight, and the weight of those that are in.
+        // For each group: its total weight, and the weight of its voters that are in the set.
         let mut sums: BTreeMap<i64, (i64, i64)> = BTreeMap::new();
         for (id, (group, weight)) in groups {
             let sum = sums.entry(*group).or_default();
@@ -71,7 +71,8 @@ impl Voters {
         2 * sums.values().filter(|(total, have)| *have > total / 2).count() > sums.len()
     }
 
-    /// The same, or the one of two that an oracle lets go on alone (`QuorumOracleMaj`).
+    /// Like [`Voters::is_quorum`], but with two voters also accepts just `alone`, the server that the oracle allows to
+    /// continue (`QuorumOracleMaj`).
     pub fn decide(&self, alone: Option<ServerId>, is_in: impl Fn(ServerId) -> bool) -> bool {
         let may = alone.is_some_and(|id| self.ids.len() == 2 && self.ids.contains(&id) && is_in(id));
         may || self.is_quorum(is_in)
@@ -87,7 +88,7 @@ mod tests {
         let voters = Voters::majority([1, 2, 3, 4]);
         assert!(!voters.is_quorum(|id| id <= 2));
         assert!(voters.is_quorum(|id| id <= 3));
-        assert!(!voters.is_quorum(|id| id > 3), "strangers have no voice");
+        assert!(!voters.is_quorum(|id| id > 3), "non-voters do not count");
     }
 
     #[test]
@@ -102,9 +103,9 @@ mod tests {
         assert_eq!((voters.weight(7), voters.weight(1), voters.weight(9)), (0, 1, 0));
     }
 
-    /// What the original says of the same groups (`QuorumHierarchical.containsQuorum`).
+    /// The expected values are those of `QuorumHierarchical.containsQuorum`.
     #[test]
-    fn who_has_no_vote_adds_to_the_weight_of_its_group() {
+    fn a_non_voter_adds_to_the_weight_of_its_group() {
         let members = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
         for (groups, expected) in [
             ("group.1=1:2:3:4\nweight.4=3", false),

@@ -1,4 +1,4 @@
-//! The golden folders of the store, recovered into the real tree and compared with what the original makes of them.
+//! Recovers the golden data directories of `disk` into the real tree, and compares the result with the Java server's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::wire::proto::acl::Acl;
 
 pub(super) fn dump(mut replay: Replay) -> Dump {
     let tree = &mut replay.tree;
-    assert_eq!(tree.restore_done(), Vec::<String>::new(), "every access list is known in the end");
+    assert_eq!(tree.restore_done(), Vec::<String>::new(), "every ACL is resolved after replay");
     assert_eq!(tree.digest(), tree.digest_from_scratch());
     let mut nodes = BTreeMap::new();
     Walk::default().chunk(tree, usize::MAX, |path, node| {
@@ -53,7 +53,7 @@ fn with_config(expected: &mut Value) {
 }
 
 #[test]
-fn the_tree_loads_golden_folders_as_the_original_does() {
+fn the_tree_loads_golden_directories_as_java_does() {
     let rules = OwnerRules { extended_types: true, emulate_353: false };
     let healthy = |replay: Replay| {
         assert_eq!(replay.diverged_at(), None, "the mismatches in the golden data are harmless");

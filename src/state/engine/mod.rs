@@ -32,17 +32,17 @@ use outstanding::Outstanding;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Between two lines of a kind in the log.
-const COMPLAINT_INTERVAL_MS: i64 = 1_000;
+/// The minimum interval between two log messages of the same kind.
+const WARNING_INTERVAL_MS: i64 = 1_000;
 
-/// What an operator may decide about the writing of transactions.
+/// The settings that affect how requests become transactions.
 #[derive(Debug, Clone)]
 pub struct Rules {
-    /// Who may do what.
+    /// The ACL policy.
     pub policy: Arc<Policy>,
     /// Which owners are TTL nodes; with extended types off, TTL creates are refused.
     pub owners: OwnerRules,
-    /// Whether hard quotas refuse (`zookeeper.enforceQuota`).
+    /// Whether hard quotas are enforced (`zookeeper.enforceQuota`).
     pub enforce_quota: bool,
     /// Whether transactions carry the tree digest (`zookeeper.digest.enabled`).
     pub digest: bool,
@@ -50,11 +50,11 @@ pub struct Rules {
     pub close_session_paths: bool,
     /// Whether membership may change (`reconfigEnabled`).
     pub reconfig: bool,
-    /// What is different for a member of an ensemble; `None` alone.
+    /// The settings of an ensemble member, or `None` on a standalone server.
     pub member: Option<MemberRules>,
 }
 
-/// What an operator may decide about the sessions of a member.
+/// The session settings of an ensemble member.
 #[derive(Debug, Clone, Copy)]
 pub struct MemberRules {
     /// The server's id, as session ids carry it.
@@ -65,14 +65,14 @@ pub struct MemberRules {
     pub upgrading: bool,
 }
 
-/// What has to happen before a write is judged (`QuorumZooKeeperServer.checkUpgradeSession`).
+/// The action that a local session needs before a write is prepared (`QuorumZooKeeperServer.checkUpgradeSession`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Before {
-    /// Nothing.
+    /// The write can proceed.
     Nothing,
-    /// Its session becomes global.
+    /// Upgrade the session to a global one first.
     Upgrade,
-    /// It cannot be: EphemeralOnLocalSession.
+    /// Reject the write with EphemeralOnLocalSession.
     Refuse,
 }
 
@@ -80,7 +80,7 @@ pub enum Before {
 #[derive(Debug)]
 pub struct Engine {
     rules: Rules,
-    /// Who is connected, and until when without a word.
+    /// The global sessions, with their connections and expiry times.
     pub sessions: SessionTable,
     /// Local sessions of this server.
     pub local_sessions: SessionTable,
@@ -91,20 +91,20 @@ pub struct Engine {
     /// `sequenceOverflow.refuse`.
     pub(crate) refuses_sequence_overflow: bool,
     outstanding: Outstanding,
-    /// The last zxid given out.
+    /// The last assigned zxid.
     zxid: Zxid,
     /// The digest of the tree once everything in flight is applied.
     digest: u64,
     /// Changes that a hard quota refused, by namespace.
     pub(crate) over_quota: BTreeMap<String, i64>,
-    /// Of lines about soft quotas, and about transactions that are too long: clients cause them, and all writes wait for each.
+    /// Rate limits for warnings that clients can cause. Every write waits while such a warning is logged.
     soft_quota: LogLimiter,
     too_long: LogLimiter,
     sequence_overflow: LogLimiter,
 }
 
 impl Engine {
-    /// Starts where the tree stands.
+    /// Continues from the tree's zxid and digest.
     pub fn new(rules: Rules, sessions: SessionTable, tree: &Tree) -> Self {
         Engine {
             rules,
@@ -117,13 +117,13 @@ impl Engine {
             zxid: tree.zxid(),
             digest: tree.digest(),
             over_quota: BTreeMap::new(),
-            soft_quota: LogLimiter::new(COMPLAINT_INTERVAL_MS),
-            too_long: LogLimiter::new(COMPLAINT_INTERVAL_MS),
-            sequence_overflow: LogLimiter::new(COMPLAINT_INTERVAL_MS),
+            soft_quota: LogLimiter::new(WARNING_INTERVAL_MS),
+            too_long: LogLimiter::new(WARNING_INTERVAL_MS),
+            sequence_overflow: LogLimiter::new(WARNING_INTERVAL_MS),
         }
     }
 
-    /// The last zxid given out.
+    /// The last assigned zxid.
     pub fn zxid(&self) -> Zxid {
         self.zxid
     }
@@ -138,12 +138,12 @@ impl Engine {
         self.local_sessions.standing(session) != Standing::Unknown
     }
 
-    /// The table that knows a session, or would.
+    /// The local table for a local session, and otherwise the global table.
     pub fn table_of(&mut self, session: SessionId) -> &mut SessionTable {
         if self.is_local(session) { &mut self.local_sessions } else { &mut self.sessions }
     }
 
-    /// A session that this server alone knows, for this connection.
+    /// Opens a local session on this connection.
     pub fn open_locally(&mut self, connection: ConnectionKey, timeout_ms: i32, now_ms: i64) -> (SessionId, Arc<Touch>) {
         let session = self.sessions.next_id();
         let touch = self.local_sessions.track(session, timeout_ms, now_ms);
@@ -151,12 +151,12 @@ impl Engine {
         (session, touch)
     }
 
-    /// A local session becomes global; its createSession is the caller's to make. Returns its timeout.
+    /// Makes a local session global and returns its timeout. The caller must submit the createSession.
     pub fn upgrade(&mut self, session: SessionId) -> Option<i32> {
         self.sessions.upgrade(session, &mut self.local_sessions)
     }
 
-    /// What a write of a local session needs first.
+    /// Checks whether a write needs its local session to be upgraded first.
     pub fn before(&self, session: SessionId, op: OpCode, body: &[u8], field_max: usize) -> Before {
         if !self.is_local(session) || !prepare::makes_ephemerals(op, body, field_max) {
             return Before::Nothing;
@@ -167,7 +167,7 @@ impl Engine {
         }
     }
 
-    /// The rules in force.
+    /// The engine's settings.
     pub fn rules(&self) -> &Rules {
         &self.rules
     }
@@ -177,12 +177,13 @@ impl Engine {
         self.outstanding.changes(path)
     }
 
-    /// The transaction was applied to the tree: what was remembered for it can go.
+    /// Reports that the transactions up to `zxid` are applied, so their outstanding changes can be dropped.
     pub fn applied(&mut self, zxid: Zxid) {
         self.outstanding.applied(zxid);
     }
 
-    /// Adds what was counted since the start (`PrepRequestProcessor.addChangeRecord`, `ZooKeeperServer.processTxn`).
+    /// Adds the engine's counters to the metrics (`PrepRequestProcessor.addChangeRecord`,
+    /// `ZooKeeperServer.processTxn`).
     pub fn count_into(&self, readings: &mut Readings) {
         let (queued, removed) = self.outstanding.counts();
         readings.add(metrics::OUTSTANDING_CHANGES_QUEUED, queued as i64);
@@ -192,13 +193,13 @@ impl Engine {
         }
     }
 
-    /// Forgets what was counted, but for the names (`srst`).
+    /// Resets the counters to 0, and keeps their namespaces (`srst`).
     pub fn reset_counts(&mut self) {
         self.outstanding.reset_counts();
         self.over_quota.values_mut().for_each(|times| *times = 0);
     }
 
-    /// Transactions given out and not applied.
+    /// The number of transactions that have a zxid and are not applied.
     pub fn in_flight(&self, applied: Zxid) -> i64 {
         self.zxid.0 - applied.0
     }

@@ -33,7 +33,7 @@ const QUOTAS: [&str; 6] = [
     "/zookeeper/quota/b/zookeeper_stats",
 ];
 
-/// Makes transactions as a leader would: valid against the state they meet.
+/// Generates transactions as a leader would: each is valid in the state that precedes it.
 struct Leader {
     random: StdRng,
     state: NaiveTree,
@@ -41,7 +41,7 @@ struct Leader {
 }
 
 /// A transaction that owns its parts.
-type Made = (i64, OpCode, Txn<'static>);
+type OwnedTxn = (i64, OpCode, Txn<'static>);
 
 /// Data that outlives the test; histories are short.
 fn data(random: &mut StdRng) -> Option<&'static [u8]> {
@@ -69,10 +69,10 @@ impl Leader {
         paths.choose(&mut self.random).cloned()
     }
 
-    fn create(&mut self) -> Option<Made> {
+    fn create(&mut self) -> Option<OwnedTxn> {
         let path = if self.random.random_bool(0.1) {
             let path = *QUOTAS.choose(&mut self.random)?;
-            // The other way round, statistics are wrong until the next start, here as in the original.
+            // If the stats node precedes the limits node, the statistics are wrong until the next start, as in Java.
             let limits = path.replace("_stats", "_limits");
             if limits != path && !self.state.nodes.contains_key(&limits) {
                 return None;
@@ -109,7 +109,7 @@ impl Leader {
         Some((client, op, Txn::Create(CreateTxn { path: Some(path.into()), data, acl, kind, parent_cversion })))
     }
 
-    fn single(&mut self) -> Option<Made> {
+    fn single(&mut self) -> Option<OwnedTxn> {
         match self.random.random_range(0..10) {
             0..5 => self.create(),
             5 | 6 => {
@@ -132,7 +132,7 @@ impl Leader {
         }
     }
 
-    fn make(&mut self) -> Option<Made> {
+    fn make(&mut self) -> Option<OwnedTxn> {
         match self.random.random_range(0..20) {
             0 => Some((1, OpCode::ERROR, Txn::Error { err: -101 })),
             1 => {
@@ -146,7 +146,7 @@ impl Leader {
                 Some((session, OpCode::CLOSE_SESSION, Txn::CloseSession { paths: Some(paths) }))
             }
             3 => {
-                // One after the other would need a state between; so the parts have nothing to do with each other.
+                // The operations use separate subtrees, because dependent ones would need intermediate states.
                 let mut items: Vec<(OpCode, Txn<'static>)> = Vec::new();
                 let mut touched: Vec<String> = Vec::new();
                 for _ in 0..4 {
@@ -203,7 +203,7 @@ fn encoded(record: &TxnRecord<'_>) -> Vec<u8> {
     bytes
 }
 
-/// Compares what was made of a history in two ways; says only what differs.
+/// Compares two dumps node by node, so that a failure shows only the difference.
 fn assert_same(one: &Dump, other: &Dump, what: &str) {
     let (one, other) = (one.describe(), other.describe());
     let nodes = |dump: &Value| dump["nodes"].as_object().expect("nodes are an object").clone();
@@ -233,7 +233,7 @@ fn the_tree_does_what_the_model_does() {
     }
 }
 
-/// ORDER, DURABLE: a snapshot taken while transactions go on, and the log, are the state.
+/// ORDER-1, DURABLE: replaying the log over a fuzzy snapshot restores the exact state.
 #[test]
 fn a_fuzzy_snapshot_and_the_log_are_the_state() {
     let mut overtaken = 0;
@@ -265,7 +265,7 @@ fn a_fuzzy_snapshot_and_the_log_are_the_state() {
         while more {
             let encode = |out: &mut Vec<u8>| {
                 walk.chunk(&live.tree, 1, |path, node, acl_key| {
-                    assert!(acl_key == -1 || keys.contains(&acl_key), "older servers of Apache's know no other list");
+                    assert!(acl_key == -1 || keys.contains(&acl_key), "older Java servers need every key in the table");
                     encode_node(out, path, node.data(), acl_key, &node.stat);
                 })
             };

@@ -1,5 +1,5 @@
-//! Changes that have a zxid and are not applied yet: an overlay over the tree, so that a pipelined request is judged by
-//! the state it will meet (`outstandingChanges` of the original).
+//! Changes that have a zxid and are not applied yet (`ZooKeeperServer.outstandingChanges`). They form an overlay over
+//! the tree, so that a pipelined request is validated against the state to which it will be applied.
 
 use crate::security::auth::IndexedAcl;
 use crate::state::tree::{AclId, Node, NodeId, Owner, Tree};
@@ -11,14 +11,14 @@ use hashbrown::{HashMap, HashSet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The access list of a node that may not be in the tree yet.
+/// The ACL of a node that may not be in the tree yet.
 #[derive(Debug, Clone)]
 pub(super) enum AclOf {
     Stored(AclId),
     Pending(IndexedAcl),
 }
 
-/// What prepare needs to know of a node.
+/// The part of a node's state that validation needs (`ChangeRecord`).
 #[derive(Debug, Clone)]
 pub(super) struct NodeView {
     pub stat: StatPersisted,
@@ -39,7 +39,7 @@ struct Record {
 struct Change {
     zxid: Zxid,
     path: Arc<str>,
-    /// Who owns the node behind it; 0 for nobody.
+    /// The node's ephemeral owner after this change, or 0.
     owner: SessionId,
 }
 
@@ -48,7 +48,8 @@ struct Change {
 struct Close {
     zxid: Zxid,
     session: SessionId,
-    /// The changes that have no record. The metrics count two for each node, its own and its parent's, as on the Java server.
+    /// The changes that have no record. The metrics count two for each node, its own and its parent's, as on the Java
+    /// server.
     changes: u64,
 }
 
@@ -56,16 +57,16 @@ struct Close {
 pub(super) struct Outstanding {
     by_path: HashMap<Arc<str>, Record>,
     in_order: VecDeque<Change>,
-    /// Paths of changes behind which a session owns the node, in their order.
+    /// For each session, the paths of the changes that leave it as the node's owner, in zxid order.
     by_owner: HashMap<SessionId, VecDeque<Arc<str>>>,
     closes: VecDeque<Close>,
     /// The sessions of `closes`.
     closing: HashSet<SessionId>,
-    /// What a multi overwrote, to be put back when it fails.
+    /// The records that the current multi has overwritten, for a rollback.
     undo: Option<Vec<(Arc<str>, Option<Record>)>>,
     /// The changes up to this transaction are applied, and wait for [`Outstanding::remove_applied`].
     applied: Option<Zxid>,
-    /// Changes put in and, once applied, taken out, since the start.
+    /// The numbers of changes that were queued and removed, for the metrics.
     queued: u64,
     removed: u64,
 }
@@ -127,20 +128,22 @@ impl Outstanding {
         self.queued += 1;
     }
 
-    /// From here on changes can be taken back.
+    /// Starts recording changes for a possible rollback.
     pub(super) fn begin(&mut self) {
+        assert!(self.undo.is_none(), "ATOMIC: the previous multi was neither kept nor rolled back");
         self.undo = Some(Vec::new());
     }
 
-    /// The changes since `begin` stand.
+    /// Keeps the changes since `begin`.
     pub(super) fn keep(&mut self) {
         self.undo = None;
     }
 
-    /// The changes since `begin` never were.
-    pub(super) fn take_back(&mut self) {
+    /// Undoes the changes since `begin`.
+    pub(super) fn roll_back(&mut self) {
         for (path, before) in self.undo.take().unwrap_or_default().into_iter().rev() {
             if let Some(change) = self.in_order.pop_back() {
+                debug_assert_eq!(change.path, path, "ATOMIC: rolling back a change of {} out of order", change.zxid);
                 self.disown(change.owner, VecDeque::pop_back);
             }
             match before {
@@ -154,8 +157,8 @@ impl Outstanding {
         self.applied = self.applied.max(Some(zxid));
     }
 
-    /// To be called before a request is prepared. Unlike the thread that applies, the one that prepares has the changes in its CPU
-    /// cache, and does not hold the tree's write lock.
+    /// To be called before a request is prepared. Unlike the thread that applies, the one that prepares has the changes
+    /// in its CPU cache, and does not hold the tree's write lock.
     pub(super) fn remove_applied(&mut self) {
         let Some(zxid) = self.applied.take() else { return };
         while let Some(close) = self.closes.pop_front_if(|close| close.zxid <= zxid) {
@@ -173,7 +176,7 @@ impl Outstanding {
         }
     }
 
-    /// The oldest or the newest change of an owner's nodes is forgotten.
+    /// Removes the oldest or the newest entry of an owner from `by_owner`.
     fn disown(&mut self, owner: SessionId, pop: fn(&mut VecDeque<Arc<str>>) -> Option<Arc<str>>) {
         if let Entry::Occupied(mut paths) = self.by_owner.entry(owner) {
             pop(paths.get_mut());
@@ -183,8 +186,9 @@ impl Outstanding {
         }
     }
 
-    /// Deletes and visits the session's ephemeral nodes that have no change in flight. They get no record each, so that a session with
-    /// many of them ends quickly. Returns their parents, with the number of children that each loses; the caller puts those changes.
+    /// Deletes and visits the session's ephemeral nodes that have no change in flight. They get no record each, so that
+    /// a session with many of them ends quickly. Returns their parents, with the number of children that each loses;
+    /// the caller puts those changes.
     pub(super) fn close(
         &mut self,
         tree: &Tree,

@@ -1,39 +1,40 @@
-//! Which containers and TTL nodes have outlived their purpose (`org.apache.zookeeper.server.ContainerManager`). The
-//! deletions go through prepare like any other write, where they are judged again.
+//! Finds the containers and TTL nodes that are due for deletion (`org.apache.zookeeper.server.ContainerManager`). Each
+//! deletion is prepared like any other write, which checks the conditions again.
 
 use crate::state::tree::{NodeId, Owner, Tree};
 
-/// What the operator decides about the reaper.
+/// The reaper's settings.
 #[derive(Debug, Clone, Copy)]
 pub struct ReaperRules {
-    /// How often to look, ms.
+    /// The interval between two scans.
     pub interval_ms: u64,
-    /// At most so many deletions a minute.
+    /// The maximum number of deletions per minute.
     pub max_per_minute: u32,
-    /// A container that never had a child goes after so many ms; 0 for never.
+    /// The age at which a container that never had a child is deleted. 0 disables this.
     pub never_used_ms: i64,
 }
 
-/// Looks at the tree, in several visits: a writer waits for each.
+/// Scans the tree in batches, because writes wait while a batch is checked.
 #[derive(Debug)]
 pub struct Reaper;
 
 impl Reaper {
-    /// Nodes that one visit judges.
+    /// The number of nodes in one batch.
     pub const VISIT: usize = 4_096;
 
-    /// All that are to be judged.
+    /// All containers and TTL nodes.
     pub fn candidates(tree: &Tree) -> Vec<NodeId> {
         tree.containers().chain(tree.ttls()).collect()
     }
 
-    /// Paths to delete of some candidates, by the wall clock `now_ms`. The tree may be another one by now.
+    /// The paths of the candidates that are due at the wall-clock time `now_ms`. The tree may have changed or been
+    /// replaced since the candidates were collected.
     pub fn due(tree: &Tree, rules: &ReaperRules, candidates: &[NodeId], now_ms: i64) -> Vec<String> {
         let there = candidates.iter().copied().filter(|id| tree.may_be_reaped(*id));
         there.filter(|id| is_due(tree, rules, *id, now_ms)).map(|id| tree.path(id)).collect()
     }
 
-    /// Whether one of them still is: its turn may come much later.
+    /// Whether a node is still due. The rate limit can delay a deletion long after the scan.
     pub fn is_due(tree: &Tree, rules: &ReaperRules, path: &str, now_ms: i64) -> bool {
         tree.find(path).is_some_and(|id| is_due(tree, rules, id, now_ms))
     }
@@ -59,7 +60,7 @@ mod tests {
     use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
 
     #[test]
-    fn another_tree_may_come_between_two_visits() {
+    fn the_tree_may_be_replaced_between_two_batches() {
         let rules = OwnerRules { extended_types: true, emulate_353: false };
         let mut tree = Tree::new(rules, true);
         let header = TxnHeader { client_id: 7, cxid: 1, zxid: 1, time_ms: 1, op: OpCode::CREATE_TTL.0 };
@@ -72,6 +73,6 @@ mod tests {
             Reaper::due(tree, &rules, &candidates, now_ms)
         };
         assert_eq!((due(&tree, 11), due(&tree, 12)), (vec![], vec!["/a".to_owned()]));
-        assert!(due(&Tree::new(rules, true), 12).is_empty(), "a leader's copy");
+        assert!(due(&Tree::new(rules, true), 12).is_empty(), "the tree after a SNAP sync");
     }
 }

@@ -1,4 +1,5 @@
-//! The tree's side of recovery: what `crate::disk` reads is filled in here.
+//! The tree's side of recovery: loads the snapshot and replays the log that `crate::disk` reads, and checks the
+//! digests.
 
 mod divergence;
 #[cfg(test)]
@@ -15,29 +16,29 @@ pub(crate) use divergence::Divergence;
 /// A tree being restored, and how well its digests agree with those of the files.
 #[derive(Debug)]
 pub struct Replay {
-    /// The tree.
+    /// The tree that is being restored.
     pub tree: Tree,
-    /// The digest that the snapshot names, and after which transaction it holds; compared once when replay gets there.
+    /// The zxid and digest that the snapshot records. They are compared once, when replay reaches that zxid.
     expected: Option<(Zxid, u64)>,
-    /// The snapshot is known to contain changes up to this transaction: before it, a mismatch says nothing.
+    /// The snapshot is known to contain changes up to this zxid. Earlier digest mismatches are expected.
     fuzzy_until: Zxid,
     /// Whether the fuzzy range is known to be over. If the snapshot has no digest, the first match shows that.
     exact: bool,
     divergence: Divergence,
-    /// Transactions after which the digest was another than the log says.
+    /// The number of transactions after which the tree's digest differed from the logged one.
     pub digest_mismatches: u64,
-    /// The first of them.
+    /// The first transaction with a digest mismatch.
     pub first_mismatch: Option<Zxid>,
     /// Transactions replayed.
     pub replayed: u64,
-    /// The last transaction after which the digest was compared, or which changed nothing behind such a one.
+    /// The last transaction whose digest was compared, or the last of the error transactions directly after it.
     pub compared: Option<Zxid>,
     /// For [`Tree::keep_changes`], once the fuzzy range is over.
     pub(crate) changes_bytes_max: u32,
 }
 
 impl Replay {
-    /// Into this tree, which is emptied first.
+    /// Restores into `tree`, which recovery empties first.
     pub fn new(tree: Tree) -> Self {
         Replay {
             tree,
@@ -53,8 +54,9 @@ impl Replay {
         }
     }
 
-    /// The transaction from which on the tree is not the one that the log was written for: transactions are missing or were changed,
-    /// or the snapshot belongs to another history. `None` if the digests agree in the end, or differ for a harmless reason.
+    /// The transaction from which on the tree is not the one that the log was written for: transactions are missing or
+    /// were changed, or the snapshot belongs to another history. `None` if the digests agree in the end, or differ for
+    /// a harmless reason.
     ///
     /// Says nothing about a snapshot from a SNAP sync that was interrupted ([`crate::disk::is_incomplete`]).
     pub(crate) fn diverged_at(&self) -> Option<Zxid> {
@@ -162,7 +164,8 @@ impl Restore for Replay {
         {
             self.compare(zxid, digest);
         }
-        // A Java server reads the digest for a snapshot while transactions are applied: only the log's digest is evidence.
+        // A Java server reads the digest for a snapshot while transactions are applied: only the log's digest is
+        // evidence.
         if let Some(logged) = logged.filter(|_| is_past_fuzzy_range) {
             self.divergence.compare(zxid, logged, &self.tree);
         }

@@ -1,6 +1,6 @@
-//! Sessions: ids, timeouts, expiry in ticks (`org.apache.zookeeper.server.SessionTrackerImpl`). Every received request
-//! touches its session; that must not cost a lock, so the touch is one relaxed store to a shared number, and the table
-//! looks at it when the session's bucket is due.
+//! Session ids, timeouts and expiry (`org.apache.zookeeper.server.SessionTrackerImpl`). Sessions expire in buckets of
+//! one tick. Every request touches its session, which must not need a lock. So a touch is one relaxed atomic store, and
+//! the table reads it only when the session's bucket is due.
 
 mod client;
 
@@ -11,30 +11,31 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-/// Names a connection of this server: which reactor, and its number there, never used again.
+/// Identifies a client connection of this server. A key is never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConnectionKey {
-    /// Reactor.
+    /// The index of the reactor that owns the connection.
     pub reactor: u16,
-    /// Number in the reactor.
+    /// The connection's number within that reactor.
     pub number: u64,
 }
 
 /// The part of a session that its connection shares with the table.
 #[derive(Debug)]
 pub struct Touch {
-    /// When the client was last heard, ms of the monotonic clock. Ordered with nothing: a late value only expires later.
+    /// The time of the last touch, on the monotonic clock. Not ordered with any other access: it only moves the expiry.
     last_ms: AtomicI64,
     closing: AtomicBool,
-    /// Until when the client may be answered. Ordered with nothing: the reactor is woken after a renewal.
+    /// Until when the client may be answered. Not ordered with any other access: the reactor is woken after a renewal.
     leased_until_ms: AtomicI64,
-    /// Its current connection has been sent something. A late value closes a connection that could have been held.
+    /// Whether the current connection has been sent a reply. A stale value closes a connection that could have been
+    /// held.
     is_answered: AtomicBool,
     pub(crate) client: client::ClientRecord,
 }
 
 impl Touch {
-    /// The client was heard.
+    /// Records activity of the client, which restarts the session timeout.
     pub fn touch(&self, now_ms: i64) {
         self.last_ms.store(now_ms, Ordering::Relaxed);
     }
@@ -55,7 +56,7 @@ impl Touch {
         now_ms < self.leased_until_ms.load(Ordering::Relaxed)
     }
 
-    /// Nothing this session asks for is answered any more.
+    /// Whether the session is closing or closed. Its requests are then no longer answered.
     pub fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Relaxed)
     }
@@ -65,17 +66,17 @@ impl Touch {
 struct Session {
     timeout_ms: i32,
     due_ms: i64,
-    /// The connection that has it, or had it last.
+    /// The session's current or last connection.
     connection: Option<ConnectionKey>,
     is_connected: bool,
     /// The session has been seen on another member since that connection took it.
     has_moved: bool,
-    /// On a leader: through which member the client talks, 0 for this one; `None` until it does. On a follower the same of its
-    /// observers, once the client has come back by one of them or to this server.
+    /// On a leader: the member to which the client is connected, with 0 for this server, or `None` before its first
+    /// request. On a follower: likewise the observer or this server, once the client has reconnected there.
     owner: Option<u64>,
     touch: Arc<Touch>,
-    /// When the client had been heard last, as somebody was told who asked for that.
-    told_ms: Option<i64>,
+    /// The last touch time that [`SessionTable::heard`] has reported.
+    reported_ms: Option<i64>,
 }
 
 /// A session that has a connection on this server.
@@ -83,33 +84,33 @@ pub(crate) struct Connected {
     pub id: SessionId,
     pub connection: ConnectionKey,
     pub timeout_ms: i32,
-    /// When its client was last heard, and the last such time that was reported to the leader.
+    /// The time of the last touch. `reported_ms` is the last such time that was reported to the leader.
     pub heard_ms: i64,
     pub reported_ms: Option<i64>,
-    /// Its client has gone to another member.
+    /// The client has moved to another member.
     pub has_moved: bool,
     /// Its handshake has been answered.
     pub is_answered: bool,
 }
 
-/// A session in the order in which they are due.
+/// A position in the expiry order: the time of a bucket and a session in it.
 pub type DueSession = (i64, SessionId);
 
-/// What the table says of a session that asks for something.
+/// The state of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It lives.
+    /// The session is open.
     Alive,
-    /// It is being closed.
+    /// The session is being closed.
     Closing,
     /// There is no such session.
     Unknown,
 }
 
-/// A connection took a session over.
+/// The result of reconnecting to a session.
 #[derive(Debug)]
 pub struct Attached {
-    /// What to touch.
+    /// The handle with which the connection touches the session.
     pub touch: Arc<Touch>,
 }
 
@@ -120,23 +121,23 @@ pub struct SessionTable {
     next_id: SessionId,
     sessions: HashMap<SessionId, Session>,
     due: BTreeMap<i64, BTreeSet<SessionId>>,
-    /// Who has a connection here, or had one when somebody asked last who was heard.
-    here: HashSet<SessionId>,
+    /// The sessions that are connected to this server, or have been since the last call of [`SessionTable::heard`].
+    recently_connected: HashSet<SessionId>,
 }
 
 impl SessionTable {
-    /// An empty table that gives out ids from `first_id`.
+    /// An empty table that assigns ids from `first_id`.
     pub fn new(tick_ms: i64, first_id: SessionId) -> Self {
         SessionTable {
             tick_ms,
             next_id: first_id,
             sessions: HashMap::new(),
             due: BTreeMap::new(),
-            here: HashSet::new(),
+            recently_connected: HashSet::new(),
         }
     }
 
-    /// How finely it expires.
+    /// The granularity of expiry (`tickTime`).
     pub fn tick_ms(&self) -> i64 {
         self.tick_ms
     }
@@ -152,7 +153,7 @@ impl SessionTable {
         }
     }
 
-    /// Follows a session from now on: a new one, or one found on disk, which gets its full timeout again.
+    /// Starts tracking a new or recovered session, with its full timeout.
     pub fn track(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) -> Arc<Touch> {
         if let Some(session) = self.sessions.get(&id) {
             session.touch.touch(now_ms);
@@ -174,7 +175,7 @@ impl SessionTable {
             has_moved: false,
             owner: None,
             touch: touch.clone(),
-            told_ms: None,
+            reported_ms: None,
         };
         self.sessions.insert(id, session);
         self.due.entry(due_ms).or_default().insert(id);
@@ -197,34 +198,34 @@ impl SessionTable {
     pub fn bind(&mut self, id: SessionId, connection: ConnectionKey) {
         if let Some(session) = self.sessions.get_mut(&id) {
             (session.connection, session.is_connected) = (Some(connection), true);
-            self.here.insert(id);
+            self.recently_connected.insert(id);
         }
     }
 
-    /// Whether a request of the session may come through this member. The first that does owns it.
+    /// Whether `member` owns the session. If the session has no owner yet, `member` becomes the owner.
     pub fn own(&mut self, id: SessionId, member: u64) -> bool {
         self.sessions.get_mut(&id).is_none_or(|session| *session.owner.get_or_insert(member) == member)
     }
 
-    /// Whether the client is known to talk through another member than this.
+    /// Whether the session is owned by a member other than `member`.
     pub fn has_left(&self, id: SessionId, member: u64) -> bool {
         self.sessions.get(&id).and_then(|session| session.owner).is_some_and(|owner| owner != member)
     }
 
-    /// The client of the session talks through this member from now on.
+    /// Records that the session's client is now connected to `member`.
     pub fn set_owner(&mut self, id: SessionId, member: u64) {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.owner = Some(member);
         }
     }
 
-    /// A member has heard the client, with which it has agreed on this timeout. False when the session is not alive.
+    /// Touches a session for a learner, which has negotiated this timeout. Returns false if the session is not alive.
     pub fn touch(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) -> bool {
         let Some(session) = self.sessions.get_mut(&id).filter(|session| !session.touch.is_closing()) else {
             return false;
         };
         session.touch.touch(now_ms);
-        // Where the client has come to this server since, it has agreed on the timeout here.
+        // If the client has since moved to this server, the timeout that was negotiated here applies.
         let agreed_here = session.owner == Some(0);
         if !agreed_here && std::mem::replace(&mut session.timeout_ms, timeout_ms) != timeout_ms {
             self.renew(id);
@@ -232,20 +233,21 @@ impl SessionTable {
         true
     }
 
-    /// Sessions that were heard here since the last such question, with their timeouts, also by connections that are gone since then:
-    /// their clients may come back.
+    /// The sessions that were touched on this server since the last call, with their timeouts. Includes sessions that
+    /// have since disconnected, because their clients may reconnect.
     pub fn heard(&mut self) -> Vec<(SessionId, i32)> {
-        let mut heard = Vec::new();
-        self.here.retain(|id| {
+        let mut touched = Vec::new();
+        self.recently_connected.retain(|id| {
             let Some(session) = self.sessions.get_mut(id) else { return false };
-            // Not by the time of the question: a touch has the time at which a reactor's turn began, and may come later than that.
+            // Compare with the last reported touch, not with the time of the last call. A touch carries the start time
+            // of a reactor's iteration, which can precede that call.
             let last_ms = Some(session.touch.last_ms.load(Ordering::Relaxed));
-            if std::mem::replace(&mut session.told_ms, last_ms) != last_ms {
-                heard.push((*id, session.timeout_ms));
+            if std::mem::replace(&mut session.reported_ms, last_ms) != last_ms {
+                touched.push((*id, session.timeout_ms));
             }
             session.is_connected
         });
-        heard
+        touched
     }
 
     /// The connection is gone; the session stays.
@@ -266,7 +268,7 @@ impl SessionTable {
 
     /// All connections are being closed.
     pub(crate) fn disown_all(&mut self) {
-        for id in &self.here {
+        for id in &self.recently_connected {
             self.sessions.get_mut(id).into_iter().for_each(|session| session.is_connected = false);
         }
     }
@@ -285,21 +287,22 @@ impl SessionTable {
 
     /// The sessions that have a connection, in no order. `me` is the owner that stands for this server.
     pub(crate) fn connected(&self, me: u64) -> impl Iterator<Item = Connected> {
-        self.here.iter().filter_map(move |id| {
+        self.recently_connected.iter().filter_map(move |id| {
             let session = self.sessions.get(id)?;
             Some(Connected {
                 id: *id,
                 connection: self.connection(*id)?,
                 timeout_ms: session.timeout_ms,
                 heard_ms: session.touch.last_ms.load(Ordering::Relaxed),
-                reported_ms: session.told_ms,
+                reported_ms: session.reported_ms,
                 has_moved: session.has_moved || self.has_left(*id, me),
                 is_answered: session.touch.is_answered.load(Ordering::Relaxed),
             })
         })
     }
 
-    /// Takes over the connections of the `old` table, with full timeouts. Sessions that are unknown here go to `others`.
+    /// Takes over the connections of the `old` table, with full timeouts. Sessions that are unknown here go to
+    /// `others`.
     pub(crate) fn inherit(&mut self, old: SessionTable, mut others: Option<&mut SessionTable>, now_ms: i64) {
         for (id, session) in old.sessions.into_iter().filter(|(_, it)| it.is_connected && !it.touch.is_closing()) {
             let table = if self.sessions.contains_key(&id) { Some(&mut *self) } else { others.as_deref_mut() };
@@ -307,20 +310,20 @@ impl SessionTable {
             table.track(id, session.timeout_ms, now_ms);
             session.touch.touch(now_ms);
             let due_ms = table.sessions[&id].due_ms;
-            table.sessions.insert(id, Session { due_ms, owner: None, told_ms: None, ..session });
-            table.here.insert(id);
+            table.sessions.insert(id, Session { due_ms, owner: None, reported_ms: None, ..session });
+            table.recently_connected.insert(id);
             table.renew(id);
         }
     }
 
-    /// A local session becomes one of this table, with its connection and all. Returns its timeout.
+    /// Moves a session and its connection from the `local` table to this one. Returns its timeout.
     pub fn upgrade(&mut self, id: SessionId, local: &mut SessionTable) -> Option<i32> {
         let session = local.sessions.get(&id).filter(|session| !session.touch.is_closing())?;
         let (timeout_ms, due_ms) = (session.timeout_ms, session.due_ms);
         local.leave_bucket(id, due_ms);
         let session = local.sessions.remove(&id)?;
-        if local.here.remove(&id) {
-            self.here.insert(id);
+        if local.recently_connected.remove(&id) {
+            self.recently_connected.insert(id);
         }
         self.due.entry(due_ms).or_default().insert(id);
         self.sessions.insert(id, session);
@@ -337,8 +340,8 @@ impl SessionTable {
         self.sessions.get(&id)?.connection
     }
 
-    /// A client wants its session back. The caller has closed the old connection already, as the original does even
-    /// before it looks at the password.
+    /// Reconnects a client to its session. Returns `None` for a wrong password or a session that is not alive. The
+    /// caller has already closed the old connection, which Java does even before it checks the password.
     pub fn attach(
         &mut self,
         id: SessionId,
@@ -356,12 +359,12 @@ impl SessionTable {
         session.touch.touch(now_ms);
         session.touch.is_answered.store(false, Ordering::Relaxed);
         let touch = session.touch.clone();
-        self.here.insert(id);
+        self.recently_connected.insert(id);
         self.renew(id);
         Some(Attached { touch })
     }
 
-    /// May this session still ask for something?
+    /// The state of a session.
     pub fn standing(&self, id: SessionId) -> Standing {
         match self.sessions.get(&id) {
             None => Standing::Unknown,
@@ -370,7 +373,7 @@ impl SessionTable {
         }
     }
 
-    /// The session ends soon: its closeSession is on its way.
+    /// Marks a session as closing: its closeSession is submitted and not applied yet.
     pub fn set_closing(&mut self, id: SessionId) {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.touch.closing.store(true, Ordering::Relaxed);
@@ -379,33 +382,35 @@ impl SessionTable {
         }
     }
 
-    /// The session has ended. Returns the connection it had.
+    /// Removes a closed session. Returns its connection, if it has one.
     pub fn remove(&mut self, id: SessionId) -> Option<ConnectionKey> {
-        self.here.remove(&id);
+        self.recently_connected.remove(&id);
         let session = self.sessions.remove(&id)?;
         session.touch.closing.store(true, Ordering::Relaxed);
         self.leave_bucket(id, session.due_ms);
         session.connection.filter(|_| session.is_connected)
     }
 
-    /// Sessions that were not heard in time, marked as closing, in the order of their buckets.
+    /// Marks all timed-out sessions as closing, and returns them in expiry order.
     pub fn expire(&mut self, now_ms: i64) -> Vec<SessionId> {
         std::iter::from_fn(|| self.expire_next(now_ms)).collect()
     }
 
-    /// The first of them. The others live on until they are asked for: their clients may come back.
+    /// Marks the first timed-out session as closing, and returns it. The others stay alive until a later call, so their
+    /// clients can still reconnect.
     pub fn expire_next(&mut self, now_ms: i64) -> Option<SessionId> {
         self.expire_next_unless(now_ms, |_| None)
     }
 
-    /// The same, but the timeout of a session that would expire counts from `renewed_ms`, if that is later.
+    /// Like [`SessionTable::expire_next`], but a session's timeout counts from `renewed_ms` if that is after its last
+    /// touch.
     pub(crate) fn expire_next_unless(
         &mut self,
         now_ms: i64,
         renewed_ms: impl Fn(SessionId) -> Option<i64>,
     ) -> Option<SessionId> {
         while let Some((_, bucket)) = self.due.first_key_value().filter(|(due_ms, _)| **due_ms <= now_ms) {
-            let id = *bucket.first().expect("a bucket goes with the last session in it");
+            let id = *bucket.first().expect("empty buckets are removed");
             self.renew(id);
             if self.sessions[&id].due_ms <= now_ms
                 && let Some(at_ms) = renewed_ms(id)
@@ -421,8 +426,8 @@ impl SessionTable {
         None
     }
 
-    /// Looks at so many due sessions behind the one that was looked at last, and gives those that were heard meanwhile another bucket:
-    /// [`SessionTable::expire_next`] need not pass them by. Returns where there may be more.
+    /// Checks up to `most` due sessions after the position `last`, and moves the touched ones to later buckets. This
+    /// bounds the work of [`SessionTable::expire_next`]. Returns the position to continue from, if more may be due.
     pub fn renew_due(&mut self, now_ms: i64, last: DueSession, most: usize) -> Option<DueSession> {
         let behind = |due_ms| if due_ms == last.0 { Bound::Excluded(last.1) } else { Bound::Unbounded };
         let due = self.due.range(last.0..=now_ms.max(last.0));
@@ -438,7 +443,7 @@ impl SessionTable {
         self.due.first_key_value().map(|(due, _)| *due)
     }
 
-    /// Sessions by the instant at which they expire if they are not heard, in order.
+    /// The sessions, grouped by the time at which they expire unless they are touched.
     pub fn by_expiry(&self) -> BTreeMap<i64, Vec<SessionId>> {
         let mut buckets: BTreeMap<i64, Vec<SessionId>> = BTreeMap::new();
         for (due, id) in self.expiries() {
@@ -456,17 +461,17 @@ impl SessionTable {
         })
     }
 
-    /// Sessions known.
+    /// The number of sessions.
     pub fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    /// No session at all.
+    /// Whether the table has no session.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
-    /// The first tick that lies wholly behind the timeout: a session lives between timeout and timeout + tick.
+    /// The first tick boundary after the timeout. A session therefore expires up to one tick late, and never early.
     fn due_after(&self, touched_ms: i64, timeout_ms: i32) -> i64 {
         ((touched_ms + i64::from(timeout_ms)).div_euclid(self.tick_ms) + 1) * self.tick_ms
     }
@@ -497,7 +502,7 @@ mod tests {
     const CONNECTION: ConnectionKey = ConnectionKey { reactor: 0, number: 1 };
 
     #[test]
-    fn a_session_dies_between_its_timeout_and_a_tick_later() {
+    fn a_session_expires_between_its_timeout_and_a_tick_later() {
         let mut table = SessionTable::new(500, 1);
         table.track(9, 1000, 100);
         assert_eq!(table.next_due_ms(), Some(1500));
@@ -508,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_that_expire_those_that_wait_may_come_back() {
+    fn a_timed_out_session_can_reconnect_until_it_is_expired() {
         let mut table = SessionTable::new(500, 1);
         (1..=5).for_each(|id| drop(table.track(id, 1000, 100)));
         assert_eq!([table.expire_next(1500), table.expire_next(1500)], [Some(1), Some(2)]);
@@ -518,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_were_heard_are_found_a_few_at_a_time() {
+    fn touched_sessions_are_renewed_in_batches() {
         let mut table = SessionTable::new(500, 1);
         let touches: Vec<_> = (1..=5).map(|id| table.track(id, 1000, 100)).collect();
         (6..=7).for_each(|id| drop(table.track(id, 1000, 600)));
@@ -536,9 +541,9 @@ mod tests {
         assert_eq!(table.expire(2000), [1, 6, 7]);
     }
 
-    /// A start may take longer than sessions last.
+    /// Startup may take longer than a session timeout.
     #[test]
-    fn nobody_expires_for_the_time_in_which_nobody_could_speak() {
+    fn no_session_expires_for_the_time_before_serving() {
         let mut table = SessionTable::new(500, 1);
         table.track(9, 1000, 0);
         table.touch_all(60_000);
@@ -547,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn a_touch_postpones_without_the_table_being_told() {
+    fn a_touch_postpones_expiry_without_access_to_the_table() {
         let mut table = SessionTable::new(500, 1);
         let touch = table.track(9, 1000, 0);
         touch.touch(1400);
@@ -557,7 +562,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_has_agreed_on_another_timeout_says_so_with_each_touch() {
+    fn a_touch_from_a_learner_updates_the_timeout() {
         let mut table = SessionTable::new(500, 1);
         table.track(9, 1000, 0);
         assert!(table.touch(9, 4000, 100));
@@ -572,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_heard_and_is_gone_is_told_once() {
+    fn the_touch_of_a_disconnected_session_is_reported_once() {
         let mut table = SessionTable::new(500, 1);
         table.track(8, 1000, 0);
         table.track(9, 1000, 0);
@@ -583,9 +588,10 @@ mod tests {
         assert!(table.heard().is_empty());
     }
 
-    /// A reactor looks at the clock when its turn begins, and a turn takes time.
+    /// A reactor reads the clock at the start of an iteration, so a touch can carry an earlier time than the last
+    /// report.
     #[test]
-    fn who_is_heard_in_a_turn_that_began_before_the_question_is_told_with_the_next() {
+    fn a_touch_with_an_earlier_time_is_still_reported() {
         let mut table = SessionTable::new(500, 1);
         let touch = table.track(9, 1000, 0);
         table.bind(9, CONNECTION);
@@ -597,7 +603,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_right_password_brings_a_session_back_and_its_timeout_counts() {
+    fn reconnecting_needs_the_password_and_sets_the_timeout() {
         let mut table = SessionTable::new(500, 1);
         table.track(9, 1000, 0);
         assert!(table.attach(9, Some(&[0; 16]), 4000, CONNECTION, 100).is_none());
@@ -627,7 +633,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_of_living_sessions_are_not_given_again() {
+    fn ids_of_open_sessions_are_not_reused() {
         let mut table = SessionTable::new(500, 5);
         table.track(5, 1000, 0);
         assert_eq!(table.next_id(), 6);

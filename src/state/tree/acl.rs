@@ -1,19 +1,21 @@
-//! Interned access lists: each distinct list is stored once and counted. An id is not used again before all others had their
-//! turn, so a snapshot in progress can name them while the tree changes.
+//! Interned ACLs: each distinct list is stored once and reference-counted (`ReferenceCountedACLCache`). An id is reused
+//! only after the counter wraps, so a snapshot in progress can refer to ids while the tree changes.
 
 use crate::security::auth::IndexedAcl;
 use crate::wire::proto::acl::{Acl, READ};
 use hashbrown::HashMap;
 use std::sync::Arc;
 
-/// An interned list.
+/// The id of an interned ACL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AclId(pub(super) u32);
 
 impl AclId {
-    /// No list at all: open to everybody. Snapshots write it as -1; nodes that the server makes itself have it.
+    /// No ACL: all clients have all permissions. Snapshots write it as -1. Nodes that the server creates itself have
+    /// it.
     pub const OPEN: AclId = AclId(0);
-    /// A snapshot named a list that it did not hold and the log did not repair: nobody but a super user may touch it.
+    /// An ACL that a snapshot refers to, but that neither the snapshot nor the log contains. Only a super user has
+    /// access.
     pub const UNRESOLVED: AclId = AclId(u32::MAX);
 
     /// The key in a snapshot.
@@ -25,10 +27,10 @@ impl AclId {
     }
 }
 
-/// Memory for an entry of a list and for its place in the index, without its text.
+/// The memory of one ACL entry and its index slot, without its strings.
 const ENTRY_BYTES: usize = size_of::<Acl>() + 64;
 
-/// A shared access list.
+/// A shared ACL.
 pub type AclList = Arc<[Acl]>;
 
 #[derive(Debug)]
@@ -59,14 +61,14 @@ impl AclTable {
         AclTable { lists: HashMap::new(), ids: HashMap::new(), by_address: HashMap::new(), last: 0, lost }
     }
 
-    /// The id of a list, for one more node.
+    /// Returns the id of a list and adds a reference to it.
     pub(super) fn intern(&mut self, list: &[Acl]) -> AclId {
         let id = self.id_of(list);
         self.add_node(id);
         id
     }
 
-    /// The id of a list that no node may have yet (a snapshot's table comes before its nodes).
+    /// Returns the id of a list without adding a reference. A snapshot's ACL table precedes its nodes.
     pub(super) fn id_of(&mut self, list: &[Acl]) -> AclId {
         if let Some(id) = self.ids.get(list) {
             return *id;
@@ -81,7 +83,7 @@ impl AclTable {
         id
     }
 
-    /// Each list that is new takes one, though the same list was there before: a busy server comes to the end of them.
+    /// A list gets a new id each time that it comes back into use, so the counter can wrap on a busy server.
     fn next_id(&mut self) -> AclId {
         loop {
             self.last = self.last.wrapping_add(1);
@@ -108,14 +110,14 @@ impl AclTable {
         }
     }
 
-    /// One node less, whose list stays until [`AclTable::purge_unused`].
+    /// Removes a reference, but keeps the list until [`AclTable::purge_unused`].
     pub(super) fn remove_node(&mut self, id: AclId) {
         if let Some(entry) = self.lists.get_mut(&id) {
             entry.nodes -= 1;
         }
     }
 
-    /// Forgets lists that no node has.
+    /// Removes the lists that no node uses.
     pub(super) fn purge_unused(&mut self) {
         let AclTable { lists, ids, by_address, .. } = self;
         lists.retain(|_, entry| {
@@ -138,7 +140,7 @@ impl AclTable {
     pub(super) fn indexed(&self, id: AclId) -> Option<&IndexedAcl> {
         match id {
             AclId::OPEN => None,
-            // What is not known, for whatever reason, is not open.
+            // Fail closed: an unknown id grants no permission.
             id => Some(self.lists.get(&id).map_or(&self.lost, |entry| &entry.acl)),
         }
     }
@@ -170,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_that_run_out_begin_anew_and_spare_those_in_use_and_those_with_a_meaning() {
+    fn wrapped_ids_skip_used_and_reserved_values() {
         let mut table = AclTable::new();
         let list = |perms| [Acl::new(perms, "digest", "a:b")];
         let first = table.intern(&list(1));

@@ -1,9 +1,9 @@
-//! Applying transactions: what the leader's commit, a learner's commit and the replay of a log over a fuzzy snapshot
-//! share. Replay may meet effects that are already there; the rules for that stand beside each case
-//! (`org.apache.zookeeper.server.DataTree.processTxn`).
+//! Applies transactions to the tree, after a commit or in log replay
+//! (`org.apache.zookeeper.server.DataTree.processTxn`). A fuzzy snapshot may already contain a transaction's effects.
+//! The comments on each operation explain how replay handles that.
 
 use super::node::NodeId;
-use super::quota::{Held, counted};
+use super::quota::{Usage, counted};
 use super::{AclId, Audience, Change, ChangeKind, Quota, Tree, digest};
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
@@ -11,14 +11,14 @@ use crate::wire::proto::records::{Stat, StatPersisted};
 use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
 use crate::wire::proto::{ErrorCode, OpCode, path};
 
-/// What became of a transaction, as its reply needs it.
+/// The result of a transaction, from which its reply is built.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome<'a> {
     /// A node was created.
     Created {
         /// Its path.
         path: &'a str,
-        /// Its bookkeeping right after.
+        /// The node's stat after the create.
         stat: Stat,
     },
     /// Data or ACL was set.
@@ -27,18 +27,18 @@ pub enum Outcome<'a> {
     Reconfigured {
         /// Its text.
         text: &'a [u8],
-        /// The bookkeeping of its node right after.
+        /// The stat of `/zookeeper/config` after the change.
         stat: Stat,
     },
-    /// Deleted, checked, session opened or closed: nothing to tell.
+    /// A delete, check, createSession or closeSession succeeded. There is no result to return.
     Done,
-    /// It failed, here or already at the leader.
+    /// The transaction failed, in the leader's validation or when it was applied.
     Failed(ErrorCode),
     /// One outcome for each part, with the part's operation.
     Multi(Vec<(OpCode, Outcome<'a>)>),
 }
 
-/// What one node change needs to know of its transaction.
+/// The fields of the transaction header that a change to a node needs.
 #[derive(Clone, Copy)]
 struct Context {
     client_id: i64,
@@ -60,7 +60,7 @@ impl Outcome<'_> {
 }
 
 impl Tree {
-    /// Applies a whole transaction. With `changes`, tells what watches need to know.
+    /// Applies a whole transaction. If `changes` is given, appends the changes that trigger watches.
     pub fn apply<'a>(&mut self, header: &TxnHeader, txn: &'a Txn<'_>, mut changes: Changes<'_>) -> Outcome<'a> {
         let context = Context { client_id: header.client_id, zxid: header.zxid, time_ms: header.time_ms };
         let outcome = match txn {
@@ -76,7 +76,8 @@ impl Tree {
             Txn::Multi(items) => self.apply_multi(context, items, &mut changes),
             _ => self.apply_one(context, OpCode(header.op), txn, &mut changes),
         };
-        // Only now, as a whole: a reload in the middle of a multi would skip its second half.
+        // Advance the zxid only after the whole transaction. Replay from a zxid that was set in the middle of a multi
+        // would skip the remaining operations.
         if header.zxid() > self.zxid {
             (self.zxid, self.transaction) = (header.zxid(), header.zxid());
         }
@@ -92,7 +93,7 @@ impl Tree {
         let failed = items.iter().any(|(_, txn)| matches!(txn, Txn::Error { .. }));
         let outcomes = items.iter().map(|(op, txn)| match txn {
             Txn::Error { err } => (*op, Outcome::Failed(ErrorCode(*err))),
-            // It was valid by itself, but goes back with the rest.
+            // This operation was valid, but is rolled back with the others.
             _ if failed => (*op, Outcome::Failed(ErrorCode::OK)),
             _ => (*op, self.apply_one(context, *op, txn, changes)),
         });
@@ -143,10 +144,10 @@ impl Tree {
             Some(list) => self.acls.intern(list),
         };
         if let Some(existing) = self.find(full) {
-            // A fuzzy snapshot holds the node, but its list may have been made after the snapshot's table of lists.
+            // A fuzzy snapshot contains the node, but its ACL may be newer than the snapshot's ACL table.
             let old = std::mem::replace(&mut self.pages.get_mut(existing).acl, acl);
             self.acls.drop_node(old);
-            // The parent may have been written before this child was made.
+            // The snapshot may have serialized the parent before this child was created.
             if op == OpCode::CREATE {
                 self.raise_cversion(parent, parent_path, txn.parent_cversion, context.zxid);
             }
@@ -161,7 +162,7 @@ impl Tree {
             CreateKind::Persistent => 0,
             CreateKind::Ephemeral => context.client_id,
             CreateKind::Container => CONTAINER_OWNER,
-            // A leader of the original may log a lifetime that no server of its kind can apply.
+            // A Java leader can log a TTL that Java servers cannot apply. Such a node becomes persistent.
             CreateKind::Ttl(ttl_ms) if !(1..=TTL_MAX_MS).contains(&ttl_ms) => 0,
             CreateKind::Ttl(ttl_ms) => TTL_OWNER | ttl_ms,
         };
@@ -175,18 +176,18 @@ impl Tree {
             ..StatPersisted::default()
         };
         let id = self.insert(parent, full, name, txn.data.map(Into::into), acl, stat);
-        // What the reply shows is the node as created, before quotas write into it.
-        let shown = self.stat(self.node(id));
+        // The reply shows the node as created, before quota accounting can overwrite its data.
+        let client_stat = self.stat(self.node(id));
         self.watch_quota_node(full, true);
         self.count_quota(full, 1, txn.data.map_or(0, |data| data.len() as i64));
         self.remember(context.zxid, ChangeKind::Created, full, acl, self.node(parent).acl);
         if let Some(changes) = changes {
             changes.push(self.change(context, ChangeKind::Created, full, acl, parent));
         }
-        Ok(Outcome::Created { path: full, stat: shown })
+        Ok(Outcome::Created { path: full, stat: client_stat })
     }
 
-    /// Replay over a fuzzy snapshot may meet a parent that has counted further already: the counter never goes back.
+    /// In a fuzzy snapshot the parent may already have a higher cversion, which replay must not lower.
     fn raise_cversion(&mut self, parent: NodeId, parent_path: &str, cversion: i32, zxid: i64) {
         if cversion > self.node(parent).stat.cversion {
             self.change_stat(parent, parent_path, |stat| (stat.cversion, stat.pzxid) = (cversion, zxid));
@@ -202,7 +203,7 @@ impl Tree {
     ) -> Result<Outcome<'static>, ErrorCode> {
         let (parent_path, _) = path::split(full).ok_or(ErrorCode::NO_NODE)?;
         let parent = self.find(parent_path).ok_or(ErrorCode::NO_NODE)?;
-        // Also when the node is gone already: the parent may have been written before it was deleted.
+        // Do this even if the node is missing: a fuzzy snapshot may have serialized the parent before the delete.
         self.raise_pzxid(parent, parent_path, context.zxid);
         let id = self.find(full).filter(|id| *id != NodeId::ROOT).ok_or(ErrorCode::NO_NODE)?;
         self.delete_node(context, id, full, changes);
@@ -242,7 +243,7 @@ impl Tree {
             stat.mzxid = context.zxid;
             stat.version = version;
         });
-        let shown = self.stat(self.node(id));
+        let client_stat = self.stat(self.node(id));
         self.count_quota(full, 0, data.map_or(0, |data| data.len() as i64) - before);
         self.remember(context.zxid, ChangeKind::DataSet, full, self.node(id).acl, AclId::OPEN);
         if let Some(changes) = changes {
@@ -254,7 +255,7 @@ impl Tree {
                 parent_audience: Audience::Everyone,
             });
         }
-        Ok(shown)
+        Ok(client_stat)
     }
 
     fn set_acl(&mut self, full: &str, acl: &[Acl], version: i32) -> Result<Outcome<'static>, ErrorCode> {
@@ -267,7 +268,8 @@ impl Tree {
         Ok(Outcome::Set(self.stat(node)))
     }
 
-    /// Deletes what the transaction names, then what the session still owns here: in a fuzzy image the two can differ.
+    /// Deletes the paths in the transaction, and then any other ephemerals of the session. The two sets can differ in
+    /// replay over a fuzzy snapshot.
     fn close_session(
         &mut self,
         context: Context,
@@ -285,7 +287,7 @@ impl Tree {
         owned.sort_by_key(|(_, range)| &text.as_bytes()[range.clone()]);
         self.ephemerals.remove(&context.client_id);
         for (id, range) in owned {
-            // In a fuzzy snapshot it may have been below another of these nodes.
+            // In a fuzzy snapshot, the node may have been below another of these nodes and deleted with it.
             if self.node(id).is_live() {
                 let (parent_path, _) = path::split(&text[range.clone()]).expect("ephemeral nodes have parents");
                 self.raise_pzxid(self.node(id).parent, parent_path, context.zxid);
@@ -294,7 +296,7 @@ impl Tree {
         }
     }
 
-    /// Replaces data and stat of a node, with index, digest and sizes in step.
+    /// Replaces a node's data and stat, and updates the digest and the sizes.
     pub(super) fn store_data(
         &mut self,
         id: NodeId,
@@ -311,13 +313,13 @@ impl Tree {
         }
         touch(&mut node.stat);
         if self.digest_enabled {
-            // The root has two names, and counts by the empty one only.
+            // The root is both "" and "/". Its digest uses the empty path.
             let new = digest::of(if id == NodeId::ROOT { "" } else { full }, data, &node.stat);
             self.digest = digest::replace(self.digest, full, std::mem::replace(&mut node.digest, new), new);
         }
         let after = node.data_len() as u64;
         self.data_size = self.data_size - before + after;
-        self.quotas.grown(&self.pages, id, Held { nodes: 0, bytes: after as i64 - before as i64 });
+        self.quotas.grown(&self.pages, id, Usage { nodes: 0, bytes: after as i64 - before as i64 });
     }
 
     fn change(&self, context: Context, kind: ChangeKind, full: &str, acl: AclId, parent: NodeId) -> Change {
@@ -330,7 +332,7 @@ impl Tree {
         }
     }
 
-    /// Limits that appear or vanish turn the quota of their subtree on or off; statistics that appear are counted.
+    /// Creating or deleting a limits node enables or disables its quota. Creating a stats node recounts the subtree.
     fn watch_quota_node(&mut self, full: &str, created: bool) {
         let Some((prefix, name)) = full.strip_prefix(path::QUOTA).and_then(path::split) else { return };
         match (name, created) {
@@ -349,21 +351,21 @@ impl Tree {
         let stats = format!("{}{prefix}/{}", path::QUOTA, path::QUOTA_STATS);
         let Some(id) = self.find(&stats) else { return };
         let text = counted(self.node(id).data().unwrap_or_default(), count, bytes);
-        // In place: no transaction, so neither version nor mzxid move and no watch fires.
+        // This is not a transaction: the version and mzxid stay, and no watch fires.
         self.store_data(id, &stats, Some(text.as_bytes()), |_| {});
     }
 
     fn recount_quota(&mut self, prefix: &str) {
         let stats = format!("{}{prefix}/{}", path::QUOTA, path::QUOTA_STATS);
         let Some(id) = self.find(&stats) else { return };
-        // A quota may stand for a node that is not there (any more): that counts nothing.
+        // The usage is 0 if the quota's node does not exist.
         let held = self.find(prefix).map(|top| self.quotas.count(&self.pages, top)).unwrap_or_default();
         let usage = Quota { count: held.nodes, bytes: held.bytes, ..Quota::UNSET };
         self.store_data(id, &stats, Some(usage.text().as_bytes()), |_| {});
     }
 
-    /// Finds all quotas again and counts what they hold, after a snapshot is loaded. The log is replayed on top: it is not
-    /// counted again afterwards, since statistics are part of the tree's digest and a client may have set them.
+    /// Registers all quotas and recounts their usage, after a snapshot is loaded. There is no recount after log replay:
+    /// a client may have set the statistics, and the result must be the same as on a server that did not restart.
     pub(super) fn reload_quotas(&mut self) {
         self.quotas = Default::default();
         let Some(top) = self.find(path::QUOTA) else { return };
@@ -371,7 +373,7 @@ impl Tree {
         while let Some(id) = stack.pop() {
             let node = self.node(id);
             stack.extend(node.children());
-            // As in the original, limits with a child of their own are no limits.
+            // As in Java, a limits node that has children is ignored.
             if node.name() == path::QUOTA_LIMITS && node.children().is_empty() {
                 let full = self.path(id);
                 self.watch_quota_node(&full, true);

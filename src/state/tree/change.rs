@@ -1,25 +1,25 @@
-//! What a transaction changed, as watches need to know it. Who watches belongs to the reactors.
+//! The changes of a transaction, from which watch events are made. The reactors keep the watches.
 
 use super::acl::AclList;
 use crate::wire::proto::Zxid;
 
-/// What happened to a node.
+/// The type of a change to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// It was created; its parent has one child more.
+    /// The node was created; its parent has one child more.
     Created,
-    /// It was deleted; its parent has one child less.
+    /// The node was deleted; its parent has one child less.
     Deleted,
-    /// Its data was set.
+    /// The data of the node was set.
     DataSet,
 }
 
-/// Who may hear of a change.
+/// The clients that may receive the watch event for a change.
 #[derive(Debug, Clone)]
 pub enum Audience {
-    /// Everybody.
+    /// All clients.
     Everyone,
-    /// Who has READ by this list.
+    /// The clients to which this ACL grants READ.
     List(AclList),
 }
 
@@ -28,12 +28,12 @@ pub enum Audience {
 pub struct Change {
     /// The transaction.
     pub zxid: Zxid,
-    /// What happened.
+    /// The type of the change.
     pub kind: ChangeKind,
-    /// To which node.
+    /// The path of the changed node.
     pub path: Box<str>,
-    /// Who may hear of it: the list of the node, a deleted one's last.
+    /// The clients that may see the event, by the node's ACL. For a deleted node, its last ACL applies.
     pub audience: Audience,
-    /// Who may hear that the parent's children changed.
+    /// The clients that may see the parent's NodeChildrenChanged event.
     pub parent_audience: Audience,
 }

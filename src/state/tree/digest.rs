@@ -1,10 +1,10 @@
 //! The tree digest, version 2: the sum of a CRC-32 of each node (`org.apache.zookeeper.server.DigestCalculator`).
-//! Everything below `/zookeeper/` counts nothing.
+//! Nodes below `/zookeeper/` are excluded.
 
 use crate::wire::proto::records::StatPersisted;
 use crc32fast::Hasher;
 
-/// True for paths whose nodes count.
+/// Whether the node at this path is part of the digest.
 pub fn counts(path: &str) -> bool {
     !path.starts_with("/zookeeper/")
 }
@@ -33,8 +33,8 @@ pub(crate) fn of(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
     hasher.finalize()
 }
 
-/// The digest of a node after a change of its stat alone. A CRC is linear, so the path and the data are not needed: the digest
-/// changes by the CRC of the changed bits, computed without the initial and the final inversion.
+/// The digest of a node after a change of its stat alone. A CRC is linear, so the path and the data are not needed: the
+/// digest changes by the CRC of the changed bits, computed without the initial and the final inversion.
 pub(crate) fn with_stat(digest: u32, before: &StatPersisted, after: &StatPersisted) -> u32 {
     let mut changed = encode(before);
     changed.iter_mut().zip(encode(after)).for_each(|(before, after)| *before ^= after);

@@ -1,6 +1,6 @@
-//! Path to node: a table of hashes of whole paths, each with its node's id. Paths are not stored twice: equality walks
-//! up the parents and compares names from the end. The hash beside the id keeps a growing table and a search from
-//! looking at nodes for nothing. Split into parts so that growing one stops nobody for long.
+//! The index from paths to nodes. An entry has the hash of the full path and the node's id. Paths are not stored: a
+//! comparison walks up the parents and matches their names. The stored hash saves node accesses in lookups and resizes.
+//! The table is split into parts, so that a resize blocks requests only briefly.
 
 use super::node::{NodeId, Pages};
 use foldhash::fast::{FixedState, RandomState};
@@ -25,12 +25,13 @@ impl Entry {
 pub(super) struct Index {
     parts: Vec<HashTable<Entry>>,
     seed: FixedState,
-    /// While a snapshot is loaded: the entries that are not in their parts yet. Filling one part at a time keeps it in the CPU cache.
+    /// While a snapshot is loaded: the entries that are not in their parts yet. Filling one part at a time keeps it in
+    /// the CPU cache.
     deferred: Option<Vec<Vec<Entry>>>,
 }
 
 impl Index {
-    /// An index whose hashes strangers cannot predict: the seed is drawn anew for each.
+    /// Each index has a random seed, so that clients cannot construct colliding paths.
     pub(super) fn new() -> Self {
         let seed = RandomState::default().hash_one(0x6f78_6b65_6570_6572_u64);
         let parts = (0..PARTS).map(|_| HashTable::new()).collect();
@@ -86,7 +87,7 @@ fn part(hash: u32) -> usize {
     (hash >> 24) as usize
 }
 
-/// The table takes its tag from the top bits and its place from the low ones: give it 64 good bits of our 32.
+/// hashbrown takes its tag from the top bits and the bucket from the low bits, so spread the 32 bits over all 64.
 fn spread(hash: u32) -> u64 {
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }

@@ -2,7 +2,7 @@
 //! `&mut Tree` applies whole transactions in zxid order. The server does the locking.
 //!
 //! Uses no I/O, clock or thread, and no randomness except for the seed of its hash index. Must not depend on
-//! [`engine`](crate::engine), consensus or `store`.
+//! [`engine`](crate::engine), consensus or `disk`.
 
 mod acl;
 mod apply;
@@ -36,7 +36,7 @@ use hashbrown::{HashMap, HashSet};
 use index::Index;
 use node::Pages;
 
-/// The database of a server: znodes, access lists, and the sessions with their timeouts.
+/// The database of a server: znodes, ACLs, and the sessions with their timeouts.
 #[derive(Debug)]
 pub struct Tree {
     rules: OwnerRules,
@@ -118,8 +118,8 @@ impl Tree {
         }
     }
 
-    /// Writes the configuration of the ensemble into its node, as no transaction does: a member knows it from its files
-    /// (`ZKDatabase.initConfigInZKDatabase`). The node counts in no digest.
+    /// Sets `/zookeeper/config` from the member's configuration files, without a transaction
+    /// (`ZKDatabase.initConfigInZKDatabase`). That node is not part of the digest.
     pub fn set_config(&mut self, text: &str, version: i64, time_ms: i64) {
         if let Some(id) = self.find(path::CONFIG) {
             self.store_data(id, path::CONFIG, Some(text.as_bytes()), |stat| {
@@ -171,14 +171,14 @@ impl Tree {
         self.zxid = zxid;
     }
 
-    /// Takes the place of another tree, as its next transaction would.
+    /// Marks this tree as having replaced another tree at `zxid`, as if by one transaction.
     pub fn replace_at(&mut self, zxid: Zxid) {
         (self.zxid, self.transaction, self.replaced) = (zxid, zxid, zxid);
         self.recent = None;
     }
 
-    /// Whether a client that has seen everything up to `since` knows another tree than this one: what its nodes say of their last
-    /// change tells nothing then.
+    /// Whether the tree was replaced after a client's last seen zxid, `since`. The zxids in the nodes' stats then do
+    /// not show which changes that client has missed.
     pub fn has_replaced(&self, since: i64) -> bool {
         since < self.replaced.0
     }
@@ -193,17 +193,17 @@ impl Tree {
         self.digest_enabled
     }
 
-    /// How stored owners are read.
+    /// The rules for interpreting a stored `ephemeralOwner`.
     pub fn rules(&self) -> OwnerRules {
         self.rules
     }
 
-    /// Nodes as the original counts them: the root twice, since it is known as "" and as "/".
+    /// The node count as Java reports it. The root counts twice, as "" and as "/".
     pub fn node_count(&self) -> usize {
         self.pages.len() + 1
     }
 
-    /// Memory that waits for new nodes: the places of deleted ones are never given back.
+    /// The memory in the slots of deleted nodes. New nodes reuse it, and it is never freed.
     pub fn free_bytes(&self) -> usize {
         self.pages.free_bytes()
     }
@@ -213,7 +213,7 @@ impl Tree {
         self.ephemerals.values().map(HashSet::len).sum()
     }
 
-    /// Bytes of paths and data, about; the root's second name "/" is one of them.
+    /// The approximate size of all paths and data, in bytes. It includes one byte for the root's second path, "/".
     pub fn approximate_data_size(&self) -> u64 {
         self.data_size + 1
     }
@@ -224,8 +224,8 @@ impl Tree {
         self.index.find(&self.pages, path, self.index.hash(path))
     }
 
-    /// Looks the parent of a path up, by its own path as [`crate::wire::proto::path::split`] gives it. The root is only "" there:
-    /// "/" would be a node without a name, and there is none.
+    /// Looks the parent of a path up, by its own path as [`crate::wire::proto::path::split`] gives it. The root is only
+    /// "" there: "/" would be a node without a name, and there is none.
     fn find_parent(&self, path: &str) -> Option<NodeId> {
         if path == "/" { None } else { self.find(path) }
     }
@@ -240,14 +240,14 @@ impl Tree {
         self.find(path).map(|id| self.node(id))
     }
 
-    /// What decides how long a node lives.
+    /// Whether a node is persistent, ephemeral, a container or a TTL node.
     pub fn owner(&self, node: &Node) -> Owner {
         self.rules.owner(node.stat.ephemeral_owner)
     }
 
-    /// What clients see of a node's bookkeeping.
+    /// A node's stat as clients see it.
     pub fn stat(&self, node: &Node) -> Stat {
-        node::shown(&node.stat, self.rules, node.data_len(), node.children().len())
+        node::client_stat(&node.stat, self.rules, node.data_len(), node.children().len())
     }
 
     /// The whole path of a node; "" for the root.
@@ -276,12 +276,12 @@ impl Tree {
         self.node(id).children.as_ref().map_or(0, |children| children.descendants)
     }
 
-    /// The access list of a node; `None` for a node that is open to all. An unresolved list gives nobody anything.
+    /// The ACL with this id, or `None` for [`AclId::OPEN`]. An unresolved ACL grants no permission.
     pub fn acl(&self, id: AclId) -> Option<&AclList> {
         self.acls.list(id)
     }
 
-    /// The same with its index, for a permission check.
+    /// Like [`Tree::acl`], with the index for permission checks.
     pub(crate) fn indexed_acl(&self, id: AclId) -> Option<&IndexedAcl> {
         self.acls.indexed(id)
     }
@@ -291,7 +291,7 @@ impl Tree {
         self.acls.find(list)
     }
 
-    /// Permissions that a list gives to everybody.
+    /// The permissions that an ACL grants to `world:anyone`.
     pub fn world_permissions(&self, id: AclId) -> i32 {
         match id {
             AclId::OPEN => crate::wire::proto::acl::ALL,
@@ -346,7 +346,7 @@ impl Tree {
         self.ttls.len() as i64
     }
 
-    /// Whether an id, maybe of an earlier visit, is one of a container or TTL node.
+    /// Whether an id, possibly from before the lock was last released, belongs to a container or TTL node.
     pub fn may_be_reaped(&self, id: NodeId) -> bool {
         self.containers.contains(&id) || self.ttls.contains(&id)
     }
@@ -356,7 +356,7 @@ impl Tree {
         !self.quotas.is_empty()
     }
 
-    /// Subtrees with a quota: their top, what they may hold, what they hold.
+    /// The path, limits and usage of each subtree that has a quota.
     pub fn quotas(&self) -> impl Iterator<Item = (&str, Quota, Quota)> {
         self.quota_prefixes().map(|prefix| {
             let (limits, usage) = self.quota(prefix);
@@ -381,7 +381,7 @@ impl Tree {
         self.ephemerals.get(&session).is_some_and(|owned| owned.contains(&id))
     }
 
-    /// The quota that a change at `path` by so many nodes and bytes would exceed, judged on what is applied.
+    /// The quota that adding `count` nodes and `bytes` bytes at `path` would exceed. Ignores outstanding changes.
     pub fn exceeds_quota(&self, path: &str, count: i64, bytes: i64) -> Option<Exceeded> {
         let prefix = self.quotas.prefix_of(path)?;
         let limits = Quota::parse(self.get(&format!("{}{prefix}/{}", path::QUOTA, path::QUOTA_LIMITS))?.data()?);
@@ -432,7 +432,7 @@ impl Tree {
         self.track_sequence(id, stat.cversion);
     }
 
-    /// Adds a node that is not there yet. The list's count was already raised for it.
+    /// Adds a node that does not exist yet. The caller has already added the reference to its ACL.
     fn insert(
         &mut self,
         parent: NodeId,
@@ -447,10 +447,10 @@ impl Tree {
         let digest = if self.digest_enabled { digest::of(path, data.as_deref(), &stat) } else { 0 };
         let node = Node { stat, name: CompactString::new(name), data, children: None, parent, slot, acl, digest };
         self.digest = digest::replace(self.digest, path, 0, node.digest);
-        let held = quota::Held::by(&node);
+        let usage = quota::Usage::by(&node);
         self.data_size += (path.len() + node.data_len()) as u64;
         let id = self.pages.insert(node);
-        self.quotas.grown(&self.pages, parent, held);
+        self.quotas.grown(&self.pages, parent, usage);
         self.pages.get_mut(parent).children.as_mut().expect("made above").ids.push(id);
         self.pages.count_descendant(parent, 1);
         self.index.insert(self.index.hash(path), id);
@@ -464,7 +464,7 @@ impl Tree {
         id
     }
 
-    /// Takes a node out, and whatever a fuzzy snapshot left below it: the log brings those back.
+    /// Removes a node, and any descendants that a fuzzy snapshot contains. Log replay creates those again.
     fn remove(&mut self, id: NodeId, path: &str) {
         let mut below: Vec<NodeId> = self.node(id).children().to_vec();
         let mut next = 0;
@@ -482,6 +482,7 @@ impl Tree {
     fn remove_leaf(&mut self, id: NodeId, path: &str) {
         self.index.remove(self.index.hash(path), id);
         let node = self.pages.get(id);
+        assert!(node.children().is_empty(), "removing {path:?} would orphan {} children", node.children().len());
         self.digest = digest::replace(self.digest, path, node.digest, 0);
         let (parent, slot, owner, acl) = (node.parent, node.slot, node.stat.ephemeral_owner, node.acl);
         self.data_size -= (path.len() + node.data_len()) as u64;
@@ -506,6 +507,7 @@ impl Tree {
         self.pages.count_descendant(parent, -1);
         let parent = self.pages.get_mut(parent);
         let siblings = &mut parent.children.as_mut().expect("a parent has children").ids;
+        assert_eq!(siblings[slot as usize], id, "{path:?} is not in slot {slot} of its parent");
         siblings.swap_remove(slot as usize);
         let moved = siblings.get(slot as usize).copied();
         if siblings.is_empty() {

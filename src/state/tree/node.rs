@@ -19,7 +19,7 @@ impl NodeId {
     pub const ROOT: NodeId = NodeId(0);
 }
 
-/// What the stored ephemeral owner says of a node.
+/// The type of a node, as encoded in its stored `ephemeralOwner`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Owner {
     /// Lives until deleted.
@@ -37,7 +37,7 @@ pub enum Owner {
 pub struct OwnerRules {
     /// 0xff.. owners are TTL nodes.
     pub extended_types: bool,
-    /// With the other rule: any negative owner but the container's is a TTL node.
+    /// Together with `extended_types`: every negative owner except the container's marks a TTL node, as in 3.5.3.
     pub emulate_353: bool,
 }
 
@@ -54,8 +54,8 @@ impl OwnerRules {
     }
 }
 
-/// As clients see it.
-pub(super) fn shown(stat: &StatPersisted, rules: OwnerRules, data_length: usize, num_children: usize) -> Stat {
+/// Converts a stored stat to the stat that clients see (`DataNode.copyStat`).
+pub(super) fn client_stat(stat: &StatPersisted, rules: OwnerRules, data_length: usize, num_children: usize) -> Stat {
     let num_children = num_children as i32;
     Stat {
         czxid: stat.czxid,
@@ -78,13 +78,13 @@ pub(super) fn shown(stat: &StatPersisted, rules: OwnerRules, data_length: usize,
 /// A znode.
 #[derive(Debug)]
 pub struct Node {
-    /// Bookkeeping.
+    /// The stat, as snapshots store it.
     pub stat: StatPersisted,
     /// Last component of the path; empty for the root.
     pub(super) name: CompactString,
     /// Data; `None` is null, which is not empty.
     pub(super) data: Option<Box<[u8]>>,
-    // A leaf pays one word, not three.
+    // Boxed, so that a leaf needs only one word for it.
     pub(super) children: Option<Box<Children>>,
     pub(super) parent: NodeId,
     /// Position in the parent's children.
@@ -94,7 +94,7 @@ pub struct Node {
     pub(super) digest: u32,
 }
 
-/// What only a node with children has.
+/// The fields that only a node with children needs.
 #[derive(Debug, Default)]
 pub(super) struct Children {
     pub ids: Vec<NodeId>,
@@ -102,11 +102,11 @@ pub(super) struct Children {
     pub descendants: usize,
 }
 
-// A million nodes make a hundred megabytes: growth of this struct is a decision, not an accident.
+// A million nodes take over 100 MB, so this struct must not grow unnoticed.
 const _: () = assert!(size_of::<Node>() <= 128);
 
 impl Node {
-    /// False in a place whose node was deleted.
+    /// False for the slot of a deleted node.
     pub(super) fn is_live(&self) -> bool {
         self.parent != NodeId::DELETED
     }
@@ -141,7 +141,7 @@ impl Node {
         self.digest
     }
 
-    /// The interned access list.
+    /// The interned ACL.
     pub fn acl(&self) -> AclId {
         self.acl
     }
@@ -196,7 +196,7 @@ impl Pages {
         &self.pages[(id.0 >> PAGE_BITS) as usize][id.0 as usize & (PAGE_LEN - 1)]
     }
 
-    /// The same, for an id that may be of another tree.
+    /// Like [`Pages::get`], for an id that may belong to another tree.
     pub(super) fn find(&self, id: NodeId) -> Option<&Node> {
         self.pages.get((id.0 >> PAGE_BITS) as usize)?.get(id.0 as usize & (PAGE_LEN - 1))
     }
@@ -205,7 +205,8 @@ impl Pages {
         &mut self.pages[(id.0 >> PAGE_BITS) as usize][id.0 as usize & (PAGE_LEN - 1)]
     }
 
-    /// Counts one descendant more or less for `id` and its ancestors. Looking up a path has just visited the same nodes.
+    /// Counts one descendant more or less for `id` and its ancestors. Looking up a path has just visited the same
+    /// nodes.
     pub(super) fn count_descendant(&mut self, mut id: NodeId, change: isize) {
         while id != NodeId::NONE {
             let node = self.get_mut(id);
@@ -224,7 +225,7 @@ impl Pages {
         self.live
     }
 
-    /// What the places of deleted nodes take, until new ones are put there.
+    /// The memory in the slots of deleted nodes, which new nodes reuse.
     pub(super) fn free_bytes(&self) -> usize {
         self.free.len() * size_of::<Node>()
     }

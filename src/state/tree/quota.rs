@@ -14,21 +14,21 @@ pub struct Quota {
     pub count: i64,
     /// Bytes of data.
     pub bytes: i64,
-    /// Nodes that may never be exceeded.
+    /// The hard limit on nodes.
     pub count_hard_limit: i64,
-    /// Bytes that may never be exceeded.
+    /// The hard limit on bytes.
     pub byte_hard_limit: i64,
 }
 
 impl Quota {
-    /// Nothing limited.
+    /// No limits.
     pub const UNSET: Quota = Quota { count: -1, bytes: -1, count_hard_limit: -1, byte_hard_limit: -1 };
 
     /// Reads `count=N,bytes=M=;byteHardLimit=X;countHardLimit=Y`; what is missing or malformed is unset.
     pub fn parse(text: &[u8]) -> Quota {
         let mut quota = Quota::UNSET;
-        for word in String::from_utf8_lossy(text).split([',', ';']) {
-            let mut parts = word.split('=');
+        for pair in String::from_utf8_lossy(text).split([',', ';']) {
+            let mut parts = pair.split('=');
             let (Some(key), Some(value)) = (parts.next(), parts.next()) else { continue };
             let Ok(value) = value.trim().parse() else { continue };
             match key {
@@ -42,7 +42,7 @@ impl Quota {
         quota
     }
 
-    /// The text of the original, its stray `=` included.
+    /// Formats the quota as Java does, including its stray `=`.
     pub fn text(&self) -> String {
         let mut text = format!("count={},bytes={}", self.count, self.bytes);
         if self.byte_hard_limit > -1 || self.count_hard_limit > -1 {
@@ -52,12 +52,12 @@ impl Quota {
     }
 }
 
-/// The text of statistics after a change of so many nodes and bytes. The original keeps whatever else the text holds, sorted by its
-/// names; of several values for one, the last counts.
+/// Adds `count` and `bytes` to the text of a stats node. As in Java, other keys are kept and sorted, and the last value
+/// of a repeated key wins.
 pub(super) fn counted(text: &[u8], count: i64, bytes: i64) -> String {
     let text = String::from_utf8_lossy(text);
-    let pairs = text.split([',', ';']).filter_map(|word| {
-        let mut parts = word.split('=');
+    let pairs = text.split([',', ';']).filter_map(|pair| {
+        let mut parts = pair.split('=');
         let (key, value) = (parts.next()?, parts.next()?.trim());
         Some((key, if value.is_empty() { -1 } else { value.parse().ok()? }))
     });
@@ -81,40 +81,40 @@ pub struct Exceeded {
     pub what: &'static str,
     /// True when the change must be refused, false when it is only worth a warning.
     pub hard: bool,
-    /// What there would be.
+    /// The usage after the change.
     pub value: i64,
-    /// What is allowed.
+    /// The configured limit.
     pub limit: i64,
 }
 
-/// What a subtree holds: its nodes, the top one included, and their bytes of data.
+/// The usage of a subtree: its nodes, including its root, and their bytes of data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct Usage {
     pub nodes: i64,
     pub bytes: i64,
 }
 
-impl Held {
-    pub(super) fn by(node: &Node) -> Held {
-        Held { nodes: 1, bytes: node.data_len() as i64 }
+impl Usage {
+    pub(super) fn by(node: &Node) -> Usage {
+        Usage { nodes: 1, bytes: node.data_len() as i64 }
     }
 
-    fn add(&mut self, other: Held) {
+    fn add(&mut self, other: Usage) {
         self.nodes += other.nodes;
         self.bytes += other.bytes;
     }
 }
 
-/// Nodes of a subtree up to which it is counted anew each time.
+/// The usage of subtrees with up to this many nodes is not cached.
 const SMALL: i64 = 1_000;
 
-/// Subtrees with a quota and what they hold.
+/// The paths that have a quota, and a cache of subtree usage.
 #[derive(Debug, Default)]
 pub(super) struct Quotas {
     prefixes: HashTable<(u64, Box<str>)>,
     seed: DefaultHashBuilder,
-    /// Of the large subtrees that were counted once.
-    held: HashMap<NodeId, Held>,
+    /// The current usage of each large subtree that has been counted.
+    usage: HashMap<NodeId, Usage>,
 }
 
 impl Quotas {
@@ -151,8 +151,8 @@ impl Quotas {
         self.prefixes.find(hash, |(_, other)| **other == *prefix)
     }
 
-    /// From the shortest to the path itself; the root is none. Each hash goes on from the one before, since a client decides how deep a
-    /// path is.
+    /// The prefixes of a path from the shortest to the path itself, without the root. Each hash extends the previous
+    /// one, which keeps the cost linear however deep a client makes the path.
     fn prefixes_with_hashes<'p>(&self, path: &'p str) -> impl Iterator<Item = (&'p str, u64)> {
         let mut hasher = self.seed.build_hasher();
         let names =
@@ -165,50 +165,51 @@ impl Quotas {
         })
     }
 
-    /// Counts a subtree. Any client may want that, thousands of times with one request, so a node is counted about once: what large
-    /// subtrees hold is remembered, also of those in this one.
-    pub(super) fn count(&mut self, pages: &Pages, top: NodeId) -> Held {
-        if let Some(held) = self.held.get(&top) {
-            return *held;
+    /// Counts a subtree. One request from any client can trigger this thousands of times. So the usage of large
+    /// subtrees, including nested ones, is cached, and each node is visited about once.
+    pub(super) fn count(&mut self, pages: &Pages, top: NodeId) -> Usage {
+        if let Some(usage) = self.usage.get(&top) {
+            return *usage;
         }
-        // Its children that are counted already, and what it holds with them. A client decides how deep the tree is.
-        let mut at = (top, 0, Held::by(pages.get(top)));
+        // A stack frame is a node, the number of its visited children, and its usage so far. There is no recursion,
+        // because clients control the depth of the tree.
+        let mut at = (top, 0, Usage::by(pages.get(top)));
         let mut above = Vec::new();
         loop {
-            let (id, counted, held) = &mut at;
+            let (id, counted, usage) = &mut at;
             if let Some(child) = pages.get(*id).children().get(*counted) {
                 *counted += 1;
-                match self.held.get(child) {
-                    Some(known) => held.add(*known),
-                    None => above.push(std::mem::replace(&mut at, (*child, 0, Held::by(pages.get(*child))))),
+                match self.usage.get(child) {
+                    Some(cached) => usage.add(*cached),
+                    None => above.push(std::mem::replace(&mut at, (*child, 0, Usage::by(pages.get(*child))))),
                 }
                 continue;
             }
-            let (id, _, held) = at;
-            if held.nodes > SMALL {
-                self.held.insert(id, held);
+            let (id, _, usage) = at;
+            if usage.nodes > SMALL {
+                self.usage.insert(id, usage);
             }
-            let Some(parent) = above.pop() else { return held };
+            let Some(parent) = above.pop() else { return usage };
             at = parent;
-            at.2.add(held);
+            at.2.add(usage);
         }
     }
 
-    /// A node holds so much more, and so do those above it.
-    pub(super) fn grown(&mut self, pages: &Pages, mut id: NodeId, by: Held) {
-        while !self.held.is_empty() && id != NodeId::NONE {
-            if let Some(held) = self.held.get_mut(&id) {
-                held.add(by);
+    /// Adds `by` to the cached usage of a node and its ancestors.
+    pub(super) fn grown(&mut self, pages: &Pages, mut id: NodeId, by: Usage) {
+        while !self.usage.is_empty() && id != NodeId::NONE {
+            if let Some(usage) = self.usage.get_mut(&id) {
+                usage.add(by);
             }
             id = pages.get(id).parent;
         }
     }
 
-    /// A node without children goes.
+    /// Subtracts a leaf that is about to be removed from the cached usage.
     pub(super) fn removed(&mut self, pages: &Pages, id: NodeId) {
-        let Held { nodes, bytes } = Held::by(pages.get(id));
-        self.grown(pages, id, Held { nodes: -nodes, bytes: -bytes });
-        self.held.remove(&id);
+        let Usage { nodes, bytes } = Usage::by(pages.get(id));
+        self.grown(pages, id, Usage { nodes: -nodes, bytes: -bytes });
+        self.usage.remove(&id);
     }
 
     pub(super) fn prefixes(&self) -> impl Iterator<Item = &str> {

@@ -1,5 +1,6 @@
-//! The most recent changes of a tree, from which watches catch up after a reconnect. Every write adds to them, so a change costs no
-//! allocation: changes are appended to one generation, and the generation before it is dropped as a whole. Must not depend on who watches.
+//! The most recent changes of a tree, from which watches catch up after a reconnect. Every write adds to them, so a
+//! change must not need its own allocation: changes are appended to one generation, and the previous generation is
+//! dropped as a whole. Must not depend on the watch tables.
 
 use super::acl::{AclId, AclTable};
 use super::{ChangeKind, Tree};
@@ -7,7 +8,7 @@ use crate::security::auth::IndexedAcl;
 use crate::wire::proto::Zxid;
 use hashbrown::HashMap;
 
-/// A change as it was made. An ACL is `None` if everyone had READ.
+/// A past change, with the ACLs at that time. An ACL is `None` if all clients had READ.
 #[derive(Debug)]
 pub(crate) struct PastChange<'a> {
     pub zxid: Zxid,
@@ -23,7 +24,7 @@ const PUBLIC: u32 = u32::MAX;
 #[derive(Debug)]
 struct Entry {
     zxid: Zxid,
-    /// Its path begins where that of the entry before it ends.
+    /// The end of the path in [`Generation::paths`]. The path starts where the previous entry's ends.
     path_end: u32,
     acl: u32,
     parent_acl: u32,
@@ -67,7 +68,7 @@ impl Generation {
     }
 }
 
-/// Between half of the limit and all of it is in use.
+/// Two generations, each limited to half of the memory budget.
 #[derive(Debug)]
 pub(super) struct RecentChanges {
     older: Generation,
@@ -78,8 +79,8 @@ pub(super) struct RecentChanges {
 }
 
 impl Tree {
-    /// Keeps up to `bytes_max` of changes from now on, unless it does so already. The tree must be exact: transactions that are
-    /// replayed over a fuzzy snapshot do not make the changes that they made at first.
+    /// Keeps up to `bytes_max` of changes from now on, unless it does so already. The tree must be exact: transactions
+    /// that are replayed over a fuzzy snapshot do not make the changes that they made at first.
     pub(crate) fn keep_changes(&mut self, bytes_max: u32) {
         if self.recent.is_none() && bytes_max > 0 {
             let (older, newer) = Default::default();

@@ -1,6 +1,6 @@
-//! Filling a tree from a snapshot: sessions, access lists, then nodes, parents before children. Lists are kept by value:
-//! a key that a node names but the snapshot lacks stays unresolved until the log brings the list, and never matches a
-//! list made later by accident.
+//! Loads a tree from a snapshot: sessions, ACLs, and then nodes, parents before children. ACLs get new ids. A key that
+//! a node uses but the snapshot lacks stays unresolved until log replay sets the ACL, so it cannot match a later ACL by
+//! accident.
 
 use super::acl::AclId;
 use super::digest;
@@ -13,7 +13,7 @@ use crate::wire::proto::records::StatPersisted;
 use crate::wire::proto::session::SessionId;
 use hashbrown::HashMap;
 
-/// Why a snapshot cannot be right.
+/// Why a snapshot is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// A node before its parent.
@@ -24,7 +24,7 @@ pub enum RestoreError {
     Twice(String),
 }
 
-/// What is only needed while loading.
+/// The state that is needed only while a snapshot is loaded.
 #[derive(Debug, Default)]
 pub(super) struct Restoring {
     keys: HashMap<i64, AclId>,
@@ -33,7 +33,8 @@ pub(super) struct Restoring {
     is_bulk: bool,
     /// The path of the last node.
     path: String,
-    /// That node and some of its ancestors, each with the length of its path. In a depth-first order, the next parent is among them.
+    /// That node and some of its ancestors, each with the length of its path. In a depth-first order, the next parent
+    /// is among them.
     ancestors: Vec<(usize, NodeId)>,
 }
 
@@ -45,14 +46,14 @@ impl Restoring {
 }
 
 impl Tree {
-    /// A session of the snapshot.
+    /// Adds a session from the snapshot.
     pub fn restore_session(&mut self, session: SessionId, timeout_ms: i32) {
         self.sessions.insert(session, timeout_ms);
     }
 
-    /// An access list of the snapshot.
+    /// Adds an entry of the snapshot's ACL table.
     pub fn restore_acl(&mut self, key: i64, acl: &[Acl]) {
-        // What stands for a lost list is none.
+        // Skip the placeholder for unresolved ACLs, so that its nodes stay unresolved.
         if key == AclId::UNRESOLVED.key() {
             return;
         }
@@ -60,7 +61,7 @@ impl Tree {
         self.restoring.keys.insert(key, id);
     }
 
-    /// A node of the snapshot.
+    /// Adds a node from the snapshot.
     pub fn restore_node(
         &mut self,
         full: &str,
@@ -71,7 +72,7 @@ impl Tree {
         self.restore_owned(full, data.map(Into::into), acl_key, stat)
     }
 
-    /// The same, without a copy of the data.
+    /// Like [`Tree::restore_node`], without copying the data.
     pub(crate) fn restore_owned(
         &mut self,
         full: &str,
@@ -118,8 +119,8 @@ impl Tree {
         Ok(())
     }
 
-    /// Makes the nodes that follow faster to load, as long as their order is depth-first, as in all snapshots that servers write.
-    /// They are indexed, and checked for duplicates, only in [`Tree::restore_bulk_done`].
+    /// Makes the nodes that follow faster to load, as long as their order is depth-first, as in all snapshots that
+    /// servers write. They are indexed, and checked for duplicates, only in [`Tree::restore_bulk_done`].
     pub(crate) fn restore_in_bulk(&mut self) {
         self.restoring.is_bulk = true;
     }
@@ -130,10 +131,11 @@ impl Tree {
         self.index.catch_up(&self.pages).map_err(|id| RestoreError::Twice(self.path(id)))
     }
 
-    /// Makes room for the root of a snapshot; its sessions and access lists came before.
+    /// Removes the system nodes before the snapshot's root is added. Keeps the sessions and ACLs that are already
+    /// loaded.
     fn without_nodes(&mut self) {
         if let Some(config) = self.get(path::CONFIG).map(|node| node.acl()) {
-            // The list itself stays: the snapshot may have it, too, and then its key already stands for it.
+            // Keep the ACL itself: a key of the snapshot's table may already refer to it.
             self.acls.remove_node(config);
         }
         let mut bare = Tree::bare(self.rules, self.digest_enabled);
@@ -151,19 +153,19 @@ impl Tree {
         self.reload_quotas();
     }
 
-    /// Back to an empty database. The first node of a snapshot then takes the place of the system nodes.
+    /// Resets the tree to an empty database. The nodes of a snapshot then replace the system nodes.
     pub fn restore_empty(&mut self) {
         *self = Tree::new(self.rules, self.digest_enabled);
     }
 
-    /// Everything is replayed: unused lists go. Returns paths whose access list is lost.
+    /// Ends recovery and drops unused ACLs. Returns the paths whose ACL is still unresolved.
     pub fn restore_done(&mut self) -> Vec<String> {
         self.acls.purge_unused();
         self.pages.iter().filter(|(_, node)| node.acl == AclId::UNRESOLVED).map(|(id, _)| self.path(id)).collect()
     }
 
-    /// Owners of ephemerals that are in no table; a standalone server removes them at start. TTL nodes are not among them: while
-    /// extended types are off, they look like those of a session.
+    /// The owners of ephemerals that are not in the session table. A standalone server removes their nodes at startup.
+    /// TTL nodes are excluded, although they look like ephemerals while extended types are off.
     pub fn orphaned_sessions(&self) -> Vec<SessionId> {
         let mut orphans: Vec<_> = self.unknown_owners().filter(|owner| !is_ttl(*owner)).collect();
         orphans.sort_unstable();
@@ -179,7 +181,7 @@ impl Tree {
         self.ephemeral_owners().filter(|owner| !self.sessions.contains_key(owner))
     }
 
-    /// Takes ephemerals out without a transaction, for owners that no longer live.
+    /// Removes the ephemerals of a session that no longer exists, without a transaction.
     pub fn drop_ephemerals(&mut self, session: SessionId) {
         let owned: Vec<_> = self.ephemerals(session).map(|id| self.path(id)).collect();
         for path in owned {

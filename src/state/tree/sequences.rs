@@ -1,5 +1,5 @@
-//! The parents whose sequence counter is near its end. The counter is the stored cversion: every create of a child raises it,
-//! and it stops at `i32::MAX` (`DataTree.createNode`). Must not depend on how the end is reported.
+//! The parents whose sequence counter is near its end. The counter is the stored cversion: every create of a child
+//! raises it, and it stops at `i32::MAX` (`DataTree.createNode`). Must not depend on how the end is reported.
 
 use super::{NodeId, Tree};
 use crate::wire::proto::records::StatPersisted;

@@ -59,7 +59,7 @@ fn the_acl_of_a_change_has_its_index_while_a_node_has_the_acl() {
 }
 
 #[test]
-fn an_empty_tree_has_the_digest_of_the_original() {
+fn an_empty_tree_has_the_same_digest_as_in_java() {
     assert_eq!(tree().digest(), 0x51c6_d660);
     assert_eq!(tree().node_count(), 5);
 }
@@ -97,7 +97,7 @@ fn creation_and_deletion_both_move_the_shown_cversion() {
 }
 
 #[test]
-fn the_place_of_a_deleted_node_waits_for_the_next() {
+fn the_slot_of_a_deleted_node_is_reused() {
     let mut tree = tree();
     let mut free = vec![tree.free_bytes()];
     for (zxid, op, txn) in [
@@ -125,7 +125,7 @@ fn closing_a_session_takes_its_ephemerals_named_or_not() {
     assert!(tree.sessions().is_empty());
 }
 
-/// They were deleted by a standalone server that was started without the key.
+/// Otherwise a standalone server that starts without `extendedTypesEnabled` would delete them.
 #[test]
 fn ttl_nodes_belong_to_no_session_also_where_extended_types_are_off() {
     let mut tree = Tree::new(OwnerRules::default(), true);
@@ -164,7 +164,7 @@ fn replay_of_a_delete_under_a_child_from_the_future_leaves_no_orphan() {
 }
 
 #[test]
-fn a_failed_multi_changes_nothing_and_tells_each_part() {
+fn a_failed_multi_changes_nothing_and_reports_each_operation() {
     let mut tree = tree();
     let items = vec![
         (OpCode::ERROR, Txn::Error { err: 0 }),
@@ -194,10 +194,10 @@ fn quota_statistics_follow_in_place() {
     assert!(tree.exceeds_quota("/q", 0, 100).is_none());
 }
 
-/// Each creation of statistics counts a subtree, and a request of 1 MB can hold 8,000 of them: to count a million nodes each time
-/// would take minutes.
+/// Each creation of statistics counts a subtree, and a request of 1 MB can hold 8,000 of them: to count a million nodes
+/// each time would take minutes.
 #[test]
-fn what_a_large_subtree_holds_is_remembered_while_it_changes() {
+fn the_cached_usage_of_a_large_subtree_follows_its_changes() {
     const STATS: [&str; 4] = ["", "/a", "/a/b", "/a/b/c"];
     let (mut tree, mut zxid) = (tree(), 0);
     let mut apply = |tree: &mut Tree, op, txn: &Txn<'_>| {
@@ -213,7 +213,7 @@ fn what_a_large_subtree_holds_is_remembered_while_it_changes() {
         let stats = format!("/zookeeper/quota{top}/zookeeper_stats");
         apply(&mut tree, OpCode::CREATE, &create(&stats, b"", -1));
         if n % 100 < 4 {
-            // What the walk of a snapshot finds, but for the text that the count itself has written.
+            // Count independently with a walk, excluding the text that the recount has just written.
             let (mut count, mut bytes) = (0, 0);
             Walk::default().chunk(&tree, usize::MAX, |path, node| {
                 if path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
@@ -247,7 +247,7 @@ fn quotas_are_counted_after_the_snapshot_and_not_after_the_log() {
     assert_eq!(counted(&tree), "count=77,bytes=77", "a client has set it, and the log says so");
     tree.restore_snapshot_done(crate::wire::proto::Zxid(5));
     assert_eq!(counted(&tree), "count=1,bytes=5");
-    // Limits with a child are found by nobody after a load.
+    // After a load, a limits node that has children is ignored.
     apply(&mut tree, 6, OpCode::CREATE, &create(&format!("{LIMITS}/x"), b"", 1));
     tree.restore_snapshot_done(crate::wire::proto::Zxid(6));
     apply(&mut tree, 7, OpCode::CREATE, &create("/q/a", b"123", 1));
@@ -280,9 +280,9 @@ fn a_walk_in_chunks_meets_parents_first_and_every_lasting_node() {
     }
 }
 
-/// A member that was sending a copy follows somebody else, who sends one.
+/// A member that is still sending a snapshot can become a follower and receive one.
 #[test]
-fn a_walk_survives_that_another_tree_comes() {
+fn a_walk_survives_the_replacement_of_the_tree() {
     let mut large = tree();
     for n in 0..5_000 {
         apply(&mut large, n + 1, OpCode::CREATE, &create(&format!("/{n}"), b"", n as i32 + 1));

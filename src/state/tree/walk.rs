@@ -10,7 +10,7 @@ pub struct Walk {
     levels: Vec<Level>,
 }
 
-/// Children that wait for their visit, as they were when their parent had its own.
+/// The unvisited children of one node, as listed when that node was visited.
 #[derive(Debug)]
 struct Level {
     path: String,
@@ -29,9 +29,9 @@ impl Walk {
                 while self.levels.pop_if(|level| level.left.is_empty()).is_some() {}
                 let Some(level) = self.levels.last_mut() else { return false };
                 let id = level.left.pop().expect("empty levels are gone");
-                // While a member is sent a copy, the tree may give way to another one.
+                // The tree may be replaced while a snapshot is being sent.
                 let Some(node) = tree.pages.find(id) else { continue };
-                // An id is used again by nodes that are made later, and only by them.
+                // If the id was reused, the new node was created after the parent's visit.
                 let later = node.stat.czxid > level.zxid && node.stat.czxid <= now;
                 if !node.is_live() || later {
                     continue;
@@ -52,29 +52,29 @@ impl Walk {
     }
 }
 
-/// A walk for a snapshot, whose access lists are written before its nodes. It gives each node the key of one of them: for a key that is
-/// not there, servers of Apache's before 3.9.4 take a list that was made later, or do not start.
+/// A walk for a snapshot, whose ACL table is written before its nodes. It gives each node a key from that table. For a
+/// missing key, Java servers before 3.9.4 use an unrelated later ACL or fail to start.
 #[derive(Debug)]
 pub struct SnapshotWalk {
     walk: Walk,
     acls: Vec<(i64, AclList)>,
-    /// The last transaction before the lists were taken.
+    /// The last transaction before the ACL table was captured.
     zxid: i64,
     /// The last node that was left out.
     left_out: Option<String>,
 }
 
 impl SnapshotWalk {
-    /// Takes the lists as they are.
+    /// Captures the current ACL table.
     pub fn begin(tree: &Tree) -> Self {
         let mut acls: Vec<_> = tree.acls.iter().map(|(id, list)| (id.key(), list.clone())).collect();
-        // It stands for a list that is lost, or comes from the log.
+        // A placeholder for ACLs that are lost, or that log replay will set.
         acls.extend(tree.acl(AclId::UNRESOLVED).map(|list| (AclId::UNRESOLVED.key(), list.clone())));
         acls.sort_by_key(|(key, _)| *key);
         SnapshotWalk { walk: Walk::default(), acls, zxid: tree.zxid().0, left_out: None }
     }
 
-    /// The lists with their keys.
+    /// The ACL table, sorted by key.
     pub fn acls(&self) -> &[(i64, AclList)] {
         &self.acls
     }
@@ -91,10 +91,10 @@ impl SnapshotWalk {
             if node.acl() == AclId::OPEN || acls.binary_search_by_key(&key, |(key, _)| *key).is_ok() {
                 visit(path, node, key);
             } else if node.stat.czxid <= *zxid {
-                // The log sets its list once more. Until then the node is closed.
+                // Log replay sets the node's ACL again. Until then the node grants no permission.
                 visit(path, node, AclId::UNRESOLVED.key());
             } else {
-                // The log makes it once more, and all that is below it.
+                // Log replay creates the node and its descendants again.
                 *left_out = Some(path.to_owned());
             }
         })

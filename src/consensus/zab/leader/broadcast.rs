@@ -1,5 +1,5 @@
-//! A leader that serves: proposals go out, acknowledgements come in, and what a quorum has on disk is committed, told and
-//! answered in its order.
+//! Zab's broadcast phase on the leader: sends proposals, counts ACKs, and commits in zxid order once a quorum has
+//! logged a transaction. Also answers forwarded `sync` requests in order with the commits.
 
 use super::{Leader, Membership, Phase, Step};
 use crate::consensus::zab::{LinkId, Output, Packet, Rejection, ServerId, kind};
@@ -10,14 +10,14 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 
 impl Leader {
-    pub(super) fn acknowledged(
+    pub(super) fn on_ack(
         &mut self,
         id: LinkId,
         zxid: Zxid,
         now_ms: i64,
         out: &mut Vec<Output>,
     ) -> Result<(), Rejection> {
-        // The start of an epoch is nobody's transaction.
+        // The counter 0 belongs to no transaction: this is the ACK of UPTODATE.
         if zxid.counter() == 0 {
             return Ok(());
         }
@@ -25,8 +25,8 @@ impl Leader {
         if zxid > last {
             return Err(Rejection::UnexpectedAck { zxid, last });
         }
-        let link = self.links.get_mut(&id).expect("the caller has it");
-        // Whoever goes on acknowledging may be behind: its way may be narrow.
+        let link = self.links.get_mut(&id).expect("the caller checked that the link exists");
+        // Any progress restarts the timeout. A follower on a slow link may lag as long as it keeps acknowledging.
         if zxid > link.acked {
             link.acked = zxid;
             link.awaited = (zxid < last).then_some((last, now_ms));
@@ -48,7 +48,8 @@ impl Leader {
         answer_syncs(&mut self.syncs, committed, round, out);
     }
 
-    /// A transaction of this leader's is on its way to its log. A reconfiguration comes with what it makes of the ensemble.
+    /// Proposes a transaction, which the caller appends to this server's log. For a reconfig transaction,
+    /// `reconfiguration` is the new configuration.
     pub fn propose(
         &mut self,
         zxid: Zxid,
@@ -57,7 +58,7 @@ impl Leader {
         now_ms: i64,
         out: &mut Vec<Output>,
     ) {
-        assert!(self.serves(), "a proposal by a leader that does not serve");
+        assert!(self.serves(), "I9: proposal {zxid} before the broadcast phase");
         if !self.links.is_empty() {
             let packet = Packet::with(kind::PROPOSAL, zxid, record.clone()).encode();
             for (id, link) in &mut self.links {
@@ -68,11 +69,11 @@ impl Leader {
             }
         }
         if let Some(next) = reconfiguration {
-            assert!(self.next.is_none(), "one reconfiguration at a time");
+            assert!(self.next.is_none(), "D12: reconfiguration {zxid} while another is outstanding");
             self.next = Some((zxid, next));
         }
         let appended = self.history.append(zxid, record);
-        assert_eq!(appended, Ok(()), "a leader's own transactions follow each other");
+        assert_eq!(appended, Ok(()), "C2: a leader's proposals must be consecutive");
     }
 
     /// This server's log has synced everything up to `zxid`.
@@ -93,12 +94,14 @@ impl Leader {
         self.commit(None, out);
     }
 
-    /// Commits what a quorum has, or this server `alone`, when the oracle has just said that it may: its older word may be taken back.
+    /// Commits the proposals that a quorum has logged (`Leader.tryToCommit`). `alone` is this server's id only if the
+    /// oracle has just allowed it to commit alone. An earlier permission may have been revoked.
     pub(super) fn commit(&mut self, alone: Option<ServerId>, out: &mut Vec<Output>) {
         if self.phase != Phase::Broadcast || self.ended || self.retired.is_some() {
             return;
         }
-        // A quorum does without this disk, as long as nobody has to know who leads on, and this server can still make up for it.
+        // The quorum need not include the leader's own disk, with two exceptions: during a reconfiguration, whose
+        // commit designates the next leader, and when too many transactions wait in memory for that disk.
         let before = self.committed;
         let lags = self.history.lags_behind();
         let limit = if lags || self.next.is_some() { self.history.logged() } else { Zxid(i64::MAX) };
@@ -124,13 +127,13 @@ impl Leader {
         let leader = reconfigured.map(|zxid| self.designated(zxid));
         let (links, observed) = (&self.links, self.links.values().any(|link| link.observer));
         let (round, syncs) = (self.confirmed_round(), &mut self.syncs);
-        let mut told = Vec::new();
+        let mut packets = Vec::new();
         self.history.await_learner(links.values().any(|link| link.step == Step::Joining));
         self.history.decide(self.committed, |zxid, record| {
             if links.is_empty() {
                 return;
             }
-            answer_syncs(syncs, Zxid(zxid.0 - 1), i64::MAX, &mut told);
+            answer_syncs(syncs, Zxid(zxid.0 - 1), i64::MAX, &mut packets);
             let activates = leader.filter(|_| Some(zxid) == reconfigured);
             let (commit, inform) = match activates {
                 None => (
@@ -147,18 +150,19 @@ impl Leader {
             };
             for (id, link) in links.iter().filter(|(_, link)| link.gets_proposals()) {
                 let packet = if link.observer { inform.clone().unwrap_or_default() } else { commit.clone() };
-                told.push(Output::Send { link: *id, packet });
+                packets.push(Output::Send { link: *id, packet });
             }
-            // Each behind its transaction and before the next: answers to a session keep the order of its requests (ORDER-2).
-            answer_syncs(syncs, zxid, round, &mut told);
+            // Answer each sync between its transaction and the next, so that a session's replies stay in order
+            // (ORDER-2).
+            answer_syncs(syncs, zxid, round, &mut packets);
         });
-        out.append(&mut told);
+        out.append(&mut packets);
         let Some(applied) = self.history.advance(self.committed, |_, _| {}) else { return };
         out.push(Output::Apply(applied));
         if let (Some(zxid), Some(leader)) = (reconfigured.filter(|zxid| *zxid <= applied), leader) {
             tracing::info!(%zxid, leader, "reconfiguration committed");
             self.activate(leader, out);
-            // A follower of the original that is still getting in step was told the configuration before, and would keep it.
+            // A Java follower that is still synchronizing got the old configuration in NEWLEADER, and would keep it.
             let late =
                 self.links.iter().filter(|(_, link)| !link.observer && matches!(link.step, Step::Synchronizing(_)));
             for id in Vec::from_iter(late.map(|(id, _)| *id)) {
@@ -168,18 +172,18 @@ impl Leader {
                     out,
                 );
             }
-            // What follows may need only the new configuration.
+            // Later proposals now need a quorum of the new configuration only.
             self.commit(alone, out);
         } else if lags && !self.history.lags_behind() {
-            // A quorum may have what follows, and nobody else is to say so again.
+            // A quorum may have acknowledged later proposals already, and no further ACK would trigger their commit.
             self.commit(alone, out);
         }
     }
 
-    /// The proposed configuration is in force. When another leads on, nothing is committed here any more: learners leave
-    /// when they hear of it, so that a quorum surely hears.
+    /// Activates the proposed configuration. If `leader` is another server, this one stops committing but stays
+    /// connected until its learners leave, so that a quorum receives the activation.
     pub(super) fn activate(&mut self, leader: ServerId, out: &mut Vec<Output>) {
-        let (_, next) = self.next.take().expect("the caller has seen it");
+        let (_, next) = self.next.take().expect("the caller checked that a reconfiguration is proposed");
         self.active = next;
         out.push(Output::Activate { text: Some(self.active.text.clone()), leader: Some(leader) });
         if leader != self.me {
@@ -187,8 +191,8 @@ impl Leader {
         }
     }
 
-    /// Who leads on after a reconfiguration (`Leader.getDesignatedLeader`): this server if it still votes, otherwise the
-    /// new voter with the longest log, of those that are there.
+    /// The leader after a reconfiguration (`Leader.getDesignatedLeader`): this server if it can stay, otherwise the new
+    /// voter with the longest log. Connected followers are preferred.
     pub(super) fn designated(&self, zxid: Zxid) -> ServerId {
         let Some((_, next)) = &self.next else { return self.me };
         if next.leads_on {

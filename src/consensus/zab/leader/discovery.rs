@@ -1,8 +1,9 @@
-//! How a term begins: members tell which epochs they have accepted, and a quorum accepts the next one. From then on this leader's
-//! history is the one, and learners are brought in step.
+//! Zab's discovery phase on the leader. A quorum reports its accepted epochs (FOLLOWERINFO), the leader proposes a
+//! higher one (LEADERINFO), and a quorum accepts it (ACKEPOCH). The leader's history is then the initial history of the
+//! new epoch, and synchronization begins.
 
 use super::{Leader, Pending, Phase, Step};
-use crate::consensus::zab::packet::greeting;
+use crate::consensus::zab::packet::parse_learner_info;
 use crate::consensus::zab::{LinkId, Output, PROTOCOL, Packet, ServerId, Violation, kind};
 use crate::disk::EpochFile;
 use crate::mutant::{self, Mutant};
@@ -11,16 +12,16 @@ use crate::wire::proto::Zxid;
 use std::collections::BTreeMap;
 
 impl Leader {
-    pub(super) fn greeted(
+    pub(super) fn on_learner_info(
         &mut self,
         id: LinkId,
         packet: &Packet,
         now_ms: i64,
         out: &mut Vec<Output>,
     ) -> Result<(), Violation> {
-        let member = greeting(packet, self.me, self.active.version)?;
+        let member = parse_learner_info(packet, self.me, self.active.version)?;
         let accepted = packet.zxid.0 >> 32;
-        // The next epoch must be one that has transactions; the original would lead on in a negative one.
+        // The next epoch would overflow into negative zxids. A Java leader does not check this.
         if accepted >= i64::from(i32::MAX) {
             return Err(Violation(format!("its accepted epoch (zxid {}) is the highest possible one", packet.zxid)));
         }
@@ -43,10 +44,10 @@ impl Leader {
         if !mutant::is(Mutant::RejoinedAcksCount) {
             self.logged.remove(&member);
         }
-        let link = self.links.get_mut(&id).expect("the caller has it");
+        let link = self.links.get_mut(&id).expect("the caller checked that the link exists");
         (link.member, link.observer, link.step) = (member, observer, Step::Waiting);
         link.deadline_ms = now_ms + self.times.init_ms;
-        let is_near = accepted <= self.believed_max;
+        let is_near = accepted <= self.credible_epoch_max;
         if !is_near && accepted > self.epoch && self.active.voters.contains(member) {
             tracing::error!(
                 member,
@@ -57,11 +58,11 @@ impl Leader {
         }
         if self.phase == Phase::Discovery {
             if !mutant::is(Mutant::EpochOfLeaderAlone) {
-                self.epoch = self.epoch.max(accepted.min(self.believed_max) + 1);
+                self.epoch = self.epoch.max(accepted.min(self.credible_epoch_max) + 1);
             }
-            self.told.insert(member, !observer);
+            self.reported.insert(member, !observer);
             self.empty.extend((accepted <= 0).then_some(member));
-            self.settle_epoch(now_ms, out);
+            self.try_choose_epoch(now_ms, out);
         } else if accepted > self.epoch && is_near && !observer && self.active.voters.contains(member) {
             out.push(Output::Outrun { link: id, member, accepted });
         } else {
@@ -72,7 +73,8 @@ impl Leader {
 
     /// A voter that has accepted a later epoch cannot follow in this one. Usually that epoch was never established, and
     /// the leader steps down so that the next epoch includes the voter. Apache ZooKeeper runs on without it. But if
-    /// `current`, the epoch of the voter's data, is later too, that data is not this ensemble's, and the voter stays out.
+    /// `current`, the epoch of the voter's data, is later too, that data is not this ensemble's, and the voter stays
+    /// out.
     pub fn outrun(&mut self, id: LinkId, accepted: i64, current: Option<i64>, now_ms: i64, out: &mut Vec<Output>) {
         let Some(member) = self.member(id) else { return };
         if current.is_some_and(|current| current > self.epoch) {
@@ -91,7 +93,7 @@ impl Leader {
         i64::from(zxid.epoch()) == self.epoch && zxid.counter() > 0 && zxid > self.history.last()
     }
 
-    /// Refuses a voter whose data would win the next election. It hears this epoch, which it cannot accept.
+    /// Refuses a voter whose data would win the next election, by sending it an epoch that it cannot accept.
     pub(crate) fn keep_out(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
         tracing::error!(
             member = self.member(id),
@@ -102,14 +104,16 @@ impl Leader {
         self.tell_epoch(id, now_ms, out);
     }
 
-    /// Once a quorum has told its epochs, the next one is this term's: on disk before anybody hears of it.
-    pub(super) fn settle_epoch(&mut self, now_ms: i64, out: &mut Vec<Output>) {
-        if !self.agree(&self.told) {
+    /// Chooses the new epoch once a quorum has reported its accepted epochs (`Leader.getEpochToPropose`). The epoch is
+    /// durable before LEADERINFO is sent (D4).
+    pub(super) fn try_choose_epoch(&mut self, now_ms: i64, out: &mut Vec<Output>) {
+        assert_eq!(self.phase, Phase::Discovery, "I1: epoch {} is already chosen", self.epoch);
+        if !self.is_discovery_quorum(&self.reported) {
             return;
         }
         if let [first, _] = self.active.voters.ids().collect::<Vec<_>>()[..] {
-            // An oracle may let each of two lead alone, and neither hears of it: they have no epochs in common, or two histories would look
-            // like one.
+            // An oracle may let each of two voters lead in turn, without contact with the other. One uses odd epochs
+            // and the other even ones, so that different transactions never get the same zxid.
             self.epoch += i64::from((self.epoch % 2 == 1) != (first == self.me));
         }
         self.phase = Phase::Accepting;
@@ -137,13 +141,16 @@ impl Leader {
             out.push(Output::WriteEpoch(EpochFile::Accepted, self.epoch));
         }
         self.accepted.insert(self.me, true);
-        self.settle_leader(now_ms, out);
+        self.try_start_synchronization(now_ms, out);
     }
 
-    /// Whether these members are a quorum, and also one of a proposed configuration: it may be in force for others, who have a leader
-    /// of their own by it. The original asks the active one alone, and then two may lead in one epoch. Who has not heard of its vote
-    /// to come observes, and keeps its word all the same.
-    fn agree(&self, members: &BTreeMap<ServerId, bool>) -> bool {
+    /// Whether these members are a quorum of the active configuration, and of the proposed one if there is any. Other
+    /// servers may have activated the proposed one and elected their own leader. Java checks only the active
+    /// configuration, which allows two leaders in one epoch (I1).
+    ///
+    /// Observers count for the proposed configuration. A server that has not received its promotion connects as an
+    /// observer, but its `acceptedEpoch` binds it like a follower's.
+    fn is_discovery_quorum(&self, members: &BTreeMap<ServerId, bool>) -> bool {
         let next = match &self.pending {
             Pending::Proposed(next) => Some(next),
             _ => self.next.as_ref().map(|(_, next)| next),
@@ -156,14 +163,14 @@ impl Leader {
     }
 
     pub(crate) fn tell_epoch(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
-        let link = self.links.get_mut(&id).expect("the caller has it");
+        let link = self.links.get_mut(&id).expect("the caller checked that the link exists");
         link.step = Step::Accepting;
         link.deadline_ms = now_ms + self.times.init_ms;
         let info = Packet::with(kind::LEADERINFO, Zxid(self.epoch << 32), PROTOCOL.to_bytes());
         out.push(Output::Send { link: id, packet: Packet { ids: self.server_lists(), ..info }.encode() });
     }
 
-    pub(super) fn epoch_accepted(
+    pub(super) fn on_ack_epoch(
         &mut self,
         id: LinkId,
         packet: &Packet,
@@ -172,39 +179,41 @@ impl Leader {
     ) -> Result<(), Violation> {
         let current = Reader::unlimited(packet.data.as_deref().unwrap_or_default()).int();
         let current = i64::from(current.map_err(|_| Violation::new("ACKEPOCH packet lacks the current epoch"))?);
-        let (peer, link) = (packet.zxid, self.links.get_mut(&id).expect("the caller has it"));
+        let (peer, link) = (packet.zxid, self.links.get_mut(&id).expect("the caller checked that the link exists"));
         let (member, votes) = (link.member, !link.observer);
         link.step = Step::Accepted(peer);
         link.deadline_ms = now_ms + self.times.init_ms;
         if self.phase != Phase::Accepting {
-            // What a latecomer has beyond a history that a quorum agreed on was never committed: it is cut
-            // (`Leader.waitForEpochAck`).
-            self.ask_to_join(id, now_ms, out);
+            // A quorum has already accepted this leader's history. Any further transactions of a late learner were
+            // never committed, and the sync removes them (`Leader.waitForEpochAck`).
+            self.start_sync(id, now_ms, out);
             return Ok(());
         }
-        // It had accepted this epoch before: it is served, and does not count.
+        // -1 means that the learner had already accepted this epoch, possibly from another leader. It is synchronized,
+        // but does not count for the quorum.
         if current != -1 || mutant::is(Mutant::AnyAckEpochCounts) {
             if (current, peer) > self.initial && !mutant::is(Mutant::LongerHistoryIgnored) {
                 let why = format!("it is ahead of the leader (current epoch {current}, last zxid {peer})");
-                // It may be the voter that a safeguard waits for, and it wins the next election.
+                // A safeguard may be waiting for this very voter. Step down, so that it wins the next election.
                 if votes && self.is_guarded() && self.voter_sets().any(|voters| voters.contains(member)) {
                     self.end(format!("server.{member} has connected, and {why}"), out);
                 }
                 return Err(Violation(why));
             }
             self.empty.extend((current == 0).then_some(member));
-            // A server that lost its disk must not help to decide what history is, unless a safeguard allows it.
+            // A server that lost its data must not help to choose the initial history, unless a safeguard allows it.
             if peer.0 != -1 || current == 0 && self.safeguards.newcomers.is_some() {
                 self.accepted.insert(member, votes);
             }
         }
-        self.settle_leader(now_ms, out);
+        self.try_start_synchronization(now_ms, out);
         Ok(())
     }
 
-    /// Once a quorum has accepted the epoch, this history is the one.
-    pub(super) fn settle_leader(&mut self, now_ms: i64, out: &mut Vec<Output>) {
-        if !self.agree(&self.accepted) {
+    /// Enters the synchronization phase once a quorum has sent ACKEPOCH (`Leader.waitForEpochAck`).
+    pub(super) fn try_start_synchronization(&mut self, now_ms: i64, out: &mut Vec<Output>) {
+        assert_eq!(self.phase, Phase::Accepting, "I2: counting ACKEPOCH for epoch {} out of phase", self.epoch);
+        if !self.is_discovery_quorum(&self.accepted) {
             return;
         }
         self.phase = Phase::Synchronization;
@@ -214,16 +223,17 @@ impl Leader {
         let ready: Vec<LinkId> =
             self.links.iter().filter(|(_, link)| matches!(link.step, Step::Accepted(_))).map(|(id, _)| *id).collect();
         for link in ready {
-            self.ask_to_join(link, now_ms, out);
+            self.start_sync(link, now_ms, out);
         }
-        self.settle_history(now_ms, out);
+        self.try_start_broadcast(now_ms, out);
     }
 
-    /// A voter that made this server the leader, or has not heard of a hand-over, looks for another: after so much time without an agreed
-    /// epoch the term is given up, for the others may have elected somebody else (`Leader.reportLookingSid`). Returns whether it is.
-    pub fn deserted(&mut self, patience_ms: i64, now_ms: i64, out: &mut Vec<Output>) -> bool {
+    /// Reports that a voter is LOOKING, although it elected this server or because it missed a hand-over. Steps down if
+    /// no epoch was chosen within `timeout_ms`, because the others may have elected another leader
+    /// (`Leader.reportLookingSid`). Returns whether it stepped down.
+    pub fn deserted(&mut self, timeout_ms: i64, now_ms: i64, out: &mut Vec<Output>) -> bool {
         let since_ms = self.phase_deadline_ms - self.times.init_ms;
-        let quits = !self.ended && self.phase == Phase::Discovery && now_ms - since_ms > patience_ms;
+        let quits = !self.ended && self.phase == Phase::Discovery && now_ms - since_ms > timeout_ms;
         if quits {
             self.end("a voter is LOOKING again and no quorum has agreed on an epoch".into(), out);
         }

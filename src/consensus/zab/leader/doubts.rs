@@ -1,6 +1,10 @@
-//! A leader is the last to learn that it was replaced. So it answers a sync, or calls a session expired, only after a quorum has
-//! answered a ping that was sent after the request: those members had not left then, and no other leader can have served (D13).
-//! This needs no clock. One round of pings is in flight at a time, and confirms all requests before it. Apache ZooKeeper does not check.
+//! Confirms that this server is still the leader, like Raft's ReadIndex. Apache ZooKeeper has no such check.
+//!
+//! A deposed leader may be unaware of a newer leader's writes and sessions. So it answers a sync, or reports a session
+//! as expired, only after a quorum has answered a ping that was sent after the request arrived. That quorum still
+//! followed this leader, so no other leader can have served before the request (D13, D14).
+//!
+//! The check needs no clock. One round of pings is in flight at a time, and confirms all requests that preceded it.
 
 use super::{Leader, Link, Step};
 use crate::consensus::zab::{LinkId, Output, Packet, ROUNDS, kind};
@@ -9,39 +13,39 @@ use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// So many questions wait at most; who asks one more is sent away.
+/// The limit of each queue of waiting requests. A learner or client that exceeds it is disconnected.
 const WAITING_MAX: usize = 1 << 20;
 
-/// A connection of one of this server's own clients, by two numbers that its caller understands.
+/// Identifies a client connection of this server. Only the caller interprets the two numbers.
 pub type Client = (u16, u64);
 
-/// Questions that wait for a round of pings. Rounds count from 1.
+/// The requests that wait for a round of pings. Rounds count from 1.
 #[derive(Debug, Default)]
-pub(super) struct Doubts {
+pub(super) struct LeadershipChecks {
     /// The last round that was sent.
     sent: i64,
     /// The last round that a quorum has answered, and the last one that a sync waits for.
     confirmed: i64,
-    wanted: i64,
-    /// Round, who asks, session and timeout.
+    requested: i64,
+    /// REVALIDATE requests: the round, the learner's link, and the encoded session id and timeout.
     learners: VecDeque<(i64, LinkId, [u8; 12])>,
-    /// Round, who asks, since when.
+    /// This server's clients whose session is unknown: the round, the connection, and the time of arrival.
     clients: VecDeque<(i64, Client, i64)>,
 }
 
-impl Doubts {
-    /// The round that the oldest question waits for.
+impl LeadershipChecks {
+    /// The round that the oldest request waits for.
     fn first(&self) -> Option<i64> {
         let learner = self.learners.front().map(|(round, ..)| *round);
-        let sync = (self.wanted > self.confirmed).then_some(self.confirmed + 1);
+        let sync = (self.requested > self.confirmed).then_some(self.confirmed + 1);
         learner.into_iter().chain(self.clients.front().map(|(round, ..)| *round)).chain(sync).min()
     }
 
     pub fn forget(&mut self, link: LinkId) {
-        self.learners.retain(|(_, asker, _)| *asker != link);
+        self.learners.retain(|(_, requester, _)| *requester != link);
     }
 
-    /// A learner has answered a ping. Those of the original repeat its zxid too, and do not look at it.
+    /// Records a learner's reply to a ping. Java learners also echo the zxid field, without interpreting it.
     pub fn answered(&self, link: &mut Link, Zxid(zxid): Zxid) {
         if zxid <= ROUNDS.start + self.sent {
             link.round = link.round.max(zxid - ROUNDS.start);
@@ -52,109 +56,117 @@ impl Doubts {
 impl Leader {
     /// The round of pings that confirms a request which arrives now.
     pub(crate) fn next_round(&self) -> i64 {
-        self.doubts.sent + 1
+        self.checks.sent + 1
     }
 
     pub(crate) fn confirmed_round(&self) -> i64 {
-        if mutant::is(Mutant::SyncUnconfirmed) { i64::MAX } else { self.doubts.confirmed }
+        if mutant::is(Mutant::SyncUnconfirmed) { i64::MAX } else { self.checks.confirmed }
     }
 
     /// Sends [`Leader::next_round`], at once or when the one in flight has been answered.
     pub(crate) fn confirm_leadership(&mut self, out: &mut Vec<Output>) {
-        self.doubts.wanted = self.next_round();
-        self.settle_doubts(out);
+        self.checks.requested = self.next_round();
+        self.advance_checks(out);
     }
 
-    /// Whether a learner's question about a session may be answered now. Otherwise it is put out again, as sure; if the term ends first,
-    /// the client asks elsewhere. Answers keep their order, for a follower of the original matches those for its observers by that alone.
-    pub fn may_answer(&mut self, id: LinkId, asked: &[u8], alive: bool, out: &mut Vec<Output>) -> bool {
-        let waits = !alive || self.links.get(&id).is_some_and(|link| link.doubts > 0);
+    /// Whether a learner's REVALIDATE may be answered now. If not, [`Output::Revalidate`] repeats it with `sure` set
+    /// after the leadership check. If the leader steps down first, the client tries another server. The answers on a
+    /// link stay in order, because a Java follower matches them to its observers' requests by order only.
+    pub fn may_answer(&mut self, id: LinkId, request: &[u8], alive: bool, out: &mut Vec<Output>) -> bool {
+        let waits = !alive || self.links.get(&id).is_some_and(|link| link.revalidations > 0);
         if waits {
-            self.doubt(id, asked, out);
+            self.queue_revalidation(id, request, out);
         }
         !waits
     }
 
     /// The last link whose REVALIDATE of this session still waits.
     pub(crate) fn revalidating(&self, session: i64) -> Option<LinkId> {
-        let is_for_it = |asked: &[u8]| asked.starts_with(&session.to_be_bytes());
-        self.doubts.learners.iter().rev().find(|(.., asked)| is_for_it(asked)).map(|(_, link, _)| *link)
+        let is_for_it = |request: &[u8]| request.starts_with(&session.to_be_bytes());
+        self.checks.learners.iter().rev().find(|(.., request)| is_for_it(request)).map(|(_, link, _)| *link)
     }
 
-    fn doubt(&mut self, id: LinkId, asked: &[u8], out: &mut Vec<Output>) {
+    fn queue_revalidation(&mut self, id: LinkId, request: &[u8], out: &mut Vec<Output>) {
         let Some(link) = self.links.get_mut(&id) else { return };
-        match asked.first_chunk() {
+        match request.first_chunk() {
             None => self.close(id, "REVALIDATE packet lacks the session id or the timeout".into(), out),
-            Some(_) if self.doubts.learners.len() >= WAITING_MAX => {
+            Some(_) if self.checks.learners.len() >= WAITING_MAX => {
                 self.close(id, "too many session revalidations are waiting for a quorum to answer a ping".into(), out);
             }
-            Some(asked) => {
-                link.doubts += 1;
-                self.doubts.learners.push_back((self.doubts.sent + 1, id, *asked));
-                self.settle_doubts(out);
+            Some(request) => {
+                link.revalidations += 1;
+                self.checks.learners.push_back((self.checks.sent + 1, id, *request));
+                self.advance_checks(out);
             }
         }
     }
 
-    /// The session that a client of this server wants does not live here. [`Output::Refuse`] follows within a tick.
+    /// Starts the check for a client of this server whose session is not alive. [`Output::Refuse`] follows within a
+    /// tick.
     pub fn refuse(&mut self, client: Client, now_ms: i64, out: &mut Vec<Output>) {
-        if self.doubts.clients.len() >= WAITING_MAX {
+        if self.checks.clients.len() >= WAITING_MAX {
             return out.push(Output::Refuse { client, expired: false });
         }
-        self.doubts.clients.push_back((self.doubts.sent + 1, client, now_ms));
-        self.settle_doubts(out);
+        self.checks.clients.push_back((self.checks.sent + 1, client, now_ms));
+        self.advance_checks(out);
     }
 
     /// Takes the clients that still wait for [`Output::Refuse`].
     pub(crate) fn take_unrefused(&mut self) -> Vec<Client> {
-        self.doubts.clients.drain(..).map(|(_, client, _)| client).collect()
+        self.checks.clients.drain(..).map(|(_, client, _)| client).collect()
     }
 
-    /// Puts out what a quorum has answered for, and begins the next round when none is on its way.
-    pub(super) fn settle_doubts(&mut self, out: &mut Vec<Output>) {
-        while let Some(round) = self.doubts.first() {
-            if round > self.doubts.sent {
+    /// Releases the requests whose round a quorum has answered. Sends the next round if one is needed and none is in
+    /// flight.
+    pub(super) fn advance_checks(&mut self, out: &mut Vec<Output>) {
+        while let Some(round) = self.checks.first() {
+            if round > self.checks.sent {
                 self.send_round(out);
             }
+            assert!(
+                round <= self.checks.sent,
+                "D13: checking round {round}, but {} was the last sent",
+                self.checks.sent
+            );
             if !self.has_led_in(round) {
                 break;
             }
-            self.doubts.confirmed = self.doubts.confirmed.max(round);
-            while let Some((_, id, asked)) = self.doubts.learners.pop_front_if(|(of, ..)| *of <= round) {
-                self.links.get_mut(&id).expect("questions go with their link").doubts -= 1;
-                out.push(Output::Revalidate { link: id, data: Bytes::copy_from_slice(&asked), sure: true });
+            self.checks.confirmed = self.checks.confirmed.max(round);
+            while let Some((_, id, request)) = self.checks.learners.pop_front_if(|(of, ..)| *of <= round) {
+                self.links.get_mut(&id).expect("closing a link removes its revalidations").revalidations -= 1;
+                out.push(Output::Revalidate { link: id, data: Bytes::copy_from_slice(&request), sure: true });
             }
-            while let Some((_, client, _)) = self.doubts.clients.pop_front_if(|(of, ..)| *of <= round) {
+            while let Some((_, client, _)) = self.checks.clients.pop_front_if(|(of, ..)| *of <= round) {
                 out.push(Output::Refuse { client, expired: true });
             }
         }
         self.answer_confirmed_syncs(out);
     }
 
-    /// With every ping: who has come meanwhile is asked too, and clients that have waited since the last one try elsewhere.
-    pub(super) fn ask_again(&mut self, now_ms: i64, out: &mut Vec<Output>) {
-        let patience_ms = self.times.tick_ms / 2;
-        while let Some((_, client, _)) = self.doubts.clients.pop_front_if(|(.., since)| now_ms - *since >= patience_ms)
-        {
+    /// Runs with each periodic ping. Disconnects the clients that have waited for a whole ping interval, so that they
+    /// try another server. Sends a new round, which also reaches followers that have joined since the last one.
+    pub(super) fn retry_checks(&mut self, now_ms: i64, out: &mut Vec<Output>) {
+        let timeout_ms = self.times.tick_ms / 2;
+        while let Some((_, client, _)) = self.checks.clients.pop_front_if(|(.., since)| now_ms - *since >= timeout_ms) {
             out.push(Output::Refuse { client, expired: false });
         }
-        if self.doubts.first().is_some() {
+        if self.checks.first().is_some() {
             self.send_round(out);
-            // By another configuration this server may be a quorum alone.
-            self.settle_doubts(out);
+            // After a reconfiguration this server may be a quorum by itself.
+            self.advance_checks(out);
         }
     }
 
     /// Pings all followers, and returns the number of the round.
     pub(crate) fn send_round(&mut self, out: &mut Vec<Output>) -> i64 {
-        self.doubts.sent += 1;
-        let ping = Packet::bare(kind::PING, Zxid(ROUNDS.start + self.doubts.sent)).encode();
-        let asked = self.links.iter().filter(|(_, link)| !link.observer && link.step == Step::Serving);
-        out.extend(asked.map(|(id, _)| Output::Send { link: *id, packet: ping.clone() }));
-        self.doubts.sent
+        self.checks.sent += 1;
+        let ping = Packet::bare(kind::PING, Zxid(ROUNDS.start + self.checks.sent)).encode();
+        let followers = self.links.iter().filter(|(_, link)| !link.observer && link.step == Step::Serving);
+        out.extend(followers.map(|(id, _)| Output::Send { link: *id, packet: ping.clone() }));
+        self.checks.sent
     }
 
-    /// Whether a quorum has answered this round or a later one, and this server has not named another to lead on.
+    /// Whether a quorum has answered this round or a later one, and this server has not designated another leader.
     pub(crate) fn has_led_in(&self, round: i64) -> bool {
         let answered = |link: &Link| !link.observer && link.round >= round;
         let has = |id| id == self.me || self.links.values().any(|link| link.member == id && answered(link));

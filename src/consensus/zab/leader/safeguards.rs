@@ -1,4 +1,5 @@
-//! What a new leader requires beyond Zab's quorums, because voters may have lost their data or have another server list.
+//! The conditions that a new leader checks in addition to Zab's quorums, because voters may have lost their data or
+//! have another server list.
 
 use super::{Leader, Phase};
 use crate::consensus::zab::{Packet, ServerId, Voters};
@@ -8,14 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// LEADERINFO carries each server list as an id of this scheme in its `authinfo`, which Apache ZooKeeper ignores.
 const SERVER_LIST: &str = "serverList";
 
-/// The default is none, as in Apache ZooKeeper.
+/// The enabled safeguards. The default enables none, as in Apache ZooKeeper.
 #[derive(Debug, Default)]
 pub(crate) struct Safeguards {
-    /// The voters and the text of earlier server lists. A quorum of each must take part in the new epoch, which ends the old one.
+    /// The voters and the text of earlier server lists. A quorum of each must take part in the new epoch, which ends
+    /// the old one.
     pub earlier: Vec<(Voters, String)>,
     /// If set, a voter without data counts only if it is one of these, or if all voters are present.
     pub newcomers: Option<BTreeSet<ServerId>>,
-    /// Whether learners are told the server lists.
+    /// Whether LEADERINFO carries the server lists.
     pub shares_lists: bool,
 }
 
@@ -24,7 +26,7 @@ pub(crate) struct Safeguards {
 pub(crate) enum Shortfall {
     /// These voters have no data.
     Empty(Vec<ServerId>),
-    /// Too few of these earlier voters follow.
+    /// Too few of these voters of an earlier server list are connected.
     Earlier(Vec<ServerId>),
 }
 
@@ -36,8 +38,8 @@ impl Packet {
 }
 
 impl Leader {
-    /// The `authinfo` of LEADERINFO: the server lists of which this leader needs a quorum. A learner that has any of its data
-    /// can win the next election, and then needs the same quorums, whatever its own configuration says.
+    /// The `authinfo` of LEADERINFO: the server lists of which this leader needs a quorum. A learner that has any of
+    /// its data can win the next election, and then needs the same quorums, whatever its own configuration says.
     pub(super) fn server_lists(&self) -> Option<Vec<Id>> {
         let active = String::from_utf8_lossy(&self.active.text);
         let earlier = self.safeguards.earlier.iter().filter(|_| self.phase != Phase::Broadcast);
@@ -61,10 +63,10 @@ impl Leader {
         !self.safeguards.earlier.is_empty() || self.safeguards.newcomers.is_some() && !self.empty.is_empty()
     }
 
-    /// Why a quorum has been connected for a tick without agreeing on an epoch.
+    /// The safeguard that blocks discovery, if a quorum is connected and the phase has lasted for a tick.
     pub(crate) fn guarded(&self, now_ms: i64) -> Option<Shortfall> {
         let present = match self.phase {
-            Phase::Discovery => &self.told,
+            Phase::Discovery => &self.reported,
             Phase::Accepting => &self.accepted,
             Phase::Synchronization | Phase::Broadcast => return None,
         };

@@ -4,8 +4,8 @@ use super::{Leader, Link, Pending, Phase, Step};
 use crate::consensus::zab::{Output, ServerId, Voters};
 use std::collections::BTreeSet;
 
-/// How long a new leader waits for other voters after one of its electors has left. `initLimit` is meant for a sync, and
-/// the elector cannot come back: it joins only a leader that a quorum follows.
+/// How long a new leader waits for other voters after a voter that elected it has left. `initLimit` is sized for a sync
+/// and is too long here. That voter cannot return, because it joins only a leader that already has a quorum.
 const ABANDONED_TIMEOUT_MS: i64 = 1000;
 
 impl Leader {

@@ -1,9 +1,9 @@
-//! When a leader may say that a session has expired (D13).
+//! When a leader may report a session as expired (D13).
 
 use super::*;
 
-impl Led {
-    /// The ping that a link has just been sent, and nothing else.
+impl Fixture {
+    /// Returns the round of the ping that was just sent on a link, which must be its only packet.
     fn round(&mut self, link: LinkId) -> Zxid {
         let [(kind::PING, round)] = self.packets(link)[..] else { panic!("one ping is sent") };
         round
@@ -13,8 +13,8 @@ impl Led {
         self.receive(link, Packet::bare(kind::PING, round));
     }
 
-    /// Link, session, and whether it may be refused.
-    fn asked(&self) -> Vec<(LinkId, u8, bool)> {
+    /// The link, session and `sure` flag of each `Revalidate` output.
+    fn revalidations(&self) -> Vec<(LinkId, u8, bool)> {
         let of = |output: &Output| match output {
             Output::Revalidate { link, data, sure } => Some((*link, data[0], *sure)),
             _ => None,
@@ -22,7 +22,7 @@ impl Led {
         self.out.iter().filter_map(of).collect()
     }
 
-    /// Connection, and whether it is told that its session has expired.
+    /// The connection and `expired` flag of each `Refuse` output.
     fn refused(&self) -> Vec<(u64, bool)> {
         let of = |output: &Output| match output {
             Output::Refuse { client: (_, number), expired } => Some((*number, *expired)),
@@ -32,75 +32,75 @@ impl Led {
     }
 }
 
-/// Seed 15021778 of the simulator: what its followers had said before they left was on its way.
+/// Simulator seed 15021778: ping replies were still in flight after the followers had left.
 #[test]
-fn words_from_before_the_question_say_nothing() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.leader.refuse((0, 1), 0, &mut led.out);
-    let first = led.round(7);
-    led.leader.refuse((0, 2), 0, &mut led.out);
-    assert_eq!(led.take(), [], "one round at a time");
+fn replies_to_earlier_pings_confirm_nothing() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.leader.refuse((0, 1), 0, &mut fixture.out);
+    let first = fixture.round(7);
+    fixture.leader.refuse((0, 2), 0, &mut fixture.out);
+    assert_eq!(fixture.take(), [], "one round at a time");
     for other in [z(2, 0), Zxid(-1), Zxid(first.0 + 1)] {
-        led.answers(7, other);
+        fixture.answers(7, other);
     }
-    assert_eq!(led.refused(), []);
-    led.answers(7, first);
-    assert_eq!(led.refused(), [(1, true)]);
-    let second = led.round(7);
-    // A long answer comes in several packets.
-    led.answers(7, first);
-    assert_eq!(led.refused(), []);
-    led.answers(7, second);
-    assert_eq!(led.refused(), [(2, true)]);
+    assert_eq!(fixture.refused(), []);
+    fixture.answers(7, first);
+    assert_eq!(fixture.refused(), [(1, true)]);
+    let second = fixture.round(7);
+    // A long reply to one ping is split into several packets.
+    fixture.answers(7, first);
+    assert_eq!(fixture.refused(), []);
+    fixture.answers(7, second);
+    assert_eq!(fixture.refused(), [(2, true)]);
 }
 
 #[test]
-fn who_has_no_quorum_sends_its_clients_elsewhere_within_a_tick() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.leader.refuse((0, 1), 1, &mut led.out);
-    led.leader.tick(TIMES.tick_ms / 2, &mut led.out);
-    assert_eq!(led.refused(), []);
-    led.leader.tick(TIMES.tick_ms, &mut led.out);
-    assert_eq!(led.refused(), [(1, false)]);
+fn a_leader_without_a_quorum_disconnects_waiting_clients_within_a_tick() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.leader.refuse((0, 1), 1, &mut fixture.out);
+    fixture.leader.tick(TIMES.tick_ms / 2, &mut fixture.out);
+    assert_eq!(fixture.refused(), []);
+    fixture.leader.tick(TIMES.tick_ms, &mut fixture.out);
+    assert_eq!(fixture.refused(), [(1, false)]);
 }
 
 #[test]
-fn a_standalone_server_asks_nobody() {
+fn a_standalone_server_needs_no_check() {
     let mut out = Vec::new();
     Leader::alone(3, z(1, 1)).refuse((0, 1), 0, &mut out);
     assert_eq!(out, [Output::Refuse { client: (0, 1), expired: true }]);
 }
 
 #[test]
-fn questions_of_a_learner_keep_their_order_and_hold_up_no_other() {
-    let mut led = of_three();
-    led.take();
-    assert!(!led.leader.may_answer(7, &[1; 12], false, &mut led.out));
-    let round = led.round(8);
-    assert!(!led.leader.may_answer(7, &[2; 12], true, &mut led.out));
-    assert!(led.leader.may_answer(8, &[3; 12], true, &mut led.out));
-    assert_eq!(led.take(), []);
-    led.answers(8, round);
-    assert_eq!(led.asked(), [(7, 1, true)]);
-    let round = led.round(8);
-    led.answers(8, round);
-    assert_eq!(led.asked(), [(7, 2, true)]);
-    assert!(led.leader.may_answer(7, &[4; 12], true, &mut led.out));
+fn revalidations_stay_in_order_on_a_link_and_do_not_block_other_links() {
+    let mut fixture = of_three();
+    fixture.take();
+    assert!(!fixture.leader.may_answer(7, &[1; 12], false, &mut fixture.out));
+    let round = fixture.round(8);
+    assert!(!fixture.leader.may_answer(7, &[2; 12], true, &mut fixture.out));
+    assert!(fixture.leader.may_answer(8, &[3; 12], true, &mut fixture.out));
+    assert_eq!(fixture.take(), []);
+    fixture.answers(8, round);
+    assert_eq!(fixture.revalidations(), [(7, 1, true)]);
+    let round = fixture.round(8);
+    fixture.answers(8, round);
+    assert_eq!(fixture.revalidations(), [(7, 2, true)]);
+    assert!(fixture.leader.may_answer(7, &[4; 12], true, &mut fixture.out));
 }
 
 #[test]
-fn who_comes_meanwhile_is_asked_too_and_who_goes_takes_its_questions_along() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    assert!(!led.leader.may_answer(7, &[1; 12], false, &mut led.out));
-    led.leader.refuse((0, 1), 0, &mut led.out);
-    led.leader.closed(7);
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 1));
-    assert!(led.leader.join(8, z(1, 1), &mut led.out).is_some());
-    led.ack(8, z(2, 0));
-    led.take();
-    led.leader.tick(1, &mut led.out);
-    let (_, round) = led.packets(8).pop().unwrap();
-    led.answers(8, round);
-    assert_eq!((led.asked(), led.refused()), (vec![], vec![(1, true)]));
+fn a_new_follower_is_pinged_and_a_closed_link_drops_its_revalidations() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    assert!(!fixture.leader.may_answer(7, &[1; 12], false, &mut fixture.out));
+    fixture.leader.refuse((0, 1), 0, &mut fixture.out);
+    fixture.leader.closed(7);
+    fixture.follower_info(8, 1, 1);
+    fixture.ack_epoch(8, 1, z(1, 1));
+    assert!(fixture.leader.join(8, z(1, 1), &mut fixture.out).is_some());
+    fixture.ack(8, z(2, 0));
+    fixture.take();
+    fixture.leader.tick(1, &mut fixture.out);
+    let (_, round) = fixture.packets(8).pop().unwrap();
+    fixture.answers(8, round);
+    assert_eq!((fixture.revalidations(), fixture.refused()), (vec![], vec![(1, true)]));
 }

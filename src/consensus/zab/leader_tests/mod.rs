@@ -22,18 +22,18 @@ fn history(zxids: &[Zxid]) -> History {
     history
 }
 
-/// A leader of voters 1 to 3, with what it put out.
-struct Led {
+/// Server 3 as leader, by default of voters 1 to 3, and its outputs.
+struct Fixture {
     leader: Leader,
     out: Vec<Output>,
 }
 
-impl Led {
-    fn new(history: History) -> Led {
-        Led::of(&[1, 2, 3], history)
+impl Fixture {
+    fn new(history: History) -> Fixture {
+        Fixture::of(&[1, 2, 3], history)
     }
 
-    fn of(voters: &[ServerId], history: History) -> Led {
+    fn of(voters: &[ServerId], history: History) -> Fixture {
         let active = Membership {
             voters: Voters::majority(voters.iter().copied()),
             text: Bytes::from_static(b"config"),
@@ -43,7 +43,7 @@ impl Led {
         let mut out = Vec::new();
         let epochs = Epochs { accepted: 1, current: 1 };
         let leader = Leader::new(3, active, Pending::Nothing, history, epochs, TIMES, 0, &mut out);
-        Led { leader, out }
+        Fixture { leader, out }
     }
 
     fn take(&mut self) -> Vec<Output> {
@@ -54,7 +54,7 @@ impl Led {
         self.leader.receive(link, packet, 0, &mut self.out);
     }
 
-    fn greets(&mut self, link: LinkId, member: ServerId, accepted: i64) {
+    fn follower_info(&mut self, link: LinkId, member: ServerId, accepted: i64) {
         let mut info = member.to_bytes();
         PROTOCOL.encode(&mut info);
         0i64.encode(&mut info);
@@ -62,7 +62,7 @@ impl Led {
         self.receive(link, Packet::with(kind::FOLLOWERINFO, Zxid(accepted << 32), info));
     }
 
-    fn accepts(&mut self, link: LinkId, current: i32, last: Zxid) {
+    fn ack_epoch(&mut self, link: LinkId, current: i32, last: Zxid) {
         self.receive(link, Packet::with(kind::ACKEPOCH, last, current.to_bytes()));
     }
 
@@ -85,336 +85,337 @@ impl Led {
         self.take().into_iter().filter_map(of_link).collect()
     }
 
-    /// Member 2 follows by link 7, in step.
-    fn serving(history: History, last: Zxid) -> Led {
-        let mut led = Led::new(history);
-        led.greets(7, 2, 1);
-        led.accepts(7, 1, last);
-        assert!(led.leader.join(7, last, &mut led.out).is_some());
-        led.ack(7, z(2, 0));
-        assert!(led.leader.serves());
-        led.take();
-        led
+    /// A serving leader with server 2 as a synchronized follower on link 7.
+    fn serving(history: History, last: Zxid) -> Fixture {
+        let mut fixture = Fixture::new(history);
+        fixture.follower_info(7, 2, 1);
+        fixture.ack_epoch(7, 1, last);
+        assert!(fixture.leader.join(7, last, &mut fixture.out).is_some());
+        fixture.ack(7, z(2, 0));
+        assert!(fixture.leader.serves());
+        fixture.take();
+        fixture
     }
 }
 
-/// A leader with two followers that are in step, 7 and 8.
-fn of_three() -> Led {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 1));
-    assert!(led.leader.join(8, z(1, 1), &mut led.out).is_some());
-    led.ack(8, z(2, 0));
-    led
+/// A serving leader with two synchronized followers, on links 7 and 8.
+fn of_three() -> Fixture {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.follower_info(8, 1, 1);
+    fixture.ack_epoch(8, 1, z(1, 1));
+    assert!(fixture.leader.join(8, z(1, 1), &mut fixture.out).is_some());
+    fixture.ack(8, z(2, 0));
+    fixture
 }
 
 #[test]
-fn a_quorum_does_without_the_disk_of_its_leader_and_nobody_takes_back_what_it_has() {
-    let mut led = of_three();
-    led.propose(z(2, 1));
-    led.propose(z(2, 2));
-    led.ack(7, z(2, 1));
-    led.take();
-    led.ack(8, z(2, 1));
+fn a_quorum_commits_without_the_leaders_disk_and_the_commit_is_never_truncated() {
+    let mut fixture = of_three();
+    fixture.propose(z(2, 1));
+    fixture.propose(z(2, 2));
+    fixture.ack(7, z(2, 1));
+    fixture.take();
+    fixture.ack(8, z(2, 1));
     let commit = Packet::bare(kind::COMMIT, z(2, 1)).encode();
-    let told = [7, 8].map(|link| Output::Send { link, packet: commit.clone() });
-    assert_eq!(led.take(), told, "and this tree waits for this disk");
+    let sent = [7, 8].map(|link| Output::Send { link, packet: commit.clone() });
+    assert_eq!(fixture.take(), sent, "the leader applies only after its own fsync");
 
-    // One that has it keeps it; one that has more takes that back; one that has less gets it as history.
+    // A learner at the commit keeps its log, one that is ahead gets TRUNC, and one that is behind gets the commit.
     for (link, peer, plan) in [
         (9, z(2, 1), Plan::Diff { from: z(2, 1), to: z(2, 1) }),
         (10, z(2, 2), Plan::Trunc(z(2, 1))),
         (11, z(1, 1), Plan::Diff { from: z(1, 1), to: z(2, 1) }),
     ] {
-        led.greets(link, 1, 2);
-        led.accepts(link, -1, peer);
-        assert_eq!(led.leader.join(link, peer, &mut led.out), Some(plan));
+        fixture.follower_info(link, 1, 2);
+        fixture.ack_epoch(link, -1, peer);
+        assert_eq!(fixture.leader.join(link, peer, &mut fixture.out), Some(plan));
         let history = [(kind::PROPOSAL, z(2, 1)), (kind::COMMIT, z(2, 1))];
         let history = if link == 11 { &history[..] } else { &[] };
         let greeting = [(kind::LEADERINFO, z(2, 0))];
         let rest = [(kind::NEWLEADER, z(2, 0)), (kind::PROPOSAL, z(2, 2))];
-        assert_eq!(led.packets(link), [&greeting, history, &rest].concat());
+        assert_eq!(fixture.packets(link), [&greeting, history, &rest].concat());
     }
-    led.leader.logged(z(2, 2), &mut led.out);
-    assert_eq!(led.take(), [Output::Apply(z(2, 1))], "the other one is on this disk alone");
+    fixture.leader.logged(z(2, 2), &mut fixture.out);
+    assert_eq!(fixture.take(), [Output::Apply(z(2, 1))], "only the leader has logged the second proposal");
 }
 
 #[test]
-fn what_one_other_had_while_this_disk_lagged_behind_counts_only_as_long_as_it_has_it() {
-    let mut led = of_three();
-    led.propose(z(2, 1));
-    led.ack(7, z(2, 1));
-    led.greets(9, 2, 2);
-    led.accepts(9, -1, z(2, 1));
-    assert_eq!(led.leader.join(9, z(2, 1), &mut led.out), Some(Plan::Trunc(z(1, 1))));
-    led.take();
-    led.leader.logged(z(2, 1), &mut led.out);
-    assert_eq!(led.take(), [], "it was told to take it back");
+fn the_ack_of_a_truncated_proposal_does_not_count() {
+    let mut fixture = of_three();
+    fixture.propose(z(2, 1));
+    fixture.ack(7, z(2, 1));
+    fixture.follower_info(9, 2, 2);
+    fixture.ack_epoch(9, -1, z(2, 1));
+    assert_eq!(fixture.leader.join(9, z(2, 1), &mut fixture.out), Some(Plan::Trunc(z(1, 1))));
+    fixture.take();
+    fixture.leader.logged(z(2, 1), &mut fixture.out);
+    assert_eq!(fixture.take(), [], "the follower was sent TRUNC");
 }
 
-/// The others have said all that they had to say.
+/// No further ACK arrives that could trigger the commit.
 #[test]
-fn what_waited_for_a_disk_far_behind_is_committed_as_soon_as_it_is_nearer() {
-    let mut led = of_three();
+fn commits_resume_when_the_leaders_disk_catches_up() {
+    let mut fixture = of_three();
     let record = Bytes::from(vec![0; 1 << 20]);
-    (1..=70).for_each(|counter| led.leader.propose(z(2, counter), record.clone(), None, 0, &mut led.out));
-    [7, 8].into_iter().for_each(|link| led.ack(link, z(2, 70)));
-    assert_eq!(led.leader.history().decided(), z(2, 0));
-    led.leader.logged(z(2, 10), &mut led.out);
-    assert_eq!(led.leader.history().decided(), z(2, 70));
+    (1..=70).for_each(|counter| fixture.leader.propose(z(2, counter), record.clone(), None, 0, &mut fixture.out));
+    [7, 8].into_iter().for_each(|link| fixture.ack(link, z(2, 70)));
+    assert_eq!(fixture.leader.history().decided(), z(2, 0));
+    fixture.leader.logged(z(2, 10), &mut fixture.out);
+    assert_eq!(fixture.leader.history().decided(), z(2, 70));
 }
 
 #[test]
-fn a_term_ends_for_a_voter_that_has_accepted_a_later_one() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.greets(8, 9, 3);
-    assert_eq!(led.packets(8), [(kind::LEADERINFO, z(2, 0))], "it does not vote");
-    led.greets(8, 1, 3);
-    assert_eq!(led.take().last(), Some(&Output::Outrun { link: 8, member: 1, accepted: 3 }));
-    // Data of a later epoch than a quorum has agreed on is none of this ensemble's: it must not win an election.
-    led.leader.outrun(8, 3, Some(3), 0, &mut led.out);
-    assert_eq!(led.packets(8), [(kind::LEADERINFO, z(2, 0))]);
-    led.greets(8, 1, 3);
-    led.leader.outrun(8, 3, Some(1), 0, &mut led.out);
+fn the_leader_steps_down_for_a_voter_with_a_higher_accepted_epoch() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.follower_info(8, 9, 3);
+    assert_eq!(fixture.packets(8), [(kind::LEADERINFO, z(2, 0))], "it does not vote");
+    fixture.follower_info(8, 1, 3);
+    assert_eq!(fixture.take().last(), Some(&Output::Outrun { link: 8, member: 1, accepted: 3 }));
+    // Data of a later epoch than the quorum's belongs to another ensemble, and must not win an election.
+    fixture.leader.outrun(8, 3, Some(3), 0, &mut fixture.out);
+    assert_eq!(fixture.packets(8), [(kind::LEADERINFO, z(2, 0))]);
+    fixture.follower_info(8, 1, 3);
+    fixture.leader.outrun(8, 3, Some(1), 0, &mut fixture.out);
     assert!(
-        matches!(led.take()[..], [.., Output::WriteEpoch(EpochFile::Accepted, 3), Output::End(_)]),
-        "the next term is behind it"
+        matches!(fixture.take()[..], [.., Output::WriteEpoch(EpochFile::Accepted, 3), Output::End(_)]),
+        "the next epoch will be higher than the voter's"
     );
 }
 
 #[test]
 fn commits_need_a_quorum_and_keep_their_order() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.propose(z(2, 1));
-    led.propose(z(2, 2));
-    assert_eq!(led.packets(7), [(2, z(2, 1)), (2, z(2, 2))]);
-    led.ack(7, z(2, 2));
-    assert_eq!(led.take(), [], "a quorum has it, with this server's log only");
-    led.leader.logged(z(2, 1), &mut led.out);
-    assert_eq!(led.out.last(), Some(&Output::Apply(z(2, 1))));
-    assert_eq!(led.packets(7), [(4, z(2, 1))]);
-    led.leader.logged(z(2, 2), &mut led.out);
-    assert_eq!(led.packets(7), [(4, z(2, 2))]);
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.propose(z(2, 1));
+    fixture.propose(z(2, 2));
+    assert_eq!(fixture.packets(7), [(2, z(2, 1)), (2, z(2, 2))]);
+    fixture.ack(7, z(2, 2));
+    assert_eq!(fixture.take(), [], "the quorum needs the leader's log");
+    fixture.leader.logged(z(2, 1), &mut fixture.out);
+    assert_eq!(fixture.out.last(), Some(&Output::Apply(z(2, 1))));
+    assert_eq!(fixture.packets(7), [(4, z(2, 1))]);
+    fixture.leader.logged(z(2, 2), &mut fixture.out);
+    assert_eq!(fixture.packets(7), [(4, z(2, 2))]);
 }
 
 #[test]
-fn what_a_member_acknowledged_by_an_older_connection_counts_no_more() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.propose(z(2, 1));
-    led.ack(7, z(2, 1));
-    // It lost its disk, and comes again.
-    led.greets(8, 2, 2);
-    assert!(led.take().iter().any(|output| matches!(output, Output::Close { link: 7, .. })));
-    led.leader.logged(z(2, 1), &mut led.out);
-    assert_eq!(led.take(), []);
-    led.accepts(8, -1, z(1, 1));
-    led.leader.join(8, z(1, 1), &mut led.out).unwrap();
-    assert!(led.packets(8).ends_with(&[(kind::NEWLEADER, z(2, 0)), (kind::PROPOSAL, z(2, 1))]));
-    led.ack(8, z(2, 0));
-    assert_eq!(led.packets(8), [(kind::UPTODATE, Zxid(-1))], "in step, and the proposal is not on its disk yet");
-    led.ack(8, z(2, 1));
-    assert_eq!(led.packets(8), [(4, z(2, 1))]);
+fn acks_from_a_replaced_connection_do_not_count() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.propose(z(2, 1));
+    fixture.ack(7, z(2, 1));
+    // The follower has lost its disk and reconnects.
+    fixture.follower_info(8, 2, 2);
+    assert!(fixture.take().iter().any(|output| matches!(output, Output::Close { link: 7, .. })));
+    fixture.leader.logged(z(2, 1), &mut fixture.out);
+    assert_eq!(fixture.take(), []);
+    fixture.ack_epoch(8, -1, z(1, 1));
+    fixture.leader.join(8, z(1, 1), &mut fixture.out).unwrap();
+    assert!(fixture.packets(8).ends_with(&[(kind::NEWLEADER, z(2, 0)), (kind::PROPOSAL, z(2, 1))]));
+    fixture.ack(8, z(2, 0));
+    assert_eq!(fixture.packets(8), [(kind::UPTODATE, Zxid(-1))], "synced, but the proposal is not logged yet");
+    fixture.ack(8, z(2, 1));
+    assert_eq!(fixture.packets(8), [(4, z(2, 1))]);
 }
 
 #[test]
 fn an_acknowledgement_of_what_was_never_proposed_ends_the_link() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.propose(z(2, 1));
-    led.ack(7, z(2, 2));
-    assert!(matches!(led.take().last(), Some(Output::Close { link: 7, .. })));
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.propose(z(2, 1));
+    fixture.ack(7, z(2, 2));
+    assert!(matches!(fixture.take().last(), Some(Output::Close { link: 7, .. })));
 }
 
 #[test]
 fn a_leader_without_followers_steps_down_and_a_silent_follower_is_cut_off() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.leader.tick(499, &mut led.out);
-    assert!(!led.take().iter().any(|output| matches!(output, Output::Close { .. } | Output::End(_))));
-    led.leader.tick(500, &mut led.out);
-    assert!(led.out.iter().any(|output| matches!(output, Output::Close { link: 7, .. })), "{:?}", led.out);
-    led.leader.tick(600, &mut led.out);
-    assert!(matches!(led.out.last(), Some(Output::End(_))), "{:?}", led.out);
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.leader.tick(499, &mut fixture.out);
+    assert!(!fixture.take().iter().any(|output| matches!(output, Output::Close { .. } | Output::End(_))));
+    fixture.leader.tick(500, &mut fixture.out);
+    assert!(fixture.out.iter().any(|output| matches!(output, Output::Close { link: 7, .. })), "{:?}", fixture.out);
+    fixture.leader.tick(600, &mut fixture.out);
+    assert!(matches!(fixture.out.last(), Some(Output::End(_))), "{:?}", fixture.out);
 }
 
-/// If it left, the copy that the learner is given would begin anew.
+/// Stepping down would restart the learner's snapshot transfer.
 #[test]
-fn a_leader_stays_for_who_is_being_brought_up_to_date() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    let ends = |led: &mut Led, now_ms| {
-        led.leader.tick(now_ms, &mut led.out);
-        led.take().iter().any(|output| matches!(output, Output::End(_)))
+fn a_leader_stays_while_a_needed_follower_is_synchronizing() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    let ends = |fixture: &mut Fixture, now_ms| {
+        fixture.leader.tick(now_ms, &mut fixture.out);
+        fixture.take().iter().any(|output| matches!(output, Output::End(_)))
     };
-    led.greets(8, 2, 2);
-    led.accepts(8, -1, Zxid::ZERO);
-    let patience = TIMES.init_ms + TIMES.sync_ms;
-    assert!(!(0..patience).step_by(100).any(|now_ms| ends(&mut led, now_ms)), "it may take long");
-    assert_eq!(led.leader.in_step().collect::<Vec<_>>(), [3], "a new configuration would wait as long");
-    led.leader.join(8, z(1, 1), &mut led.out).unwrap();
-    assert_eq!(led.leader.in_step().collect::<Vec<_>>(), [3, 2]);
-    led.leader.brought(8, patience);
-    assert!(!ends(&mut led, patience));
-    assert!((1..=20).any(|n| ends(&mut led, patience + n * 100)), "it never says that it has everything");
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.greets(8, 2, 2);
-    led.accepts(8, -1, Zxid::ZERO);
-    assert!((0..=patience + 200).step_by(100).any(|now_ms| ends(&mut led, now_ms)), "it takes too long");
+    fixture.follower_info(8, 2, 2);
+    fixture.ack_epoch(8, -1, Zxid::ZERO);
+    let timeout_ms = TIMES.init_ms + TIMES.sync_ms;
+    assert!(!(0..timeout_ms).step_by(100).any(|now_ms| ends(&mut fixture, now_ms)), "it may take long");
+    assert_eq!(fixture.leader.in_step().collect::<Vec<_>>(), [3], "a new configuration would wait as long");
+    fixture.leader.join(8, z(1, 1), &mut fixture.out).unwrap();
+    assert_eq!(fixture.leader.in_step().collect::<Vec<_>>(), [3, 2]);
+    fixture.leader.brought(8, timeout_ms);
+    assert!(!ends(&mut fixture, timeout_ms));
+    assert!((1..=20).any(|n| ends(&mut fixture, timeout_ms + n * 100)), "the follower never acknowledges NEWLEADER");
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.follower_info(8, 2, 2);
+    fixture.ack_epoch(8, -1, Zxid::ZERO);
+    assert!((0..=timeout_ms + 200).step_by(100).any(|now_ms| ends(&mut fixture, now_ms)), "it takes too long");
 }
 
 #[test]
 #[expect(deprecated)]
-fn a_commit_tells_whom_it_did_without() {
-    let mut led = of_three();
+fn a_commit_records_the_followers_that_had_not_acknowledged() {
+    let mut fixture = of_three();
     for (counter, first, other) in [(1, 7, 8), (2, 8, 7)] {
-        led.propose(z(2, counter));
-        led.leader.logged(z(2, counter), &mut led.out);
-        led.ack(first, z(2, counter));
-        led.ack(other, z(2, counter));
-        assert_eq!(Vec::from_iter(led.leader.done_without()), [other]);
+        fixture.propose(z(2, counter));
+        fixture.leader.logged(z(2, counter), &mut fixture.out);
+        fixture.ack(first, z(2, counter));
+        fixture.ack(other, z(2, counter));
+        assert_eq!(Vec::from_iter(fixture.leader.done_without()), [other]);
     }
-    led.propose(z(2, 3));
-    led.ack(7, z(2, 3));
-    led.ack(8, z(2, 3));
-    assert_eq!(led.leader.done_without().count(), 0, "the leader's disk was the last");
+    fixture.propose(z(2, 3));
+    fixture.ack(7, z(2, 3));
+    fixture.ack(8, z(2, 3));
+    assert_eq!(fixture.leader.done_without().count(), 0, "the leader's disk was the last");
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_leaves_it_to_others() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    let ends_at = |led: &mut Led, now_ms| {
-        // The follower is well.
-        let last = led.leader.history().last();
-        led.leader.receive(7, Packet::bare(kind::ACK, last), now_ms, &mut led.out);
-        led.leader.receive(7, Packet::bare(kind::PING, last), now_ms, &mut led.out);
-        led.leader.tick(now_ms, &mut led.out);
-        led.take().iter().any(|output| matches!(output, Output::End(_)))
+fn a_leader_whose_disk_hangs_steps_down() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    let ends_at = |fixture: &mut Fixture, now_ms| {
+        // The follower is healthy.
+        let last = fixture.leader.history().last();
+        fixture.leader.receive(7, Packet::bare(kind::ACK, last), now_ms, &mut fixture.out);
+        fixture.leader.receive(7, Packet::bare(kind::PING, last), now_ms, &mut fixture.out);
+        fixture.leader.tick(now_ms, &mut fixture.out);
+        fixture.take().iter().any(|output| matches!(output, Output::End(_)))
     };
-    assert!(!(0..2000).step_by(100).any(|now_ms| ends_at(&mut led, now_ms)), "there is nothing to write");
-    (1..=20).for_each(|counter| led.propose(z(2, counter)));
+    assert!(!(0..2000).step_by(100).any(|now_ms| ends_at(&mut fixture, now_ms)), "there is nothing to write");
+    (1..=20).for_each(|counter| fixture.propose(z(2, counter)));
     for counter in 1..=20 {
-        assert!(!ends_at(&mut led, 2000 + i64::from(counter) * 400), "it is slow, and goes on");
-        led.leader.logged(z(2, counter), &mut led.out);
+        assert!(!ends_at(&mut fixture, 2000 + i64::from(counter) * 400), "the disk is slow but progresses");
+        fixture.leader.logged(z(2, counter), &mut fixture.out);
     }
-    led.propose(z(2, 21));
-    assert!(!ends_at(&mut led, 10_100));
-    assert!(!ends_at(&mut led, 10_500));
-    assert!(ends_at(&mut led, 10_700));
+    fixture.propose(z(2, 21));
+    assert!(!ends_at(&mut fixture, 10_100));
+    assert!(!ends_at(&mut fixture, 10_500));
+    assert!(ends_at(&mut fixture, 10_700));
 }
 
 #[test]
-fn who_is_in_step_waits_for_the_rest_of_the_quorum() {
-    let mut led = Led::of(&[1, 2, 3, 4, 5], history(&[z(1, 1)]));
+fn a_synced_follower_waits_for_the_rest_of_the_quorum() {
+    let mut fixture = Fixture::of(&[1, 2, 3, 4, 5], history(&[z(1, 1)]));
     for (link, member) in [(7, 1), (8, 2)] {
-        led.greets(link, member, 1);
+        fixture.follower_info(link, member, 1);
     }
-    led.accepts(7, 1, z(1, 1));
-    led.accepts(8, 1, z(1, 1));
+    fixture.ack_epoch(7, 1, z(1, 1));
+    fixture.ack_epoch(8, 1, z(1, 1));
     for link in [7, 8] {
-        led.leader.join(link, z(1, 1), &mut led.out).unwrap();
+        fixture.leader.join(link, z(1, 1), &mut fixture.out).unwrap();
     }
-    led.ack(7, z(2, 0));
-    led.take();
-    // The other one takes longer than `sync_ms`.
+    fixture.ack(7, z(2, 0));
+    fixture.take();
+    // The second follower takes longer than `sync_ms`.
     for now_ms in (50..900).step_by(50) {
-        led.leader.tick(now_ms, &mut led.out);
+        fixture.leader.tick(now_ms, &mut fixture.out);
     }
-    assert!(!led.out.iter().any(|output| matches!(output, Output::Close { link: 7, .. })), "{:?}", led.out);
-    assert!(led.packets(7).iter().filter(|(what, _)| *what == kind::PING).count() > 10);
+    assert!(!fixture.out.iter().any(|output| matches!(output, Output::Close { link: 7, .. })), "{:?}", fixture.out);
+    assert!(fixture.packets(7).iter().filter(|(what, _)| *what == kind::PING).count() > 10);
 }
 
 #[test]
-fn who_waits_to_be_brought_up_to_date_has_all_its_time_behind_that() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 1));
-    // The other one is heard all the time.
-    let closes_at = |led: &mut Led, now_ms| {
-        led.leader.receive(7, Packet::bare(kind::PING, Zxid(0)), now_ms, &mut led.out);
-        led.leader.tick(now_ms, &mut led.out);
-        led.take().iter().any(|output| matches!(output, Output::Close { .. }))
+fn init_limit_starts_when_the_sync_has_been_sent() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.follower_info(8, 1, 1);
+    fixture.ack_epoch(8, 1, z(1, 1));
+    // The follower on link 7 keeps answering pings.
+    let closes_at = |fixture: &mut Fixture, now_ms| {
+        fixture.leader.receive(7, Packet::bare(kind::PING, Zxid(0)), now_ms, &mut fixture.out);
+        fixture.leader.tick(now_ms, &mut fixture.out);
+        fixture.take().iter().any(|output| matches!(output, Output::Close { .. }))
     };
-    assert!((0..=3 * TIMES.init_ms).step_by(100).all(|now_ms| !closes_at(&mut led, now_ms)));
-    assert!(led.leader.join(8, z(1, 1), &mut led.out).is_some());
-    assert!((3 * TIMES.init_ms..=6 * TIMES.init_ms).step_by(100).all(|now_ms| !closes_at(&mut led, now_ms)));
-    led.leader.brought(8, 6 * TIMES.init_ms);
-    assert!(!closes_at(&mut led, 6 * TIMES.init_ms + 400));
-    assert!((4..8).any(|later| closes_at(&mut led, 6 * TIMES.init_ms + later * 200)));
+    assert!((0..=3 * TIMES.init_ms).step_by(100).all(|now_ms| !closes_at(&mut fixture, now_ms)));
+    assert!(fixture.leader.join(8, z(1, 1), &mut fixture.out).is_some());
+    assert!((3 * TIMES.init_ms..=6 * TIMES.init_ms).step_by(100).all(|now_ms| !closes_at(&mut fixture, now_ms)));
+    fixture.leader.brought(8, 6 * TIMES.init_ms);
+    assert!(!closes_at(&mut fixture, 6 * TIMES.init_ms + 400));
+    assert!((4..8).any(|later| closes_at(&mut fixture, 6 * TIMES.init_ms + later * 200)));
 }
 
 #[test]
-fn a_reconfiguration_needs_a_quorum_of_both_and_names_who_leads_on() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
+fn a_reconfiguration_needs_both_quorums_and_designates_a_leader() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
     let next = Membership {
         voters: Voters::majority([1, 2]),
         text: Bytes::from_static(b"next"),
         version: z(2, 1).0,
         leads_on: false,
     };
-    led.leader.propose(z(2, 1), Bytes::from_static(b"reconfig"), Some(next), 0, &mut led.out);
-    led.leader.logged(z(2, 1), &mut led.out);
-    led.ack(7, z(2, 1));
-    assert_eq!(led.packets(7), [(2, z(2, 1))], "a quorum of the old ones, one of the two new ones");
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 1));
-    led.leader.join(8, z(1, 1), &mut led.out).unwrap();
-    led.ack(8, z(2, 0));
-    led.greets(9, 4, 1);
-    led.accepts(9, 1, z(1, 1));
-    led.leader.join(9, z(1, 1), &mut led.out).unwrap();
-    led.take();
-    led.ack(8, z(2, 1));
+    fixture.leader.propose(z(2, 1), Bytes::from_static(b"reconfig"), Some(next), 0, &mut fixture.out);
+    fixture.leader.logged(z(2, 1), &mut fixture.out);
+    fixture.ack(7, z(2, 1));
+    assert_eq!(fixture.packets(7), [(2, z(2, 1))], "a quorum of the old ones, one of the two new ones");
+    fixture.follower_info(8, 1, 1);
+    fixture.ack_epoch(8, 1, z(1, 1));
+    fixture.leader.join(8, z(1, 1), &mut fixture.out).unwrap();
+    fixture.ack(8, z(2, 0));
+    fixture.follower_info(9, 4, 1);
+    fixture.ack_epoch(9, 1, z(1, 1));
+    fixture.leader.join(9, z(1, 1), &mut fixture.out).unwrap();
+    fixture.take();
+    fixture.ack(8, z(2, 1));
     let activate = Output::Activate { text: Some(Bytes::from_static(b"next")), leader: Some(2) };
-    assert!(led.out.contains(&activate), "{:?}", led.out);
+    assert!(fixture.out.contains(&activate), "{:?}", fixture.out);
     let late = |output: &Output| matches!(output, Output::Close { link: 9, .. });
-    assert!(led.out.iter().any(late), "it was told the one before, and one of the original would keep that");
-    assert_eq!(led.packets(7), [(kind::COMMITANDACTIVATE, z(2, 1))]);
-    // The shell takes no writes by now, and a sync behind one would seem to be its answer.
+    assert!(fixture.out.iter().any(late), "a Java follower would keep the old configuration from NEWLEADER");
+    assert_eq!(fixture.packets(7), [(kind::COMMITANDACTIVATE, z(2, 1))]);
+    // Writes are dropped by now, and the reply to a later sync would be mistaken for a write's reply.
     let mut request = [0; 12].to_vec();
     crate::wire::proto::OpCode::SYNC.0.encode(&mut request);
-    led.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
-    assert_eq!(led.take(), []);
-    // From here on another commits; the learners hear of it before this one goes.
-    led.propose(z(2, 2));
-    led.leader.logged(z(2, 2), &mut led.out);
-    led.ack(7, z(2, 2));
-    led.ack(8, z(2, 2));
-    assert_eq!(led.packets(7), [(kind::PROPOSAL, z(2, 2))], "nothing is committed any more");
-    led.leader.tick(1, &mut led.out);
-    assert!(!led.take().iter().any(|output| matches!(output, Output::End(_))));
-    led.leader.closed(7);
-    led.leader.closed(8);
-    led.leader.tick(2, &mut led.out);
-    assert_eq!(led.out.pop(), Some(Output::End("a reconfiguration designated another leader".into())));
+    fixture.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
+    assert_eq!(fixture.take(), []);
+    // The old leader commits nothing more, and steps down only after its learners have disconnected.
+    fixture.propose(z(2, 2));
+    fixture.leader.logged(z(2, 2), &mut fixture.out);
+    fixture.ack(7, z(2, 2));
+    fixture.ack(8, z(2, 2));
+    assert_eq!(fixture.packets(7), [(kind::PROPOSAL, z(2, 2))], "nothing is committed any more");
+    fixture.leader.tick(1, &mut fixture.out);
+    assert!(!fixture.take().iter().any(|output| matches!(output, Output::End(_))));
+    fixture.leader.closed(7);
+    fixture.leader.closed(8);
+    fixture.leader.tick(2, &mut fixture.out);
+    assert_eq!(fixture.out.pop(), Some(Output::End("a reconfiguration designated another leader".into())));
 }
 
-/// Everybody would dial a dead server, without an election.
+/// Otherwise all members would connect to a dead server instead of holding an election.
 #[test]
-fn who_is_gone_does_not_lead_on_after_a_reconfiguration() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 1));
-    led.leader.join(8, z(1, 1), &mut led.out).unwrap();
-    led.ack(8, z(2, 0));
+fn a_disconnected_follower_is_not_designated_as_leader() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.follower_info(8, 1, 1);
+    fixture.ack_epoch(8, 1, z(1, 1));
+    fixture.leader.join(8, z(1, 1), &mut fixture.out).unwrap();
+    fixture.ack(8, z(2, 0));
     let voters = Voters::majority([1, 2, 4]);
     let next = Membership { voters, text: Bytes::from_static(b"next"), version: z(2, 1).0, leads_on: false };
-    led.leader.propose(z(2, 1), Bytes::from_static(b"reconfig"), Some(next), 0, &mut led.out);
-    led.leader.logged(z(2, 1), &mut led.out);
-    led.ack(7, z(2, 1));
-    led.leader.closed(7);
-    led.take();
-    led.ack(8, z(2, 1));
+    fixture.leader.propose(z(2, 1), Bytes::from_static(b"reconfig"), Some(next), 0, &mut fixture.out);
+    fixture.leader.logged(z(2, 1), &mut fixture.out);
+    fixture.ack(7, z(2, 1));
+    fixture.leader.closed(7);
+    fixture.take();
+    fixture.ack(8, z(2, 1));
     let activate = Output::Activate { text: Some(Bytes::from_static(b"next")), leader: Some(1) };
-    assert!(led.out.contains(&activate), "{:?}", led.out);
+    assert!(fixture.out.contains(&activate), "{:?}", fixture.out);
 }
 
-/// Followers of 3.8, and before 3.9.3, forget what came in front of NEWLEADER, and leave when its commit comes (ZOOKEEPER-4394).
+/// Java followers of 3.8, and of 3.9 before 3.9.3, drop proposals that precede NEWLEADER and then disconnect at their
+/// COMMIT (ZOOKEEPER-4394).
 #[test]
-fn what_is_not_committed_comes_behind_newleader() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.propose(z(2, 1));
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 1));
-    led.take();
-    led.leader.join(8, z(1, 1), &mut led.out).unwrap();
-    assert_eq!(led.packets(8), [(kind::NEWLEADER, z(2, 0)), (kind::PROPOSAL, z(2, 1))]);
+fn uncommitted_proposals_follow_newleader() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.propose(z(2, 1));
+    fixture.follower_info(8, 1, 1);
+    fixture.ack_epoch(8, 1, z(1, 1));
+    fixture.take();
+    fixture.leader.join(8, z(1, 1), &mut fixture.out).unwrap();
+    assert_eq!(fixture.packets(8), [(kind::NEWLEADER, z(2, 0)), (kind::PROPOSAL, z(2, 1))]);
 }
 
 const MEMBERS: &str = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nserver.3=c:1:2:participant\n";
@@ -426,18 +427,18 @@ fn the_first_leader_gives_the_configuration_the_version_of_its_epoch() {
     let mut out = Vec::new();
     let epochs = Epochs { accepted: 1, current: 1 };
     let leader = Leader::new(3, active, Pending::Unversioned, history(&[z(1, 1)]), epochs, TIMES, 0, &mut out);
-    let mut led = Led { leader, out };
-    led.greets(7, 2, 1);
-    assert!(led.take().contains(&Output::Seen(text("200000000"))));
-    led.accepts(7, 1, z(1, 1));
-    led.leader.join(7, z(1, 1), &mut led.out).unwrap();
-    let told = Packet::with(kind::NEWLEADER, z(2, 0), text("200000000")).encode();
-    assert!(led.take().contains(&Output::Send { link: 7, packet: told }));
-    led.ack(7, z(2, 0));
+    let mut fixture = Fixture { leader, out };
+    fixture.follower_info(7, 2, 1);
+    assert!(fixture.take().contains(&Output::Seen(text("200000000"))));
+    fixture.ack_epoch(7, 1, z(1, 1));
+    fixture.leader.join(7, z(1, 1), &mut fixture.out).unwrap();
+    let sent = Packet::with(kind::NEWLEADER, z(2, 0), text("200000000")).encode();
+    assert!(fixture.take().contains(&Output::Send { link: 7, packet: sent }));
+    fixture.ack(7, z(2, 0));
     let activate = Output::Activate { text: Some(text("200000000")), leader: Some(3) };
-    let order: Vec<_> = led.out.iter().filter(|output| !matches!(output, Output::Send { .. })).collect();
+    let order: Vec<_> = fixture.out.iter().filter(|output| !matches!(output, Output::Send { .. })).collect();
     assert_eq!(order, [&Output::Serve { epoch: 2 }, &activate]);
-    assert!(!led.leader.reconfigures());
+    assert!(!fixture.leader.reconfigures());
 }
 
 fn membership(voters: [ServerId; 3], text: &'static str, version: i64, leads_on: bool) -> Membership {
@@ -445,145 +446,151 @@ fn membership(voters: [ServerId; 3], text: &'static str, version: i64, leads_on:
 }
 
 #[test]
-fn what_an_earlier_leader_proposed_becomes_active_with_a_quorum_of_both() {
+fn a_reconfiguration_from_an_earlier_epoch_needs_both_quorums() {
     let (active, next) = (membership([1, 2, 3], "config", 1, true), membership([3, 4, 5], "next", 2, true));
     let mut out = Vec::new();
     let epochs = Epochs { accepted: 1, current: 1 };
     let leader = Leader::new(3, active, Pending::Proposed(next), history(&[z(1, 1)]), epochs, TIMES, 0, &mut out);
-    let mut led = Led { leader, out };
-    led.greets(7, 2, 1);
-    assert_eq!(led.leader.epoch(), None, "others may have a leader by the next configuration, in the same epoch");
-    led.greets(8, 4, 1);
-    led.accepts(7, 1, z(1, 1));
-    assert!(led.leader.join(7, z(1, 1), &mut led.out).is_none());
-    led.accepts(8, 1, z(1, 1));
+    let mut fixture = Fixture { leader, out };
+    fixture.follower_info(7, 2, 1);
+    assert_eq!(fixture.leader.epoch(), None, "the next configuration could elect another leader for the same epoch");
+    fixture.follower_info(8, 4, 1);
+    fixture.ack_epoch(7, 1, z(1, 1));
+    assert!(fixture.leader.join(7, z(1, 1), &mut fixture.out).is_none());
+    fixture.ack_epoch(8, 1, z(1, 1));
     for link in [7, 8] {
-        led.leader.join(link, z(1, 1), &mut led.out).unwrap();
-        assert!(!led.leader.serves());
-        led.ack(link, z(2, 0));
+        fixture.leader.join(link, z(1, 1), &mut fixture.out).unwrap();
+        assert!(!fixture.leader.serves());
+        fixture.ack(link, z(2, 0));
     }
-    assert!(led.leader.serves());
-    assert!(led.out.contains(&Output::Activate { text: Some(Bytes::from_static(b"next")), leader: Some(3) }));
+    assert!(fixture.leader.serves());
+    assert!(fixture.out.contains(&Output::Activate { text: Some(Bytes::from_static(b"next")), leader: Some(3) }));
 }
 
-/// What it proposed from here on would be more than who leads on has.
+/// Any further proposal would put this server's log ahead of the designated leader's.
 #[test]
-fn who_hands_over_as_its_term_begins_takes_no_writes() {
+fn a_leader_that_hands_over_at_the_start_of_its_epoch_accepts_no_writes() {
     let (active, next) = (membership([1, 2, 3], "config", 1, true), membership([1, 2, 4], "next", 2, false));
     let (mut out, epochs) = (Vec::new(), Epochs { accepted: 1, current: 1 });
     let leader = Leader::new(3, active, Pending::Proposed(next), history(&[z(1, 1)]), epochs, TIMES, 0, &mut out);
-    let mut led = Led { leader, out };
-    led.greets(7, 1, 1);
-    led.greets(8, 2, 1);
-    led.accepts(7, 1, z(1, 1));
-    led.accepts(8, 1, z(1, 1));
-    led.leader.join(7, z(1, 1), &mut led.out).unwrap();
-    led.leader.join(8, z(1, 1), &mut led.out).unwrap();
-    led.take();
-    led.ack(7, z(2, 0));
-    led.ack(8, z(2, 0));
+    let mut fixture = Fixture { leader, out };
+    fixture.follower_info(7, 1, 1);
+    fixture.follower_info(8, 2, 1);
+    fixture.ack_epoch(7, 1, z(1, 1));
+    fixture.ack_epoch(8, 1, z(1, 1));
+    fixture.leader.join(7, z(1, 1), &mut fixture.out).unwrap();
+    fixture.leader.join(8, z(1, 1), &mut fixture.out).unwrap();
+    fixture.take();
+    fixture.ack(7, z(2, 0));
+    fixture.ack(8, z(2, 0));
     let activate = Output::Activate { text: Some(Bytes::from_static(b"next")), leader: Some(2) };
-    let order: Vec<_> = led.out.iter().filter(|output| !matches!(output, Output::Send { .. })).collect();
-    assert_eq!(order, [&Output::Serve { epoch: 2 }, &activate], "the last word is that another leads on");
-    assert!(led.packets(7).contains(&(kind::UPTODATE, Zxid(-1))), "who follows hears of it, and leaves");
-    led.leader.refuse((0, 1), 0, &mut led.out);
-    let [(kind::PING, round)] = led.packets(7)[..] else { panic!("it asks") };
-    [7, 8].into_iter().for_each(|link| led.receive(link, Packet::bare(kind::PING, round)));
-    assert!(!led.take().iter().any(|output| matches!(output, Output::Refuse { .. })), "the next one may have sessions");
+    let order: Vec<_> = fixture.out.iter().filter(|output| !matches!(output, Output::Send { .. })).collect();
+    assert_eq!(order, [&Output::Serve { epoch: 2 }, &activate], "the hand-over is the last output");
+    assert!(
+        fixture.packets(7).contains(&(kind::UPTODATE, Zxid(-1))),
+        "followers activate the configuration at UPTODATE"
+    );
+    fixture.leader.refuse((0, 1), 0, &mut fixture.out);
+    let [(kind::PING, round)] = fixture.packets(7)[..] else { panic!("no leadership check was sent") };
+    [7, 8].into_iter().for_each(|link| fixture.receive(link, Packet::bare(kind::PING, round)));
+    assert!(
+        !fixture.take().iter().any(|output| matches!(output, Output::Refuse { .. })),
+        "the next leader may have new sessions"
+    );
 }
 
 #[test]
 fn an_observer_is_informed_and_never_counts() {
-    let mut led = Led::new(history(&[z(1, 1)]));
+    let mut fixture = Fixture::new(history(&[z(1, 1)]));
     let mut info = 9i64.to_bytes();
     PROTOCOL.encode(&mut info);
     0i64.encode(&mut info);
-    led.leader.opened(9, 0);
-    led.receive(9, Packet::with(kind::OBSERVERINFO, Zxid::ZERO, info.clone()));
-    assert_eq!(led.take(), [], "an observer makes no quorum");
-    led.greets(7, 2, 1);
-    led.accepts(7, 1, z(1, 1));
-    led.accepts(9, 0, z(1, 1));
-    led.leader.join(7, z(1, 1), &mut led.out).unwrap();
-    led.leader.join(9, z(1, 1), &mut led.out).unwrap();
-    led.ack(9, z(2, 0));
-    assert!(!led.leader.serves());
-    led.ack(7, z(2, 0));
-    assert!(led.leader.serves());
-    assert_eq!(led.leader.in_step().collect::<Vec<_>>(), [3, 2], "a configuration cannot be built on an observer");
-    led.take();
-    led.propose(z(2, 1));
-    led.leader.logged(z(2, 1), &mut led.out);
-    led.ack(7, z(2, 1));
-    assert_eq!(led.packets(9), [(kind::INFORM, z(2, 1))]);
-    // It is to get a vote, and there is no quorum without: the next term has it.
-    let ends_at = |led: &mut Led, now_ms| {
+    fixture.leader.opened(9, 0);
+    fixture.receive(9, Packet::with(kind::OBSERVERINFO, Zxid::ZERO, info.clone()));
+    assert_eq!(fixture.take(), [], "an observer makes no quorum");
+    fixture.follower_info(7, 2, 1);
+    fixture.ack_epoch(7, 1, z(1, 1));
+    fixture.ack_epoch(9, 0, z(1, 1));
+    fixture.leader.join(7, z(1, 1), &mut fixture.out).unwrap();
+    fixture.leader.join(9, z(1, 1), &mut fixture.out).unwrap();
+    fixture.ack(9, z(2, 0));
+    assert!(!fixture.leader.serves());
+    fixture.ack(7, z(2, 0));
+    assert!(fixture.leader.serves());
+    assert_eq!(fixture.leader.in_step().collect::<Vec<_>>(), [3, 2], "a configuration cannot be built on an observer");
+    fixture.take();
+    fixture.propose(z(2, 1));
+    fixture.leader.logged(z(2, 1), &mut fixture.out);
+    fixture.ack(7, z(2, 1));
+    assert_eq!(fixture.packets(9), [(kind::INFORM, z(2, 1))]);
+    // The new quorum needs the promoted observer, so the leader steps down and the next epoch completes the reconfig.
+    let ends_at = |fixture: &mut Fixture, now_ms| {
         for link in [7, 9] {
-            led.leader.receive(link, Packet::bare(kind::PING, Zxid(0)), now_ms, &mut led.out);
+            fixture.leader.receive(link, Packet::bare(kind::PING, Zxid(0)), now_ms, &mut fixture.out);
         }
-        led.leader.tick(now_ms, &mut led.out);
-        led.take().iter().any(|output| matches!(output, Output::End(_)))
+        fixture.leader.tick(now_ms, &mut fixture.out);
+        fixture.take().iter().any(|output| matches!(output, Output::End(_)))
     };
-    assert!(!ends_at(&mut led, 0) && !ends_at(&mut led, 100));
+    assert!(!ends_at(&mut fixture, 0) && !ends_at(&mut fixture, 100));
     let next = Membership {
         voters: Voters::majority([2, 3, 1, 9]),
         text: Bytes::from_static(b"next"),
         version: z(2, 2).0,
         leads_on: true,
     };
-    led.leader.propose(z(2, 2), Bytes::from_static(b"reconfig"), Some(next), 100, &mut led.out);
-    led.leader.logged(z(2, 2), &mut led.out);
-    // Should it come back meanwhile, the other configuration is still in force, and it hears that it is to acknowledge.
-    led.leader.opened(10, 100);
-    led.receive(10, Packet::with(kind::OBSERVERINFO, Zxid::ZERO, info));
-    led.accepts(10, -1, z(2, 1));
-    led.take();
-    led.leader.join(10, z(2, 1), &mut led.out).unwrap();
-    let told = Packet::with(kind::NEWLEADER, z(2, 0), Bytes::from_static(b"config")).encode();
-    assert_eq!(led.take(), [Output::Send { link: 10, packet: told }]);
-    led.ack(10, z(2, 0));
-    assert_eq!(led.packets(10), [(kind::UPTODATE, Zxid(-1)), (kind::PROPOSAL, z(2, 2))]);
-    assert!((200..=400).step_by(100).any(|now_ms| ends_at(&mut led, now_ms)));
+    fixture.leader.propose(z(2, 2), Bytes::from_static(b"reconfig"), Some(next), 100, &mut fixture.out);
+    fixture.leader.logged(z(2, 2), &mut fixture.out);
+    // If the observer reconnects meanwhile, it gets the old configuration and then the proposal that promotes it.
+    fixture.leader.opened(10, 100);
+    fixture.receive(10, Packet::with(kind::OBSERVERINFO, Zxid::ZERO, info));
+    fixture.ack_epoch(10, -1, z(2, 1));
+    fixture.take();
+    fixture.leader.join(10, z(2, 1), &mut fixture.out).unwrap();
+    let sent = Packet::with(kind::NEWLEADER, z(2, 0), Bytes::from_static(b"config")).encode();
+    assert_eq!(fixture.take(), [Output::Send { link: 10, packet: sent }]);
+    fixture.ack(10, z(2, 0));
+    assert_eq!(fixture.packets(10), [(kind::UPTODATE, Zxid(-1)), (kind::PROPOSAL, z(2, 2))]);
+    assert!((200..=400).step_by(100).any(|now_ms| ends_at(&mut fixture, now_ms)));
 }
 
 #[test]
-fn a_sync_is_answered_behind_what_was_proposed_before_it() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
+fn a_sync_is_answered_after_earlier_proposals_commit() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
     let mut request = 5i64.to_bytes();
     1i32.encode(&mut request);
     crate::wire::proto::OpCode::SYNC.0.encode(&mut request);
-    led.propose(z(2, 1));
-    led.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request.clone()));
-    let [(kind::PROPOSAL, _), (kind::PING, round)] = led.packets(7)[..] else { panic!("the quorum is not asked") };
-    led.receive(7, Packet::bare(kind::PING, round));
-    assert_eq!(led.packets(7), []);
-    led.ack(7, z(2, 1));
-    led.leader.logged(z(2, 1), &mut led.out);
-    assert_eq!(led.packets(7), [(4, z(2, 1)), (kind::SYNC, Zxid(0))]);
-    led.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
-    let [(kind::PING, round)] = led.packets(7)[..] else { panic!("the quorum is not asked") };
-    led.receive(7, Packet::bare(kind::PING, round));
-    assert_eq!(led.packets(7), [(kind::SYNC, Zxid(0))]);
+    fixture.propose(z(2, 1));
+    fixture.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request.clone()));
+    let [(kind::PROPOSAL, _), (kind::PING, round)] = fixture.packets(7)[..] else { panic!("the quorum is not asked") };
+    fixture.receive(7, Packet::bare(kind::PING, round));
+    assert_eq!(fixture.packets(7), []);
+    fixture.ack(7, z(2, 1));
+    fixture.leader.logged(z(2, 1), &mut fixture.out);
+    assert_eq!(fixture.packets(7), [(4, z(2, 1)), (kind::SYNC, Zxid(0))]);
+    fixture.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
+    let [(kind::PING, round)] = fixture.packets(7)[..] else { panic!("the quorum is not asked") };
+    fixture.receive(7, Packet::bare(kind::PING, round));
+    assert_eq!(fixture.packets(7), [(kind::SYNC, Zxid(0))]);
 }
 
 #[test]
-fn a_sync_is_answered_before_what_was_proposed_behind_it_also_when_all_is_committed_at_once() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
+fn a_sync_is_answered_before_later_proposals_in_the_same_commit_batch() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
     let mut request = 5i64.to_bytes();
     1i32.encode(&mut request);
     crate::wire::proto::OpCode::SYNC.0.encode(&mut request);
-    led.propose(z(2, 1));
-    led.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
-    led.propose(z(2, 2));
-    led.packets(7);
-    led.leader.logged(z(2, 2), &mut led.out);
-    led.ack(7, z(2, 2));
-    // A server of the original takes a client's answer in another order for somebody else's.
-    assert_eq!(led.packets(7), [(4, z(2, 1)), (kind::SYNC, Zxid(0)), (4, z(2, 2))]);
+    fixture.propose(z(2, 1));
+    fixture.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
+    fixture.propose(z(2, 2));
+    fixture.packets(7);
+    fixture.leader.logged(z(2, 2), &mut fixture.out);
+    fixture.ack(7, z(2, 2));
+    // In any other order, a Java follower would match the reply to the wrong request.
+    assert_eq!(fixture.packets(7), [(4, z(2, 1)), (kind::SYNC, Zxid(0)), (4, z(2, 2))]);
 }
 
 #[test]
-fn alone_a_leader_commits_what_it_has_on_disk() {
+fn a_standalone_server_commits_logged_transactions() {
     let mut out = Vec::new();
     let mut leader = Leader::alone(1, Zxid(5));
     leader.propose(Zxid(6), Bytes::new(), None, 0, &mut out);
@@ -593,90 +600,90 @@ fn alone_a_leader_commits_what_it_has_on_disk() {
     assert_eq!(leader.history().pending().len(), 1);
 }
 
-/// What is proposed while a learner gets what it lacks waits behind that, and is not late when it comes to its turn.
+/// Proposals are queued behind the sync, and that time must not count against the follower.
 #[test]
-fn who_took_long_to_get_in_step_has_time_to_acknowledge_what_came_meanwhile() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 1));
-    led.leader.join(8, z(1, 1), &mut led.out).unwrap();
-    led.propose(z(2, 1));
-    led.leader.brought(8, 0);
+fn the_ack_timeout_starts_after_the_sync() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.follower_info(8, 1, 1);
+    fixture.ack_epoch(8, 1, z(1, 1));
+    fixture.leader.join(8, z(1, 1), &mut fixture.out).unwrap();
+    fixture.propose(z(2, 1));
+    fixture.leader.brought(8, 0);
     let late = TIMES.sync_ms + 100;
-    led.leader.receive(7, Packet::bare(kind::ACK, z(2, 1)), late, &mut led.out);
-    led.leader.receive(8, Packet::bare(kind::ACK, z(2, 0)), late, &mut led.out);
-    led.take();
-    led.leader.tick(late + 1, &mut led.out);
-    assert!(!led.take().iter().any(|output| matches!(output, Output::Close { .. })));
-    led.leader.tick(2 * late, &mut led.out);
-    assert!(led.take().iter().any(|output| matches!(output, Output::Close { link: 8, .. })));
+    fixture.leader.receive(7, Packet::bare(kind::ACK, z(2, 1)), late, &mut fixture.out);
+    fixture.leader.receive(8, Packet::bare(kind::ACK, z(2, 0)), late, &mut fixture.out);
+    fixture.take();
+    fixture.leader.tick(late + 1, &mut fixture.out);
+    assert!(!fixture.take().iter().any(|output| matches!(output, Output::Close { .. })));
+    fixture.leader.tick(2 * late, &mut fixture.out);
+    assert!(fixture.take().iter().any(|output| matches!(output, Output::Close { link: 8, .. })));
 }
 
-/// Who has not said yet who it is, is nobody that connects again.
+/// A link has the id -1 until its FOLLOWERINFO arrives. A learner that claims this id must not replace such links.
 #[test]
-fn a_greeting_under_no_id_leaves_others_alone() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.leader.opened(8, 0);
-    led.greets(9, -1, 1);
-    assert!(!led.take().iter().any(|output| matches!(output, Output::Close { link: 8, .. })));
+fn a_learner_with_id_minus_one_replaces_no_unidentified_link() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.leader.opened(8, 0);
+    fixture.follower_info(9, -1, 1);
+    assert!(!fixture.take().iter().any(|output| matches!(output, Output::Close { link: 8, .. })));
 }
 
-/// Learners of the original before 3.8.5 and 3.9.2 may say so (ZOOKEEPER-4685); and they say it once.
+/// Java learners before 3.8.5 and 3.9.2 may do this, and do not repeat the ACK (ZOOKEEPER-4685).
 #[test]
-fn a_transaction_may_be_acknowledged_before_its_learner_says_that_it_is_in_step() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    led.leader.closed(7);
-    led.greets(8, 1, 1);
-    led.accepts(8, 1, z(1, 0));
-    led.leader.join(8, z(1, 0), &mut led.out).unwrap();
-    led.propose(z(2, 1));
-    led.leader.logged(z(2, 1), &mut led.out);
-    led.take();
-    led.ack(8, z(1, 1));
-    led.ack(8, z(2, 1));
-    assert_eq!(led.take(), [], "it counts when its data is of this epoch");
-    led.ack(8, z(2, 0));
-    assert_eq!(led.packets(8), [(kind::UPTODATE, Zxid(-1)), (kind::COMMIT, z(2, 1))]);
-    led.greets(9, 2, 1);
-    led.accepts(9, 1, z(2, 1));
-    led.leader.join(9, z(2, 1), &mut led.out).unwrap();
-    led.take();
-    led.ack(9, z(2, 2));
-    assert!(matches!(led.take()[..], [Output::Close { link: 9, .. }]), "nobody has proposed that");
+fn the_ack_of_a_proposal_may_overtake_the_ack_of_newleader() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    fixture.leader.closed(7);
+    fixture.follower_info(8, 1, 1);
+    fixture.ack_epoch(8, 1, z(1, 0));
+    fixture.leader.join(8, z(1, 0), &mut fixture.out).unwrap();
+    fixture.propose(z(2, 1));
+    fixture.leader.logged(z(2, 1), &mut fixture.out);
+    fixture.take();
+    fixture.ack(8, z(1, 1));
+    fixture.ack(8, z(2, 1));
+    assert_eq!(fixture.take(), [], "the ACK counts only once NEWLEADER is acknowledged");
+    fixture.ack(8, z(2, 0));
+    assert_eq!(fixture.packets(8), [(kind::UPTODATE, Zxid(-1)), (kind::COMMIT, z(2, 1))]);
+    fixture.follower_info(9, 2, 1);
+    fixture.ack_epoch(9, 1, z(2, 1));
+    fixture.leader.join(9, z(2, 1), &mut fixture.out).unwrap();
+    fixture.take();
+    fixture.ack(9, z(2, 2));
+    assert!(matches!(fixture.take()[..], [Output::Close { link: 9, .. }]), "this zxid was never proposed");
 }
 
 #[test]
-fn who_is_behind_and_goes_on_acknowledging_stays() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
-    (1..=20).for_each(|counter| led.propose(z(2, counter)));
-    let closes_at = |led: &mut Led, now_ms| {
-        led.leader.receive(7, Packet::bare(kind::PING, Zxid(0)), now_ms, &mut led.out);
-        led.leader.tick(now_ms, &mut led.out);
-        led.take().iter().any(|output| matches!(output, Output::Close { .. }))
+fn a_lagging_follower_stays_while_its_acks_progress() {
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
+    (1..=20).for_each(|counter| fixture.propose(z(2, counter)));
+    let closes_at = |fixture: &mut Fixture, now_ms| {
+        fixture.leader.receive(7, Packet::bare(kind::PING, Zxid(0)), now_ms, &mut fixture.out);
+        fixture.leader.tick(now_ms, &mut fixture.out);
+        fixture.take().iter().any(|output| matches!(output, Output::Close { .. }))
     };
-    led.leader.logged(z(2, 20), &mut led.out);
+    fixture.leader.logged(z(2, 20), &mut fixture.out);
     for counter in 1..=19 {
         let now_ms = i64::from(counter) * (TIMES.sync_ms - 100);
-        led.leader.receive(7, Packet::bare(kind::ACK, z(2, counter)), now_ms, &mut led.out);
-        assert!(!closes_at(&mut led, now_ms + 1));
+        fixture.leader.receive(7, Packet::bare(kind::ACK, z(2, counter)), now_ms, &mut fixture.out);
+        assert!(!closes_at(&mut fixture, now_ms + 1));
     }
     let last = 19 * (TIMES.sync_ms - 100);
-    led.leader.receive(7, Packet::bare(kind::ACK, z(2, 19)), last + 300, &mut led.out);
-    assert!(closes_at(&mut led, last + TIMES.sync_ms + 1), "the same word again is none");
+    fixture.leader.receive(7, Packet::bare(kind::ACK, z(2, 19)), last + 300, &mut fixture.out);
+    assert!(closes_at(&mut fixture, last + TIMES.sync_ms + 1), "a repeated ACK is no progress");
 }
 
-/// With the original they observe, too.
+/// A Java leader allows this too.
 #[test]
 fn observers_may_share_an_id() {
-    let mut led = Led::serving(history(&[z(1, 1)]), z(1, 1));
+    let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
     for link in [8, 9] {
         let info = [&5i64.to_bytes()[..], &PROTOCOL.to_bytes(), &0i64.to_bytes()].concat();
-        led.leader.opened(link, 0);
-        led.receive(link, Packet::with(kind::OBSERVERINFO, Zxid::ZERO, info));
-        led.accepts(link, 1, z(1, 1));
-        led.leader.join(link, z(1, 1), &mut led.out).unwrap();
-        led.ack(link, z(2, 0));
+        fixture.leader.opened(link, 0);
+        fixture.receive(link, Packet::with(kind::OBSERVERINFO, Zxid::ZERO, info));
+        fixture.ack_epoch(link, 1, z(1, 1));
+        fixture.leader.join(link, z(1, 1), &mut fixture.out).unwrap();
+        fixture.ack(link, z(2, 0));
     }
-    assert!(!led.take().iter().any(|output| matches!(output, Output::Close { .. })));
-    assert_eq!(led.leader.observers().count(), 2);
+    assert!(!fixture.take().iter().any(|output| matches!(output, Output::Close { .. })));
+    assert_eq!(fixture.leader.observers().count(), 2);
 }

@@ -1,8 +1,8 @@
-//! create, create2, createContainer, createTTL. The operation decides between plain, container and TTL; the flags decide
-//! ephemeral and sequential.
+//! create, create2, createContainer, createTTL. The operation decides between plain, container and TTL; the flags
+//! decide ephemeral and sequential.
 
 use super::fatal::is_fatal_to_create;
-use super::{AclOf, Engine, NodeView, Refusal, Request, Txnal, Undecodable, new_stat, validate_quota_text};
+use super::{AclOf, Engine, NodeView, Refusal, Request, TxnContext, Undecodable, new_stat, validate_quota_text};
 use crate::security::auth::IndexedAcl;
 use crate::state::tree::{CONTAINER_OWNER, Owner, TTL_MAX_MS, TTL_OWNER, is_sequence_exhausted};
 use crate::wire::jute::{Buffer, Decode, List, Reader, Text};
@@ -20,7 +20,7 @@ pub(super) struct Create<'a> {
     pub data: Buffer<'a>,
     pub acl: List<AclEntry<'a>>,
     pub flags: i32,
-    /// -1 where the request has no lifetime.
+    /// -1 if the request has no TTL.
     pub ttl_ms: i64,
 }
 
@@ -61,7 +61,8 @@ pub(crate) fn makes_ephemerals(op: OpCode, body: &[u8], field_max: usize) -> boo
 }
 
 impl<'a> Create<'a> {
-    /// What servers of the original log, and die of at every start: a negative lifetime for a node that has none, and some paths.
+    /// Whether Java servers would log this request and then crash at every start: a createTTL without a TTL mode, whose
+    /// TTL can be negative, or certain quota paths.
     pub(super) fn is_fatal(&self) -> bool {
         let has_stray_lifetime =
             self.op == OpCode::CREATE_TTL && Mode::from_flag(self.flags).is_some_and(|mode| !mode.ttl);
@@ -84,7 +85,12 @@ impl<'a> Create<'a> {
 
 impl Engine {
     /// The order of these checks is part of the protocol: the first that fails decides the code.
-    pub(super) fn create(&mut self, at: &Txnal<'_>, create: &Create<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    pub(super) fn create(
+        &mut self,
+        at: &TxnContext<'_>,
+        create: &Create<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         let mode = Mode::from_flag(create.flags).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         if mode.ttl && !self.rules.owners.extended_types {
             return Err(ErrorCode::UNIMPLEMENTED);
@@ -94,12 +100,12 @@ impl Engine {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         match mode.ephemeral {
-            true => self.alive_everywhere(&at.request)?,
-            false => self.alive(&at.request)?,
+            true => self.check_global_session(&at.request)?,
+            false => self.check_session(&at.request)?,
         }
-        let wanted = create.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
-        let (parent_path, _) = path::split(wanted).ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        if wanted.contains('\0') {
+        let requested = create.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
+        let (parent_path, _) = path::split(requested).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        if requested.contains('\0') {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         let acl = self.rules.policy.fix_acl_with(&create.acl, at.request.identities, self.has_key_scheme)?;
@@ -118,8 +124,8 @@ impl Engine {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         let full = match mode.sequential {
-            true => Cow::Owned(format!("{wanted}{:010}", parent.stat.cversion)),
-            false => Cow::Borrowed(wanted),
+            true => Cow::Owned(format!("{requested}{:010}", parent.stat.cversion)),
+            false => Cow::Borrowed(requested),
         };
         if !path::is_valid(&full) {
             return Err(ErrorCode::BAD_ARGUMENTS);
@@ -143,7 +149,7 @@ impl Engine {
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
         let mut parent_after = parent.clone();
         parent_after.children += 1;
-        // As in apply: the counter stops at its end.
+        // As in `Tree::apply`, the cversion stops at `i32::MAX`.
         if parent_cversion > parent.stat.cversion {
             parent_after.stat.cversion = parent_cversion;
             parent_after.stat.pzxid = at.zxid.0;

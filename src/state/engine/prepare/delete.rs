@@ -1,7 +1,7 @@
 //! delete and deleteContainer, the latter only for the server's own reaper.
 
 use super::fatal::is_fatal_to_delete;
-use super::{Engine, Refusal, Txnal, next_version};
+use super::{Engine, Refusal, TxnContext, next_version};
 use crate::state::tree::Owner;
 use crate::wire::proto::records::PathVersionRequest;
 use crate::wire::proto::txn::Txn;
@@ -10,11 +10,11 @@ use crate::wire::proto::{ErrorCode, OpCode, acl, path};
 impl Engine {
     pub(super) fn delete(
         &mut self,
-        at: &Txnal<'_>,
+        at: &TxnContext<'_>,
         request: &PathVersionRequest<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
-        self.alive(&at.request)?;
+        self.check_session(&at.request)?;
         let full = request.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
         let (parent_path, _) = deletable(full)?;
         let parent = self.node(at, parent_path)?;
@@ -29,10 +29,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Judged again, since the reaper looked before this transaction's turn.
+    /// Checks the conditions again, because the node may have changed since the reaper selected it.
     pub(super) fn delete_container(
         &mut self,
-        at: &Txnal<'_>,
+        at: &TxnContext<'_>,
         full: Option<&str>,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
@@ -45,7 +45,7 @@ impl Engine {
         match self.rules.owners.owner(node.stat.ephemeral_owner) {
             Owner::Container => {}
             Owner::Ttl(ttl_ms) if at.request.time_ms - node.stat.mtime > ttl_ms => {}
-            // Another node is there now, or somebody has written to it: the original deletes it all the same.
+            // The node was replaced or modified meanwhile. Java deletes it regardless.
             _ => return Err(ErrorCode::BAD_VERSION),
         }
         self.put_deleted(at, full);
@@ -53,8 +53,8 @@ impl Engine {
         Ok(())
     }
 
-    /// The node goes, its parent has one child less.
-    pub(super) fn put_deleted(&mut self, at: &Txnal<'_>, full: &str) {
+    /// Records the deletion of a node and the change to its parent.
+    pub(super) fn put_deleted(&mut self, at: &TxnContext<'_>, full: &str) {
         if let Some((parent_path, _)) = path::split(full) {
             self.put_fewer_children(at, parent_path, 1);
         }
@@ -62,7 +62,7 @@ impl Engine {
         self.put(at, full, node.as_ref(), None);
     }
 
-    pub(super) fn put_fewer_children(&mut self, at: &Txnal<'_>, parent_path: &str, count: i64) {
+    pub(super) fn put_fewer_children(&mut self, at: &TxnContext<'_>, parent_path: &str, count: i64) {
         if let Ok(parent) = self.node(at, parent_path) {
             let mut after = parent.clone();
             after.children -= count;

@@ -1,33 +1,35 @@
-//! What servers of the original log for a client and then die of, in `org.apache.zookeeper.server.DataTree`: all of them, and
-//! again at each start, when they replay it. It is refused here, and kept from a leader of theirs.
+//! Recognizes requests that Java servers log and then crash on, in `org.apache.zookeeper.server.DataTree`. All members
+//! crash, and again at every start when they replay the transaction. Oxkeeper rejects these requests, and does not
+//! forward them to a Java leader.
 
 use crate::wire::proto::path;
 
-/// Whether they die when this node is deleted, or goes with its session: the limits of a quota whose subtree has no name. They look for
-/// it where it would stand in a path below `/zookeeper/quota`, also elsewhere (`Quotas.trimQuotaPath`, `PathTrie.deletePath`).
+/// Whether Java servers crash when this node is deleted, explicitly or with its session. That happens for a limits node
+/// whose quota path is blank. Java cuts off the length of `/zookeeper/quota` to get that path, even for nodes outside
+/// that subtree (`Quotas.trimQuotaPath`, `PathTrie.deletePath`).
 pub(super) fn is_fatal_to_delete(full: &str) -> bool {
     let Some((parent, path::QUOTA_LIMITS)) = path::split(full) else { return false };
     let mut top = parent.chars().skip(path::QUOTA.len());
     parent.starts_with(path::ZOOKEEPER) && top.all(|c| c == '/' || c <= ' ')
 }
 
-/// Whether they die when this node is created, or later because of it. A start takes the name of the subtree to end where the first
-/// `/zookeeper_limits` does (`DataTree.traverseNode`).
+/// Whether Java servers crash when this node is created, or later because it exists. At startup, Java cuts the quota
+/// path at the first `/zookeeper_limits` (`DataTree.traverseNode`).
 pub(super) fn is_fatal_to_create(full: &str) -> bool {
     let is_limits = full.rsplit('/').next() == Some(path::QUOTA_LIMITS);
     let top = full.strip_prefix(path::QUOTA).and_then(|top| top.strip_prefix('/'));
     is_fatal_to_delete(full) || is_limits && top.is_some_and(|top| top.starts_with(path::QUOTA_LIMITS))
 }
 
-/// Whether they die when the next change of a subtree is counted, because the statistics of its quota have this text. Created with it,
-/// the node gets another one at once.
+/// Whether setting this data on a quota's stats node makes Java servers crash at the next write below the quota. A
+/// create with such data is safe, because the server overwrites the data at once.
 pub(super) fn is_fatal_to_set(full: &str, data: Option<&[u8]>) -> bool {
     let below = full.strip_prefix(path::QUOTA).filter(|below| below.starts_with('/')).and_then(path::split);
     let is_counted = below.is_some_and(|(top, name)| !top.is_empty() && name == path::QUOTA_STATS);
     is_counted && !data.is_some_and(is_statistics)
 }
 
-/// Whether `org.apache.zookeeper.StatsTrack` can read it. Java's `split` forgets what is empty at the end.
+/// Whether `org.apache.zookeeper.StatsTrack` can parse the text. Java's `split` drops trailing empty strings.
 pub(super) fn is_statistics(text: &[u8]) -> bool {
     let text = String::from_utf8_lossy(text);
     let is_pair = |pair: &str| {
@@ -43,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_without_the_name_of_a_subtree_are_fatal_wherever_the_original_looks_for_it() {
+    fn a_limits_node_with_a_blank_quota_path_is_fatal() {
         for (parent, created, deleted) in [
             ("/zookeeper", true, true),
             ("/zookeeper/quota", true, true),
@@ -64,9 +66,9 @@ mod tests {
         }
     }
 
-    /// As `new StatsTrack(text)` answers.
+    /// The expected results are those of `new StatsTrack(text)`.
     #[test]
-    fn statistics_are_read_as_the_original_reads_them() {
+    fn statistics_are_parsed_as_in_java() {
         for good in ["", "count=1,bytes=2", "count=1,bytes=2=;a=3", "x=-1,;y=+1;", ",;", "a==b", "=5", "count=1="] {
             assert!(is_statistics(good.as_bytes()), "{good:?}");
         }

@@ -1,6 +1,6 @@
-//! One request becomes one transaction, or an error transaction: a failed write takes a zxid too, as in the original, and
-//! mixed ensembles depend on it. Only a body that cannot be decoded takes none
-//! (`org.apache.zookeeper.server.PrepRequestProcessor`). The operations stand in one file for each family.
+//! Turns one request into one transaction (`org.apache.zookeeper.server.PrepRequestProcessor`). As in Java, a failed
+//! write becomes an error transaction and consumes a zxid; mixed ensembles depend on that. Only a request that cannot
+//! be decoded consumes none. Each family of operations has its own file.
 
 mod create;
 mod delete;
@@ -30,11 +30,11 @@ use crate::wire::proto::{ErrorCode, OpCode, Zxid, path};
 /// A write as it comes from a connection, or from the server itself (session 0).
 #[derive(Debug, Clone, Copy)]
 pub struct Request<'a> {
-    /// Session.
+    /// The session that sent the request.
     pub session: SessionId,
-    /// The client's number.
+    /// The client's request id (`cxid`).
     pub xid: i32,
-    /// Operation.
+    /// The request type.
     pub op: OpCode,
     /// Encoded record of the operation.
     pub body: &'a [u8],
@@ -42,7 +42,7 @@ pub struct Request<'a> {
     pub identities: &'a [Id],
     /// Wall clock, ms.
     pub time_ms: i64,
-    /// Longest string or buffer.
+    /// The maximum length of a string or buffer, in bytes.
     pub field_max: usize,
 }
 
@@ -52,16 +52,16 @@ impl<'a> Request<'a> {
     }
 }
 
-/// What became of a request.
+/// The result of preparing a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prepared {
-    /// A transaction was appended; its outcome, good or bad, is told when it commits.
+    /// A transaction was appended. The client gets its result, success or error, after the commit.
     Logged(Zxid),
-    /// The body is no record of its operation: answered with MarshallingError, nothing logged.
+    /// The body cannot be decoded. Nothing is logged, and the reply is MarshallingError.
     Undecodable,
 }
 
-/// A write that cannot be.
+/// The error of a write that fails validation.
 type Refusal = ErrorCode;
 
 impl From<DecodeError> for Undecodable {
@@ -72,16 +72,16 @@ impl From<DecodeError> for Undecodable {
 
 struct Undecodable;
 
-/// What is the same for all changes of one transaction.
-struct Txnal<'a> {
+/// The context that all changes of one transaction share.
+struct TxnContext<'a> {
     tree: &'a Tree,
     request: Request<'a>,
     zxid: Zxid,
     verdicts: Verdicts,
 }
 
-/// The answer to a request that must not reach a leader of the original. One that cannot be decoded takes the number of a transaction
-/// there and is none: nothing is committed any more. Some nodes end all its servers.
+/// The error for a request that must not be forwarded to a Java leader. An undecodable request consumes a zxid there
+/// without a transaction, after which nothing commits. Some other requests crash all Java servers.
 pub(crate) fn unfit(op: OpCode, body: &[u8], field_max: usize) -> Option<ErrorCode> {
     let request = Request { session: 0, xid: 0, op, body, identities: &[], time_ms: 0, field_max };
     let decoded = match op {
@@ -114,8 +114,8 @@ pub(crate) fn unfit(op: OpCode, body: &[u8], field_max: usize) -> Option<ErrorCo
     decoded.is_err().then_some(ErrorCode::MARSHALLING_ERROR)
 }
 
-impl Txnal<'_> {
-    /// The longest body of a record that other members and the next start still read, header and digest left room for.
+impl TxnContext<'_> {
+    /// The longest transaction body that other members and the next start can read, allowing for the header and digest.
     fn body_max(&self) -> usize {
         self.request.field_max.saturating_sub(64)
     }
@@ -125,7 +125,7 @@ impl Engine {
     /// Turns a request into a transaction and appends its record (header, body, digest) to `out`.
     pub fn prepare(&mut self, tree: &Tree, request: &Request<'_>, out: &mut Vec<u8>) -> Prepared {
         self.outstanding.remove_applied();
-        let at = Txnal { tree, request: *request, zxid: self.zxid.next(), verdicts: Verdicts::default() };
+        let at = TxnContext { tree, request: *request, zxid: self.zxid.next(), verdicts: Verdicts::default() };
         let start = out.len();
         let header = |op: OpCode| TxnHeader {
             client_id: request.session,
@@ -136,17 +136,19 @@ impl Engine {
         };
         header(request.op).encode(out);
         let body_at = out.len();
-        let judged = match self.judge(&at, out) {
-            Ok(judged) => judged,
+        let digest_before = self.digest;
+        let validated = match self.validate(&at, out) {
+            Ok(validated) => validated,
             Err(Undecodable) => {
                 out.truncate(start);
                 return Prepared::Undecodable;
             }
         };
         self.zxid = at.zxid;
-        match judged {
+        match validated {
             Ok(()) => {
-                // The end of a session without its names: a server of the original would read a digest as names.
+                // A closeSession without its path list gets no digest, because Java would parse the digest as that
+                // list.
                 let unnamed =
                     request.op == OpCode::CLOSE_SESSION && self.rules.close_session_paths && out.len() == body_at;
                 if self.rules.digest && !unnamed {
@@ -154,6 +156,7 @@ impl Engine {
                 }
             }
             Err(refusal) => {
+                assert_eq!(self.digest, digest_before, "D11: the failed request {} changed the digest", at.zxid);
                 out.truncate(start);
                 header(OpCode::ERROR).encode(out);
                 Txn::Error { err: refusal.0 }.encode(OpCode::ERROR, out);
@@ -162,7 +165,7 @@ impl Engine {
         Prepared::Logged(at.zxid)
     }
 
-    /// Turns a request into an error transaction without looking at it: its session has moved to another server.
+    /// Turns a request into an error transaction without validating it, for example because its session has moved.
     pub fn refuse(&mut self, request: &Request<'_>, error: ErrorCode, out: &mut Vec<u8>) -> Zxid {
         self.zxid = self.zxid.next();
         let Request { session: client_id, xid: cxid, time_ms, .. } = *request;
@@ -171,8 +174,8 @@ impl Engine {
         self.zxid
     }
 
-    /// Decodes and validates; on success the body is appended and the overlay knows the change.
-    fn judge(&mut self, at: &Txnal<'_>, out: &mut Vec<u8>) -> Result<Result<(), Refusal>, Undecodable> {
+    /// Decodes and validates a request. On success, appends the transaction body and records the outstanding changes.
+    fn validate(&mut self, at: &TxnContext<'_>, out: &mut Vec<u8>) -> Result<Result<(), Refusal>, Undecodable> {
         let request = &at.request;
         Ok(match request.op {
             OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => {
@@ -206,7 +209,7 @@ impl Engine {
         })
     }
 
-    fn alive(&self, request: &Request<'_>) -> Result<(), Refusal> {
+    fn check_session(&self, request: &Request<'_>) -> Result<(), Refusal> {
         let session = request.session;
         match self.sessions.standing(session) {
             Standing::Alive => Ok(()),
@@ -217,7 +220,7 @@ impl Engine {
                 None => Err(ErrorCode::UNKNOWN_SESSION),
                 Some(member) if member.local_sessions => match self.local_sessions.standing(session) {
                     Standing::Alive => Ok(()),
-                    // A local one of another server: it would not ask if it were not alive there.
+                    // A local session of another server, which forwards requests only while the session is alive.
                     Standing::Unknown if (session >> 56) as u8 != member.me => Ok(()),
                     _ => Err(ErrorCode::SESSION_EXPIRED),
                 },
@@ -226,8 +229,8 @@ impl Engine {
         }
     }
 
-    /// Only a session that all servers know may own nodes.
-    fn alive_everywhere(&self, request: &Request<'_>) -> Result<(), Refusal> {
+    /// Only a global session may own ephemeral nodes.
+    fn check_global_session(&self, request: &Request<'_>) -> Result<(), Refusal> {
         match self.sessions.standing(request.session) {
             Standing::Alive => Ok(()),
             Standing::Unknown if self.is_local(request.session) => Err(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION),
@@ -235,11 +238,11 @@ impl Engine {
         }
     }
 
-    fn node(&self, at: &Txnal<'_>, path: &str) -> Result<NodeView, Refusal> {
+    fn node(&self, at: &TxnContext<'_>, path: &str) -> Result<NodeView, Refusal> {
         self.outstanding.node(at.tree, path).ok_or(ErrorCode::NO_NODE)
     }
 
-    fn permit(&self, at: &Txnal<'_>, node: &NodeView, permission: i32) -> Result<(), Refusal> {
+    fn permit(&self, at: &TxnContext<'_>, node: &NodeView, permission: i32) -> Result<(), Refusal> {
         let acl = match &node.acl {
             AclOf::Stored(id) if at.tree.world_permissions(*id) & permission != 0 => return Ok(()),
             AclOf::Stored(id) => at.tree.indexed_acl(*id),
@@ -251,8 +254,8 @@ impl Engine {
         }
     }
 
-    /// Hard quotas, judged on what is applied, as the original does.
-    fn within_quota(&mut self, at: &Txnal<'_>, path: &str, count: i64, bytes: i64) -> Result<(), Refusal> {
+    /// Checks the quotas against the applied tree, ignoring outstanding changes, as Java does.
+    fn within_quota(&mut self, at: &TxnContext<'_>, path: &str, count: i64, bytes: i64) -> Result<(), Refusal> {
         if !self.rules.enforce_quota || !at.tree.has_quotas() {
             return Ok(());
         }
@@ -272,8 +275,9 @@ impl Engine {
         }
     }
 
-    /// Refuses a transaction of this length if nobody could read it: access lists for "whoever I am" grow by the client's identities.
-    fn within_record(&mut self, at: &Txnal<'_>, length: usize) -> Result<(), Refusal> {
+    /// Rejects a transaction that is too long to be read back. It can be longer than its request, because each `auth`
+    /// entry of an ACL expands to the client's identities.
+    fn within_record(&mut self, at: &TxnContext<'_>, length: usize) -> Result<(), Refusal> {
         if length <= at.body_max() {
             return Ok(());
         }
@@ -297,15 +301,15 @@ impl Engine {
         }
     }
 
-    /// Records a node's state after this transaction, and moves the digest along.
-    fn put(&mut self, at: &Txnal<'_>, path: &str, before: Option<&NodeView>, after: Option<NodeView>) {
+    /// Records a node's state after this transaction, and updates the tree digest.
+    fn put(&mut self, at: &TxnContext<'_>, path: &str, before: Option<&NodeView>, after: Option<NodeView>) {
         let of = |node: Option<&NodeView>| node.map_or(0, |node| node.digest);
         self.digest = digest::replace(self.digest, path, of(before), of(after.as_ref()));
         self.outstanding.put(at.zxid, path, after);
     }
 
-    /// The same for a node whose data stays as it is. Sets the digest of `after`.
-    fn put_stat(&mut self, at: &Txnal<'_>, path: &str, before: &NodeView, mut after: NodeView) {
+    /// Like [`Engine::put`], for a node whose data is unchanged. Sets the digest of `after`.
+    fn put_stat(&mut self, at: &TxnContext<'_>, path: &str, before: &NodeView, mut after: NodeView) {
         if self.rules.digest {
             after.digest = digest::with_stat(before.digest, &before.stat, &after.stat);
         }
@@ -317,7 +321,8 @@ impl Engine {
     }
 }
 
-/// Bytes of a quota's limits or statistics; all four values at their longest take 130. Every write below the quota parses them.
+/// Bytes of a quota's limits or statistics; all four values at their longest take 130. Every write below the quota
+/// parses them.
 const QUOTA_TEXT_MAX: usize = 256;
 
 /// As in Apache ZooKeeper 3.9.7, a quota's limits and statistics must be pairs of a name and a number.
@@ -346,7 +351,7 @@ fn next_version(current: i32, expected: i32) -> Result<i32, Refusal> {
     })
 }
 
-fn new_stat(at: &Txnal<'_>, ephemeral_owner: i64) -> StatPersisted {
+fn new_stat(at: &TxnContext<'_>, ephemeral_owner: i64) -> StatPersisted {
     StatPersisted {
         czxid: at.zxid.0,
         mzxid: at.zxid.0,

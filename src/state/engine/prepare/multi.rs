@@ -1,9 +1,9 @@
-//! multi: several writes, one zxid, all or nothing. Decoded whole before anything is judged
-//! (`org.apache.zookeeper.MultiOperationRecord`).
+//! multi: several writes that share one zxid and succeed or fail together. The whole request is decoded before any
+//! operation is validated (`org.apache.zookeeper.MultiOperationRecord`).
 
 use super::create::{Create, Mode};
 use super::fatal::{is_fatal_to_delete, is_fatal_to_set};
-use super::{Engine, Refusal, Txnal, Undecodable};
+use super::{Engine, Refusal, TxnContext, Undecodable};
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_length};
 use crate::wire::proto::records::{
     CreateRequest, CreateTtlRequest, MultiHeader, PathVersionRequest, PathWatchRequest, SetDataRequest,
@@ -42,19 +42,19 @@ impl Part<'_> {
 }
 
 impl Engine {
-    /// A multi that cannot be decoded takes a zxid, unlike any other request, unless it fails over a null list.
-    pub(super) fn multi(&mut self, at: &Txnal<'_>, out: &mut Vec<u8>) -> Result<Result<(), Refusal>, Undecodable> {
+    /// Unlike any other request, an undecodable multi consumes a zxid, unless the cause is a null ACL.
+    pub(super) fn multi(&mut self, at: &TxnContext<'_>, out: &mut Vec<u8>) -> Result<Result<(), Refusal>, Undecodable> {
         let mut reader = Reader::new(at.request.body, at.request.field_max);
         match decode(&mut reader) {
-            // Java looks at all paths before it judges the first part, and trips over a null one.
+            // Java reads all paths before it validates the first operation, and throws on a null path.
             Ok(parts) if !parts.iter().all(Part::has_path) => Ok(Err(ErrorCode::MARSHALLING_ERROR)),
             Ok(parts) => Ok(self.parts(at, &parts, out)),
-            Err(Unfit::Malformed) => Ok(Err(ErrorCode::MARSHALLING_ERROR)),
-            Err(Unfit::NullAcl) => Err(Undecodable),
+            Err(InvalidMulti::Malformed) => Ok(Err(ErrorCode::MARSHALLING_ERROR)),
+            Err(InvalidMulti::NullAcl) => Err(Undecodable),
         }
     }
 
-    fn parts(&mut self, at: &Txnal<'_>, parts: &[Part<'_>], out: &mut Vec<u8>) -> Result<(), Refusal> {
+    fn parts(&mut self, at: &TxnContext<'_>, parts: &[Part<'_>], out: &mut Vec<u8>) -> Result<(), Refusal> {
         let (digest, start) = (self.digest, out.len());
         self.outstanding.begin();
         put_length(out, parts.len());
@@ -65,12 +65,13 @@ impl Engine {
                 continue;
             }
             let before = out.len();
-            let judged = self.part(at, part, out);
-            let too_long = judged.is_ok() && self.within_record(at, out.len() - start).is_err();
-            let Some(refusal) = judged.err().or(too_long.then_some(ErrorCode::BAD_ARGUMENTS)) else { continue };
-            self.outstanding.take_back();
+            let validated = self.part(at, part, out);
+            let too_long = validated.is_ok() && self.within_record(at, out.len() - start).is_err();
+            let Some(refusal) = validated.err().or(too_long.then_some(ErrorCode::BAD_ARGUMENTS)) else { continue };
+            self.outstanding.roll_back();
             self.digest = digest;
-            // Java trips over the others in its own code and fails the whole request.
+            // MarshallingError stands for a runtime exception in Java, which fails the whole request. So does excess
+            // length.
             if too_long || refusal == ErrorCode::MARSHALLING_ERROR {
                 out.truncate(start);
                 return Err(refusal);
@@ -83,7 +84,7 @@ impl Engine {
         Ok(())
     }
 
-    fn part(&mut self, at: &Txnal<'_>, part: &Part<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    fn part(&mut self, at: &TxnContext<'_>, part: &Part<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
         part.op().0.encode(out);
         let length_at = out.len();
         out.extend_from_slice(&[0; 4]);
@@ -106,19 +107,19 @@ fn put_error(out: &mut Vec<u8>, error: ErrorCode) {
     Txn::Error { err: error.0 }.encode(OpCode::ERROR, out);
 }
 
-/// Why a body is no multi. Java trips over a null list where it does not expect to, before it has taken a zxid.
-enum Unfit {
+/// Why a multi cannot be decoded. On a null ACL, Java throws before it has assigned a zxid.
+enum InvalidMulti {
     Malformed,
     NullAcl,
 }
 
-impl From<DecodeError> for Unfit {
+impl From<DecodeError> for InvalidMulti {
     fn from(_: DecodeError) -> Self {
-        Unfit::Malformed
+        InvalidMulti::Malformed
     }
 }
 
-fn decode<'a>(reader: &mut Reader<'a>) -> Result<Vec<Part<'a>>, Unfit> {
+fn decode<'a>(reader: &mut Reader<'a>) -> Result<Vec<Part<'a>>, InvalidMulti> {
     let mut parts: Vec<Part<'a>> = Vec::new();
     loop {
         let header = MultiHeader::decode(reader)?;
@@ -136,10 +137,10 @@ fn decode<'a>(reader: &mut Reader<'a>) -> Result<Vec<Part<'a>>, Unfit> {
             OpCode::GET_DATA | OpCode::GET_CHILDREN => Part::Read(Decode::decode(reader)?),
             op => return Err(DecodeError::Type(op.0).into()),
         };
-        // Reads do not mix with writes; what comes behind is not looked at any more (`setOrCheckOpKind`).
+        // A multi cannot mix reads and writes. Decoding stops at the first mismatch (`setOrCheckOpKind`).
         let reads = |part: &Part<'_>| matches!(part, Part::Read(_));
         if parts.first().is_some_and(|first| reads(first) != reads(&part)) {
-            return Err(Unfit::Malformed);
+            return Err(InvalidMulti::Malformed);
         }
         parts.push(part);
     }
@@ -147,18 +148,18 @@ fn decode<'a>(reader: &mut Reader<'a>) -> Result<Vec<Part<'a>>, Unfit> {
 }
 
 /// Inside a multi the flags choose the kind: a container flag makes a container of any create.
-fn retyped<'a>(op: OpCode, request: CreateRequest<'a>) -> Result<Create<'a>, Unfit> {
-    let mode = Mode::from_flag(request.flags).ok_or(Unfit::Malformed)?;
-    let acl = request.acl.ok_or(Unfit::NullAcl)?;
+fn retyped<'a>(op: OpCode, request: CreateRequest<'a>) -> Result<Create<'a>, InvalidMulti> {
+    let mode = Mode::from_flag(request.flags).ok_or(InvalidMulti::Malformed)?;
+    let acl = request.acl.ok_or(InvalidMulti::NullAcl)?;
     if mode.ttl {
-        return Err(Unfit::Malformed);
+        return Err(InvalidMulti::Malformed);
     }
     let op = if mode.container { OpCode::CREATE_CONTAINER } else { op };
     Ok(Create { op, path: request.path, data: request.data, acl: Some(acl), flags: request.flags, ttl_ms: -1 })
 }
 
-/// A TTL create whose flags are not TTL becomes what the flags say, and its lifetime is forgotten.
-fn retyped_ttl<'a>(request: CreateTtlRequest<'a>) -> Result<Create<'a>, Unfit> {
+/// A createTTL without a TTL mode becomes the kind of create that its flags select, and its TTL is ignored.
+fn retyped_ttl<'a>(request: CreateTtlRequest<'a>) -> Result<Create<'a>, InvalidMulti> {
     let CreateTtlRequest { path, data, acl, flags, ttl_ms } = request;
     let mode =
         Mode::from_flag(flags).unwrap_or(Mode { ephemeral: false, sequential: false, container: false, ttl: false });
@@ -170,7 +171,7 @@ fn retyped_ttl<'a>(request: CreateTtlRequest<'a>) -> Result<Create<'a>, Unfit> {
     Ok(Create { op, path, data, acl, flags, ttl_ms })
 }
 
-/// Whether servers of the original die of one of its parts.
+/// Whether any operation of a multi would crash Java servers.
 pub(super) fn is_fatal(body: &[u8], field_max: usize) -> Result<bool, Undecodable> {
     let parts = decode(&mut Reader::new(body, field_max)).map_err(|_| Undecodable)?;
     Ok(parts.iter().any(|part| match part {
@@ -181,7 +182,7 @@ pub(super) fn is_fatal(body: &[u8], field_max: usize) -> Result<bool, Undecodabl
     }))
 }
 
-/// Whether one of its parts makes an ephemeral node.
+/// Whether any operation of a multi creates an ephemeral node.
 pub(super) fn makes_ephemerals(reader: &mut Reader<'_>) -> bool {
     let ephemeral = |part: &Part<'_>| match part {
         Part::Create(create) => Mode::from_flag(create.flags).is_some_and(|mode| mode.ephemeral),
@@ -190,7 +191,7 @@ pub(super) fn makes_ephemerals(reader: &mut Reader<'_>) -> bool {
     decode(reader).is_ok_and(|parts| parts.iter().any(ephemeral))
 }
 
-/// Whether a body is a well-formed multi of writes, which a multiRead refuses in its own way.
+/// Whether a body is a well-formed multi of writes. A multiRead answers such a body differently from a malformed one.
 pub(crate) fn is_multi_of_writes(body: &[u8], field_max: usize) -> bool {
     let parts = decode(&mut Reader::new(body, field_max));
     parts.is_ok_and(|parts| !parts.is_empty() && parts.iter().all(|part| !matches!(part, Part::Read(_))))

@@ -1,7 +1,7 @@
-//! reconfig: another membership, as a whole or by increments. It becomes a setData of `/zookeeper/config` whose version is
-//! its own zxid; from then on, and until it is active, another is refused.
+//! reconfig, incremental or not. The transaction sets the data of `/zookeeper/config` to the new configuration, whose
+//! version is the transaction's zxid. Further reconfigs are rejected until that configuration is active.
 
-use super::{Engine, Refusal, Txnal};
+use super::{Engine, Refusal, TxnContext};
 use crate::config::{Ensemble, Flaw, PeerType};
 use crate::consensus::election::Voters;
 use crate::consensus::zab::ServerId;
@@ -10,20 +10,20 @@ use crate::wire::proto::txn::Txn;
 use crate::wire::proto::{ErrorCode, OpCode, acl, path};
 use std::collections::BTreeSet;
 
-/// Separators that a request may have: of members, addresses, ports and ids, or hidden behind a backslash. Each member is compared with
-/// each, and so are addresses and ids, before it is known who asks; nobody else may write meanwhile.
+/// The limit on separators in a request, including backslashes, which can encode one. Validation is quadratic in the
+/// members, addresses and ids. It runs before the ACL check, and blocks all other writes.
 const SEPARATORS_MAX: usize = 2_000;
 
-/// What a leader knows of its ensemble.
+/// The leader's view of the ensemble, against which a reconfig is validated.
 #[derive(Debug, Clone)]
 pub struct Configurations {
-    /// In force.
+    /// The active configuration.
     pub active: Ensemble,
-    /// Proposed last; the active one once it is in force.
+    /// The last proposed configuration. It equals `active` unless a reconfig is in progress.
     pub last_seen: Ensemble,
-    /// Members that follow and are in step, this server among them.
+    /// The leader and its synchronized followers.
     pub synced: BTreeSet<ServerId>,
-    /// `standaloneEnabled`: an ensemble of one is no ensemble.
+    /// `standaloneEnabled`: if set, a configuration needs at least two voters.
     pub standalone: bool,
     /// `multiAddress.enabled`.
     pub multi_address: bool,
@@ -33,46 +33,46 @@ impl From<Flaw> for Refusal {
     fn from(flaw: Flaw) -> Self {
         match flaw {
             Flaw::Refused(_) => ErrorCode::BAD_ARGUMENTS,
-            // The original trips over these in its own code.
+            // Java throws a runtime exception for these.
             Flaw::Unreadable(_) => ErrorCode::MARSHALLING_ERROR,
         }
     }
 }
 
 impl Engine {
-    /// The order of these checks is part of the protocol: who may not, hears of everything else first.
+    /// The order of these checks is part of the protocol: as in Java, the ACL is checked after the arguments.
     pub(super) fn reconfig(
         &mut self,
-        at: &Txnal<'_>,
+        at: &TxnContext<'_>,
         request: &ReconfigRequest<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         if !self.rules.reconfig {
             return Err(ErrorCode::RECONFIG_DISABLED);
         }
-        self.alive(&at.request)?;
+        self.check_session(&at.request)?;
         // A server without an ensemble has no membership to change.
-        let known = self.configurations.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
-        if known.last_seen.version != known.active.version {
+        let configs = self.configurations.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
+        if configs.last_seen.version != configs.active.version {
             return Err(ErrorCode::RECONFIG_IN_PROGRESS);
         }
-        if request.cur_config_id != -1 && request.cur_config_id != known.last_seen.version {
+        if request.cur_config_id != -1 && request.cur_config_id != configs.last_seen.version {
             return Err(ErrorCode::BAD_VERSION);
         }
-        let next = known.wanted(request)?;
-        let least = if known.standalone { 2 } else { 1 };
+        let next = configs.requested(request)?;
+        let least = if configs.standalone { 2 } else { 1 };
         if next.voters().count() < least {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
-        // Who observes since a moment ago may not have heard of it yet, and goes when it does.
-        let acknowledges = |id| known.synced.contains(&id) && known.active.role(id) != PeerType::Observer;
+        // A server that was just demoted to observer may still be connected as a follower, but is about to disconnect.
+        let acknowledges = |id| configs.synced.contains(&id) && configs.active.role(id) != PeerType::Observer;
         if !Voters::of(&next).is_quorum(acknowledges) {
             return Err(ErrorCode::NEW_CONFIG_NO_QUORUM);
         }
         let node = self.node(at, path::CONFIG)?;
         self.permit(at, &node, acl::WRITE)?;
-        // It would never come into force.
-        if at.zxid.0 <= known.active.version {
+        // A configuration whose version is not higher would never be activated (D12).
+        if at.zxid.0 <= configs.active.version {
             return Err(ErrorCode::BAD_VERSION);
         }
         let next = Ensemble { version: at.zxid.0, ..next };
@@ -92,7 +92,7 @@ impl Engine {
 }
 
 impl Configurations {
-    fn wanted(&self, request: &ReconfigRequest<'_>) -> Result<Ensemble, Refusal> {
+    fn requested(&self, request: &ReconfigRequest<'_>) -> Result<Ensemble, Refusal> {
         let texts = [&request.new_members, &request.leaving_servers, &request.joining_servers];
         let separators = texts.into_iter().flatten().flat_map(|text| text.matches([',', '\n', '\r', ':', '|', '\\']));
         if separators.count() > SEPARATORS_MAX {

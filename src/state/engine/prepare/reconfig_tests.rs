@@ -1,5 +1,5 @@
-//! Reconfigurations as a Java ensemble answered them (`compat-tests/ensemble/reconfig/record.py`): error codes, and the
-//! text and version of what was made.
+//! Compares reconfig with the recorded replies of a Java ensemble (`compat-tests/ensemble/reconfig/record.py`): the
+//! error codes, and the text and version of each new configuration.
 
 use super::{Configurations, Prepared, Request};
 use crate::config::Ensemble;
@@ -89,7 +89,7 @@ fn tree() -> Tree {
     Tree::new(OwnerRules { extended_types: false, emulate_353: false }, true)
 }
 
-fn asked<'a>(body: &'a [u8], identities: &'a [Id]) -> Request<'a> {
+fn reconfig_request<'a>(body: &'a [u8], identities: &'a [Id]) -> Request<'a> {
     Request { session: SESSION, xid: 1, op: OpCode::RECONFIG, body, identities, time_ms: 5, field_max: 1 << 20 }
 }
 
@@ -98,7 +98,7 @@ fn admin() -> Vec<Id> {
 }
 
 /// The error, or the text of the new configuration.
-fn judged(engine: &mut Engine, tree: &Tree, request: &Request<'_>) -> Result<String, ErrorCode> {
+fn validated(engine: &mut Engine, tree: &Tree, request: &Request<'_>) -> Result<String, ErrorCode> {
     let mut record = Vec::new();
     let prepared = engine.prepare(tree, request, &mut record);
     assert!(matches!(prepared, Prepared::Logged(_)), "{prepared:?}");
@@ -112,7 +112,7 @@ fn judged(engine: &mut Engine, tree: &Tree, request: &Request<'_>) -> Result<Str
     }
 }
 
-/// The order of the lines tells how the original's hash map has grown, and nothing else.
+/// The order of the lines depends only on Java's hash map, so it is ignored.
 fn sorted(text: String) -> Vec<String> {
     let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
     lines.sort();
@@ -120,7 +120,7 @@ fn sorted(text: String) -> Vec<String> {
 }
 
 #[test]
-fn as_the_original_answers() {
+fn replies_match_java() {
     let cases = cases();
     assert!(cases.len() >= 85, "{} cases", cases.len());
     let mut wrong = Vec::new();
@@ -129,7 +129,7 @@ fn as_the_original_answers() {
         let mut tree = tree();
         let mut engine = case.engine(&mut tree);
         let who = if case.lines["who"] == "super" { admin() } else { Vec::new() };
-        let found = judged(&mut engine, &tree, &asked(&case.request(), &who)).map(sorted);
+        let found = validated(&mut engine, &tree, &reconfig_request(&case.request(), &who)).map(sorted);
         let expected = match case.number("error") {
             Some(error) => Err(ErrorCode(error as i32)),
             None => Ok(sorted(case.text("new").unwrap())),
@@ -147,32 +147,32 @@ fn one_at_a_time_until_it_is_active() {
     let mut tree = tree();
     let mut engine = case.engine(&mut tree);
     let (body, admin) = (case.request(), admin());
-    let request = asked(&body, &admin);
-    let first = judged(&mut engine, &tree, &request).unwrap();
-    assert_eq!(judged(&mut engine, &tree, &request), Err(ErrorCode::RECONFIG_IN_PROGRESS));
-    let known = engine.configurations.as_mut().unwrap();
-    known.active = known.last_seen.clone();
-    assert_eq!(known.active.to_string(), first);
-    assert_ne!(judged(&mut engine, &tree, &request).unwrap(), first, "a version of its own");
-    // The data was emptied, and the configuration was not: it would be told as made, and never come into force.
-    let known = engine.configurations.as_mut().unwrap();
-    known.last_seen.version = i64::MAX;
-    known.active = known.last_seen.clone();
-    assert_eq!(judged(&mut engine, &tree, &request), Err(ErrorCode::BAD_VERSION));
+    let request = reconfig_request(&body, &admin);
+    let first = validated(&mut engine, &tree, &request).unwrap();
+    assert_eq!(validated(&mut engine, &tree, &request), Err(ErrorCode::RECONFIG_IN_PROGRESS));
+    let configs = engine.configurations.as_mut().unwrap();
+    configs.active = configs.last_seen.clone();
+    assert_eq!(configs.active.to_string(), first);
+    assert_ne!(validated(&mut engine, &tree, &request).unwrap(), first, "a version of its own");
+    // The data was wiped but the configuration was kept. The reconfig would report success and never become active.
+    let configs = engine.configurations.as_mut().unwrap();
+    configs.last_seen.version = i64::MAX;
+    configs.active = configs.last_seen.clone();
+    assert_eq!(validated(&mut engine, &tree, &request), Err(ErrorCode::BAD_VERSION));
 }
 
 #[test]
-fn a_session_that_is_unknown_comes_first_and_a_body_that_is_none_is_not_logged() {
+fn the_session_is_checked_first_and_an_undecodable_body_is_not_logged() {
     let case = cases().into_iter().find(|case| case.name == "all null").unwrap();
     let mut tree = tree();
     let mut engine = case.engine(&mut tree);
     let body = case.request();
-    let stranger = Request { session: 77, ..asked(&body, &[]) };
-    assert_eq!(judged(&mut engine, &tree, &stranger), Err(ErrorCode::UNKNOWN_SESSION));
-    assert_eq!(engine.prepare(&tree, &asked(&body[..9], &[]), &mut Vec::new()), Prepared::Undecodable);
+    let unknown_session = Request { session: 77, ..reconfig_request(&body, &[]) };
+    assert_eq!(validated(&mut engine, &tree, &unknown_session), Err(ErrorCode::UNKNOWN_SESSION));
+    assert_eq!(engine.prepare(&tree, &reconfig_request(&body[..9], &[]), &mut Vec::new()), Prepared::Undecodable);
 }
 
-/// Anybody may ask, and is heard to the end before the access list is.
+/// Any client can cause this work, because the ACL is checked after the arguments.
 #[test]
 fn more_members_than_can_be_compared_are_refused_at_once() {
     let case = cases().into_iter().find(|case| case.name == "all null").unwrap();
@@ -187,6 +187,9 @@ fn more_members_than_can_be_compared_are_refused_at_once() {
             new_members: members.map(Into::into),
             cur_config_id: -1,
         };
-        assert_eq!(judged(&mut engine, &tree, &asked(&request.to_bytes(), &[])), Err(ErrorCode::BAD_ARGUMENTS));
+        assert_eq!(
+            validated(&mut engine, &tree, &reconfig_request(&request.to_bytes(), &[])),
+            Err(ErrorCode::BAD_ARGUMENTS)
+        );
     }
 }

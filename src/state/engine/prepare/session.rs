@@ -1,6 +1,6 @@
 //! createSession and closeSession.
 
-use super::{Engine, Refusal, Txnal, Undecodable};
+use super::{Engine, Refusal, TxnContext, Undecodable};
 use crate::state::tree::digest;
 use crate::wire::jute::Reader;
 use crate::wire::proto::OpCode;
@@ -10,7 +10,7 @@ impl Engine {
     /// The body is the negotiated timeout.
     pub(super) fn create_session(
         &mut self,
-        at: &Txnal<'_>,
+        at: &TxnContext<'_>,
         out: &mut Vec<u8>,
     ) -> Result<Result<(), Refusal>, Undecodable> {
         let timeout_ms = Reader::unlimited(at.request.body).int()?;
@@ -18,9 +18,9 @@ impl Engine {
         Ok(Ok(()))
     }
 
-    /// Lists every ephemeral node that the session will own by then. If the paths do not fit into a record, it has none, as in older
-    /// releases (ZOOKEEPER-4306): each server then finds the nodes by their owner.
-    pub(super) fn close_session(&mut self, at: &Txnal<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    /// Lists every ephemeral node that the session will own by then. If the paths do not fit into a record, it has
+    /// none, as in older releases (ZOOKEEPER-4306): each server then finds the nodes by their owner.
+    pub(super) fn close_session(&mut self, at: &TxnContext<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
         let session = at.request.session;
         let mut paths = self.rules.close_session_paths.then(Vec::new);
         let mut bytes = size_of::<i32>();

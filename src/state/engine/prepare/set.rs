@@ -1,7 +1,7 @@
-//! setData, setACL, and check, which sets nothing and stands only inside a multi.
+//! setData, setACL, and check, which changes nothing and occurs only inside a multi.
 
 use super::fatal::is_fatal_to_set;
-use super::{AclOf, Engine, NodeView, Refusal, Txnal, next_version, validate_quota_text};
+use super::{AclOf, Engine, NodeView, Refusal, TxnContext, next_version, validate_quota_text};
 use crate::security::auth::IndexedAcl;
 use crate::wire::proto::records::{PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::proto::txn::Txn;
@@ -10,11 +10,11 @@ use crate::wire::proto::{ErrorCode, OpCode, acl, path};
 impl Engine {
     pub(super) fn set_data(
         &mut self,
-        at: &Txnal<'_>,
+        at: &TxnContext<'_>,
         request: &SetDataRequest<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
-        self.alive(&at.request)?;
+        self.check_session(&at.request)?;
         let (full, node) = self.existing(at, request.path.as_deref())?;
         self.permit(at, &node, acl::WRITE)?;
         if is_fatal_to_set(full, request.data) {
@@ -37,11 +37,11 @@ impl Engine {
 
     pub(super) fn set_acl(
         &mut self,
-        at: &Txnal<'_>,
+        at: &TxnContext<'_>,
         request: &SetAclRequest<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
-        self.alive(&at.request)?;
+        self.check_session(&at.request)?;
         let full = valid(request.path.as_deref())?;
         let list = self.rules.policy.fix_acl_with(&request.acl, at.request.identities, self.has_key_scheme)?;
         let node = self.node(at, full)?;
@@ -59,11 +59,11 @@ impl Engine {
 
     pub(super) fn check(
         &mut self,
-        at: &Txnal<'_>,
+        at: &TxnContext<'_>,
         request: &PathVersionRequest<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
-        self.alive(&at.request)?;
+        self.check_session(&at.request)?;
         let (full, node) = self.existing(at, request.path.as_deref())?;
         self.permit(at, &node, acl::READ)?;
         let version = next_version(node.stat.version, request.version)?;
@@ -73,8 +73,9 @@ impl Engine {
 }
 
 impl Engine {
-    /// A node and its path. One that is there has a valid path, but for the root, which an empty one finds, too.
-    fn existing<'p>(&self, at: &Txnal<'_>, path: Option<&'p str>) -> Result<(&'p str, NodeView), Refusal> {
+    /// Looks up a node. The path is validated only on a miss, because an existing node has a valid path. The exception
+    /// is the empty path, which would find the root.
+    fn existing<'p>(&self, at: &TxnContext<'_>, path: Option<&'p str>) -> Result<(&'p str, NodeView), Refusal> {
         let full = path.filter(|full| !full.is_empty()).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         match self.node(at, full) {
             Ok(node) => Ok((full, node)),

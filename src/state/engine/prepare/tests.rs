@@ -1,4 +1,5 @@
-//! Transactions that are longer than what was asked for: nobody reads records of any length, neither other members nor the next start.
+//! Tests of closeSession, of requests that crash Java servers, and of transactions that grow beyond the length that
+//! other members and the next start can read.
 
 use super::{Prepared, Request, unfit};
 use crate::security::auth::Policy;
@@ -14,7 +15,7 @@ use crate::wire::proto::{ErrorCode, OpCode};
 use std::sync::Arc;
 
 const SESSION: i64 = 1;
-/// What the longest record may have.
+/// The maximum length of a record.
 const MAX: usize = 10_000;
 
 struct Server {
@@ -41,7 +42,7 @@ impl Server {
     }
 
     /// Prepares and applies; returns the record.
-    fn does(&mut self, op: OpCode, body: &[u8], identities: &[Id]) -> Vec<u8> {
+    fn execute(&mut self, op: OpCode, body: &[u8], identities: &[Id]) -> Vec<u8> {
         let request = Request { session: SESSION, xid: 1, op, body, identities, time_ms: 0, field_max: MAX };
         let mut record = Vec::new();
         let prepared = self.engine.prepare(&self.tree, &request, &mut record);
@@ -63,21 +64,22 @@ fn create(path: &str, flags: i32, scheme: &str) -> Vec<u8> {
 fn a_session_with_more_ephemerals_than_a_record_holds_ends_without_their_names() {
     for (count, named) in [(10, true), (200, false)] {
         let mut server = Server::new();
-        (0..count)
-            .for_each(|number| drop(server.does(OpCode::CREATE, &create(&format!("/{number:0>99}"), 1, "world"), &[])));
-        let record = server.does(OpCode::CLOSE_SESSION, &[], &[]);
+        (0..count).for_each(|number| {
+            drop(server.execute(OpCode::CREATE, &create(&format!("/{number:0>99}"), 1, "world"), &[]))
+        });
+        let record = server.execute(OpCode::CLOSE_SESSION, &[], &[]);
         assert!(record.len() <= MAX, "{} bytes", record.len());
         let record = TxnRecord::decode(&record).unwrap();
         assert!(matches!(&record.txn, Txn::CloseSession { paths } if paths.is_some() == named));
-        // A server of the original would take the digest for the names.
+        // A Java server would parse the digest as the path list.
         assert_eq!(record.digest.is_some(), named);
         assert_eq!(server.tree.ephemerals(SESSION).count(), 0);
-        server.does(OpCode::CREATE, &create("/a", 0, "world"), &[]);
+        server.execute(OpCode::CREATE, &create("/a", 0, "world"), &[]);
     }
 }
 
 #[test]
-fn the_end_of_a_session_names_what_it_will_own_by_then() {
+fn close_session_lists_the_ephemerals_after_outstanding_changes() {
     let mut server = Server::new();
     let multi = |parts: &[(OpCode, Vec<u8>)]| {
         let part = |(op, body): &(OpCode, Vec<u8>)| {
@@ -90,8 +92,8 @@ fn the_end_of_a_session_names_what_it_will_own_by_then() {
         |path: &str| (OpCode::SET_DATA, SetDataRequest { path: Some(path.into()), data: None, version: -1 }.to_bytes());
     let delete = |path: &str| (OpCode::DELETE, PathVersionRequest { path: Some(path.into()), version: -1 }.to_bytes());
     let make = |path: &str, flags| (OpCode::CREATE, create(path, flags, "world"));
-    server.does(OpCode::CREATE, &create("/applied", 1, "world"), &[]);
-    server.does(OpCode::CREATE, &create("/deleted", 1, "world"), &[]);
+    server.execute(OpCode::CREATE, &create("/applied", 1, "world"), &[]);
+    server.execute(OpCode::CREATE, &create("/deleted", 1, "world"), &[]);
     let requests = [
         make("/kept", 1),
         make("/taken", 1),
@@ -115,12 +117,12 @@ fn the_end_of_a_session_names_what_it_will_own_by_then() {
 }
 
 #[test]
-fn the_nodes_of_a_closing_session_are_gone_for_the_requests_behind_it() {
+fn the_nodes_of_a_closing_session_are_gone_for_later_requests() {
     const OTHER: i64 = 2;
     let mut server = Server::new();
     server.engine.sessions.track(OTHER, 5000, 0);
     for (path, flags) in [("/p", 0), ("/q", 0), ("/p/a", 1), ("/q/a", 1), ("/p/b", 1), ("/q/b", 1)] {
-        server.does(OpCode::CREATE, &create(path, flags, "world"), &[]);
+        server.execute(OpCode::CREATE, &create(path, flags, "world"), &[]);
     }
     let set = |path: &str| SetDataRequest { path: Some(path.into()), data: None, version: -1 }.to_bytes();
     let delete = PathVersionRequest { path: Some("/p".into()), version: -1 }.to_bytes();
@@ -169,39 +171,39 @@ fn a_multi_that_grows_beyond_a_record_is_refused_and_leaves_nothing() {
         body
     };
     let mut server = Server::new();
-    let refused = server.does(OpCode::MULTI, &multi(500), &identities);
+    let refused = server.execute(OpCode::MULTI, &multi(500), &identities);
     assert!(refused.capacity() < 4 * MAX, "{} bytes for what is refused", refused.capacity());
     assert_eq!(TxnRecord::decode(&refused).unwrap().txn, Txn::Error { err: ErrorCode::BAD_ARGUMENTS.0 });
     assert!(server.tree.get("/0").is_none());
-    let taken = server.does(OpCode::MULTI, &multi(5), &identities);
+    let taken = server.execute(OpCode::MULTI, &multi(5), &identities);
     assert!(matches!(TxnRecord::decode(&taken).unwrap().txn, Txn::Multi(parts) if parts.len() == 5));
     assert!(server.tree.get("/4").is_some());
 }
 
 #[test]
-fn an_access_list_that_grows_beyond_a_record_is_refused_and_leaves_nothing() {
+fn an_acl_that_grows_beyond_a_record_is_refused_and_leaves_nothing() {
     let identities = [Id::new("digest", "x".repeat(MAX / 3))];
     let mut server = Server::new();
-    let mut says = |op: OpCode, entries: i32| {
+    let mut result_of = |op: OpCode, entries: i32| {
         let entry = |more| AclEntry { perms: acl::ADMIN + more, scheme: Some("auth".into()), id: Some("".into()) };
         let (path, acl) = (Some("/a".into()), Some((0..entries).map(entry).collect()));
         let body = match op {
             OpCode::CREATE => CreateRequest { path, data: None, acl, flags: 0 }.to_bytes(),
             _ => SetAclRequest { path, acl, version: -1 }.to_bytes(),
         };
-        let record = server.does(op, &body, &identities);
+        let record = server.execute(op, &body, &identities);
         match TxnRecord::decode(&record).unwrap().txn {
             Txn::Error { err } => ErrorCode(err),
             _ => ErrorCode::OK,
         }
     };
     for op in [OpCode::CREATE, OpCode::SET_ACL] {
-        assert_eq!([says(op, 3), says(op, 2)], [ErrorCode::BAD_ARGUMENTS, ErrorCode::OK], "{op}");
+        assert_eq!([result_of(op, 3), result_of(op, 2)], [ErrorCode::BAD_ARGUMENTS, ErrorCode::OK], "{op}");
     }
 }
 
 #[test]
-fn what_ends_servers_of_the_original_is_known_before_it_reaches_them() {
+fn requests_fatal_to_java_are_recognized_before_forwarding() {
     let with_lifetime = |flags, ttl_ms| {
         CreateTtlRequest { path: Some("/a".into()), data: None, acl: Some(Vec::new()), flags, ttl_ms }.to_bytes()
     };
@@ -240,22 +242,22 @@ fn what_ends_servers_of_the_original_is_known_before_it_reaches_them() {
 }
 
 #[test]
-fn what_ends_servers_of_the_original_is_refused_also_by_a_leader() {
+fn a_leader_rejects_requests_fatal_to_java() {
     let mut server = Server::new();
-    let mut says = |op, body: &[u8]| match TxnRecord::decode(&server.does(op, body, &[])).unwrap().txn {
+    let mut result_of = |op, body: &[u8]| match TxnRecord::decode(&server.execute(op, body, &[])).unwrap().txn {
         Txn::Error { err } => ErrorCode(err),
         _ => ErrorCode::OK,
     };
     let stats = "/zookeeper/quota/a/zookeeper_stats";
     let set = |data| SetDataRequest { path: Some(stats.into()), data, version: -1 }.to_bytes();
-    assert_eq!(says(OpCode::CREATE, &create("/zookeeper/zookeeper_limits", 1, "world")), ErrorCode::BAD_ARGUMENTS);
-    assert_eq!(says(OpCode::CREATE, &create("/zookeeper/quota/a", 0, "world")), ErrorCode::OK);
+    assert_eq!(result_of(OpCode::CREATE, &create("/zookeeper/zookeeper_limits", 1, "world")), ErrorCode::BAD_ARGUMENTS);
+    assert_eq!(result_of(OpCode::CREATE, &create("/zookeeper/quota/a", 0, "world")), ErrorCode::OK);
     let acl = Some(vec![AclEntry { perms: 31, scheme: Some("world".into()), id: Some("anyone".into()) }]);
     let empty = CreateRequest { path: Some(stats.into()), data: Some(b""), acl, flags: 0 };
-    assert_eq!(says(OpCode::CREATE, &empty.to_bytes()), ErrorCode::OK);
-    assert_eq!(says(OpCode::SET_DATA, &set(Some(b"x"))), ErrorCode::BAD_ARGUMENTS);
-    assert_eq!(says(OpCode::SET_DATA, &set(None)), ErrorCode::BAD_ARGUMENTS);
-    assert_eq!(says(OpCode::SET_DATA, &set(Some(b"count=1,bytes=2"))), ErrorCode::OK);
+    assert_eq!(result_of(OpCode::CREATE, &empty.to_bytes()), ErrorCode::OK);
+    assert_eq!(result_of(OpCode::SET_DATA, &set(Some(b"x"))), ErrorCode::BAD_ARGUMENTS);
+    assert_eq!(result_of(OpCode::SET_DATA, &set(None)), ErrorCode::BAD_ARGUMENTS);
+    assert_eq!(result_of(OpCode::SET_DATA, &set(Some(b"count=1,bytes=2"))), ErrorCode::OK);
 }
 
 #[test]
@@ -272,9 +274,9 @@ fn bounded_writes_above_a_soft_quota_share_a_line_in_the_log() {
         let acl = vec![AclEntry { perms: 31, scheme: Some("world".into()), id: Some("anyone".into()) }];
         let request =
             CreateRequest { path: Some(path.as_str().into()), data: Some(data.as_bytes()), acl: Some(acl), flags: 0 };
-        server.does(OpCode::CREATE, &request.to_bytes(), &[]);
+        server.execute(OpCode::CREATE, &request.to_bytes(), &[]);
     }
-    (0..100).for_each(|n| drop(server.does(OpCode::CREATE, &create(&format!("/q/{n}"), 0, "world"), &[])));
+    (0..100).for_each(|n| drop(server.execute(OpCode::CREATE, &create(&format!("/q/{n}"), 0, "world"), &[])));
     assert!(server.tree.get("/q/99").is_some());
     assert_eq!(server.engine.soft_quota.pass(60_000), Some(99));
 }

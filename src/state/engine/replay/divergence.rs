@@ -1,8 +1,8 @@
 //! Decides whether digest mismatches mean that the tree is not the one that the log was written for.
 //!
-//! The tree digest is a sum over nodes, so the difference between the logged digest and ours stays constant until a transaction
-//! touches a node on which the two disagree. A change of the difference is harmless if it has one of the causes known from
-//! Apache ZooKeeper, or if it is undone by the end of the log:
+//! The tree digest is a sum over nodes, so the difference between the logged digest and ours stays constant until a
+//! transaction touches a node on which the two disagree. A change of the difference is harmless if it has one of the
+//! causes known from Apache ZooKeeper, or if it is undone by the end of the log:
 //!
 //! - A Java server hashes paths in its default charset, which may not be UTF-8.
 //! - After setData or setACL on `/`, a Java server's digest of the root depends on the name last used for it.
@@ -30,7 +30,7 @@ pub(crate) struct Divergence {
     compared: Option<Zxid>,
     /// The last difference that was harmless.
     harmless: u64,
-    /// Since which transaction the difference has been another one.
+    /// The transaction since which the difference has not been harmless.
     since: Option<Zxid>,
 }
 

@@ -12,8 +12,8 @@ fn empty() -> Replay {
     replay
 }
 
-/// A log with the digests of the server that wrote it. Each step is the epoch, a path that is created (or set, if it exists),
-/// and by how much the logged digest is off.
+/// A log with the digests of the server that wrote it. Each step is the epoch, a path that is created (or set, if it
+/// exists), and by how much the logged digest is off.
 fn log_of(steps: &[(u32, &'static str, i64)]) -> Vec<TxnRecord<'static>> {
     let mut tree = empty().tree;
     let record = |((epoch, path, off), counter): (&(u32, &'static str, i64), u32)| {

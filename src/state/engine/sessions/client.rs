@@ -1,5 +1,5 @@
-//! What a server knows of a session's client beyond its current connection. Reactors write it, and the core reads it.
-//! Expiry must not depend on it.
+//! The client's last address and watch receipts, which outlive a session's connection. Reactors write them, and the
+//! core reads them. Expiry must not depend on them.
 
 use super::SessionTable;
 use crate::wire::proto::Zxid;
@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU64, Ordering::Relaxed};
 /// No field is ordered with another access.
 #[derive(Debug, Default)]
 pub(crate) struct ClientRecord {
-    /// The address of the last connection to this server; port 0 if there was none. Two handshakes at the same instant can mix
-    /// their addresses, so it serves only the log.
+    /// The address of the last connection to this server; port 0 if there was none. Two handshakes at the same instant
+    /// can mix their addresses, so it serves only the log.
     ip: [AtomicU64; 2],
     port: AtomicU16,
     /// The client has received its watch events up to this zxid. A stale value only repeats more events.
@@ -69,7 +69,7 @@ impl SessionTable {
 
     /// The receipts of this server's clients that are new since the last call.
     pub(crate) fn take_receipts(&self) -> Vec<(SessionId, Zxid)> {
-        let mut receipts = Vec::from_iter(self.here.iter().filter_map(|id| {
+        let mut receipts = Vec::from_iter(self.recently_connected.iter().filter_map(|id| {
             let client = &self.sessions.get(id)?.touch.client;
             Some((*id, client.received())).filter(|(_, zxid)| client.share(*zxid))
         }));
@@ -84,7 +84,7 @@ impl SessionTable {
         session.touch.client.share(zxid)
     }
 
-    /// Keeps what the table of the previous role knew.
+    /// Copies the receipts and addresses from the table of the previous role.
     pub(crate) fn copy_client_records(&self, old: &SessionTable, me: u64) {
         for (id, session) in &self.sessions {
             if let Some(before) = old.sessions.get(id) {
