@@ -3,9 +3,9 @@
 
 mod broadcast;
 mod discovery;
-mod doubts;
+mod leadership_check;
+mod missing_voters;
 mod safeguards;
-mod shortfall;
 
 use super::packet::put_history;
 use super::{History, LinkId, Output, Packet, Plan, Rejection, ServerId, Times, Violation, Voters, kind};
@@ -14,10 +14,10 @@ use crate::mutant::{self, Mutant};
 use crate::wire::jute::Reader;
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
-use doubts::LeadershipChecks;
+use leadership_check::LeadershipChecks;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub use doubts::Client;
+pub use leadership_check::Client;
 pub(crate) use safeguards::{Safeguards, Shortfall};
 
 /// The leader steps down when only this many zxids of its epoch are left, so that the counter never overflows.

@@ -4,7 +4,7 @@
 //! At NEWLEADER, the learner makes the synchronized history durable, then `currentEpoch`, and only then sends the ACK
 //! (D3). It acknowledges a proposal only after that ACK, and only when the proposal is durable (D2).
 
-use super::observers::Observers;
+use super::observer_master::Observers;
 use super::{History, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
 use crate::disk::{EpochFile, Epochs};
 use crate::mutant::{self, Mutant};

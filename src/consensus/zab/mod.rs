@@ -13,7 +13,7 @@ mod leader_tests;
 mod learner;
 #[cfg(test)]
 mod learner_tests;
-mod observers;
+mod observer_master;
 pub mod packet;
 mod rejection;
 mod voters;

@@ -11,7 +11,7 @@ pub mod digest;
 mod index;
 mod node;
 mod quota;
-mod recent;
+mod recent_changes;
 mod restore;
 mod sequences;
 mod walk;
@@ -22,7 +22,7 @@ pub use apply::Outcome;
 pub use change::{Audience, Change, ChangeKind};
 pub use node::{Node, NodeId, Owner, OwnerRules};
 pub use quota::{Exceeded, Quota};
-pub(crate) use recent::PastChange;
+pub(crate) use recent_changes::PastChange;
 pub use restore::RestoreError;
 pub(crate) use sequences::{SEQUENCE_RESERVE, is_sequence_exhausted};
 pub use walk::{SnapshotWalk, Walk};
@@ -59,7 +59,7 @@ pub struct Tree {
     digest: u64,
     data_size: u64,
     restoring: restore::Restoring,
-    recent: Option<Box<recent::RecentChanges>>,
+    recent: Option<Box<recent_changes::RecentChanges>>,
 }
 
 impl Tree {

@@ -1,5 +1,5 @@
 mod discovery;
-mod doubts;
+mod leadership_check;
 mod oracle;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! create, create2, createContainer, createTTL. The operation decides between plain, container and TTL; the flags
 //! decide ephemeral and sequential.
 
-use super::fatal::is_fatal_to_create;
+use super::fatal_to_java::is_fatal_to_create;
 use super::{AclOf, Engine, NodeView, Refusal, Request, TxnContext, Undecodable, new_stat, validate_quota_text};
 use crate::security::auth::IndexedAcl;
 use crate::state::tree::{CONTAINER_OWNER, Owner, TTL_MAX_MS, TTL_OWNER, is_sequence_exhausted};

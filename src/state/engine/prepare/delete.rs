@@ -1,6 +1,6 @@
 //! delete and deleteContainer, the latter only for the server's own reaper.
 
-use super::fatal::is_fatal_to_delete;
+use super::fatal_to_java::is_fatal_to_delete;
 use super::{Engine, Refusal, TxnContext, next_version};
 use crate::state::tree::Owner;
 use crate::wire::proto::records::PathVersionRequest;

@@ -4,7 +4,7 @@
 
 mod create;
 mod delete;
-mod fatal;
+mod fatal_to_java;
 mod multi;
 mod reconfig;
 mod session;
@@ -92,13 +92,13 @@ pub(crate) fn unfit(op: OpCode, body: &[u8], field_max: usize) -> Option<ErrorCo
             }
         }
         OpCode::DELETE => match request.decode::<PathVersionRequest<'_>>() {
-            Ok(delete) if delete.path.as_deref().is_some_and(fatal::is_fatal_to_delete) => {
+            Ok(delete) if delete.path.as_deref().is_some_and(fatal_to_java::is_fatal_to_delete) => {
                 return Some(ErrorCode::BAD_ARGUMENTS);
             }
             decoded => decoded.map(drop).map_err(Undecodable::from),
         },
         OpCode::SET_DATA => match request.decode::<SetDataRequest<'_>>() {
-            Ok(set) if set.path.as_deref().is_some_and(|path| fatal::is_fatal_to_set(path, set.data)) => {
+            Ok(set) if set.path.as_deref().is_some_and(|path| fatal_to_java::is_fatal_to_set(path, set.data)) => {
                 return Some(ErrorCode::BAD_ARGUMENTS);
             }
             decoded => decoded.map(drop).map_err(Undecodable::from),
@@ -332,7 +332,7 @@ fn validate_quota_text(full: &str, data: Option<&[u8]>) -> Result<(), Refusal> {
         .filter(|below| below.starts_with('/'))
         .and_then(|below| below.rsplit('/').next());
     let has_names = |text: &[u8]| !text.split(|byte| b",;".contains(byte)).any(|pair| pair.starts_with(b"="));
-    let is_valid = |text: &[u8]| text.len() <= QUOTA_TEXT_MAX && fatal::is_statistics(text) && has_names(text);
+    let is_valid = |text: &[u8]| text.len() <= QUOTA_TEXT_MAX && fatal_to_java::is_statistics(text) && has_names(text);
     match name {
         Some(path::QUOTA_LIMITS | path::QUOTA_STATS) if !data.is_some_and(is_valid) => Err(ErrorCode::BAD_ARGUMENTS),
         _ => Ok(()),

@@ -2,7 +2,7 @@
 //! operation is validated (`org.apache.zookeeper.MultiOperationRecord`).
 
 use super::create::{Create, Mode};
-use super::fatal::{is_fatal_to_delete, is_fatal_to_set};
+use super::fatal_to_java::{is_fatal_to_delete, is_fatal_to_set};
 use super::{Engine, Refusal, TxnContext, Undecodable};
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_length};
 use crate::wire::proto::records::{

@@ -1,6 +1,6 @@
 //! setData, setACL, and check, which changes nothing and occurs only inside a multi.
 
-use super::fatal::is_fatal_to_set;
+use super::fatal_to_java::is_fatal_to_set;
 use super::{AclOf, Engine, NodeView, Refusal, TxnContext, next_version, validate_quota_text};
 use crate::security::auth::IndexedAcl;
 use crate::wire::proto::records::{PathVersionRequest, SetAclRequest, SetDataRequest};
