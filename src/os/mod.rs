@@ -3,5 +3,14 @@
 //! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 
 pub mod clock;
+pub(crate) mod log_limit;
 pub mod memory;
+pub(crate) mod resolver;
 pub mod signals;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Locks a mutex, even if a thread has panicked while holding it.
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

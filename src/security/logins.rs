@@ -5,9 +5,13 @@ use crate::config::{Config, LoginModule};
 use crate::security::auth::sasl::{Logins, Mechanism};
 use crate::security::jaas::{self, USER};
 use crate::security::kerberos::protocol::Surroundings;
-use crate::server::ServerError;
 use std::collections::HashMap;
 use std::sync::Arc;
+
+/// Why the credentials cannot be loaded. The message names the setting or the file.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct LoginError(pub String);
 
 /// Names and passwords of a section, as `user_name="password"`.
 fn users(modules: Vec<LoginModule>) -> HashMap<String, String> {
@@ -32,10 +36,10 @@ pub enum Identity {
 }
 
 /// Loads the credentials for both directions of quorum authentication.
-pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), ServerError> {
+pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), LoginError> {
     let modules_of = |name: &String| {
         section(config, name)?.ok_or_else(|| {
-            ServerError::Unsupported(format!(
+            LoginError(format!(
                 "quorum.auth.enableSasl needs a section {name} in the JAAS file (-Djava.security.auth.login.config)"
             ))
         })
@@ -63,12 +67,12 @@ pub fn of_members(config: &Config) -> Result<(Admission, Option<Identity>), Serv
     Ok((admission, identity))
 }
 
-fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, ServerError> {
-    jaas::section(config, name).map_err(ServerError::Unsupported)
+fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, LoginError> {
+    jaas::section(config, name).map_err(LoginError)
 }
 
 /// Loads the credentials for authenticating clients. Returns `None` if SASL is not configured.
-pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, ServerError> {
+pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, LoginError> {
     let Some(modules) = section(config, &config.sasl_server_config)? else {
         if let Some(file) = jaas::file(config) {
             tracing::warn!(

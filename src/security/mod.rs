@@ -3,6 +3,7 @@
 //! Servers and clients share this layer. It must not depend on either.
 
 pub mod auth;
+pub(crate) mod digest_nonce;
 pub(crate) mod jaas;
 pub(crate) mod kerberos;
 pub(crate) mod logins;

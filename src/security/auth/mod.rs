@@ -3,25 +3,25 @@
 //!
 //! Must not depend on sockets, clocks, the data tree or `config`; the caller supplies plain values.
 
+mod acl_index;
 mod digest;
 pub mod digest_md5;
-mod index;
 mod ip;
 mod java_regex;
 pub use super::kerberos::protocol as kerberos;
 pub(crate) mod key;
 pub mod names;
+mod permission_cache;
 pub mod sasl;
-mod verdicts;
 mod x500;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use acl_index::IndexedAcl;
 pub use digest::{Algorithm, UnknownAlgorithm};
-pub(crate) use index::IndexedAcl;
 pub use ip::identity as ip_identity;
-pub use verdicts::Verdicts;
+pub use permission_cache::Verdicts;
 
 use crate::wire::jute::lossy;
 use crate::wire::proto::ErrorCode;

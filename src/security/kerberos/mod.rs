@@ -10,6 +10,7 @@ pub(crate) mod service;
 mod ticket_cache;
 mod transport;
 
+pub(crate) use super::digest_nonce::nonce;
 pub(crate) use kdc::{Failure, Kdcs};
 pub(crate) use keytab::Keytab;
 #[cfg(test)]
@@ -32,12 +33,6 @@ pub(crate) fn now_s() -> i64 {
 
 fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// A nonce for DIGEST-MD5.
-pub(crate) fn nonce() -> String {
-    use base64::Engine as _;
-    base64::engine::general_purpose::STANDARD.encode(rand::random::<[u8; 30]>())
 }
 
 /// The realm of `name@REALM`.

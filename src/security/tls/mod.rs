@@ -1,18 +1,18 @@
 //! Builds TLS configurations from the key stores, trust stores and settings. The server's ports and the client commands
 //! share them. Rustls runs the protocol; OpenSSL validates certificates and handles signatures.
 //!
-//! Must not depend on the server or on any ZooKeeper protocol; it uses only `config` and `printable`.
+//! Must not depend on the server or on any ZooKeeper protocol; it uses only `config`, `os` and `printable`.
 
 mod certificate;
+mod certificate_policies;
+mod cipher_suites;
 mod dial;
+mod distinguished_name;
 mod download;
 mod jks;
-mod keys;
-mod names;
+mod own_keys;
 mod pem;
 mod pkcs12;
-mod policies;
-mod provider;
 mod revocation;
 mod signatures;
 mod stores;
@@ -20,17 +20,19 @@ mod stores;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
-mod trust;
+mod verify_certificate;
+mod verify_host_name;
 
 pub use dial::Dialler;
-pub(crate) use keys::expiries;
-pub(crate) use names::check_peer;
-pub use names::{Rules, check_host, rfc2253};
-pub(crate) use trust::explain;
+pub use distinguished_name::rfc2253;
+pub(crate) use own_keys::expiries;
+pub(crate) use verify_certificate::explain;
+pub(crate) use verify_host_name::check_peer;
+pub use verify_host_name::{Rules, check_host};
 
 use crate::config::{ClientAuth, Config};
-use keys::Keys;
-use provider::algorithms;
+use cipher_suites::algorithms;
+use own_keys::Keys;
 use revocation::Revocation;
 use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
@@ -39,7 +41,7 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stores::Store;
-use trust::{Policy, Trust};
+use verify_certificate::{Policy, Trust};
 
 /// The first byte of a TLS connection.
 pub const HANDSHAKE: u8 = 0x16;

@@ -4,7 +4,7 @@
 
 use super::certificate::Certificate;
 use super::download::{self, Cache};
-use super::trust::store_of;
+use super::verify_certificate::store_of;
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::ocsp::{OcspCertId, OcspCertStatus, OcspFlag, OcspRequest, OcspResponse};

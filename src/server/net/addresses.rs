@@ -1,7 +1,7 @@
 //! Binds and connects sockets. Must not depend on a protocol.
 
-use crate::config::address_literal;
-use crate::server::net::names;
+use crate::os::resolver::is_link_local;
+pub(in crate::server) use crate::os::resolver::{look_up, look_up_quickly};
 use crate::server::thread;
 use socket2::{Domain, Socket, Type};
 use std::io;
@@ -11,30 +11,6 @@ use std::time::Duration;
 
 /// How much earlier an address is dialled than the next one.
 const HEAD_START: Duration = Duration::from_millis(250);
-
-/// The addresses of a host, IPv4 before IPv6.
-pub(crate) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
-    look_up_within(host, port, names::LOOKUP_TIMEOUT)
-}
-
-/// [`look_up`] for a failover, which a slow resolver must not delay. The caller retries if an address is outdated.
-pub(in crate::server) fn look_up_quickly(host: &str, port: u16) -> Vec<SocketAddr> {
-    look_up_within(host, port, names::SHORT_TIMEOUT)
-}
-
-fn look_up_within(host: &str, port: u16, timeout: Duration) -> Vec<SocketAddr> {
-    let mut addresses = match address_literal(host) {
-        // Only a link-local address needs its zone, which the C library translates.
-        Some(address) if !(is_link_local(address) && host.contains('%')) => vec![SocketAddr::new(address, 0)],
-        _ => names::resolve(host, timeout),
-    };
-    addresses.iter_mut().for_each(|address| address.set_port(port));
-    addresses
-}
-
-fn is_link_local(address: IpAddr) -> bool {
-    matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
-}
 
 /// A link-local address can be bound only together with its interface, which the configuration does not keep.
 fn with_interface(address: SocketAddr) -> SocketAddr {
@@ -127,28 +103,6 @@ mod tests {
     use super::*;
 
     const HOME: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
-    #[test]
-    fn literals_need_no_lookup_and_localhost_is_ipv4_first() {
-        assert_eq!(look_up("::1", 7), ["[::1]:7".parse().unwrap()]);
-        assert_eq!(look_up("localhost", 7)[0], "127.0.0.1:7".parse().unwrap());
-    }
-
-    #[test]
-    fn addresses_have_every_form_that_java_takes() {
-        for (text, address) in [
-            ("127.1", "127.0.0.1"),
-            ("127.000.000.010", "127.0.0.10"),
-            ("2130706433", "127.0.0.1"),
-            ("0", "0.0.0.0"),
-            ("::1%lo", "::1"),
-        ] {
-            assert_eq!(look_up(text, 7)[0].ip().to_string(), address);
-        }
-        for name in ["", "1.2.3.256", "256.1", "1.2.3.4.5", "1..2", "+1", "zk1"] {
-            assert_eq!(address_literal(name), None, "{name}");
-        }
-    }
 
     #[test]
     fn of_several_addresses_one_that_answers_is_enough() {

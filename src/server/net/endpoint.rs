@@ -1,7 +1,7 @@
 //! A port that a server listens on. The module that owns the port describes it, and both the start and `oxkeeper check`
 //! use that description. Must not depend on a protocol.
 
-use super::addresses::look_up;
+use crate::os::resolver::look_up;
 use std::io;
 use std::net::SocketAddr;
 

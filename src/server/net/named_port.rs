@@ -2,9 +2,9 @@
 //! there too. Earlier addresses stay open, because the new answer may be wrong and callers may have cached the old one.
 //! Must not depend on a protocol.
 
-use super::log_limit::LogLimit;
-use super::names;
 use super::own_names::{RETRY_PAUSE, is_name};
+use crate::os::log_limit::LogLimit;
+use crate::os::resolver;
 use crate::server::thread;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -32,7 +32,7 @@ pub(in crate::server) fn follow(
     let (host, warnings) = (host.to_owned(), LogLimit::<()>::default());
     let run = move || {
         while is_open() {
-            let mut found = names::refresh(&host);
+            let mut found = resolver::refresh(&host);
             found.iter_mut().for_each(|address| address.set_port(port));
             match extend(&mut bound, &found, &listen) {
                 Ok(None) => {}

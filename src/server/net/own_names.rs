@@ -1,9 +1,10 @@
 //! Waits for this server's own host names at startup. After a pod or a virtual machine has moved, its name can resolve
 //! to the previous address until the DNS caches expire.
 
-use super::addresses::{look_up, socket_at};
+use super::addresses::socket_at;
 use crate::config::{Config, Properties};
-use crate::server::net::log_limit::LogLimit;
+use crate::os::log_limit::LogLimit;
+use crate::os::resolver::look_up;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};

@@ -6,12 +6,12 @@ mod tickets;
 pub use tickets::Tickets;
 
 use crate::config::{Config, LoginModule};
+use crate::os::resolver::look_up;
 use crate::security::auth::names::NameRules;
 use crate::security::auth::sasl::Mechanism;
 use crate::security::kerberos::protocol::{Key, Surroundings};
 use crate::security::kerberos::{Keytab, Krb5Conf, Krb5Source, now_s};
-use crate::server::ServerError;
-use crate::server::net::addresses::look_up;
+use crate::security::logins::LoginError;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -19,12 +19,12 @@ use std::time::{Duration, Instant};
 /// Bounds the caches that have an entry per host. A peer can claim any host name in its initial election message.
 const HOSTS_MAX: usize = 512;
 
-fn refused(why: impl std::fmt::Display) -> ServerError {
-    ServerError::Unsupported(format!("Kerberos: {why}"))
+fn refused(why: impl std::fmt::Display) -> LoginError {
+    LoginError(format!("Kerberos: {why}"))
 }
 
 /// The keytab that a `Krb5LoginModule` names, and krb5.conf.
-fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, Krb5Conf), ServerError> {
+fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, Krb5Conf), LoginError> {
     let (conf, file) = (Krb5Source::new(config).read(), &config.krb5_config_file);
     for problem in &conf.problems {
         tracing::warn!(problem, "problem in the Kerberos configuration");
@@ -51,7 +51,7 @@ fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, Krb5Conf), Se
 }
 
 /// The SASL mechanism of the client port, configured by a `Krb5LoginModule`.
-pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, ServerError> {
+pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, LoginError> {
     let (keytab, conf) = login(config, module)?;
     let (removes_host, removes_realm) = (config.kerberos_remove_host, config.kerberos_remove_realm);
     if conf.default_realm().is_none() && (removes_host || removes_realm) {
@@ -65,7 +65,7 @@ pub fn mechanism(config: &Config, module: &LoginModule) -> Result<Mechanism, Ser
 }
 
 /// The keys and the replay cache for verifying the tickets of other members.
-pub fn of_members(config: &Config, module: &LoginModule) -> Result<Box<dyn Surroundings>, ServerError> {
+pub fn of_members(config: &Config, module: &LoginModule) -> Result<Box<dyn Surroundings>, LoginError> {
     let (keytab, conf) = login(config, module)?;
     Ok(Box::new(Environment::new(keytab, &conf)))
 }

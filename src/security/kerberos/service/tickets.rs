@@ -4,10 +4,11 @@
 
 use super::{HOSTS_MAX, login, refused};
 use crate::config::{Config, LoginModule};
+use crate::os::locked;
+use crate::os::resolver::look_up;
 use crate::security::kerberos::protocol::{Denial, Key, Ticket};
 use crate::security::kerberos::{Failure, Kdcs, Keytab, Krb5Conf, Krb5Source, now_s, realm_of};
-use crate::server::net::addresses::look_up;
-use crate::server::{ServerError, locked};
+use crate::security::logins::LoginError;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -57,7 +58,7 @@ fn is_valid(ticket: &Ticket) -> bool {
 
 impl Tickets {
     /// Reads the settings of a `Krb5LoginModule`. Does not contact a KDC.
-    pub fn new(config: &Config, module: &LoginModule) -> Result<Self, ServerError> {
+    pub fn new(config: &Config, module: &LoginModule) -> Result<Self, LoginError> {
         let (keytab, conf) = login(config, module)?;
         let realm = realm_of(&keytab.principal);
         if conf.kdcs(realm).is_empty() && !conf.looks_up_kdcs() {

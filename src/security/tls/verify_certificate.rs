@@ -3,7 +3,7 @@
 
 use super::certificate::{CHAIN_MAX, Certificate};
 use super::revocation::Revocation;
-use super::{policies, signatures};
+use super::{certificate_policies, signatures};
 use openssl::asn1::{Asn1Object, Asn1OctetString, Asn1Time};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
@@ -200,7 +200,7 @@ impl Trust {
         for (certificate, weakness) in keys.chain(signatures) {
             weakness.check(certificate, self.policy.prefix, self.policy.allows_weak)?;
         }
-        policies::check(below_anchor)
+        certificate_policies::check(below_anchor)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Limits how often a recurring condition is logged, separately for each subject (a peer, an address, a host name).
 
-use crate::server::locked;
+use super::locked;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Mutex;
@@ -12,7 +12,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 
 /// Allows `LINES` log lines a minute for each subject.
 #[derive(Debug)]
-pub(in crate::server) struct LogLimit<K, const LINES: u32 = 1>(Mutex<HashMap<K, (Instant, u32)>>);
+pub(crate) struct LogLimit<K, const LINES: u32 = 1>(Mutex<HashMap<K, (Instant, u32)>>);
 
 impl<K, const LINES: u32> Default for LogLimit<K, LINES> {
     fn default() -> Self {

@@ -3,21 +3,46 @@
 //! A name is looked up on every use, because a member may restart with another address. A fresh answer always takes
 //! precedence over a cached address, which may belong to another server by now. Must not depend on a protocol.
 
+use super::locked;
 use super::log_limit::LogLimit;
-use crate::server::{locked, thread};
+use crate::config::address_literal;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long to wait for the resolver if the name has cached addresses.
-pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout during a failover, and after a failed lookup.
-pub(super) const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 /// [`refresh`] starts no lookup within this time after the previous one.
 const REFRESH_PAUSE: Duration = Duration::from_millis(1_500);
 /// The maximum number of cached names.
 const NAMES_MAX: usize = 1024;
+
+/// The addresses of a host, IPv4 before IPv6.
+pub(crate) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
+    look_up_within(host, port, LOOKUP_TIMEOUT)
+}
+
+/// [`look_up`] for a failover, which a slow resolver must not delay. The caller retries if an address is outdated.
+pub(crate) fn look_up_quickly(host: &str, port: u16) -> Vec<SocketAddr> {
+    look_up_within(host, port, SHORT_TIMEOUT)
+}
+
+fn look_up_within(host: &str, port: u16, timeout: Duration) -> Vec<SocketAddr> {
+    let mut addresses = match address_literal(host) {
+        // Only a link-local address needs its zone, which the C library translates.
+        Some(address) if !(is_link_local(address) && host.contains('%')) => vec![SocketAddr::new(address, 0)],
+        _ => resolve(host, timeout),
+    };
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    addresses
+}
+
+pub(crate) fn is_link_local(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
+}
 
 /// The cached lookups of a name. All addresses have port 0.
 #[derive(Default)]
@@ -82,13 +107,14 @@ fn begin<'a>(
             locked(&NAMES).entry(name).or_default().record(found);
             ANSWERED.notify_all();
         };
-        (entry.asked, entry.is_pending) = (Some(Instant::now()), thread("look-up".into(), lookup).is_ok());
+        let thread = std::thread::Builder::new().name("look-up".into()).spawn(lookup);
+        (entry.asked, entry.is_pending) = (Some(Instant::now()), thread.is_ok());
     }
     entry
 }
 
 /// The addresses of a name. Only the first lookup of a name is waited for longer than `timeout`.
-pub(super) fn resolve(host: &str, timeout: Duration) -> Vec<SocketAddr> {
+fn resolve(host: &str, timeout: Duration) -> Vec<SocketAddr> {
     resolve_with(host, timeout, system_lookup)
 }
 
@@ -124,18 +150,18 @@ fn resolve_with(
 }
 
 /// The addresses that a name had before its last change.
-pub(in crate::server) fn previous(host: &str) -> Vec<SocketAddr> {
+pub(crate) fn previous(host: &str) -> Vec<SocketAddr> {
     locked(&NAMES).get(host).map(|entry| entry.previous.clone()).unwrap_or_default()
 }
 
 /// Returns the last answer at once, and looks the name up again in the background.
-pub(in crate::server) fn refresh(host: &str) -> Vec<SocketAddr> {
+pub(crate) fn refresh(host: &str) -> Vec<SocketAddr> {
     begin(&mut locked(&NAMES), host, REFRESH_PAUSE, system_lookup).answer.clone()
 }
 
 /// Makes the peer of a dialled socket the fallback of the names that resolve to it. A connection to this host proves
 /// nothing: a name that wrongly resolves to loopback reaches this server's own port.
-pub(in crate::server) fn connected(socket: &TcpStream) {
+pub(crate) fn connected(socket: &TcpStream) {
     if let (Ok(own), Ok(peer)) = (socket.local_addr(), socket.peer_addr())
         && own.ip() != peer.ip()
     {
@@ -161,6 +187,28 @@ mod tests {
     fn answer(name: &str, found: &[u8]) -> Vec<SocketAddr> {
         let found = found.iter().copied().map(at).collect();
         resolve_with(name, Duration::MAX, |_| found)
+    }
+
+    #[test]
+    fn literals_need_no_lookup_and_localhost_is_ipv4_first() {
+        assert_eq!(look_up("::1", 7), ["[::1]:7".parse().unwrap()]);
+        assert_eq!(look_up("localhost", 7)[0], "127.0.0.1:7".parse().unwrap());
+    }
+
+    #[test]
+    fn addresses_have_every_form_that_java_takes() {
+        for (text, address) in [
+            ("127.1", "127.0.0.1"),
+            ("127.000.000.010", "127.0.0.10"),
+            ("2130706433", "127.0.0.1"),
+            ("0", "0.0.0.0"),
+            ("::1%lo", "::1"),
+        ] {
+            assert_eq!(look_up(text, 7)[0].ip().to_string(), address);
+        }
+        for name in ["", "1.2.3.256", "256.1", "1.2.3.4.5", "1..2", "+1", "zk1"] {
+            assert_eq!(address_literal(name), None, "{name}");
+        }
     }
 
     #[test]
