@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    match texts(std::env::args_os()) {
+    match utf8_arguments(std::env::args_os()) {
         Ok(arguments) => oxkeeper::run_command_line(&arguments, serve),
         Err(why) => {
             log_output::print_error(&why);
@@ -22,25 +22,28 @@ fn main() -> ExitCode {
 }
 
 /// Converts the arguments to strings. The error names the first one that is not valid UTF-8.
-fn texts(words: impl Iterator<Item = OsString>) -> Result<Vec<String>, String> {
-    let text = |word: OsString| word.into_string().map_err(|word| format!("{word:?}: the argument is not valid UTF-8"));
-    words.map(text).collect()
+fn utf8_arguments(arguments: impl Iterator<Item = OsString>) -> Result<Vec<String>, String> {
+    let text = |argument: OsString| {
+        argument.into_string().map_err(|argument| format!("{argument:?}: the argument is not valid UTF-8"))
+    };
+    arguments.map(text).collect()
 }
 
-fn serve(words: &[String], system: &SystemProperties) -> ExitCode {
+fn serve(arguments: &[String], system: &SystemProperties) -> ExitCode {
     oxkeeper::dev::end_with_parent();
     oxkeeper::log_to_stdout();
     log_output::start();
-    let code = start_and_run(words, system);
+    let code = start_and_run(arguments, system);
     log_output::flush();
     code
 }
 
-fn start_and_run(words: &[String], system: &SystemProperties) -> ExitCode {
-    take_descriptors();
+fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
+    raise_open_file_limit();
     oxkeeper::signals::answer_quit();
-    let ending = Ending::watch();
-    let config = if words.is_empty() { Config::embedded(system) } else { Config::from_arguments(words, system) };
+    let shutdown = Shutdown::watch();
+    let config =
+        if arguments.is_empty() { Config::embedded(system) } else { Config::from_arguments(arguments, system) };
     let config = match config {
         Ok(config) => config,
         Err(error) => {
@@ -51,11 +54,11 @@ fn start_and_run(words: &[String], system: &SystemProperties) -> ExitCode {
     config.log_notes();
     notify_systemd("STATUS=Loading the data");
     oxkeeper::server::wait_for_space(&config);
-    match Server::start(&config).and_then(|server| run(server, &ending)) {
+    match Server::start(&config).and_then(|server| run(server, &shutdown)) {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             // After a shutdown signal the process exits, instead of restarting and waiting for disk space.
-            if ending.state().code == 0 {
+            if shutdown.state().code == 0 {
                 oxkeeper::server::start_over(&error);
             }
             tracing::error!(%error, "fatal error, exiting");
@@ -93,7 +96,7 @@ const NOTIFY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Raises the open file limit to the hard limit, as a JVM does (`MaxFDLimit`). A shell's default is 1024, and each
 /// client connection needs one descriptor.
-fn take_descriptors() {
+fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
         tracing::warn!(%error, "cannot raise the open file limit (ulimit -n); each client connection needs one descriptor");
@@ -101,10 +104,10 @@ fn take_descriptors() {
 }
 
 /// How long a shutdown waits for the disk. systemd and Kubernetes kill the process after 30 s.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(20);
+const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 
 #[derive(Default)]
-struct Signalled {
+struct ShutdownState {
     /// Stops the server. `None` until the server has started.
     close: Option<Box<dyn FnOnce() + Send>>,
     /// The exit code: 128 plus the number of the received signal, as for a JVM. 0 until a signal arrives.
@@ -113,18 +116,18 @@ struct Signalled {
 
 /// Shuts the server down on a termination signal.
 #[derive(Clone, Default)]
-struct Ending(Arc<Mutex<Signalled>>);
+struct Shutdown(Arc<Mutex<ShutdownState>>);
 
-impl Ending {
+impl Shutdown {
     /// Starts the signal thread. This must precede the server's start, because PID 1 of a container receives only the
     /// signals that it handles. Until the server runs there is nothing to flush, so a signal exits at once.
-    fn watch() -> Ending {
-        let ending = Ending::default();
-        let here = ending.clone();
+    fn watch() -> Shutdown {
+        let shutdown = Shutdown::default();
+        let shared = shutdown.clone();
         std::thread::spawn(move || {
             let Ok(code) = oxkeeper::signals::wait() else { return };
             let close = {
-                let mut state = here.state();
+                let mut state = shared.state();
                 state.code = code;
                 state.close.take()
             };
@@ -137,28 +140,28 @@ impl Ending {
                 log_output::exit(code.into())
             };
             std::thread::spawn(move || {
-                std::thread::sleep(PATIENCE);
+                std::thread::sleep(SHUTDOWN_TIMEOUT);
                 end("shutdown timed out waiting for the disk");
             });
             if oxkeeper::signals::wait().is_ok() {
                 end("received a second signal during shutdown");
             }
         });
-        ending
+        shutdown
     }
 
-    fn state(&self) -> MutexGuard<'_, Signalled> {
+    fn state(&self) -> MutexGuard<'_, ShutdownState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Runs until a signal arrives or the transaction log fails. Returns the exit code.
-fn run(server: Server, ending: &Ending) -> Result<u8, ServerError> {
-    ending.state().close = Some(Box::new(server.closer()));
+fn run(server: Server, shutdown: &Shutdown) -> Result<u8, ServerError> {
+    shutdown.state().close = Some(Box::new(server.closer()));
     // A member is ready without a quorum, which cannot form before the other members have started.
     notify_systemd("READY=1\nSTATUS=The data is loaded and the ports are open");
     server.wait()?;
-    Ok(ending.state().code)
+    Ok(shutdown.state().code)
 }
 
 #[cfg(test)]
@@ -171,15 +174,16 @@ mod tests {
         let limit = getrlimit(Resource::Nofile);
         let lower = limit.maximum.map(|most| most.min(1024) - 1);
         setrlimit(Resource::Nofile, Rlimit { current: lower, ..limit }).unwrap();
-        take_descriptors();
+        raise_open_file_limit();
         assert_eq!(getrlimit(Resource::Nofile).current, limit.maximum);
     }
 
     #[test]
-    fn an_argument_that_is_no_text_is_named() {
-        let words =
-            |last: &[u8]| texts([&b"oxkeeper"[..], last].map(|word| OsString::from_vec(word.to_vec())).into_iter());
-        assert_eq!(words("zoo-é.cfg".as_bytes()), Ok(vec!["oxkeeper".into(), "zoo-é.cfg".into()]));
-        assert_eq!(words(b"zoo-\xe9.cfg"), Err("\"zoo-\\xE9.cfg\": the argument is not valid UTF-8".into()));
+    fn an_argument_that_is_not_utf8_is_reported() {
+        let arguments = |last: &[u8]| {
+            utf8_arguments([&b"oxkeeper"[..], last].map(|argument| OsString::from_vec(argument.to_vec())).into_iter())
+        };
+        assert_eq!(arguments("zoo-é.cfg".as_bytes()), Ok(vec!["oxkeeper".into(), "zoo-é.cfg".into()]));
+        assert_eq!(arguments(b"zoo-\xe9.cfg"), Err("\"zoo-\\xE9.cfg\": the argument is not valid UTF-8".into()));
     }
 }

@@ -93,7 +93,7 @@ pub struct ConnectionThrottle {
     tokens: i64,
     filled_at: Millis,
     drop_chance: f64,
-    drop_moved_at: Millis,
+    drop_adjusted_at: Millis,
 }
 
 impl ConnectionThrottle {
@@ -106,7 +106,7 @@ impl ConnectionThrottle {
             tokens: capacity,
             filled_at: now,
             drop_chance: 0.0,
-            drop_moved_at: now,
+            drop_adjusted_at: now,
         }
     }
 
@@ -118,7 +118,7 @@ impl ConnectionThrottle {
         }
         self.refill(now);
         if self.settings.freeze_time_ms != -1 {
-            self.move_drop_chance(now);
+            self.adjust_drop_chance(now);
             if chance < self.drop_chance {
                 return false;
             }
@@ -142,17 +142,17 @@ impl ConnectionThrottle {
         }
     }
 
-    fn move_drop_chance(&mut self, now: Millis) {
-        if now - self.drop_moved_at <= i64::from(self.settings.freeze_time_ms) {
+    fn adjust_drop_chance(&mut self, now: Millis) {
+        if now - self.drop_adjusted_at <= i64::from(self.settings.freeze_time_ms) {
             return;
         }
-        let little = (self.capacity as f64 * self.settings.decrease_ratio).round() as i64;
+        let deficit_max = (self.capacity as f64 * self.settings.decrease_ratio).round() as i64;
         if self.tokens == 0 && self.drop_chance < 1.0 {
             self.drop_chance = (self.drop_chance + self.settings.drop_increase).min(1.0);
-        } else if self.deficit() <= little {
+        } else if self.deficit() <= deficit_max {
             self.drop_chance = (self.drop_chance - self.settings.drop_decrease).max(0.0);
         }
-        self.drop_moved_at = now;
+        self.drop_adjusted_at = now;
     }
 
     /// Tokens that are missing in the bucket; the metric `connection_token_deficit`.
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_come_back_after_more_than_an_interval_and_never_beyond_the_bucket() {
+    fn tokens_are_refilled_after_more_than_an_interval_up_to_the_capacity() {
         let mut throttle = ConnectionThrottle::new(bucket(5), 0);
         admitted(&mut throttle, 5, 0);
         assert_eq!(admitted(&mut throttle, 20, 10), 0, "exactly one interval is not yet enough");
@@ -434,7 +434,7 @@ mod tests {
             ..bucket(1)
         };
         let mut throttle = ConnectionThrottle::new(settings, 0);
-        assert!(throttle.admit(SessionKind::Global, 0, 0.0), "a chance of 0 drops nobody");
+        assert!(throttle.admit(SessionKind::Global, 0, 0.0), "a probability of 0 drops no connection");
         for (now, expected) in [(100, 0.0), (101, 0.4), (150, 0.4), (202, 0.8), (303, 1.0), (404, 1.0)] {
             throttle.admit(SessionKind::Global, now, 0.999);
             assert_eq!(throttle.drop_chance(), expected, "at {now}");
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_of_sessions_cost_their_weight_of_a_bucket_that_is_weighed_too() {
+    fn session_weights_scale_the_costs_and_the_capacity() {
         let settings = ConnectionThrottleSettings { weights: Some(SessionWeights::new(3, 1, 2)), ..bucket(2) };
         let mut throttle = ConnectionThrottle::new(settings, 0);
         let mut cost = |kind| {
@@ -479,18 +479,22 @@ mod tests {
         assert_eq!(costs, [3, 2, 1]);
         assert_eq!(throttle.deficit(), 6, "2 tokens of weight 3");
         assert!(!throttle.admit(SessionKind::Local, 0, 0.0));
-        assert_eq!((0..20).filter(|_| throttle.admit(SessionKind::Local, 11, 0.0)).count(), 6, "6.6 came back, 6 fit");
+        assert_eq!(
+            (0..20).filter(|_| throttle.admit(SessionKind::Local, 11, 0.0)).count(),
+            6,
+            "6.6 are refilled, 6 fit"
+        );
     }
 
     #[test]
-    fn weights_are_put_right() {
+    fn invalid_weights_are_corrected() {
         let weights = |global, local, renewed| {
             let weights = SessionWeights::new(global, local, renewed);
             (weights.global, weights.local, weights.renewed)
         };
         assert_eq!(weights(3, 1, 2), (3, 1, 2));
         assert_eq!(weights(0, 0, 0), (3, 1, 2));
-        assert_eq!(weights(-1, 5, -1), (3, 5, 2), "a default stays below the local weight, as in the original");
+        assert_eq!(weights(-1, 5, -1), (3, 5, 2), "a default may be below the local weight, as in Java");
         assert_eq!(weights(2, 5, 3), (5, 5, 5));
     }
 
@@ -506,13 +510,13 @@ mod tests {
     }
 
     #[test]
-    fn the_entry_is_open_without_settings() {
+    fn the_default_throttle_admits_every_request() {
         let request = WaitingRequest { connection_gone: true, ..waiting(OpCode::GET_DATA) };
         assert_eq!(RequestThrottle::default().decide(&request, usize::MAX, i64::MAX), Entry::Submit);
     }
 
     #[test]
-    fn the_entry_stalls_at_the_limit() {
+    fn the_throttle_stalls_at_the_limit() {
         let throttle = RequestThrottle { max_requests: 10, ..Default::default() };
         let request = waiting(OpCode::GET_DATA);
         assert_eq!(throttle.decide(&request, 9, 6), Entry::Submit);
@@ -520,14 +524,14 @@ mod tests {
     }
 
     #[test]
-    fn stale_requests_are_dropped_at_the_entry() {
+    fn the_throttle_drops_stale_requests() {
         let throttle = RequestThrottle { max_requests: 10, stale_latency_check: true, ..Default::default() };
         let gone = WaitingRequest { connection_gone: true, ..waiting(OpCode::GET_DATA) };
         assert_eq!(throttle.decide(&gone, 0, 6), Entry::Drop);
         assert_eq!(throttle.decide(&waiting(OpCode::GET_DATA), 0, 1_000), Entry::Submit);
         assert_eq!(throttle.decide(&waiting(OpCode::GET_DATA), 0, 1_001), Entry::Drop);
         let closing = WaitingRequest { connection_gone: true, ..waiting(OpCode::CLOSE_SESSION) };
-        assert_eq!(throttle.decide(&closing, 0, 5_000), Entry::Submit, "closing outlives its connection");
+        assert_eq!(throttle.decide(&closing, 0, 5_000), Entry::Submit, "closeSession is never stale");
 
         let keep = RequestThrottle { drop_stale: false, ..throttle };
         assert_eq!(keep.decide(&gone, 0, 6), Entry::Submit);
@@ -542,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waited_too_long_is_answered_with_throttled_op() {
+    fn a_request_that_waited_too_long_gets_throttled_op() {
         let throttle = RequestThrottle { throttled_op_wait_ms: 100, ..Default::default() };
         assert_eq!(throttle.decide(&waiting(OpCode::GET_DATA), 0, 105), Entry::Submit);
         assert_eq!(throttle.decide(&waiting(OpCode::GET_DATA), 0, 106), Entry::SubmitThrottled);

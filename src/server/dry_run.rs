@@ -175,11 +175,11 @@ fn compare_members(config: &Config, own: &[Endpoint]) -> Result<(), ServerError>
 }
 
 #[cfg(test)]
-pub(super) fn assert_foreseen(config: &Config, refusal: Option<&ServerError>) {
+pub(super) fn assert_dry_run_fails_too(config: &Config, refusal: Option<&ServerError>) {
     let dirs = crate::disk::Dirs::new(&config.data_dir, Some(&config.data_log_dir));
     // `oxkeeper check` accepts a locked directory, because it assumes that the running server will be stopped first.
     if let Some(refusal) = refusal.filter(|_| !crate::disk::FolderLock::is_taken(&dirs.snapshots)) {
-        let rehearsed = rehearse_recovery(config, false).and_then(|data| rehearse_settings(&data.config, false));
-        assert!(rehearsed.is_err(), "oxkeeper check accepts what a start refuses: {refusal}");
+        let result = rehearse_recovery(config, false).and_then(|data| rehearse_settings(&data.config, false));
+        assert!(result.is_err(), "oxkeeper check accepts what a start refuses: {refusal}");
     }
 }

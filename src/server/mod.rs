@@ -123,7 +123,7 @@ impl Server {
         let started = Self::try_start(config);
         // Every configuration that a unit test sees refused must also be refused by `oxkeeper check`.
         #[cfg(test)]
-        dry_run::assert_foreseen(config, started.as_ref().err());
+        dry_run::assert_dry_run_fails_too(config, started.as_ref().err());
         started
     }
 

@@ -1,7 +1,7 @@
 //! `jvm.pause.monitor`: a thread that sleeps, and reports by how much it overslept (`JvmPauseMonitor`). It only
 //! reports; no timeout may depend on it.
 
-use super::disk_threads::disk_metrics::Measures;
+use super::disk_threads::disk_metrics::DiskMetrics;
 use super::{ServerError, thread};
 use crate::config::Config;
 use crate::telemetry::metrics;
@@ -14,7 +14,7 @@ const CAUSES: &str =
 /// Starts the thread if it is enabled.
 pub(super) fn start(
     config: &Config,
-    measures: Arc<Measures>,
+    disk_metrics: Arc<DiskMetrics>,
     is_closed: impl Fn() -> bool + Send + 'static,
 ) -> Result<(), ServerError> {
     if !config.jvm_pause_monitor {
@@ -28,7 +28,7 @@ pub(super) fn start(
             std::thread::sleep(sleep);
             let before = std::mem::replace(&mut woke, Instant::now());
             let pause_ms = (woke - before).saturating_sub(sleep).as_millis() as i64;
-            measures.with(|readings| readings.record(metrics::JVM_PAUSE_TIME_MS, pause_ms));
+            disk_metrics.with(|readings| readings.record(metrics::JVM_PAUSE_TIME_MS, pause_ms));
             if pause_ms > warn_ms {
                 tracing::warn!("Detected pause of approximately {pause_ms} ms: {CAUSES}");
             } else if pause_ms > info_ms {

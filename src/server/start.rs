@@ -1,13 +1,13 @@
 //! Starts a server: loads the data, opens the ports, and connects the threads to the driver.
 //! Nothing but `Server` may depend on this module.
 
-use super::admin::command_runner::{TRACE_MASK, Words};
+use super::admin::command_runner::{CommandRunner, TRACE_MASK};
 use super::admin::http::{AdminServer, Running};
 use super::admin::monitor::Monitor;
 use super::admin::scrape;
 use super::clients::{self, Ports};
 use super::disk_threads::audit_log::AuditLog;
-use super::disk_threads::disk_metrics::Measures;
+use super::disk_threads::disk_metrics::DiskMetrics;
 use super::disk_threads::log_thread::Log;
 use super::disk_threads::lost_files::Rescue;
 use super::disk_threads::snapshots::Snapshotter;
@@ -37,7 +37,7 @@ pub(super) struct Loaded {
     pub driver: Arc<Driver>,
     pub log: Arc<Log>,
     pub snapshotter: Arc<Snapshotter>,
-    pub measures: Arc<Measures>,
+    pub disk_metrics: Arc<DiskMetrics>,
     rescue: Arc<Rescue>,
     times: LoadTimes,
 }
@@ -51,31 +51,31 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let metrics_page = scrape::listen(config)?;
     let trace_mask = Arc::new(AtomicI64::new(TRACE_MASK));
     let admin = AdminServer::start(config, policy.clone(), trace_mask.clone())?;
-    let Loaded { config, driver, log, snapshotter, measures, rescue, times } = load(config, clock, &policy, audit)?;
+    let Loaded { config, driver, log, snapshotter, disk_metrics, rescue, times } = load(config, clock, &policy, audit)?;
     let (config, storage, zxid) = (&config, snapshotter.storage(), driver.tree.read(Tree::zxid));
 
     let ports = Ports::open(config)?;
     let (address, secure_address) = (ports.address, ports.secure_address);
-    let monitor = Monitor::new(config, driver.clone(), measures.clone(), times);
+    let monitor = Monitor::new(config, driver.clone(), disk_metrics.clone(), times);
     let port = config.client_port.map_or(-1, |_| i32::from(address.port()));
-    let words = Arc::new(Words::new(config, port, storage.dirs().clone(), monitor.clone(), trace_mask));
+    let runner = Arc::new(CommandRunner::new(config, port, storage.dirs().clone(), monitor.clone(), trace_mask));
     let budget = clients::budgets::start(config, storage.dirs(), driver.clone())?;
     let settings = clients::reactor_settings(config, storage.field_max(), (policy, logins), budget.clone(), &driver);
 
     let (writing, (client_ports, moves)) = (log.clone(), net::port_moves::PortMoves::new(config));
     let log_thread = thread("log".into(), move || writing.run())?;
-    let timer_thread = driver.start(log.clone(), snapshotter.clone(), measures.clone(), client_ports)?;
-    ports.serve(config, settings, &driver, &words, moves)?;
+    let timer_thread = driver.start(log.clone(), snapshotter.clone(), disk_metrics.clone(), client_ports)?;
+    ports.serve(config, settings, &driver, &runner, moves)?;
     let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
     disk_threads::autopurge::start(config, snapshotter.clone(), budget)?;
     rescue.start()?;
     let closing = snapshotter.clone();
-    super::pause_monitor::start(config, measures.clone(), move || closing.is_closed())?;
-    disk_threads::scrubber::start(driver.clone(), log, snapshotter.clone(), measures.clone())?;
+    super::pause_monitor::start(config, disk_metrics.clone(), move || closing.is_closed())?;
+    disk_threads::scrubber::start(driver.clone(), log, snapshotter.clone(), disk_metrics.clone())?;
     if let Some(admin) = &admin {
         let (owners, digest, ensemble) = (storage.owner_rules(), config.digest_enabled, config.is_quorum());
         let (driver, snapshotter) = (driver.clone(), snapshotter.clone());
-        admin.set_running(Running { words, driver, snapshotter, monitor, measures, owners, digest, ensemble });
+        admin.set_running(Running { runner, driver, snapshotter, monitor, disk_metrics, owners, digest, ensemble });
     }
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -159,16 +159,17 @@ pub(super) fn load(
         Member::new(Settings::new(&config, reactors as u16, provider_of(&config)), recovered, rand::random(), now);
     let driver = Arc::new(Driver::new((member, data.tree), membership, storage.clone(), reactors, clock, audit));
 
-    let measures = Arc::new(Measures::new(provider_of(&config)));
-    let snapshotter = Snapshotter::new(driver.clone(), storage, measures.clone());
+    let disk_metrics = Arc::new(DiskMetrics::new(provider_of(&config)));
+    let snapshotter = Snapshotter::new(driver.clone(), storage, disk_metrics.clone());
     let rescue = Rescue::new(&config, driver.clone(), snapshotter.clone())?;
     start.snapshot.iter().for_each(|snapshot| snapshotter.record(snapshot));
     if start.wants_snapshot {
         snapshotter.start();
     }
     let member_clock = config.is_quorum().then_some(clock);
-    let log = Arc::new(Log::new(driver.clone(), measures.clone(), snapshotter.clone(), member_clock, start.unsaved));
-    Ok(Loaded { config, driver, log, snapshotter, measures, rescue, times: data.times })
+    let log =
+        Arc::new(Log::new(driver.clone(), disk_metrics.clone(), snapshotter.clone(), member_clock, start.unsaved));
+    Ok(Loaded { config, driver, log, snapshotter, disk_metrics, rescue, times: data.times })
 }
 
 /// `None` on a standalone server.

@@ -42,8 +42,8 @@ impl TreeLock {
 fn acquire<G>(tried: TryLockResult<G>, wait: impl FnOnce() -> LockResult<G>) -> (G, u64) {
     tried.map(|guard| (guard, 0)).unwrap_or_else(|error| {
         drop(error);
-        let asked = Instant::now();
-        (wait().unwrap_or_else(PoisonError::into_inner), asked.elapsed().as_micros() as u64)
+        let began = Instant::now();
+        (wait().unwrap_or_else(PoisonError::into_inner), began.elapsed().as_micros() as u64)
     })
 }
 

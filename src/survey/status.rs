@@ -100,9 +100,9 @@ impl Status {
         let leaders = reports.filter(|(_, report)| report.role == Role::Leader);
         // A deposed leader may still report itself as the leader, so the highest zxid decides.
         let leader = leaders.max_by_key(|(_, report)| report.zxid).map(|(id, report)| (id, report.clone()));
-        let judge = |(id, observation)| member_status(id, &ensemble, observation, leader.as_ref());
+        let evaluate = |(id, observation)| member_status(id, &ensemble, observation, leader.as_ref());
         let sick = sick_members(&observed, leader.as_ref().map(|(id, _)| *id));
-        let members: Vec<_> = observed.into_iter().map(judge).map(|member| member.with_findings(&sick)).collect();
+        let members: Vec<_> = observed.into_iter().map(evaluate).map(|member| member.with_findings(&sick)).collect();
         let margin = |counts: fn(&MemberStatus) -> bool| {
             failures_tolerated(&ensemble, |id| members.iter().any(|member| member.id == id && counts(member)))
         };

@@ -192,16 +192,16 @@ mod tests {
             assert!(budget.refuses(op, &[], 0), "{op}");
         }
         for op in [OpCode::DELETE, OpCode::CLOSE_SESSION, OpCode::GET_DATA, OpCode::SYNC, OpCode::PING] {
-            assert!(!budget.refuses(op, &[], 0), "{op} is the way back");
+            assert!(!budget.refuses(op, &[], 0), "{op} adds no data");
         }
-        assert_eq!(memory(97), (vec![], vec![]), "not at the edge");
+        assert_eq!(memory(97), (vec![], vec![]), "still within the margin");
         assert!(budget.refuses(OpCode::CREATE, &[], 0));
         assert_eq!(memory(95), (vec![], vec![Shortage::Memory]));
         assert!(!budget.refuses(OpCode::CREATE, &[], 0));
     }
 
     #[test]
-    fn each_shortage_comes_and_goes_by_itself() {
+    fn shortages_begin_and_end_independently() {
         let budget = Budget::new(Budgets { memory: 0, disk: 10 * MB, reserve: 100 * MB });
         let disk = |disk, free| budget.measured(&Usage { memory: u64::MAX, disk: disk * MB, free: free * MB });
         assert_eq!(disk(10, 100), (vec![], vec![]));
@@ -233,7 +233,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_makes_no_panic(op in 0..25i32, body in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn arbitrary_bodies_cause_no_panic(op in 0..25i32, body in proptest::collection::vec(any::<u8>(), 0..80)) {
             grows(OpCode(op), &body, 64);
         }
 

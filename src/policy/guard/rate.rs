@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_s_worth_may_come_at_once_and_comes_back_with_time() {
+    fn the_burst_is_one_second_of_requests_and_refills_over_time() {
         let rate = Rate::new(10);
         assert_eq!(admitted(&rate, 50, 0), 10);
         assert_eq!(admitted(&rate, 50, 99), 0);
@@ -131,7 +131,7 @@ mod tests {
         }
 
         #[test]
-        fn who_keeps_to_the_rate_is_never_refused(per_second in 1..1_000u32, count in 1..200i64) {
+        fn a_client_within_the_rate_is_never_throttled(per_second in 1..1_000u32, count in 1..200i64) {
             let rate = Rate::new(per_second);
             for number in 0..count {
                 prop_assert!(rate.admits((number * 1_000 + i64::from(per_second) - 1) / i64::from(per_second)));

@@ -7,7 +7,7 @@ mod viewer;
 mod watches;
 mod worker;
 
-pub(in crate::server) use listing::Allowance;
+pub(in crate::server) use listing::ListingBudget;
 pub(in crate::server) use viewer::Viewer;
 pub(in crate::server) use worker::{Output, Worker};
 
@@ -18,7 +18,7 @@ use crate::consensus::zab::ServerId;
 use crate::disk::{Dirs, size_below};
 use crate::member::{Member, Mode as Role};
 use crate::reactor::{Reactor, ReactorStats};
-use crate::server::disk_threads::disk_metrics::Measures;
+use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::driver::Driver;
 use crate::server::peers::Link;
 use crate::survey::{AdminEndpoint, REPORT_REQUEST};
@@ -41,17 +41,17 @@ use tokio::sync::oneshot;
 /// The default of ZooTrace's mask.
 pub const TRACE_MASK: i64 = 306;
 
-/// Ends a listing that exceeds its [`Allowance`].
+/// Ends a listing that exceeds its [`ListingBudget`].
 const TRUNCATED: &str = "The listing is incomplete because it exceeds the size limit for admin responses";
 
 /// Runs the four-letter words and admin commands of one server.
-pub struct Words {
+pub struct CommandRunner {
     allowed: Vec<&'static str>,
     settings: Settings,
     dirs: Dirs,
     trace_mask: Arc<AtomicI64>,
     driver: Arc<Driver>,
-    measures: Arc<Measures>,
+    disk_metrics: Arc<DiskMetrics>,
     monitor: Arc<Monitor>,
     client_port: AtomicI32,
     secure_client_port: AtomicI32,
@@ -74,18 +74,18 @@ pub struct Words {
 
 /// The statistics and connections of one reactor, or the sum over several.
 #[derive(Default)]
-struct Told {
+struct ReactorSample {
     stats: ReactorStats,
     connections: Vec<Connection>,
     secure_connections: Vec<Connection>,
 }
 
-impl Words {
+impl CommandRunner {
     /// `port` is the bound plaintext client port, or -1 if there is none.
     pub fn new(config: &Config, port: i32, dirs: Dirs, monitor: Arc<Monitor>, trace_mask: Arc<AtomicI64>) -> Self {
         let allowed = crate::telemetry::admin::commands::all().map(|command| command.word);
         let allowed = allowed.filter(|word| !word.is_empty());
-        Words {
+        CommandRunner {
             allowed: allowed.filter(|word| config.four_letter_word_allowed(word)).collect(),
             settings: Settings {
                 client_port: port,
@@ -104,7 +104,7 @@ impl Words {
             dirs,
             trace_mask,
             driver: monitor.driver.clone(),
-            measures: monitor.measures.clone(),
+            disk_metrics: monitor.disk_metrics.clone(),
             monitor,
             client_port: AtomicI32::new(port),
             secure_client_port: AtomicI32::new(config.secure_client_port.map_or(-1, i32::from)),
@@ -176,8 +176,8 @@ impl Words {
         }
         let wants_report = [&word[..], argument].concat() == REPORT_REQUEST;
         if let Some(worker) = self.statuses.as_ref().filter(|_| wants_report) {
-            let words = self.clone();
-            let report = worker.run(async move { serde_json::json!(words.status_report(1)).to_string() });
+            let runner = self.clone();
+            let report = worker.run(async move { serde_json::json!(runner.status_report(1)).to_string() });
             return report.await.unwrap_or_else(|error| format!("srvr cannot start a thread: {error}\n").into());
         }
         // Four-letter words describe the client port. A leader with `leaderServes=no` is "not serving" there, and shows
@@ -208,14 +208,14 @@ impl Words {
         viewer: Viewer,
         render: impl FnOnce(View, Option<&'static str>) -> String + Send + 'static,
     ) -> io::Result<Output> {
-        let (worker, words) = (self.worker_for(&parts), self.clone());
+        let (worker, runner) = (self.worker_for(&parts), self.clone());
         let command = async move {
-            let mut allowance = Allowance::new(words.monitor.memory_budget);
-            let mut view = words.view(&parts, &mut allowance).await;
+            let mut listing_budget = ListingBudget::new(runner.monitor.memory_budget);
+            let mut view = runner.view(&parts, &mut listing_budget).await;
             if parts.contains(&Part::Talk) {
-                viewer.redact(&words.driver.tree, &mut view.talk.talkers);
+                viewer.redact(&runner.driver.tree, &mut view.talk.talkers);
             }
-            render(view, allowance.is_exceeded().then_some(TRUNCATED))
+            render(view, listing_budget.is_exceeded().then_some(TRUNCATED))
         };
         match worker {
             Some(worker) => worker.run(command).await,
@@ -246,26 +246,26 @@ impl Words {
         match effect {
             Effect::SetTraceMask(mask) => self.trace_mask.store(mask, Ordering::Relaxed),
             Effect::ResetStatistics => {
-                self.measures.with(Readings::reset);
+                self.disk_metrics.with(Readings::reset);
                 self.driver.reset_readings();
-                drop(self.ask(|reactor, _| reactor.reset_statistics()).await);
+                drop(self.query_reactors(|reactor, _| reactor.reset_statistics()).await);
             }
-            Effect::ResetConnections => drop(self.ask(|reactor, _| reactor.reset_connections()).await),
+            Effect::ResetConnections => drop(self.query_reactors(|reactor, _| reactor.reset_connections()).await),
             Effect::ResetObservers => self.driver.observers().iter().for_each(|(_, link)| link.reset_traffic()),
         }
     }
 
     /// A row of the admin server's history: cheap enough to be taken each second.
-    pub async fn pulse(&self) -> Row {
+    pub async fn history_row(&self) -> Row {
         let mut sum = ReactorStats::default();
-        for stats in self.ask(|reactor, _| reactor.stats).await {
+        for stats in self.query_reactors(|reactor, _| reactor.stats).await {
             sum.received += stats.received;
             sum.sent += stats.sent;
             sum.bytes_received += stats.bytes_received;
             sum.latency_sum_ms += stats.latency_sum_ms;
             sum.latency_count += stats.latency_count;
         }
-        let (syncs, sync_us) = self.measures.syncs();
+        let (syncs, sync_us) = self.disk_metrics.syncs();
         let of = |number: u64| number as i64;
         [
             self.driver.clock.wall_ms(),
@@ -281,22 +281,22 @@ impl Words {
         ]
     }
 
-    async fn ask<R: Send + 'static>(
+    async fn query_reactors<R: Send + 'static>(
         &self,
-        question: impl Fn(&mut Reactor, &Driver) -> R + Clone + Send + 'static,
+        query: impl Fn(&mut Reactor, &Driver) -> R + Clone + Send + 'static,
     ) -> Vec<R> {
         let mut answers = Vec::new();
         for mailbox in &self.driver.mailboxes {
             let (to, from) = oneshot::channel();
-            let (question, driver) = (question.clone(), self.driver.clone());
-            mailbox.ask(Box::new(move |reactor| drop(to.send(question(reactor, &driver)))));
+            let (query, driver) = (query.clone(), self.driver.clone());
+            mailbox.query(Box::new(move |reactor| drop(to.send(query(reactor, &driver)))));
             answers.extend(from.await);
         }
         answers
     }
 
     /// The parts that a command needs, without redaction.
-    async fn view(&self, parts: &[Part], allowance: &mut Allowance) -> View {
+    async fn view(&self, parts: &[Part], listing_budget: &mut ListingBudget) -> View {
         let wants = |part: Part| parts.contains(&part);
         let role = self.driver.status().mode;
         let mut view = View {
@@ -305,16 +305,16 @@ impl Words {
             trace_mask: self.trace_mask.load(Ordering::Relaxed),
             ..View::not_serving()
         };
-        let mut all = Told::default();
+        let mut all = ReactorSample::default();
         if wants(Part::Connections) || wants(Part::Statistics) {
             let parts = parts.to_vec();
-            for told in self.ask(move |reactor, driver| tell(reactor, driver, &parts)).await {
-                all.add(told);
+            for sample in self.query_reactors(move |reactor, driver| sample_reactor(reactor, driver, &parts)).await {
+                all.add(sample);
             }
         }
         (view.connections, view.secure_connections) = (all.connections, all.secure_connections);
         if wants(Part::Watches) {
-            view.watches = watches::listing(self, allowance).await;
+            view.watches = watches::listing(self, listing_budget).await;
         }
         if wants(Part::WatchSummary) {
             view.watch_summary = watches::summary(self).await;
@@ -326,7 +326,7 @@ impl Words {
         }
         if wants(Part::Sessions) {
             view.sessions = listing::sessions(&self.driver, !role.forwards() && role != Role::ReadOnly);
-            view.ephemerals = listing::ephemerals(&self.driver.tree, allowance);
+            view.ephemerals = listing::ephemerals(&self.driver.tree, listing_budget);
         }
         if wants(Part::Sizes) {
             view.sizes = Sizes { data_dir: size_below(&self.dirs.snapshots), log_dir: size_below(&self.dirs.logs) };
@@ -389,7 +389,7 @@ impl Words {
             nodes,
             uptime_ms: self.driver.uptime_ms(),
             auth_failed: self.driver.auth_failed.load(Ordering::Relaxed),
-            slow_syncs: self.measures.slow_syncs(),
+            slow_syncs: self.disk_metrics.slow_syncs(),
             proposals: self.driver.member(Member::proposal_sizes).map(|[last, min, max]| Extent { last, min, max }),
         }
     }
@@ -420,7 +420,7 @@ impl Words {
             ..Talk::default()
         };
         let mut ledgers = Vec::new();
-        for (ledger, clients, watches) in self.ask(tell_talk).await {
+        for (ledger, clients, watches) in self.query_reactors(sample_talkers).await {
             ledgers.extend(ledger);
             talk.clients.extend(clients);
             talk.watches.extend(watches);
@@ -434,8 +434,8 @@ impl Words {
     }
 }
 
-impl Told {
-    fn add(&mut self, other: Told) {
+impl ReactorSample {
+    fn add(&mut self, other: ReactorSample) {
         self.stats.merge(&other.stats);
         self.connections.extend(other.connections);
         self.secure_connections.extend(other.secure_connections);
@@ -443,9 +443,9 @@ impl Told {
 }
 
 /// The top-talker ledger of one reactor, and the address and watch count of each of its sessions.
-type ToldTalk = (Option<Ledger>, Vec<(i64, std::net::SocketAddr)>, Vec<(i64, usize)>);
+type TalkerSample = (Option<Ledger>, Vec<(i64, std::net::SocketAddr)>, Vec<(i64, usize)>);
 
-fn tell_talk(reactor: &mut Reactor, driver: &Driver) -> ToldTalk {
+fn sample_talkers(reactor: &mut Reactor, driver: &Driver) -> TalkerSample {
     // Include the requests since the last one-second sweep.
     reactor.count_talkers(driver.clock.now_ms());
     let clients =
@@ -456,16 +456,16 @@ fn tell_talk(reactor: &mut Reactor, driver: &Driver) -> ToldTalk {
     (reactor.ledger().cloned(), clients.collect(), watches.collect())
 }
 
-fn tell(reactor: &Reactor, driver: &Driver, parts: &[Part]) -> Told {
+fn sample_reactor(reactor: &Reactor, driver: &Driver, parts: &[Part]) -> ReactorSample {
     let offset = driver.clock.wall_ms() - driver.clock.now_ms();
-    let mut told = Told { stats: reactor.stats, ..Told::default() };
+    let mut sample = ReactorSample { stats: reactor.stats, ..ReactorSample::default() };
     if parts.contains(&Part::Connections) {
         for (_, connection) in reactor.connections() {
-            let port = if connection.is_secure() { &mut told.secure_connections } else { &mut told.connections };
+            let port = if connection.is_secure() { &mut sample.secure_connections } else { &mut sample.connections };
             port.push(shown(connection, offset));
         }
     }
-    told
+    sample
 }
 
 fn shown(connection: &crate::reactor::Connection, offset: i64) -> Connection {
@@ -537,20 +537,20 @@ fn observer(id: ServerId, link: &Link) -> Observer {
 
 fn ensemble_of(my_id: ServerId, ensemble: &config::Ensemble) -> Ensemble {
     let shown = |host: &config::Host| host.to_string();
-    let told = |member: &config::Member| Voter {
+    let voter = |member: &config::Member| Voter {
         id: member.id,
         quorum: Endpoints(member.addresses.iter().map(|at| (shown(&at.host), at.quorum_port)).collect()),
         election: Endpoints(member.addresses.iter().map(|at| (shown(&at.host), at.election_port)).collect()),
         client: member.client.as_ref().map(ToString::to_string),
     };
-    let own = ensemble.members.get(&my_id).map(told);
+    let own = ensemble.members.get(&my_id).map(voter);
     Ensemble {
         my_id,
         own_quorum: own.as_ref().map(|own| own.quorum.clone()).unwrap_or_default(),
         own_election: own.as_ref().map(|own| own.election.clone()).unwrap_or_default(),
         own_client: own.and_then(|own| own.client),
         leader: None,
-        voters: ensemble.voters().map(told).collect(),
+        voters: ensemble.voters().map(voter).collect(),
         observers: Vec::new(),
     }
 }

@@ -8,7 +8,7 @@ use crate::disk::procedures::LoadTimes;
 use crate::member::{Member, Mode};
 use crate::reactor::{CatchUps, Reactor, ReactorStats};
 use crate::server::admin::health::HealthView;
-use crate::server::disk_threads::disk_metrics::Measures;
+use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
 use crate::state::tree::{SEQUENCE_RESERVE, Tree};
@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 
 /// How long a collection waits for the reactors. A reactor that writes the log inline cannot respond while the disk
 /// stalls, and operators need the metrics most at that time.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REACTOR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Collects the metrics of a server.
 pub struct Monitor {
@@ -37,7 +37,7 @@ pub struct Monitor {
     /// `memoryBudgetInMb`, bytes.
     pub(in crate::server) memory_budget: Option<u64>,
     /// Whether a client port may use TLS.
-    speaks_tls: bool,
+    serves_tls: bool,
     /// The stores whose certificates are watched for expiry.
     key_stores: Vec<PathBuf>,
     /// `observerMasterPort`.
@@ -45,17 +45,17 @@ pub struct Monitor {
     /// `dataDir` and `dataLogDir`, with their labels.
     dirs: [(&'static str, PathBuf); 2],
     pub(in crate::server) driver: Arc<Driver>,
-    pub(in crate::server) measures: Arc<Measures>,
+    pub(in crate::server) disk_metrics: Arc<DiskMetrics>,
     /// The metric keys of earlier collections, without their values, so that a key stays once it has been exported.
     keys: Mutex<Readings>,
     /// The most recent sample of each reactor, by reactor id.
-    told_last: Mutex<Vec<Option<Arc<Told>>>>,
+    last_samples: Mutex<Vec<Option<Arc<ReactorSample>>>>,
     /// Runs scrapes and `mntr`.
     pub(in crate::server) worker: Worker,
 }
 
 /// The counters of one reactor at one time.
-struct Told {
+struct ReactorSample {
     at: Instant,
     stats: ReactorStats,
     readings: Readings,
@@ -66,21 +66,21 @@ struct Told {
 
 impl Monitor {
     /// Also records the startup metrics in `loaded`.
-    pub fn new(config: &Config, driver: Arc<Driver>, measures: Arc<Measures>, loaded: LoadTimes) -> Arc<Self> {
-        measures.with(|readings| count_start(loaded, readings));
-        let told_last = Mutex::new(vec![None; driver.mailboxes.len()]);
+    pub fn new(config: &Config, driver: Arc<Driver>, disk_metrics: Arc<DiskMetrics>, loaded: LoadTimes) -> Arc<Self> {
+        disk_metrics.with(|readings| count_start(loaded, readings));
+        let last_samples = Mutex::new(vec![None; driver.mailboxes.len()]);
         Arc::new(Monitor {
             provider: provider_of(config),
             shows_process: config.metrics_export_jvm_info,
             memory_budget: u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20),
-            speaks_tls: config.may_serve_tls(),
+            serves_tls: config.may_serve_tls(),
             key_stores: crate::security::tls::server_files(config),
             serves_observers: config.observer_master_port > 0,
             dirs: [("data", config.data_dir.clone()), ("log", config.data_log_dir.clone())],
             driver,
-            measures,
+            disk_metrics,
             keys: Mutex::new(Readings::new(provider_of(config))),
-            told_last,
+            last_samples,
             worker: Worker::new("admin-metrics"),
         })
     }
@@ -131,21 +131,21 @@ impl Monitor {
 
     /// The counters of all threads, and the current gauges.
     pub async fn readings(&self) -> Readings {
-        let all = self.told().await;
+        let all = self.sample_reactors().await;
         let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
         let mut readings = keys.clone();
         let (mut stats, mut watches, mut waiting) = (ReactorStats::default(), 0, 0);
         let (mut complete, mut incomplete) = (0, 0);
-        for told in all {
-            stats.merge(&told.stats);
-            readings.merge(&told.readings);
-            watches += told.watches;
-            waiting += told.waiting;
-            complete += told.catch_ups.complete;
-            incomplete += told.catch_ups.incomplete;
+        for sample in all {
+            stats.merge(&sample.stats);
+            readings.merge(&sample.readings);
+            watches += sample.watches;
+            waiting += sample.waiting;
+            complete += sample.catch_ups.complete;
+            incomplete += sample.catch_ups.incomplete;
         }
         readings.add(metrics::BYTES_RECEIVED_COUNT, stats.bytes_received as i64);
-        self.measures.with(|theirs| {
+        self.disk_metrics.with(|theirs| {
             theirs.turn(self.driver.clock.now_ms());
             readings.merge(theirs);
         });
@@ -167,8 +167,8 @@ impl Monitor {
     }
 
     /// Samples every reactor. For one that does not respond in time, returns its previous sample.
-    async fn told(&self) -> Vec<Arc<Told>> {
-        let tell = |reactor: &mut Reactor| Told {
+    async fn sample_reactors(&self) -> Vec<Arc<ReactorSample>> {
+        let take_sample = |reactor: &mut Reactor| ReactorSample {
             at: Instant::now(),
             stats: reactor.stats,
             readings: reactor.readings.clone(),
@@ -176,21 +176,21 @@ impl Monitor {
             waiting: reactor.waiting(),
             catch_ups: reactor.catch_ups,
         };
-        let mut asked = Vec::new();
+        let mut pending = Vec::new();
         for mailbox in &self.driver.mailboxes {
             let (to, from) = oneshot::channel();
-            mailbox.ask(Box::new(move |reactor| {
+            mailbox.query(Box::new(move |reactor| {
                 if !to.is_closed() {
-                    drop(to.send(Arc::new(tell(reactor))));
+                    drop(to.send(Arc::new(take_sample(reactor))));
                 }
             }));
-            asked.push(from);
+            pending.push(from);
         }
-        let (end, mut all) = (tokio::time::Instant::now() + PATIENCE, Vec::new());
-        for (id, from) in asked.into_iter().enumerate() {
-            let told = tokio::time::timeout_at(end, from).await.ok().and_then(Result::ok);
-            let last = &mut self.told_last.lock().unwrap_or_else(PoisonError::into_inner)[id];
-            keep_newest(last, told);
+        let (end, mut all) = (tokio::time::Instant::now() + REACTOR_TIMEOUT, Vec::new());
+        for (id, from) in pending.into_iter().enumerate() {
+            let sample = tokio::time::timeout_at(end, from).await.ok().and_then(Result::ok);
+            let last = &mut self.last_samples.lock().unwrap_or_else(PoisonError::into_inner)[id];
+            keep_newest(last, sample);
             all.extend(last.clone());
         }
         all
@@ -213,7 +213,7 @@ impl Monitor {
         let [last, least, greatest] = stats.responses.shown();
         // Apache ZooKeeper counts plaintext connections only with Netty, which it needs for TLS and does not use by
         // default.
-        let plain = |arrived: u64| if self.speaks_tls { arrived as i64 } else { 0 };
+        let plain = |arrived: u64| if self.serves_tls { arrived as i64 } else { 0 };
         for (gauge, value) in [
             (metrics::MIN_LATENCY, stats.min_latency_ms.unwrap_or(0)),
             (metrics::MAX_LATENCY, stats.max_latency_ms),
@@ -301,9 +301,9 @@ fn redundancy(member: &Member, findings: &Findings) -> Option<usize> {
 }
 
 /// Concurrent collections may receive their samples out of order. Keeping an older one would make counters decrease.
-fn keep_newest(last: &mut Option<Arc<Told>>, told: Option<Arc<Told>>) {
-    if told.as_ref().map(|told| told.at) >= last.as_ref().map(|last| last.at) {
-        *last = told;
+fn keep_newest(last: &mut Option<Arc<ReactorSample>>, sample: Option<Arc<ReactorSample>>) {
+    if sample.as_ref().map(|sample| sample.at) >= last.as_ref().map(|last| last.at) {
+        *last = sample;
     }
 }
 
@@ -330,14 +330,15 @@ mod tests {
 
     /// The reactor may be blocked in an inline write to a stalled disk.
     #[tokio::test]
-    async fn a_reactor_that_does_not_answer_is_shown_as_it_was() {
+    async fn an_unresponsive_reactor_keeps_its_last_sample() {
         let fixture = crate::server::driver::tests::Unstarted::new();
         let (server, mut reactor) = (&fixture.server, fixture.reactor(0));
         let monitor =
-            Monitor::new(&server.config, server.driver.clone(), server.measures.clone(), LoadTimes::default());
+            Monitor::new(&server.config, server.driver.clone(), server.disk_metrics.clone(), LoadTimes::default());
         reactor.stats.bytes_received = 7;
-        let answer =
-            async { server.driver.mailboxes[0].others().1.into_iter().for_each(|question| question(&mut reactor)) };
+        let answer = async {
+            server.driver.mailboxes[0].take_arrivals_and_queries().1.into_iter().for_each(|query| query(&mut reactor))
+        };
         let (answered, ()) = tokio::join!(biased; monitor.readings(), answer);
         for readings in [answered, monitor.readings().await] {
             let found = readings.counters().find(|(counter, ..)| *counter == metrics::BYTES_RECEIVED_COUNT);
@@ -348,14 +349,14 @@ mod tests {
     #[test]
     fn an_answer_that_is_read_late_replaces_no_newer_one() {
         let start = Instant::now();
-        let told = |ms| {
+        let sample = |ms| {
             let (stats, readings) = (ReactorStats::default(), Readings::new(Provider::Default));
             let (at, catch_ups) = (start + Duration::from_millis(ms), CatchUps::default());
-            Some(Arc::new(Told { at, stats, readings, watches: 0, waiting: 0, catch_ups }))
+            Some(Arc::new(ReactorSample { at, stats, readings, watches: 0, waiting: 0, catch_ups }))
         };
         let mut last = None;
         for (answer, kept) in
-            [(None, None), (told(2), Some(2)), (told(1), Some(2)), (None, Some(2)), (told(3), Some(3))]
+            [(None, None), (sample(2), Some(2)), (sample(1), Some(2)), (None, Some(2)), (sample(3), Some(3))]
         {
             keep_newest(&mut last, answer);
             assert_eq!(last.as_ref().map(|last| last.at), kept.map(|ms| start + Duration::from_millis(ms)));

@@ -29,7 +29,7 @@ const CONNECTIONS_MAX: usize = 256;
 /// The maximum number of connections from one IP address.
 const CONNECTIONS_OF_ADDRESS_MAX: usize = 32;
 /// A connection without a request for so long is closed.
-const SILENCE_MAX: Duration = Duration::from_secs(90);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The maximum size of a request line with its headers, in bytes.
 const HEAD_MAX: usize = 16 << 10;
 /// Pause after a failed accept. The usual cause is a lack of file descriptors.
@@ -101,7 +101,7 @@ pub fn start(ports: Vec<Port>, monitor: Arc<Monitor>) -> Result<SocketAddr, Serv
 
 async fn accept(mut listener: NamedPort, https: Option<Arc<Https>>, monitor: Arc<Monitor>) {
     https.clone().map(Https::watch).map(tokio::spawn);
-    let places = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
+    let limits = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
     loop {
         let (socket, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -111,7 +111,7 @@ async fn accept(mut listener: NamedPort, https: Option<Arc<Https>>, monitor: Arc
                 continue;
             }
         };
-        let Some(place) = places.admit(peer.ip()).filter(|_| Callers::Pages.may_keep(&socket)) else {
+        let Some(permit) = limits.admit(peer.ip()).filter(|_| Callers::Pages.may_keep(&socket)) else {
             tracing::debug!(%peer, "too many connections to the metrics port");
             continue;
         };
@@ -120,11 +120,11 @@ async fn accept(mut listener: NamedPort, https: Option<Arc<Https>>, monitor: Arc
             let Some(socket) = Https::accept(https.as_deref(), socket, peer.ip()).await else { return };
             let service = service_fn(|request| respond(request, &monitor));
             let mut server = http1::Builder::new();
-            server.timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX).max_buf_size(HEAD_MAX);
+            server.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_MAX);
             if let Err(error) = server.serve_connection(TokioIo::new(socket), service).await {
                 tracing::debug!(%error, "a connection to the metrics port failed");
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn localhost_is_where_java_has_it() {
+    fn localhost_binds_ipv4_as_in_java() {
         let config = Config {
             metrics_provider_class: "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider".into(),
             metrics_http_host: "localhost".into(),
@@ -183,7 +183,7 @@ mod tests {
 
     /// The expected statuses were recorded from Apache ZooKeeper's metrics port.
     #[test]
-    fn only_the_page_is_there() {
+    fn only_the_metrics_path_is_served() {
         let status = |method: Method, path| match answer(&method, path, "") {
             Answer::Readings(_) | Answer::Options => 200,
             Answer::Refused(status) => status.as_u16(),

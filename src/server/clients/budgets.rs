@@ -169,13 +169,13 @@ struct Registry {
 const BUCKETS_MIN: usize = 1024;
 
 impl Rates for Registry {
-    fn of(&self, address: &str, proven: &[String]) -> Option<Arc<Rate>> {
+    fn of(&self, address: &str, identities: &[String]) -> Option<Arc<Rate>> {
         // Any client can claim any digest user name, with a password of its choice. So a digest name with a configured
         // rate gets a separate bucket for each IP address, and other digest names are ignored.
-        let is_anybodys = |name: &str| name == "digest" || name.starts_with("digest:");
-        let known = proven.iter().find(|name| self.own.contains_key(*name));
-        let (name, identity) = match known.or_else(|| proven.iter().find(|name| !is_anybodys(name))) {
-            Some(name) if is_anybodys(name) => (name.as_str(), format!("{name} {address}")),
+        let is_digest = |name: &str| name == "digest" || name.starts_with("digest:");
+        let known = identities.iter().find(|name| self.own.contains_key(*name));
+        let (name, identity) = match known.or_else(|| identities.iter().find(|name| !is_digest(name))) {
+            Some(name) if is_digest(name) => (name.as_str(), format!("{name} {address}")),
             Some(name) => (name.as_str(), name.clone()),
             None => (address, address.to_owned()),
         };
@@ -212,26 +212,26 @@ mod tests {
     }
 
     #[test]
-    fn who_shares_a_bucket() {
+    fn connections_share_a_bucket_by_identity_or_address() {
         let registry = registry(Some(100));
-        let of = |address: &str, proven: &[&str]| {
-            registry.of(address, &proven.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
+        let of = |address: &str, identities: &[&str]| {
+            registry.of(address, &identities.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
         };
-        let anybody = of(HERE, &[]);
-        assert!(same(&anybody, &of(HERE, &[])) && !same(&anybody, &of("ip:10.0.0.2", &[])));
+        let anonymous = of(HERE, &[]);
+        assert!(same(&anonymous, &of(HERE, &[])) && !same(&anonymous, &of("ip:10.0.0.2", &[])));
         assert!(
-            same(&anybody, &of(HERE, &["digest:eve", "digest"])),
-            "a name that costs nothing is no way around the address's rate"
+            same(&anonymous, &of(HERE, &["digest:eve", "digest"])),
+            "an arbitrary digest name does not bypass the address's rate"
         );
         assert!(
             same(&of(HERE, &["sasl:eve"]), &of("ip:10.0.0.2", &["sasl:eve"])),
-            "one who is known has one rate everywhere"
+            "a SASL user has one bucket for all addresses"
         );
         let bob = of(HERE, &["digest:eve", "digest:bob"]);
-        assert!(!same(&bob, &anybody) && same(&bob, &of(HERE, &["digest:bob"])));
+        assert!(!same(&bob, &anonymous) && same(&bob, &of(HERE, &["digest:bob"])));
         assert!(
             !same(&bob, &of("ip:10.0.0.2", &["digest:bob"])),
-            "who takes bob's name elsewhere does not use up his rate"
+            "a client that claims bob's name at another address does not use bob's bucket"
         );
         let bob = bob.unwrap();
         assert!(bob.admits(0) && bob.admits(0) && !bob.admits(0), "two each second");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn bounded_buckets_that_nobody_needs_go() {
+    fn bounded_unused_buckets_are_removed() {
         let registry = registry(Some(1));
         let held = registry.of("ip:held", &[]).unwrap();
         for number in 0..10_000 {
@@ -262,13 +262,13 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_measured_is_as_it_was() {
-        let folder = tempfile::tempdir().unwrap();
-        let dirs = Dirs::new(folder.path(), None);
+    fn a_failed_measurement_keeps_the_previous_value() {
+        let dir = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(dir.path(), None);
         dirs.open(&RealDisk, true).unwrap();
         std::fs::write(dirs.log_path(Zxid(1)), [0; 100]).unwrap();
         let before = Latest::default().measure(&dirs, 0, true);
-        drop(folder);
+        drop(dir);
         let after = before.measure(&dirs, 0, true);
         assert_eq!((before.disk, after.disk, after.free), (Some(100), Some(100), before.free));
         assert_eq!(Latest::default().measure(&dirs, 0, true).disk, None);

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// How long a bind is retried while a previous listener still holds the address.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REBIND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The successive listeners of a port. Each replaces the previous one, and `None` closes the port.
 pub(in crate::server) type Listeners = UnboundedReceiver<Option<NamedPort>>;
@@ -140,14 +140,14 @@ impl ClientPort {
             // to the same address.
             Some(at) if everywhere(to) || everywhere(at) || is_renamed => {
                 self.accept_at(None);
-                let listener = patiently(|| open(to));
+                let listener = retry_while_in_use(|| open(to));
                 if listener.is_err() {
-                    self.serve(patiently(|| open(at))?)?;
+                    self.serve(retry_while_in_use(|| open(at))?)?;
                 }
                 listener?
             }
             // The other client port may be about to give this address up.
-            _ => patiently(|| open(to))?,
+            _ => retry_while_in_use(|| open(to))?,
         };
         (self.at, self.host) = (Some(to), host.to_owned());
         self.serve(listener)?;
@@ -175,8 +175,8 @@ pub(super) fn secure_address(config: &Config) -> Option<SocketAddr> {
     config.secure_client_port.map(|port| SocketAddr::new(host, port))
 }
 
-fn patiently(open: impl Fn() -> io::Result<TcpListener>) -> io::Result<TcpListener> {
-    let deadline = Instant::now() + PATIENCE;
+fn retry_while_in_use(open: impl Fn() -> io::Result<TcpListener>) -> io::Result<TcpListener> {
+    let deadline = Instant::now() + REBIND_TIMEOUT;
     loop {
         match open() {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
@@ -207,7 +207,7 @@ mod tests {
     use std::sync::mpsc::channel;
 
     #[test]
-    fn every_ipv4_address_means_those_of_ipv6_too() {
+    fn the_ipv4_wildcard_also_accepts_ipv6() {
         let everywhere = Some(Ipv4Addr::UNSPECIFIED.into());
         let config = Config { client_port: Some(0), client_port_address: everywhere, ..Config::default() };
         let (_port, address, _listeners) = ClientPort::open(&config, None).unwrap();
@@ -264,7 +264,7 @@ mod tests {
             let client = Member::parse(1, &format!("a:1:2;{host}:{number}")).unwrap().client.unwrap();
             port.move_to(&client).unwrap().is_some()
         };
-        assert!(!moves("0.0.0.0"), "it is there");
+        assert!(!moves("0.0.0.0"), "the port is already bound to the wildcard");
         assert!(moves("127.0.0.1") && reached([127, 0, 0, 1]) && !reached([127, 0, 0, 2]));
         assert!(moves("127.0.0.2") && reached([127, 0, 0, 2]));
         assert!(moves("0.0.0.0") && reached([127, 0, 0, 1]) && reached([127, 0, 0, 2]));

@@ -9,7 +9,7 @@ mod secure_port;
 
 pub(super) use secure_port::first_context;
 
-use super::admin::command_runner::Words;
+use super::admin::command_runner::CommandRunner;
 use super::driver::Driver;
 use super::net::endpoint::Endpoint;
 use super::net::limits::Connections;
@@ -25,7 +25,7 @@ use crate::telemetry::log_output;
 use crate::telemetry::talkers;
 use client_port::{ClientPort, Listeners};
 use reactor_thread::ReactorShared;
-use secure_port::{SecurePort, Work};
+use secure_port::{HandshakeThread, SecurePort};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(super) struct Ports {
     pub secure_address: Option<SocketAddr>,
     plain: ClientPort,
     listeners: Listeners,
-    secure: Option<(Arc<SecurePort>, ClientPort, Work)>,
+    secure: Option<(Arc<SecurePort>, ClientPort, HandshakeThread)>,
 }
 
 impl Ports {
@@ -56,13 +56,13 @@ impl Ports {
         config: &Config,
         settings: Settings,
         driver: &Arc<Driver>,
-        words: &Arc<Words>,
+        runner: &Arc<CommandRunner>,
         [moves, secure_moves]: [Moves; 2],
     ) -> Result<(), ServerError> {
         let shared = Arc::new(ReactorShared {
             driver: driver.clone(),
             limits: Connections::of_port(config, false),
-            words: words.clone(),
+            runner: runner.clone(),
             keep_alive: config.client_tcp_keep_alive,
             set_watches_max: usize::try_from(config.set_watches_max_bytes()).unwrap_or(0),
             // Every read of a standalone server is linearizable.
@@ -79,22 +79,26 @@ impl Ports {
                 config.multi_read_max_response_bytes(),
             ),
             has_key_scheme: config.auth_schemes().contains(crate::security::auth::key::SCHEME),
-            decides: self.secure.as_ref().map(|(port, ..)| port.clone()).filter(|_| config.client_port_unification),
-            complaints: Default::default(),
+            tls_detector: self
+                .secure
+                .as_ref()
+                .map(|(port, ..)| port.clone())
+                .filter(|_| config.client_port_unification),
+            log_limits: Default::default(),
         });
-        if let Some((_, port, work)) = self.secure {
+        if let Some((_, port, handshakes)) = self.secure {
             let shared = shared.clone();
-            run_or_exit("tls".into(), "the TLS listener", move || work.run(shared))?;
+            run_or_exit("tls".into(), "the TLS listener", move || handshakes.run(shared))?;
             if config.reconfig_enabled {
-                let words = words.clone();
-                let follow = move || port.follow(&secure_moves, |address| words.set_secure_client_address(address));
+                let runner = runner.clone();
+                let follow = move || port.follow(&secure_moves, |address| runner.set_secure_client_address(address));
                 thread("secure-port".into(), follow)?;
             }
         }
         if config.is_quorum() {
-            let words = words.clone();
+            let runner = runner.clone();
             thread("client-port".into(), move || {
-                self.plain.follow(&moves, |address| words.set_client_address(address))
+                self.plain.follow(&moves, |address| runner.set_client_address(address))
             })?;
         }
         let (settings, mut listeners) = (Arc::new(settings), Some(self.listeners));

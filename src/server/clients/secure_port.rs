@@ -10,7 +10,7 @@ use crate::server::ServerError;
 use crate::server::driver::Arrival;
 use crate::server::net::limits::{Admitted, Connections};
 use crate::server::net::named_port::NamedPort;
-use crate::server::tls::{Secured, reload, shake_hands};
+use crate::server::tls::{TlsSession, accept_handshake, reload};
 use crate::telemetry::metrics;
 use rustls::ServerConfig;
 use std::io;
@@ -25,29 +25,30 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection to the unified port whose protocol, TLS or plaintext, is not known yet.
-type Undecided = (std::net::TcpStream, SocketAddr, Admitted);
+type UnifiedConnection = (std::net::TcpStream, SocketAddr, Admitted);
 
 /// A handle to the handshake thread.
 pub struct SecurePort {
     /// The address of `secureClientPort`, if it is set.
     pub address: Option<SocketAddr>,
-    undecided: UnboundedSender<Undecided>,
+    unified: UnboundedSender<UnifiedConnection>,
 }
 
 impl SecurePort {
-    /// Binds the configured port. Returns `None` if TLS is not configured. [`Work::run`] accepts the connections.
-    pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, ClientPort, Work)>, ServerError> {
+    /// Binds the configured port. Returns `None` if TLS is not configured. [`HandshakeThread::run`] accepts the
+    /// connections.
+    pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, ClientPort, HandshakeThread)>, ServerError> {
         let Some(context) = first_context(config)? else { return Ok(None) };
         let (port, address, listeners) = ClientPort::open_secure(config)?;
-        let (undecided, coming) = unbounded_channel();
-        let work = Work { config: config.clone(), context, listeners, coming };
-        Ok(Some((Arc::new(SecurePort { address, undecided }), port, work)))
+        let (unified, incoming) = unbounded_channel();
+        let handshakes = HandshakeThread { config: config.clone(), context, listeners, incoming };
+        Ok(Some((Arc::new(SecurePort { address, unified }), port, handshakes)))
     }
 
     /// Passes a connection of the unified port to the handshake thread, which detects whether it uses TLS.
-    pub fn decide(&self, socket: std::net::TcpStream, peer: SocketAddr, place: Admitted) {
+    pub fn detect_tls(&self, socket: std::net::TcpStream, peer: SocketAddr, permit: Admitted) {
         // The thread ends with the process.
-        let _ = self.undecided.send((socket, peer, place));
+        let _ = self.unified.send((socket, peer, permit));
     }
 }
 
@@ -69,11 +70,11 @@ fn context(config: &Config, is_reload: bool) -> Result<Arc<ServerConfig>, Flaw> 
 }
 
 /// The state that the handshake thread starts with.
-pub struct Work {
+pub struct HandshakeThread {
     config: Config,
     context: Arc<ServerConfig>,
     listeners: Listeners,
-    coming: UnboundedReceiver<Undecided>,
+    incoming: UnboundedReceiver<UnifiedConnection>,
 }
 
 /// The state and settings that all handshakes share.
@@ -101,7 +102,7 @@ fn handshake_timeout(permit: &Admitted) -> Duration {
     if permit.is_spare() { over_limit::TIMEOUT } else { HANDSHAKE_TIMEOUT }
 }
 
-impl Work {
+impl HandshakeThread {
     /// Runs handshakes until the process ends.
     pub fn run(mut self, reactors: Arc<ReactorShared>) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -123,9 +124,9 @@ impl Work {
                 *served.context.lock().unwrap_or_else(PoisonError::into_inner) = context(&self.config, true)?;
                 Ok(())
             }));
-            while let Some((socket, peer, place)) = self.coming.recv().await {
+            while let Some((socket, peer, permit)) = self.incoming.recv().await {
                 if let Ok(socket) = socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
-                    tokio::spawn(shared.clone().decide(socket, peer, place));
+                    tokio::spawn(shared.clone().detect_tls(socket, peer, permit));
                 }
             }
             // Without port unification the channel closes, but the tasks of the secure port must keep running.
@@ -151,8 +152,8 @@ impl Shared {
         loop {
             match listener.accept().await {
                 Ok((socket, peer)) => {
-                    if let Some(place) = self.reactors.admit(limits, &socket, peer) {
-                        tokio::spawn(self.clone().secure(socket, peer, place));
+                    if let Some(permit) = self.reactors.admit(limits, &socket, peer) {
+                        tokio::spawn(self.clone().secure(socket, peer, permit));
                     }
                 }
                 Err(error) => self.reactors.accept_failed(error).await,
@@ -160,17 +161,17 @@ impl Shared {
         }
     }
 
-    async fn decide(self: Arc<Self>, socket: TcpStream, peer: SocketAddr, place: Admitted) {
+    async fn detect_tls(self: Arc<Self>, socket: TcpStream, peer: SocketAddr, permit: Admitted) {
         let mut first = [0];
-        match tokio::time::timeout(handshake_timeout(&place), socket.peek(&mut first)).await {
-            Ok(Ok(1)) if first[0] == HANDSHAKE => self.secure(socket, peer, place).await,
-            Ok(Ok(1)) => self.hand_over(socket, peer, place, None),
-            _ if place.is_spare() => self.reactors.reject(&socket, peer),
+        match tokio::time::timeout(handshake_timeout(&permit), socket.peek(&mut first)).await {
+            Ok(Ok(1)) if first[0] == HANDSHAKE => self.secure(socket, peer, permit).await,
+            Ok(Ok(1)) => self.hand_over(socket, peer, permit, None),
+            _ if permit.is_spare() => self.reactors.reject(&socket, peer),
             _ => {}
         }
     }
 
-    async fn secure(self: Arc<Self>, socket: TcpStream, peer: SocketAddr, place: Admitted) {
+    async fn secure(self: Arc<Self>, socket: TcpStream, peer: SocketAddr, permit: Admitted) {
         let count = |metric| self.reactors.driver.count(metric);
         if self.early_drop && !self.reactors.driver.serves_clients() {
             return;
@@ -180,11 +181,11 @@ impl Shared {
             handshakes.fetch_sub(1, Ordering::Relaxed);
             return count(metrics::TLS_HANDSHAKE_EXCEEDED);
         }
-        let secured = tokio::time::timeout(handshake_timeout(&place), self.handshake(&socket, peer.ip())).await;
+        let tls_session = tokio::time::timeout(handshake_timeout(&permit), self.handshake(&socket, peer.ip())).await;
         handshakes.fetch_sub(1, Ordering::Relaxed);
-        let error = match secured {
-            Ok(Ok(secured)) => return self.hand_over(socket, peer, place, Some(secured)),
-            _ if place.is_spare() => return self.reactors.reject(&socket, peer),
+        let error = match tls_session {
+            Ok(Ok(tls_session)) => return self.hand_over(socket, peer, permit, Some(tls_session)),
+            _ if permit.is_spare() => return self.reactors.reject(&socket, peer),
             Ok(Err(error)) => explain(error),
             Err(_) => io::Error::other("timed out"),
         };
@@ -196,25 +197,25 @@ impl Shared {
         count(metrics::UNSUCCESSFUL_HANDSHAKE);
     }
 
-    async fn handshake(&self, socket: &TcpStream, peer: IpAddr) -> io::Result<Secured> {
+    async fn handshake(&self, socket: &TcpStream, peer: IpAddr) -> io::Result<TlsSession> {
         let context = self.context.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let secured = shake_hands(socket, context, self.checks_revocation).await?;
-        if !self.checks_names || secured.certificates().is_none() {
-            return Ok(secured);
+        let tls_session = accept_handshake(socket, context, self.checks_revocation).await?;
+        if !self.checks_names || tls_session.certificates().is_none() {
+            return Ok(tls_session);
         }
         let hosts =
             Vec::from_iter([peer.to_string()].into_iter().chain(peer.is_loopback().then(|| "localhost".into())));
         let reverse_dns = self.reverse_dns.then_some(peer);
         let check = move || {
-            check_peer(secured.certificates(), &hosts, reverse_dns, Rules::Own, "ssl.clientHostnameVerification")
-                .map(|()| secured)
+            check_peer(tls_session.certificates(), &hosts, reverse_dns, Rules::Own, "ssl.clientHostnameVerification")
+                .map(|()| tls_session)
         };
         tokio::task::spawn_blocking(check).await?
     }
 
-    fn hand_over(&self, socket: TcpStream, peer: SocketAddr, place: Admitted, secured: Option<Secured>) {
+    fn hand_over(&self, socket: TcpStream, peer: SocketAddr, permit: Admitted, tls_session: Option<TlsSession>) {
         match socket.into_std() {
-            Ok(socket) => self.reactors.give(Arrival { socket, peer, place, secured }),
+            Ok(socket) => self.reactors.dispatch(Arrival { socket, peer, permit, tls_session }),
             Err(error) => tracing::warn!(%peer, %error, "closing the connection: cannot register the socket"),
         }
     }

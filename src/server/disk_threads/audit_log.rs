@@ -30,7 +30,7 @@ const QUEUED_BYTES_MAX: usize = 16 << 20;
 const LOGGER: &str = "org.apache.zookeeper.audit.Slf4jAuditLogger";
 const LOGGER_SHORT: &str = "o.a.z.a.Slf4jAuditLogger";
 /// The least time between two log messages about an audit file that cannot be written.
-const COMPLAINT_INTERVAL_MS: i64 = 10_000;
+const ERROR_LOG_INTERVAL_MS: i64 = 10_000;
 
 enum Message {
     Events(i64, Vec<Event>),
@@ -150,11 +150,11 @@ impl AuditLog {
 
     /// Records the deletion of a closed session's ephemeral znodes. A znode that no longer existed is a failure.
     pub fn ephemerals(&self, session: SessionId, paths: impl Iterator<Item = (String, bool)>) {
-        let events = paths.map(|(path, there)| Event {
+        let events = paths.map(|(path, existed)| Event {
             session: Some(session),
             user: Some(self.user.clone()),
             znode: Some(path),
-            ..Event::new(Operation::EphemeralDeletion, if there { Result::Success } else { Result::Failure })
+            ..Event::new(Operation::EphemeralDeletion, if existed { Result::Success } else { Result::Failure })
         });
         // One large batch would look like a blocked output while it is written.
         events.collect::<Vec<_>>().chunks(BATCH_EVENTS_MAX).for_each(|batch| self.write(batch.to_vec()));
@@ -162,10 +162,10 @@ impl AuditLog {
 
     /// Waits until everything is written, unless the output is blocked.
     pub fn flush(&self) {
-        let (done, told) = crossbeam_channel::bounded(1);
+        let (done, flushed) = crossbeam_channel::bounded(1);
         if self.to.send(Message::Flush(done)).is_ok() {
             let mut is_draining = self.progress_check();
-            while told.recv_timeout(FLUSH_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+            while flushed.recv_timeout(FLUSH_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
                 if !is_draining() {
                     return tracing::error!("the audit log is blocked; continuing without flushing it");
                 }
@@ -184,7 +184,7 @@ fn write_all(from: &Receiver<Message>, counts: &Counts, mut file: Option<Rolling
     if file.is_none() {
         log_output::bypass_queue();
     }
-    let (mut lost, mut complaints) = (0u64, LogLimiter::new(COMPLAINT_INTERVAL_MS));
+    let (mut lost, mut log_limit) = (0u64, LogLimiter::new(ERROR_LOG_INTERVAL_MS));
     for message in from {
         let (time_ms, events) = match message {
             Message::Flush(done) => {
@@ -208,7 +208,7 @@ fn write_all(from: &Receiver<Message>, counts: &Counts, mut file: Option<Rolling
             Err(error) => {
                 lost += events.len() as u64;
                 counts.dropped_events.fetch_add(events.len() as u64, Ordering::Relaxed);
-                if complaints.pass(clock.now_ms()).is_some() {
+                if log_limit.pass(clock.now_ms()).is_some() {
                     tracing::error!(%error, file = %file.path.display(), lost, "cannot write the audit log");
                 }
             }
@@ -251,12 +251,12 @@ struct Rolling {
     /// Bytes written since the last attempt to rotate.
     size: u64,
     /// The last rotation has failed, and the failure has been logged.
-    stuck: bool,
+    rotation_failed: bool,
 }
 
 impl Rolling {
     fn open(path: PathBuf, size_max: u64, count: usize) -> std::result::Result<Self, ServerError> {
-        let mut rolling = Rolling { path, size_max, count, file: None, size: 0, stuck: false };
+        let mut rolling = Rolling { path, size_max, count, file: None, size: 0, rotation_failed: false };
         match rolling.reopen() {
             Ok(()) => Ok(rolling),
             Err(error) => Err(ServerError::AuditLog { path: rolling.path, error }),
@@ -274,8 +274,8 @@ impl Rolling {
         self.follow_rotation()?;
         if self.size > 0 && self.size + text.len() as u64 > self.size_max {
             match self.roll() {
-                Ok(()) => self.stuck = false,
-                Err(error) => self.go_on(&error)?,
+                Ok(()) => self.rotation_failed = false,
+                Err(error) => self.continue_unrotated(&error)?,
             }
         }
         let Some(file) = &mut self.file else { return Err(io::Error::other("the file is closed")) };
@@ -324,10 +324,10 @@ impl Rolling {
 
     /// Continues in a file that cannot be renamed, such as a bind mount. Rotation is retried after another `size_max`
     /// bytes.
-    fn go_on(&mut self, error: &io::Error) -> io::Result<()> {
+    fn continue_unrotated(&mut self, error: &io::Error) -> io::Result<()> {
         self.reopen()?;
         self.size = 0;
-        if !std::mem::replace(&mut self.stuck, true) {
+        if !std::mem::replace(&mut self.rotation_failed, true) {
             tracing::warn!(%error, file = %self.path.display(), "cannot rotate the audit log; the current file keeps growing");
         }
         Ok(())
@@ -399,9 +399,9 @@ mod tests {
     }
 
     #[test]
-    fn a_full_file_is_rolled_and_the_oldest_goes() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("audit.log");
+    fn a_full_file_is_rotated_and_the_oldest_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("audit.log");
         let mut file = Rolling::open(path.clone(), 10, 2).unwrap();
         for text in ["aaaa\n", "bbbb\n", "cccc\n", "a line that is too long\n", "dddd\n", "eeee\n", "ffff\n"] {
             file.write(text.as_bytes()).unwrap();
@@ -417,8 +417,8 @@ mod tests {
 
     #[test]
     fn a_file_that_cannot_be_rolled_takes_all_events() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("audit.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("audit.log");
         // Renaming a file onto a directory fails.
         std::fs::create_dir(numbered(&path, 1)).unwrap();
         let mut file = Rolling::open(path.clone(), 10, 1).unwrap();
@@ -455,22 +455,22 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_went_away_is_written_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("there/audit.log");
+    fn a_removed_file_is_created_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("there/audit.log");
         assert!(Rolling::open(path.clone(), 10, 2).is_err(), "a server does not start without its audit log");
-        std::fs::create_dir(folder.path().join("there")).unwrap();
+        std::fs::create_dir(dir.path().join("there")).unwrap();
         let mut file = Rolling::open(path.clone(), 10, 2).unwrap();
         file.write(b"aaaa\n").unwrap();
-        std::fs::remove_dir_all(folder.path().join("there")).unwrap();
-        assert!(file.write(b"bbbb too long\n").is_err(), "the folder is gone when the file is to be rolled");
-        std::fs::create_dir(folder.path().join("there")).unwrap();
+        std::fs::remove_dir_all(dir.path().join("there")).unwrap();
+        assert!(file.write(b"bbbb too long\n").is_err(), "the directory is missing at the rotation");
+        std::fs::create_dir(dir.path().join("there")).unwrap();
         file.write(b"cccc\n").unwrap();
         assert_eq!(read(&path), "cccc\n");
     }
 
     #[test]
-    fn a_line_has_the_form_of_the_originals_pattern() {
+    fn a_line_follows_the_pattern_of_apache_zookeeper() {
         let event = Event::new(Operation::ServerStart, Result::Failure);
         let text = line(&event, AuditFormat::Text, 1_795_336_768_686);
         let (date, rest) = text.split_at(10);

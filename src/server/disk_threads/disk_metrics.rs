@@ -8,16 +8,16 @@ use std::sync::{Mutex, PoisonError};
 
 /// The metrics of the transaction log and of snapshots.
 #[derive(Debug)]
-pub struct Measures {
+pub struct DiskMetrics {
     readings: Mutex<Readings>,
     syncs: AtomicU64,
     sync_time_us: AtomicU64,
     slow_syncs: AtomicU64,
 }
 
-impl Measures {
+impl DiskMetrics {
     pub fn new(provider: Provider) -> Self {
-        Measures {
+        DiskMetrics {
             readings: Mutex::new(Readings::new(provider)),
             syncs: AtomicU64::new(0),
             sync_time_us: AtomicU64::new(0),

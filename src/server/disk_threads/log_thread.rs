@@ -2,7 +2,7 @@
 //! connections may write a single entry itself, which saves two thread switches. Must not decide how entries are
 //! grouped or when a snapshot is due: [`TxnLog`] does.
 
-use super::disk_metrics::Measures;
+use super::disk_metrics::DiskMetrics;
 use super::snapshots::Snapshotter;
 use super::{Host, LogWork};
 use crate::disk::procedures::{Group, LogEntry, TxnLog};
@@ -22,7 +22,7 @@ const INLINE_SYNC_MAX: Duration = Duration::from_micros(500);
 /// The transaction log of a server.
 pub struct Log {
     host: Arc<dyn Host>,
-    measures: Arc<Measures>,
+    disk_metrics: Arc<DiskMetrics>,
     snapshotter: Arc<Snapshotter>,
     /// Set on a member of an ensemble, which measures the age of the proposals that it acknowledges.
     member_clock: Option<Clock>,
@@ -40,7 +40,7 @@ pub struct Held {
 impl Log {
     pub(in crate::server) fn new(
         host: Arc<dyn Host>,
-        measures: Arc<Measures>,
+        disk_metrics: Arc<DiskMetrics>,
         snapshotter: Arc<Snapshotter>,
         member_clock: Option<Clock>,
         unsaved: u64,
@@ -48,7 +48,7 @@ impl Log {
         let storage = snapshotter.storage();
         let log = storage.open_log(storage.log_options(), rand::random(), unsaved);
         let held = Mutex::new(Held { log, failure: None });
-        Log { host, measures, snapshotter, member_clock, held }
+        Log { host, disk_metrics, snapshotter, member_clock, held }
     }
 
     /// The log thread. Runs until the server is closed or the log fails; then nothing more is acknowledged.
@@ -116,14 +116,14 @@ impl Log {
         self.host.logged(group.last);
         self.snapshotter.files.logged((group.entries[0].zxid, group.last), group.stats.files, group.open_bytes);
         let wall_ms = self.member_clock.map(|clock| clock.wall_ms());
-        self.measures.with(|readings| {
+        self.disk_metrics.with(|readings| {
             count_group(readings, group.entries, group.times_us, group.sync_time);
             if let Some(wall_ms) = wall_ms {
                 group.entries.iter().for_each(|entry| record_age(readings, ACK_CREATION, &entry.record, wall_ms));
             }
             readings.set_own(metrics::LOG_BYTES_TOTAL, "", group.stats.bytes as f64);
         });
-        self.measures.set_syncs(&group.stats);
+        self.disk_metrics.set_syncs(&group.stats);
     }
 }
 

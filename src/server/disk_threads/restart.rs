@@ -27,10 +27,10 @@ const VOLUME_PER_MARGIN: u64 = 16;
 /// the exec fails.
 pub fn start_over(error: &ServerError) {
     use std::os::unix::process::CommandExt;
-    let Ok(program) = std::env::current_exe().map(still_there) else { return };
-    let mut words = std::env::args_os();
+    let Ok(program) = std::env::current_exe().map(executable_path) else { return };
+    let mut arguments = std::env::args_os();
     let mut command = std::process::Command::new(program);
-    command.arg0(words.next().unwrap_or_default()).args(words).env_remove(DISK_WAS_FULL);
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments).env_remove(DISK_WAS_FULL);
     match error {
         ServerError::Store(StoreError::DiskFull { doing, .. }) => {
             command.env(DISK_WAS_FULL, doing);
@@ -68,16 +68,16 @@ pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl 
     let margin = margin(dirs);
     // The removal of a snapshot that did not fit has freed its space. More than that is needed, or a member would
     // request a SNAP sync from its leader once a second.
-    let given_back = if doing == WRITE_SNAPSHOT { RealDisk.free_space(&dirs.snapshots).unwrap_or(0) } else { 0 };
+    let freed_bytes = if doing == WRITE_SNAPSHOT { RealDisk.free_space(&dirs.snapshots).unwrap_or(0) } else { 0 };
     loop {
         let advice = if storage.purges() { "" } else { "; autopurge is off (autopurge.purgeInterval)" };
-        tracing::warn!(wanted_bytes = given_back + margin, "waiting for free space in {dirs}{advice}");
+        tracing::warn!(wanted_bytes = freed_bytes + margin, "waiting for free space in {dirs}{advice}");
         let has_purged = make_room(&storage);
         // If the purge has freed any space, try a start at once.
         let retry_at = Instant::now() + if has_purged { Duration::ZERO } else { RETRY_PAUSE };
         while Instant::now() < retry_at {
             std::thread::sleep(Duration::from_secs(1));
-            if has_space(dirs, given_back, margin) {
+            if has_space(dirs, freed_bytes, margin) {
                 return tracing::info!("there is enough free space; starting again");
             }
         }
@@ -95,9 +95,9 @@ fn margin(dirs: &Dirs) -> u64 {
 }
 
 /// A directory that cannot be measured ends the wait: the start creates it, or reports what is wrong with it.
-fn has_space(dirs: &Dirs, given_back: u64, margin: u64) -> bool {
+fn has_space(dirs: &Dirs, freed_bytes: u64, margin: u64) -> bool {
     let has = |dir, bytes| RealDisk.free_space(dir).ok().is_none_or(|free| free >= bytes);
-    has(&dirs.snapshots, given_back + margin) && has(&dirs.logs, margin) && dirs.can_write(&RealDisk, margin)
+    has(&dirs.snapshots, freed_bytes + margin) && has(&dirs.logs, margin) && dirs.can_write(&RealDisk, margin)
 }
 
 /// Removes the files that no server will read, unless another server has locked the directories. Returns whether
@@ -113,12 +113,12 @@ fn make_room(storage: &Storage<RealDisk>) -> bool {
 }
 
 /// The path to execute. If an upgrade has replaced the binary, Linux still provides the running one in `/proc`.
-fn still_there(program: PathBuf) -> PathBuf {
+fn executable_path(program: PathBuf) -> PathBuf {
     if program.exists() { program } else { Path::new("/proc/self/exe").into() }
 }
 
 /// Restarts or exits the process. For threads that cannot return their error, because no other thread joins them.
-pub(in crate::server) fn give_up(error: &ServerError) -> ! {
+pub(in crate::server) fn restart_or_exit(error: &ServerError) -> ! {
     start_over(error);
     log_output::exit(error.exit_code())
 }
@@ -140,8 +140,8 @@ mod tests {
     #[test]
     fn a_program_that_was_replaced_can_start_again() {
         let program = std::env::current_exe().unwrap();
-        assert_eq!(still_there(program.clone()), program);
+        assert_eq!(executable_path(program.clone()), program);
         let replaced = PathBuf::from(format!("{} (deleted)", program.display()));
-        assert_eq!(still_there(replaced).canonicalize().unwrap(), program.canonicalize().unwrap());
+        assert_eq!(executable_path(replaced).canonicalize().unwrap(), program.canonicalize().unwrap());
     }
 }

@@ -2,7 +2,7 @@
 //! memory. Must not decide what is damaged: [`crate::disk::procedures`] does.
 
 use super::Host;
-use super::disk_metrics::Measures;
+use super::disk_metrics::DiskMetrics;
 use super::log_thread::Log;
 use super::snapshots::{NICENESS, Snapshotter};
 use crate::disk::StoreError;
@@ -25,7 +25,7 @@ struct Scrubber {
     host: Arc<dyn Host>,
     log: Arc<Log>,
     snapshotter: Arc<Snapshotter>,
-    measures: Arc<Measures>,
+    disk_metrics: Arc<DiskMetrics>,
     passes: u64,
     bytes: u64,
 }
@@ -35,10 +35,10 @@ pub(in crate::server) fn start(
     host: Arc<dyn Host>,
     log: Arc<Log>,
     snapshotter: Arc<Snapshotter>,
-    measures: Arc<Measures>,
+    disk_metrics: Arc<DiskMetrics>,
 ) -> Result<(), ServerError> {
     let interval = Duration::from_secs(snapshotter.storage().config().scrub_interval_seconds().unsigned_abs().into());
-    let mut scrubber = Scrubber { host, log, snapshotter, measures, passes: 0, bytes: 0 };
+    let mut scrubber = Scrubber { host, log, snapshotter, disk_metrics, passes: 0, bytes: 0 };
     // An alert on a counter needs a sample from before its first increase.
     scrubber.snapshotter.count_damaged(0);
     scrubber.publish();
@@ -114,7 +114,7 @@ impl Scrubber {
     }
 
     fn publish(&self) {
-        self.measures.with(|readings| {
+        self.disk_metrics.with(|readings| {
             readings.set_own(metrics::SCRUB_PASSES_TOTAL, "", self.passes as f64);
             readings.set_own(metrics::SCRUB_BYTES_TOTAL, "", self.bytes as f64);
         });
@@ -169,7 +169,7 @@ impl Scrubber {
             return Ok(());
         }
         let count_error =
-            |_: &StoreError| self.measures.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
+            |_: &StoreError| self.disk_metrics.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
         let fresh = self.snapshotter.take().inspect_err(count_error)?;
         self.snapshotter.storage().retire_damaged(findings, &fresh.path, closed)?;
         tracing::warn!(snapshot = %fresh.path.display(), "a restart no longer needs the damaged files");

@@ -4,7 +4,7 @@
 use super::Host;
 use crate::disk::procedures::{Snapshot, Storage};
 use crate::disk::{LiveFiles, Loss, RealDisk, StoreError};
-use crate::server::disk_threads::disk_metrics::Measures;
+use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::state::tree::Tree;
 use crate::telemetry::log_output;
 use crate::telemetry::metrics;
@@ -23,7 +23,7 @@ pub struct Snapshotter {
     /// Another thread waits for the snapshot lock, so a background snapshot does not pause.
     is_awaited: AtomicBool,
     is_closed: AtomicBool,
-    measures: Arc<Measures>,
+    disk_metrics: Arc<DiskMetrics>,
     /// The files that a restart would read.
     pub(super) files: LiveFiles,
     written: AtomicU64,
@@ -65,7 +65,7 @@ impl Snapshotter {
     pub(in crate::server) fn new(
         host: Arc<dyn Host>,
         storage: Storage<RealDisk>,
-        measures: Arc<Measures>,
+        disk_metrics: Arc<DiskMetrics>,
     ) -> Arc<Self> {
         Arc::new(Snapshotter {
             files: LiveFiles::new(storage.dirs().clone()),
@@ -74,7 +74,7 @@ impl Snapshotter {
             running: AtomicBool::new(false),
             is_awaited: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
-            measures,
+            disk_metrics,
             written: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
             damaged_files: AtomicU64::new(0),
@@ -133,7 +133,7 @@ impl Snapshotter {
 
     /// Counts files that a restart needs and that were found damaged or missing.
     pub(super) fn count_damaged(&self, files: u64) {
-        self.measures.with(|readings| {
+        self.disk_metrics.with(|readings| {
             let total = self.damaged_files.fetch_add(files, Ordering::Relaxed) + files;
             readings.set_own(metrics::SCRUB_DAMAGED_FILES_TOTAL, "", total as f64);
         });
@@ -150,7 +150,7 @@ impl Snapshotter {
             // On Linux the nice value applies to this thread only. A failure to set it is harmless.
             let _ = rustix::process::nice(NICENESS);
             if let Err(error) = me.take_paced() {
-                me.measures.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
+                me.disk_metrics.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
                 tracing::error!(%error, "the snapshot failed; the transaction logs still hold all data");
             }
             me.running.store(false, Ordering::Release);
@@ -162,7 +162,7 @@ impl Snapshotter {
     }
 
     /// Writes a snapshot on this thread, once no other is being written.
-    pub(in crate::server) fn take_in_turn(&self) -> Result<Snapshot, StoreError> {
+    pub(in crate::server) fn lock_and_take(&self) -> Result<Snapshot, StoreError> {
         let _ = rustix::process::nice(NICENESS);
         let _lock = self.lock();
         if self.is_closed() {
@@ -207,7 +207,7 @@ impl Snapshotter {
 
     /// Records a new snapshot for the metrics, for autopurge and for the check of lost files.
     pub(in crate::server) fn record(&self, snapshot: &Snapshot) {
-        self.measures.with(|readings| readings.record(metrics::SNAPSHOTTIME, snapshot.took_ms));
+        self.disk_metrics.with(|readings| readings.record(metrics::SNAPSHOTTIME, snapshot.took_ms));
         self.files.snapshot_written(snapshot.path.clone(), snapshot.bytes, snapshot.zxid);
         self.written.fetch_add(1, Ordering::Relaxed);
     }

@@ -7,7 +7,7 @@ use crate::disk::StoreError;
 use crate::disk::markers::Committed;
 use crate::disk::procedures::{Loaded, Receive};
 use crate::member::{Done, Input, Job, MembershipChange};
-use crate::server::disk_threads::restart::give_up;
+use crate::server::disk_threads::restart::restart_or_exit;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::locked;
 use crate::server::peers::Link;
@@ -64,7 +64,7 @@ impl Driver {
         };
         if let Err(error) = saved {
             tracing::error!(%error, "cannot {what}; stopping");
-            give_up(&error.into());
+            restart_or_exit(&error.into());
         }
         Done::Saved
     }
@@ -100,7 +100,7 @@ impl Driver {
                         return self.halt();
                     }
                     tracing::error!(%error, "this server cannot continue as a member; stopping");
-                    give_up(&error.into())
+                    restart_or_exit(&error.into())
                 }
             };
             let is_sync_over = !matches!(done, Done::Received(_));

@@ -4,7 +4,7 @@ use super::links::Network;
 use super::{Driver, State};
 use crate::member::{Input, Member};
 use crate::server::disk_threads::Host;
-use crate::server::disk_threads::disk_metrics::Measures;
+use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::disk_threads::log_thread::Log;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::net::port_moves::PortMoves;
@@ -25,7 +25,7 @@ impl Driver {
         self: &Arc<Self>,
         log: Arc<Log>,
         snapshotter: Arc<Snapshotter>,
-        measures: Arc<Measures>,
+        disk_metrics: Arc<DiskMetrics>,
         client_ports: PortMoves,
     ) -> Result<JoinHandle<()>, ServerError> {
         let config = self.storage.config();
@@ -47,7 +47,7 @@ impl Driver {
         self.step_locked(state, Input::Start, 0);
         let driver = self.clone();
         thread("timer".into(), move || {
-            driver.run_timer(&measures);
+            driver.run_timer(&disk_metrics);
             driver.disconnect();
             driver.finish_disk_work(job_thread, &snapshotter);
         })
@@ -72,7 +72,7 @@ impl Driver {
     }
 
     /// Sleeps until the core's next deadline, and one tick at most, so that a pause of the process is noticed.
-    fn run_timer(&self, measures: &Measures) {
+    fn run_timer(&self, disk_metrics: &DiskMetrics) {
         loop {
             let mut state = self.lock();
             if state.is_stopped {
@@ -93,7 +93,7 @@ impl Driver {
                 drop(state);
             }
             // Quantiles must age on time even if nothing reads them.
-            measures.with(|readings| readings.turn(now_ms));
+            disk_metrics.with(|readings| readings.turn(now_ms));
         }
     }
 
@@ -109,7 +109,7 @@ impl Driver {
         // A reactor runs a query only after it has sent the earlier deliveries.
         let (sender, answered) = channel::<()>();
         for (mailbox, sender) in self.mailboxes.iter().zip(std::iter::repeat(sender)) {
-            mailbox.ask(Box::new(move |_| drop(sender)));
+            mailbox.query(Box::new(move |_| drop(sender)));
         }
         let _ = answered.recv_timeout(self.clock.until(end_ms));
     }

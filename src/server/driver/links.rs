@@ -8,7 +8,7 @@ use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::disk::procedures::{NODES_PER_STEP, SnapshotStream};
 use crate::member::{Disconnect, Input, Output, Transfer};
-use crate::server::disk_threads::restart::give_up;
+use crate::server::disk_threads::restart::restart_or_exit;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
 use crate::telemetry::metrics;
@@ -46,7 +46,7 @@ impl State {
             Output::Dial { link, to, port, timeout_ms } => {
                 if let Err(error) = peers::dial(peers, link, (to, port), timeout_ms) {
                     tracing::error!(%error, "this server cannot continue as a member; stopping");
-                    give_up(&error);
+                    restart_or_exit(&error);
                 }
             }
             Output::Listen(port) => {

@@ -3,23 +3,23 @@
 
 use crate::reactor::{Delivery, Reactor};
 use crate::server::net::limits::Admitted;
-use crate::server::tls::Secured;
+use crate::server::tls::TlsSession;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// A closure that runs on the reactor's own thread.
-pub type Question = Box<dyn FnOnce(&mut Reactor) + Send>;
+pub type Query = Box<dyn FnOnce(&mut Reactor) + Send>;
 
 /// An accepted client connection on its way to a reactor.
 pub struct Arrival {
     pub socket: TcpStream,
     pub peer: SocketAddr,
     /// Counts the connection against `maxClientCnxns` and `maxCnxns`.
-    pub place: Admitted,
+    pub permit: Admitted,
     /// The TLS state, if the connection is encrypted.
-    pub secured: Option<Secured>,
+    pub tls_session: Option<TlsSession>,
 }
 
 /// The contents of a mailbox.
@@ -30,7 +30,7 @@ pub struct Mail {
     /// Bytes of the replies in `deliveries`.
     bytes: usize,
     pub arrivals: Vec<Arrival>,
-    pub questions: Vec<Question>,
+    pub queries: Vec<Query>,
 }
 
 /// The mailbox of a reactor.
@@ -69,8 +69,8 @@ impl Mailbox {
     }
 
     /// Queues a query and wakes the reactor.
-    pub fn ask(&self, question: Question) {
-        self.lock().questions.push(question);
+    pub fn query(&self, query: Query) {
+        self.lock().queries.push(query);
         self.wake.notify_one();
     }
 
@@ -92,9 +92,9 @@ impl Mailbox {
     }
 
     /// Takes the new connections and the queries.
-    pub fn others(&self) -> (Vec<Arrival>, Vec<Question>) {
+    pub fn take_arrivals_and_queries(&self) -> (Vec<Arrival>, Vec<Query>) {
         let mut mail = self.lock();
-        (std::mem::take(&mut mail.arrivals), std::mem::take(&mut mail.questions))
+        (std::mem::take(&mut mail.arrivals), std::mem::take(&mut mail.queries))
     }
 
     /// Whether this reactor has watches, and therefore needs the changes to the tree.

@@ -44,7 +44,7 @@ use mailbox::Mailbox;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
-use watch_totals::WatchCensus;
+use watch_totals::WatchTotals;
 
 /// The most reactors that a server has.
 pub(super) const REACTORS_MAX: usize = u64::BITS as usize;
@@ -54,7 +54,7 @@ pub(super) struct Driver {
     pub tree: TreeLock,
     /// One for each reactor.
     pub mailboxes: Vec<Mailbox>,
-    pub watches: WatchCensus,
+    pub watches: WatchTotals,
     pub clock: Clock,
     pub stall: Stall,
     pub audit: Option<Arc<AuditLog>>,
@@ -132,7 +132,7 @@ impl Driver {
         let driver = Driver {
             tree: TreeLock::new(tree),
             mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
-            watches: WatchCensus::new(reactors),
+            watches: WatchTotals::new(reactors),
             clock,
             stall: Stall::default(),
             audit,
@@ -180,7 +180,7 @@ impl Driver {
         self.published.outstanding_divisor.store(status.outstanding_divisor, Ordering::Relaxed);
         if std::mem::replace(&mut state.serving_since_ms, status.serving_since_ms) != status.serving_since_ms {
             self.auth_failed.store(0, Ordering::Relaxed);
-            self.mailboxes.iter().for_each(|mailbox| mailbox.ask(Box::new(Reactor::begin_term)));
+            self.mailboxes.iter().for_each(|mailbox| mailbox.query(Box::new(Reactor::begin_term)));
         }
     }
 

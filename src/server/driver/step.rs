@@ -5,7 +5,7 @@ use super::{Driver, State};
 use crate::disk::procedures::LogEntry;
 use crate::member::{Fatal, Input, Job, Output};
 use crate::server::ServerError;
-use crate::server::disk_threads::restart::give_up;
+use crate::server::disk_threads::restart::restart_or_exit;
 use crate::server::peers::Link;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
@@ -115,7 +115,7 @@ impl Driver {
              (keep myid) and restart this server; the leader then sends it a snapshot"
         ));
         tracing::error!(%error, "this server cannot continue as a member; stopping");
-        give_up(&error)
+        restart_or_exit(&error)
     }
 
     /// Runs work during which this thread reads no input, so that timeouts are suspended if it takes long.

@@ -8,16 +8,16 @@ use hashbrown::hash_map::Entry;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-pub struct WatchCensus {
+pub struct WatchTotals {
     /// Maps the hash of a path to the number of reactors that have a data watch on it.
     paths: Vec<Mutex<HashMap<u64, u8>>>,
     /// Memory for watches, by reactor. The values are independent, so relaxed ordering is enough.
     bytes: Vec<AtomicUsize>,
 }
 
-impl WatchCensus {
+impl WatchTotals {
     pub fn new(reactors: usize) -> Self {
-        WatchCensus {
+        WatchTotals {
             paths: (0..WATCH_SHARDS).map(|_| Mutex::default()).collect(),
             bytes: (0..reactors).map(|_| AtomicUsize::new(0)).collect(),
         }
@@ -62,12 +62,12 @@ mod tests {
 
     #[test]
     fn a_path_counts_once_until_the_last_reactor_has_removed_its_watches() {
-        let census = WatchCensus::new(2);
+        let totals = WatchTotals::new(2);
         for (hash, added, paths) in
             [(7, true, 1), (7, true, 1), (8, true, 2), (7, false, 2), (7, false, 1), (8, false, 0)]
         {
-            census.count(hash, added);
-            assert_eq!(census.paths(), paths);
+            totals.count(hash, added);
+            assert_eq!(totals.paths(), paths);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 /// A host name or an IP address, and a port.
 pub(super) type HostPort = (String, u16);
 
-pub(super) struct Directory {
+pub(super) struct AddressBook {
     me: ServerId,
     entries: Mutex<Entries>,
 }
@@ -23,12 +23,12 @@ struct Entries {
     own: Vec<MemberAddress>,
 }
 
-impl Directory {
+impl AddressBook {
     pub fn new(config: &Config, me: ServerId) -> Self {
-        let (directory, active) = (Directory { me, entries: Mutex::default() }, &config.more.ensemble);
+        let (address_book, active) = (AddressBook { me, entries: Mutex::default() }, &config.more.ensemble);
         let is_pending = |next: &&Ensemble| config.reconfig_enabled && next.version > active.version;
-        directory.set(active, config.more.next_ensemble.as_ref().filter(is_pending));
-        directory
+        address_book.set(active, config.more.next_ensemble.as_ref().filter(is_pending));
+        address_book
     }
 
     pub fn set(&self, active: &Ensemble, proposed: Option<&Ensemble>) {
@@ -91,9 +91,13 @@ mod tests {
         let ensemble = |text| Ensemble::parse_text(text, true, false).unwrap();
         let mut config = Config::default();
         config.more.ensemble = ensemble("server.1=a:1:2\nserver.3=c:1:2");
-        let directory = Directory::new(&config, 3);
-        directory.set(&ensemble("server.1=a:1:2\nserver.4=d:1:2"), Some(&ensemble("server.1=a:5:2\nserver.4=d:1:2")));
-        assert_eq!([1, 2, 3, 4].map(|id| directory.quorum_ports(id).len()), [2, 0, 1, 1]);
-        assert_eq!((directory.election_ports(1).len(), directory.own_election_ports()), (1, vec![("c".into(), 2)]));
+        let address_book = AddressBook::new(&config, 3);
+        address_book
+            .set(&ensemble("server.1=a:1:2\nserver.4=d:1:2"), Some(&ensemble("server.1=a:5:2\nserver.4=d:1:2")));
+        assert_eq!([1, 2, 3, 4].map(|id| address_book.quorum_ports(id).len()), [2, 0, 1, 1]);
+        assert_eq!(
+            (address_book.election_ports(1).len(), address_book.own_election_ports()),
+            (1, vec![("c".into(), 2)])
+        );
     }
 }

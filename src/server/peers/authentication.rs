@@ -21,7 +21,7 @@ const TOKEN_MAX: i32 = 65_535;
 
 /// How long to wait for a first SASL message if SASL is optional. A peer that authenticates sends it right after its
 /// initial message.
-const MOMENT: Duration = Duration::from_secs(1);
+const OPTIONAL_SASL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The status field of a `QuorumAuthPacket`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,9 +37,9 @@ struct Sasl {
     /// `kerberos.canonicalizeHostNames`.
     canonicalizes: bool,
     /// `quorum.auth.learnerRequireSasl`: this server authenticates on its outgoing connections.
-    proves: bool,
+    learner_requires: bool,
     /// `quorum.auth.serverRequireSasl`: incoming connections that do not authenticate are rejected.
-    demands: bool,
+    server_requires: bool,
 }
 
 /// The credentials of this server.
@@ -64,8 +64,8 @@ impl Credentials {
                     admission,
                     identity,
                     canonicalizes: config.kerberos_canonicalize_host_names,
-                    proves: config.quorum_auth_learner_require_sasl,
-                    demands: config.quorum_auth_server_require_sasl,
+                    learner_requires: config.quorum_auth_learner_require_sasl,
+                    server_requires: config.quorum_auth_server_require_sasl,
                 })
             }
         };
@@ -74,19 +74,19 @@ impl Credentials {
 
     /// Runs the TLS handshake on an outgoing connection, if `sslQuorum` is on. `names` are the peer's host names. TCP
     /// options must be set before this call.
-    pub fn dialled(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
+    pub fn dialled(&self, socket: TcpStream, names: &[String], timeout: Duration) -> io::Result<TcpStream> {
         match &self.tls {
             None => Ok(socket),
-            Some(tls) => tls.dialled(socket, names, patience),
+            Some(tls) => tls.dialled(socket, names, timeout),
         }
     }
 
     /// Runs the TLS handshake on an incoming connection, if TLS is configured. `names` are the host names of all
     /// members.
-    pub fn accepted(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
+    pub fn accepted(&self, socket: TcpStream, names: &[String], timeout: Duration) -> io::Result<TcpStream> {
         match &self.tls {
             None => Ok(socket),
-            Some(tls) => tls.accepted(socket, names, patience),
+            Some(tls) => tls.accepted(socket, names, timeout),
         }
     }
 
@@ -110,49 +110,51 @@ impl Credentials {
 
     /// Obtains the ticket for the member at `host` before dialling it, because that member would not wait for a KDC
     /// during the handshake.
-    pub fn get_ready(&self, host: &str) -> io::Result<()> {
+    pub fn fetch_ticket(&self, host: &str) -> io::Result<()> {
         let Some((sasl, tickets)) = self.tickets() else { return Ok(()) };
         tickets.ticket(&tickets.service_at(&sasl.name_of(host))).map(drop).map_err(io::Error::other)
     }
 
     /// The connecting side of SASL: authenticates this server, and verifies the member at `host`
     /// (`SaslQuorumAuthLearner`).
-    pub fn prove(&self, socket: &TcpStream, host: &str, patience: Duration) -> io::Result<()> {
-        let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.proves) else { return Ok(()) };
-        within(socket, patience, || match &sasl.identity {
+    pub fn authenticate_to_peer(&self, socket: &TcpStream, host: &str, timeout: Duration) -> io::Result<()> {
+        let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.learner_requires) else { return Ok(()) };
+        with_read_timeout(socket, timeout, || match &sasl.identity {
             None => Err(refused("quorum SASL: the learner section of the JAAS file has no credentials")),
-            Some(Identity::Password(user, password)) => say_password(socket, user, password),
-            Some(Identity::Tickets(tickets)) => show_ticket(socket, tickets, &sasl.name_of(host)),
+            Some(Identity::Password(user, password)) => digest_client(socket, user, password),
+            Some(Identity::Tickets(tickets)) => gssapi_client(socket, tickets, &sasl.name_of(host)),
         })
     }
 
     /// The accepting side of SASL: authenticates the peer (`SaslQuorumAuthServer`). `hosts` are the host names of all
     /// members.
-    pub fn judge(&self, socket: &TcpStream, hosts: &[String], patience: Duration) -> io::Result<()> {
+    pub fn authenticate_peer(&self, socket: &TcpStream, hosts: &[String], timeout: Duration) -> io::Result<()> {
         let Some(sasl) = &self.sasl else { return Ok(()) };
         // If SASL is optional, the peer may send nothing until it has received a message, so wait only briefly.
-        let first = if sasl.demands { patience } else { patience.min(MOMENT) };
-        match within(socket, first, || tries(socket, first)) {
+        let first = if sasl.server_requires { timeout } else { timeout.min(OPTIONAL_SASL_TIMEOUT) };
+        match with_read_timeout(socket, first, || begins_sasl(socket, first)) {
             Ok(true) => {}
-            Ok(false) if sasl.demands => {
+            Ok(false) if sasl.server_requires => {
                 return Err(refused("the peer did not authenticate, which quorum.auth.serverRequireSasl requires"));
             }
             Ok(false) => return Ok(()),
-            Err(error) if !sasl.demands && matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+            Err(error)
+                if !sasl.server_requires && matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
+            {
                 return Ok(());
             }
             Err(error) => return Err(error),
         }
         let is_member = |host: &str| hosts.iter().any(|known| sasl.name_of(known).eq_ignore_ascii_case(host));
-        let judged = within(socket, patience, || match &sasl.admission {
-            Admission::Passwords(users) => ask_password(socket, users),
-            Admission::Tickets(world) => ask_ticket(socket, &**world, is_member),
+        let accepted = with_read_timeout(socket, timeout, || match &sasl.admission {
+            Admission::Passwords(users) => digest_server(socket, users),
+            Admission::Tickets(surroundings) => gssapi_server(socket, &**surroundings, is_member),
         });
-        match judged {
-            Ok(last) => say(socket, Status::Success, &last),
+        match accepted {
+            Ok(last) => write_packet(socket, Status::Success, &last),
             Err(error) if error.kind() == ErrorKind::InvalidData => {
                 // The peer may have disconnected. Report the authentication error, not the failed write.
-                let _ = say(socket, Status::Error, b"");
+                let _ = write_packet(socket, Status::Error, b"");
                 Err(refused(format!("the peer failed quorum SASL authentication: {error}")))
             }
             Err(error) => Err(error),
@@ -167,11 +169,11 @@ impl Sasl {
     }
 }
 
-fn say_password(socket: &TcpStream, user: &str, password: &str) -> io::Result<()> {
-    let (_, challenge) = ask(socket, b"")?;
+fn digest_client(socket: &TcpStream, user: &str, password: &str) -> io::Result<()> {
+    let (_, challenge) = exchange(socket, b"")?;
     let (answer, last) = digest_md5::answer(MEMBERS, &challenge, user, password, &nonce()).map_err(refused)?;
-    match ask(socket, answer.as_bytes())? {
-        (Status::Success, said) if said == last.as_bytes() => Ok(()),
+    match exchange(socket, answer.as_bytes())? {
+        (Status::Success, received) if received == last.as_bytes() => Ok(()),
         (Status::Success, _) => Err(refused(
             "quorum SASL: the peer could not prove that it knows this server's password; compare the JAAS files",
         )),
@@ -182,27 +184,27 @@ fn say_password(socket: &TcpStream, user: &str, password: &str) -> io::Result<()
 }
 
 /// The accepting side of DIGEST-MD5. Returns the final token for the peer.
-fn ask_password(socket: &TcpStream, users: &HashMap<String, String>) -> io::Result<Vec<u8>> {
-    hear(socket)?;
+fn digest_server(socket: &TcpStream, users: &HashMap<String, String>) -> io::Result<Vec<u8>> {
+    read_packet(socket)?;
     let nonce = nonce();
-    let (_, answer) = ask(socket, digest_md5::challenge(MEMBERS, &nonce).as_bytes())?;
+    let (_, answer) = exchange(socket, digest_md5::challenge(MEMBERS, &nonce).as_bytes())?;
     let password_of = |user: &str| users.get(user).map(String::as_str);
     let (_, last) = digest_md5::judge(MEMBERS, &nonce, &answer, password_of).map_err(refused)?;
     Ok(last.into_bytes())
 }
 
-fn show_ticket(socket: &TcpStream, tickets: &Tickets, host: &str) -> io::Result<()> {
+fn gssapi_client(socket: &TcpStream, tickets: &Tickets, host: &str) -> io::Result<()> {
     let (service, own) = (tickets.service_at(host), tickets.principal());
     let ticket = tickets.ticket(&service).map_err(refused)?;
     let (initiator, token) = Initiator::begin(&ticket, &fresh()).map_err(refused)?;
-    let (Status::InProgress, offer) = ask(socket, &token)? else {
+    let (Status::InProgress, offer) = exchange(socket, &token)? else {
         tickets.refused(&service);
         return Err(refused(format!("quorum SASL: the peer rejected the ticket for {service}; see the peer's log")));
     };
     let choice = initiator
         .choose(&offer)
         .map_err(|_| refused(format!("quorum SASL: the peer could not prove that it is {service}")))?;
-    match ask(socket, &choice)? {
+    match exchange(socket, &choice)? {
         (Status::Success, _) => Ok(()),
         _ => Err(refused(format!(
             "quorum SASL: the peer does not authorize {own}: its host must appear in one of the peer's server.N lines"
@@ -212,9 +214,13 @@ fn show_ticket(socket: &TcpStream, tickets: &Tickets, host: &str) -> io::Result<
 
 /// The accepting side of GSSAPI. As in Apache ZooKeeper, any principal on a member's host is authorized
 /// (`SaslQuorumServerCallbackHandler`). The final token is empty.
-fn ask_ticket(socket: &TcpStream, world: &dyn Surroundings, is_member: impl Fn(&str) -> bool) -> io::Result<Vec<u8>> {
-    let (mut context, mut answer) = kerberos::accept(&hear(socket)?.1, world).map_err(refused)?;
-    while let Some(next) = context.receive(&ask(socket, &answer)?.1).map_err(refused)? {
+fn gssapi_server(
+    socket: &TcpStream,
+    surroundings: &dyn Surroundings,
+    is_member: impl Fn(&str) -> bool,
+) -> io::Result<Vec<u8>> {
+    let (mut context, mut answer) = kerberos::accept(&read_packet(socket)?.1, surroundings).map_err(refused)?;
+    while let Some(next) = context.receive(&exchange(socket, &answer)?.1).map_err(refused)? {
         answer = next;
     }
     match context.client.split(['/', '@']).collect::<Vec<_>>()[..] {
@@ -226,18 +232,18 @@ fn ask_ticket(socket: &TcpStream, world: &dyn Surroundings, is_member: impl Fn(&
     }
 }
 
-/// Runs `talk` with another read timeout, and then restores the previous one.
-fn within<T>(socket: &TcpStream, patience: Duration, talk: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+/// Runs `run` with another read timeout, and then restores the previous one.
+fn with_read_timeout<T>(socket: &TcpStream, timeout: Duration, run: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let before = socket.read_timeout()?;
-    socket.set_read_timeout(Some(patience))?;
-    let talked = talk();
+    socket.set_read_timeout(Some(timeout))?;
+    let result = run();
     socket.set_read_timeout(before)?;
-    talked
+    result
 }
 
 /// Whether the peer's next message is a SASL packet. Consumes no input.
-fn tries(socket: &TcpStream, patience: Duration) -> io::Result<bool> {
-    let deadline = Instant::now() + patience;
+fn begins_sasl(socket: &TcpStream, timeout: Duration) -> io::Result<bool> {
+    let deadline = Instant::now() + timeout;
     let mut head = [0; MAGIC.len()];
     while Instant::now() < deadline {
         let count = socket.peek(&mut head)?;
@@ -255,17 +261,17 @@ fn tries(socket: &TcpStream, patience: Duration) -> io::Result<bool> {
 }
 
 /// Sends a token and returns the peer's response.
-fn ask(socket: &TcpStream, token: &[u8]) -> io::Result<(Status, Vec<u8>)> {
-    say(socket, Status::InProgress, token)?;
-    hear(socket)
+fn exchange(socket: &TcpStream, token: &[u8]) -> io::Result<(Status, Vec<u8>)> {
+    write_packet(socket, Status::InProgress, token)?;
+    read_packet(socket)
 }
 
-fn say(mut socket: &TcpStream, status: Status, token: &[u8]) -> io::Result<()> {
+fn write_packet(mut socket: &TcpStream, status: Status, token: &[u8]) -> io::Result<()> {
     let head = [&MAGIC[..], &(status as i32).to_be_bytes(), &(token.len() as i32).to_be_bytes()].concat();
     socket.write_all(&[&head, token].concat())
 }
 
-fn hear(mut socket: &TcpStream) -> io::Result<(Status, Vec<u8>)> {
+fn read_packet(mut socket: &TcpStream) -> io::Result<(Status, Vec<u8>)> {
     let mut head = [0; 16];
     socket.read_exact(&mut head)?;
     let int = |at: usize| i32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
@@ -288,60 +294,63 @@ mod tests {
     use super::*;
     use std::net::TcpListener;
 
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
-    fn member(password: &str, proves: bool, demands: bool) -> Credentials {
+    fn member(password: &str, learner_requires: bool, server_requires: bool) -> Credentials {
         let users = HashMap::from([("zk".to_owned(), password.to_owned())]);
         let (admission, identity) =
             (Admission::Passwords(users), Some(Identity::Password("zk".into(), password.into())));
-        Credentials { tls: None, sasl: Some(Sasl { admission, identity, canonicalizes: false, proves, demands }) }
+        Credentials {
+            tls: None,
+            sasl: Some(Sasl { admission, identity, canonicalizes: false, learner_requires, server_requires }),
+        }
     }
 
     /// Whether authentication succeeds on the connecting and on the accepting side. The connecting side sends ordinary
     /// data afterwards.
-    fn meet(dials: &Credentials, dialled: &Credentials) -> (bool, bool) {
+    fn handshake(dials: &Credentials, dialled: &Credentials) -> (bool, bool) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (far, _) = listener.accept().unwrap();
         std::thread::scope(|scope| {
-            let judged = scope.spawn(move || dialled.judge(&far, &[], PATIENCE).is_ok());
-            let proven = dials.prove(&near, "h", PATIENCE).is_ok();
+            let accepted = scope.spawn(move || dialled.authenticate_peer(&far, &[], TIMEOUT).is_ok());
+            let connected = dials.authenticate_to_peer(&near, "h", TIMEOUT).is_ok();
             let _ = (&near).write_all(b"\0\0\0\x01votes");
             drop(near);
-            (proven, judged.join().unwrap())
+            (connected, accepted.join().unwrap())
         })
     }
 
     #[test]
-    fn members_with_one_password_meet_and_others_do_not() {
+    fn members_authenticate_only_with_the_same_password() {
         let (open, strict) = (member("a", false, false), member("a", true, true));
-        assert_eq!(meet(&strict, &strict), (true, true));
-        assert_eq!(meet(&member("b", true, true), &strict), (false, false));
+        assert_eq!(handshake(&strict, &strict), (true, true));
+        assert_eq!(handshake(&member("b", true, true), &strict), (false, false));
         // During a rolling upgrade to SASL, some members already authenticate and none requires it.
-        assert_eq!(meet(&open, &member("a", true, false)), (true, true));
-        assert_eq!(meet(&open, &strict), (true, false));
-        assert_eq!(meet(&Credentials::default(), &open), (true, true));
+        assert_eq!(handshake(&open, &member("a", true, false)), (true, true));
+        assert_eq!(handshake(&open, &strict), (true, false));
+        assert_eq!(handshake(&Credentials::default(), &open), (true, true));
     }
 
     /// An observer that connects only to be dialled back sends nothing after its initial message.
     #[test]
-    fn who_need_not_log_in_may_be_silent() {
+    fn a_silent_peer_is_accepted_if_sasl_is_optional() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let _near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (far, _) = listener.accept().unwrap();
-        let patience = Duration::from_millis(50);
-        assert!(member("a", true, false).judge(&far, &[], patience).is_ok());
-        assert!(member("a", true, true).judge(&far, &[], patience).is_err());
+        let timeout = Duration::from_millis(50);
+        assert!(member("a", true, false).authenticate_peer(&far, &[], timeout).is_ok());
+        assert!(member("a", true, true).authenticate_peer(&far, &[], timeout).is_err());
     }
 
     /// An incomplete magic number hides the end of the connection from `peek`.
     #[test]
-    fn bounded_who_begins_a_login_and_leaves_is_not_waited_for_without_end() {
+    fn bounded_an_abandoned_sasl_handshake_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (far, _) = listener.accept().unwrap();
         near.write_all(&MAGIC[..1]).unwrap();
         drop(near);
-        assert!(member("a", true, true).judge(&far, &[], Duration::from_millis(50)).is_err());
+        assert!(member("a", true, true).authenticate_peer(&far, &[], Duration::from_millis(50)).is_err());
     }
 }

@@ -3,7 +3,7 @@
 
 use super::handshakes::Handshakes;
 use super::link::{Link, PacketReader};
-use super::packet_budget::Allowances;
+use super::packet_budget::PacketBudget;
 use super::{Peers, ports};
 use crate::consensus::zab::{Packet, ServerId, kind};
 use crate::member::{Disconnect, Port};
@@ -35,7 +35,7 @@ struct Shared {
     sockets: Mutex<Option<Vec<Arc<TcpListener>>>>,
     connections: AtomicUsize,
     handshakes: Handshakes,
-    allowances: Allowances,
+    packet_budget: PacketBudget,
 }
 
 /// The id and role of a learner, from its FOLLOWERINFO or OBSERVERINFO packet.
@@ -65,7 +65,7 @@ impl Listener {
             sockets: Mutex::new(Some(Vec::new())),
             connections: AtomicUsize::new(0),
             handshakes: Handshakes::default(),
-            allowances: Allowances::new(usize::try_from(peers.config.jute_max_buffer).unwrap_or(0)),
+            packet_budget: PacketBudget::new(usize::try_from(peers.config.jute_max_buffer).unwrap_or(0)),
         });
         shared.spawn(Shared::bind_with_retries);
         Listener(shared)
@@ -115,7 +115,8 @@ impl Shared {
     }
 
     fn follow_names(self: &Arc<Self>, bound: &[SocketAddr]) {
-        for (host, port) in ports::learner_names(&self.peers.config, &self.peers.directory, self.peers.me, self.port) {
+        for (host, port) in ports::learner_names(&self.peers.config, &self.peers.address_book, self.peers.me, self.port)
+        {
             let (watched, shared) = (self.clone(), self.clone());
             let listen = move |address| bind(address).map(|listener| shared.accept_on(vec![listener], false));
             named_port::follow((&host, port), bound.to_vec(), move || watched.is_open(), listen);
@@ -124,7 +125,7 @@ impl Shared {
 
     /// Binds the addresses of this server's own line. One of several is enough.
     fn bind(&self) -> Result<Vec<TcpListener>, ServerError> {
-        let wanted = ports::learners(&self.peers.config, &self.peers.directory, self.peers.me, self.port);
+        let wanted = ports::learners(&self.peers.config, &self.peers.address_book, self.peers.me, self.port);
         let mut failure =
             ServerError::Unsupported("cannot resolve the host name in this server's own server.N line".into());
         let mut open = |address| bind(address).map_err(|error| failure = ServerError::Listen { address, error }).ok();
@@ -181,19 +182,19 @@ impl Shared {
         let (peers, timeout) = (&self.peers, self.peers.init_timeout());
         socket.set_nodelay(true)?;
         let mut handshake = Some(self.handshakes.admit(Arc::new(socket.try_clone()?))?);
-        let hosts = peers.directory.hosts();
+        let hosts = peers.address_book.hosts();
         let socket = peers.credentials.accepted(socket, &hosts, timeout)?;
-        peers.credentials.judge(&socket, &hosts, timeout)?;
+        peers.credentials.authenticate_peer(&socket, &hosts, timeout)?;
         if !self.is_open() {
             return Ok(());
         }
         let reader = PacketReader::of_learner(socket.try_clone()?, peers.packet_max);
         let link = Link::start(peers, peers.next_link.fetch_add(1, Ordering::Relaxed), peer, socket, reader)?;
-        let (mut allowance, mut count) = (self.allowances.open(), 0);
+        let (mut reservation, mut count) = (self.packet_budget.open(), 0);
         let error = loop {
             let is_arriving = |bytes| {
                 peers.host.received(link.id, Vec::new(), false);
-                allowance.hold(bytes, || self.listed(*identity))
+                reservation.hold(bytes, || self.listed(*identity))
             };
             let packets = match link.read(is_arriving) {
                 Ok(packets) => packets,
@@ -207,7 +208,7 @@ impl Shared {
             // member may have to wait for a quorum before it can send ACKEPOCH.
             handshake.take_if(|_| count >= 2 || self.listed(*identity).is_some());
             peers.host.received(link.id, packets, false);
-            if allowance.release() {
+            if reservation.release() {
                 link.reader().shrink();
             }
         };
@@ -223,7 +224,7 @@ impl Shared {
 
     /// The id of a peer that the configuration lists.
     fn listed(&self, identity: Option<Identity>) -> Option<ServerId> {
-        identity.map(|identity| identity.id).filter(|id| self.peers.directory.lists(*id))
+        identity.map(|identity| identity.id).filter(|id| self.peers.address_book.lists(*id))
     }
 
     fn log_end(&self, peer: SocketAddr, identity: Option<Identity>, error: &io::Error) {

@@ -42,7 +42,7 @@ pub(in crate::server) fn dial(
 
 fn connect(peers: &Peers, to: ServerId, port: Port, timeout: Duration) -> io::Result<TcpStream> {
     let number = |quorum| if port == Port::Quorum { quorum } else { peers.observer_master_port() };
-    let names = peers.directory.quorum_ports(to);
+    let names = peers.address_book.quorum_ports(to);
     let addresses = Vec::from_iter(names.iter().flat_map(|(host, port)| look_up_quickly(host, number(*port))));
     match (port, addresses.len()) {
         (Port::Quorum, 2..) => race(addresses, Instant::now() + timeout.min(ATTEMPT_TIMEOUT)),
@@ -80,9 +80,9 @@ fn race(addresses: Vec<SocketAddr>, deadline: Instant) -> io::Result<TcpStream> 
 fn authenticate(peers: &Arc<Peers>, link: LinkId, to: ServerId, socket: TcpStream) -> io::Result<Link> {
     let (peer, timeout) = (socket.peer_addr()?, peers.init_timeout());
     socket.set_nodelay(true)?;
-    let names = Vec::from_iter(peers.directory.quorum_ports(to).into_iter().map(|(host, _)| host));
+    let names = Vec::from_iter(peers.address_book.quorum_ports(to).into_iter().map(|(host, _)| host));
     let socket = peers.credentials.dialled(socket, &names, timeout)?;
-    peers.credentials.prove(&socket, names.last().map_or("", String::as_str), timeout)?;
+    peers.credentials.authenticate_to_peer(&socket, names.last().map_or("", String::as_str), timeout)?;
     // This timeout can fail only a snapshot transfer. Between packets, the core's timers detect a silent leader.
     socket.set_read_timeout(Some(timeout))?;
     let reader = PacketReader::new(socket.try_clone()?, peers.packet_max.max(FROM_LEADER_MAX));

@@ -36,7 +36,7 @@ pub struct Backlog {
 
 impl Backlog {
     /// Whether this link must be closed. A member that keeps up is not disconnected for the backlog of slower ones.
-    fn is_too_much(&self, queue: &Queue) -> bool {
+    fn is_exceeded_by(&self, queue: &Queue) -> bool {
         let share = PACKETS_MAX / self.links.load(Ordering::Relaxed).max(1);
         queue.bytes > QUEUE_MAX || self.packets.load(Ordering::Relaxed) > PACKETS_MAX && queue.packets > share
     }
@@ -52,19 +52,19 @@ pub struct PacketReader {
     chunk: Box<[u8]>,
     max: usize,
     /// The number of handshake packets that are still expected. They are limited to about one [`CHUNK`].
-    short: usize,
+    handshake_packets: usize,
 }
 
 impl PacketReader {
     /// Creates a reader for packets with at most `max` bytes of data.
     pub fn new(socket: TcpStream, max: usize) -> Self {
-        PacketReader { socket, buffer: BytesMut::new(), chunk: vec![0; CHUNK].into(), max, short: 0 }
+        PacketReader { socket, buffer: BytesMut::new(), chunk: vec![0; CHUNK].into(), max, handshake_packets: 0 }
     }
 
     /// Creates a reader for a learner's connection. Its first two packets, FOLLOWERINFO or OBSERVERINFO and then
     /// ACKEPOCH, must be short.
     pub fn of_learner(socket: TcpStream, max: usize) -> Self {
-        PacketReader { short: 2, ..PacketReader::new(socket, max) }
+        PacketReader { handshake_packets: 2, ..PacketReader::new(socket, max) }
     }
 
     /// The next packet, if it has been read already.
@@ -72,8 +72,8 @@ impl PacketReader {
         let invalid = |violation| io::Error::new(io::ErrorKind::InvalidData, violation);
         let packet = Packet::decode(&mut self.buffer, self.max).map_err(invalid)?;
         if packet.is_some() {
-            self.short = self.short.saturating_sub(1);
-        } else if self.short > 0 && self.buffer.len() > CHUNK {
+            self.handshake_packets = self.handshake_packets.saturating_sub(1);
+        } else if self.handshake_packets > 0 && self.buffer.len() > CHUNK {
             return Err(invalid(Violation::new("handshake packet is longer than 64 KB")));
         }
         Ok(packet)
@@ -227,7 +227,7 @@ impl Shared {
     }
 
     /// Subtracts packets that were sent or dropped from the backlog.
-    fn left(&self, queue: &mut Queue, packets: usize, bytes: usize) {
+    fn dequeued(&self, queue: &mut Queue, packets: usize, bytes: usize) {
         queue.packets -= packets;
         queue.bytes -= bytes;
         self.all.packets.fetch_sub(packets, Ordering::Relaxed);
@@ -238,7 +238,7 @@ impl Shared {
             queue.reason = reason;
         }
         queue.items = VecDeque::new();
-        self.left(queue, queue.packets, queue.bytes);
+        self.dequeued(queue, queue.packets, queue.bytes);
         let _ = self.socket.shutdown(Shutdown::Both);
         self.handed_over.notify_one();
     }
@@ -342,14 +342,14 @@ impl Link {
             match sent {
                 _ if queue.closed => return,
                 Err(error) => return shared.close(&mut queue, Some(format!("cannot send: {error}"))),
-                Ok(bytes) => shared.left(&mut queue, count - packets.len(), bytes),
+                Ok(bytes) => shared.dequeued(&mut queue, count - packets.len(), bytes),
             }
             if !packets.is_empty() {
                 packets.into_iter().rev().for_each(|packet| queue.items.push_front(Item::Packet(packet)));
                 break;
             }
         }
-        if shared.all.is_too_much(&queue) {
+        if shared.all.is_exceeded_by(&queue) {
             let reason = format!("it reads too slowly: {} bytes were queued for it", queue.bytes);
             shared.close(&mut queue, Some(reason));
         } else if !queue.busy && !queue.items.is_empty() {
@@ -435,7 +435,7 @@ impl Shared {
         queue.busy = false;
         match done {
             _ if queue.closed => {}
-            Ok(bytes) => self.left(&mut queue, count, bytes),
+            Ok(bytes) => self.dequeued(&mut queue, count, bytes),
             Err(reason) => self.close(&mut queue, Some(reason)),
         }
         queue
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_arrive_in_order_around_a_transfer_whoever_sends_them() {
+    fn packets_of_both_threads_arrive_in_order_around_a_transfer() {
         let (near, far) = sockets();
         let link = link_on(near, Arc::default());
         let thread = run(&link);
@@ -594,7 +594,7 @@ mod tests {
 
     /// Two threads queue and flush; each finds its packets in order at the other end.
     #[test]
-    fn nothing_stays_behind_when_several_flush() {
+    fn concurrent_flushes_leave_no_packet_unsent() {
         let (near, far) = sockets();
         let link = link_on(near, Arc::default());
         let thread = run(&link);

@@ -26,7 +26,7 @@ use crate::consensus::election::Notification;
 use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::{Disconnect, Transfer};
-use address_book::Directory;
+use address_book::AddressBook;
 use authentication::Credentials;
 use link::Backlog;
 use std::io;
@@ -59,7 +59,7 @@ pub(super) struct Peers {
     config: Config,
     host: Arc<dyn Host>,
     credentials: Credentials,
-    directory: Directory,
+    address_book: AddressBook,
     /// The longest quorum packet.
     packet_max: usize,
     backlog: Arc<Backlog>,
@@ -83,7 +83,7 @@ impl Peers {
             config: config.clone(),
             host,
             credentials: Credentials::new(config)?,
-            directory: Directory::new(config, me),
+            address_book: AddressBook::new(config, me),
             packet_max,
             backlog: Arc::default(),
             next_link: AtomicU64::new(1),

@@ -16,7 +16,7 @@ const SHARED_REQUESTS: usize = 16;
 
 /// The budget that all connections of one port draw on.
 #[derive(Debug)]
-pub(in crate::server) struct Allowances {
+pub(in crate::server) struct PacketBudget {
     packet_max: usize,
     used: Mutex<Used>,
 }
@@ -30,24 +30,24 @@ struct Used {
 
 /// One connection's share of the budget. Dropping it releases that share.
 #[derive(Debug)]
-pub(in crate::server) struct Allowance<'a> {
-    port: &'a Allowances,
+pub(in crate::server) struct Reservation<'a> {
+    port: &'a PacketBudget,
     member: Option<ServerId>,
     shared_bytes: usize,
 }
 
-impl Allowances {
+impl PacketBudget {
     /// `request_max` is `jute.maxbuffer`.
     pub fn new(request_max: usize) -> Self {
-        Allowances { packet_max: request_max.saturating_add(REQUEST_OVERHEAD), used: Mutex::default() }
+        PacketBudget { packet_max: request_max.saturating_add(REQUEST_OVERHEAD), used: Mutex::default() }
     }
 
-    pub fn open(&self) -> Allowance<'_> {
-        Allowance { port: self, member: None, shared_bytes: 0 }
+    pub fn open(&self) -> Reservation<'_> {
+        Reservation { port: self, member: None, shared_bytes: 0 }
     }
 }
 
-impl Allowance<'_> {
+impl Reservation<'_> {
     /// Reserves memory for `bytes` of an incomplete packet. `listed` returns the peer's id if the configuration lists
     /// it, which can change while the peer is connected.
     pub fn hold(&mut self, bytes: usize, listed: impl FnOnce() -> Option<ServerId>) -> Result<(), Violation> {
@@ -84,7 +84,7 @@ impl Allowance<'_> {
     }
 }
 
-impl Drop for Allowance<'_> {
+impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         let mut used = locked(&self.port.used);
         used.shared_bytes -= self.shared_bytes;
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn only_one_connection_of_a_listed_member_has_the_full_limit() {
-        let port = Allowances::new(REQUEST);
+        let port = PacketBudget::new(REQUEST);
         let (mut first, mut second) = (port.open(), port.open());
         assert!(port.open().hold(2 * REQUEST, || None).is_err());
         assert!(first.hold(2 * REQUEST, || Some(2)).is_ok());
@@ -113,10 +113,10 @@ mod tests {
 
     #[test]
     fn unlisted_connections_share_a_budget_that_members_do_not_need() {
-        let port = Allowances::new(REQUEST);
+        let port = PacketBudget::new(REQUEST);
         let fill = || {
-            let mut allowance = port.open();
-            allowance.hold(port.packet_max, || None).ok().map(|()| allowance)
+            let mut reservation = port.open();
+            reservation.hold(port.packet_max, || None).ok().map(|()| reservation)
         };
         let mut crowd: Vec<_> = (0..100).filter_map(|_| fill()).collect();
         assert_eq!(crowd.len(), SHARED_REQUESTS);

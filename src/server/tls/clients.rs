@@ -11,22 +11,22 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
 /// The TLS state of a connection whose handshake is done.
-pub struct Secured {
+pub struct TlsSession {
     connection: Box<ServerConnection>,
     /// The name in the client's certificate.
     pub name: Option<String>,
 }
 
 /// Adapts a socket to non-blocking `Read` and `Write`.
-struct Now<'a>(&'a TcpStream);
+struct NonBlocking<'a>(&'a TcpStream);
 
-impl Read for Now<'_> {
+impl Read for NonBlocking<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.try_read(buffer)
     }
 }
 
-impl Write for Now<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }
@@ -66,7 +66,7 @@ impl Read for Records<'_> {
     }
 }
 
-impl Secured {
+impl TlsSession {
     /// The chain that the client has presented.
     pub fn certificates(&self) -> Option<&[CertificateDer<'static>]> {
         self.connection.peer_certificates()
@@ -81,7 +81,7 @@ impl Secured {
             if !self.connection.wants_write() {
                 return Ok(taken);
             }
-            match self.connection.write_tls(&mut Now(stream)) {
+            match self.connection.write_tls(&mut NonBlocking(stream)) {
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(taken),
                 Err(error) => return Err(error),
@@ -104,12 +104,12 @@ impl Secured {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }
-            if self.connection.read_tls(&mut Now(stream))? == 0 {
+            if self.connection.read_tls(&mut NonBlocking(stream))? == 0 {
                 return Ok(0);
             }
             if let Err(error) = self.connection.process_new_packets() {
                 // Send the TLS alert.
-                let _ = self.connection.write_tls(&mut Now(stream));
+                let _ = self.connection.write_tls(&mut NonBlocking(stream));
                 return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
         }
@@ -118,12 +118,16 @@ impl Secured {
     /// Sends close_notify, without blocking.
     pub fn close(&mut self, stream: &TcpStream) {
         self.connection.send_close_notify();
-        while self.connection.wants_write() && self.connection.write_tls(&mut Now(stream)).is_ok() {}
+        while self.connection.wants_write() && self.connection.write_tls(&mut NonBlocking(stream)).is_ok() {}
     }
 }
 
 /// The handshake of one connection. If its verifier `may_block` on a download, that happens on another thread.
-pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>, may_block: bool) -> io::Result<Secured> {
+pub async fn accept_handshake(
+    socket: &TcpStream,
+    context: Arc<ServerConfig>,
+    may_block: bool,
+) -> io::Result<TlsSession> {
     let invalid = |error: rustls::Error| io::Error::new(io::ErrorKind::InvalidData, error);
     let mut connection = Box::new(ServerConnection::new(context).map_err(invalid)?);
     let mut records = Records { stream: socket, head: Vec::with_capacity(RECORD_HEAD), left: 0 };
@@ -131,7 +135,7 @@ pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>, may_blo
         // Write even after the client's last handshake message: a TLS 1.2 client waits for the server's Finished.
         while connection.wants_write() {
             socket.writable().await?;
-            match connection.write_tls(&mut Now(socket)) {
+            match connection.write_tls(&mut NonBlocking(socket)) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
                 _ => {}
             }
@@ -151,7 +155,7 @@ pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>, may_blo
         (processed, connection) = if may_block { tokio::task::spawn_blocking(process).await? } else { process() };
         if let Err(error) = processed {
             // Send the TLS alert.
-            let _ = connection.write_tls(&mut Now(socket));
+            let _ = connection.write_tls(&mut NonBlocking(socket));
             return Err(invalid(error));
         }
     }
@@ -162,5 +166,5 @@ pub async fn shake_hands(socket: &TcpStream, context: Arc<ServerConfig>, may_blo
             Some(rfc2253(certificate.subject()))
         }
     };
-    Ok(Secured { connection, name })
+    Ok(TlsSession { connection, name })
 }

@@ -30,7 +30,7 @@ pub struct Members {
     /// has already switched.
     dials: bool,
     /// `portUnification`: plaintext connections are accepted too.
-    takes_plain: bool,
+    accepts_plain: bool,
     /// Whether host names are verified on outgoing and on incoming connections. As in ZooKeeper 3.9.7, `fips-mode`
     /// makes no difference.
     checks_names: (bool, bool),
@@ -61,7 +61,7 @@ impl Members {
             runtime,
             contexts,
             dials: config.ssl_quorum,
-            takes_plain: config.port_unification,
+            accepts_plain: config.port_unification,
             checks_names: (checks, checks && config.ssl_quorum_client_hostname_verification),
             reverse_dns: (reverse_dns && !config.fips_mode, reverse_dns),
         }))
@@ -72,7 +72,7 @@ impl Members {
     }
 
     /// Runs the handshake on an outgoing connection. `names` are the peer's host names.
-    pub fn dialled(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
+    pub fn dialled(&self, socket: TcpStream, names: &[String], timeout: Duration) -> io::Result<TcpStream> {
         if !self.dials {
             return Ok(socket);
         }
@@ -80,7 +80,7 @@ impl Members {
         // rustls requires some server name. The real host names are verified below.
         let any = ServerName::IpAddress(address.into());
         let connector = TlsConnector::from(self.contexts().1);
-        let stream = self.hold(patience, async {
+        let stream = self.run_handshake(timeout, async {
             socket.set_nonblocking(true)?;
             connector.connect(any, tokio::net::TcpStream::from_std(socket)?).await
         })?;
@@ -93,25 +93,25 @@ impl Members {
                 "ssl.quorum.hostnameVerification",
             )?;
         }
-        self.twin(stream, address)
+        self.bridge(stream, address)
     }
 
     /// Runs the handshake on an incoming connection. `names` are the host names of all members.
-    pub fn accepted(&self, socket: TcpStream, names: &[String], patience: Duration) -> io::Result<TcpStream> {
-        socket.set_read_timeout(Some(patience))?;
+    pub fn accepted(&self, socket: TcpStream, names: &[String], timeout: Duration) -> io::Result<TcpStream> {
+        socket.set_read_timeout(Some(timeout))?;
         let mut first = [0];
-        let (count, speaks_tls) = (socket.peek(&mut first)?, first[0] == HANDSHAKE);
+        let (count, uses_tls) = (socket.peek(&mut first)?, first[0] == HANDSHAKE);
         socket.set_read_timeout(None)?;
-        if count == 0 || !speaks_tls && self.takes_plain {
+        if count == 0 || !uses_tls && self.accepts_plain {
             return Ok(socket);
         }
-        if !speaks_tls {
+        if !uses_tls {
             let why = "the peer does not use TLS: set sslQuorum=true on every member, with portUnification=true during the change";
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         let address = socket.peer_addr()?.ip();
         let acceptor = TlsAcceptor::from(self.contexts().0);
-        let stream = self.hold(patience, async {
+        let stream = self.run_handshake(timeout, async {
             socket.set_nonblocking(true)?;
             acceptor.accept(tokio::net::TcpStream::from_std(socket)?).await
         })?;
@@ -121,28 +121,32 @@ impl Members {
         if self.checks_names.1 && shown.is_some() {
             check_names(shown, names, address, self.reverse_dns.1, "ssl.quorum.clientHostnameVerification")?;
         }
-        self.twin(stream, address)
+        self.bridge(stream, address)
     }
 
-    fn hold<T>(&self, timeout: Duration, handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    fn run_handshake<T>(&self, timeout: Duration, handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let _here = self.runtime.enter();
         self.runtime.block_on(async { tokio::time::timeout(timeout, handshake).await })?.map_err(explain)
     }
 
     /// Bridges a TLS stream to a local socket pair, and returns the plaintext end.
-    fn twin(&self, locked: impl AsyncRead + AsyncWrite + Send + 'static, address: IpAddr) -> io::Result<TcpStream> {
+    fn bridge(
+        &self,
+        encrypted: impl AsyncRead + AsyncWrite + Send + 'static,
+        address: IpAddr,
+    ) -> io::Result<TcpStream> {
         let (near, far) = UnixStream::pair()?;
         far.set_nonblocking(true)?;
         let _here = self.runtime.enter();
         let far = tokio::net::UnixStream::from_std(far)?;
         self.runtime.spawn(async move {
-            let ((mut from, mut to), (mut heard, mut said)) = (split(locked), far.into_split());
+            let ((mut from, mut to), (mut plain_reader, mut plain_writer)) = (split(encrypted), far.into_split());
             let out = async {
-                let _ = copy(&mut heard, &mut to).await;
+                let _ = copy(&mut plain_reader, &mut to).await;
                 let _ = to.shutdown().await;
             };
             let into = async {
-                if let Err(error) = copy(&mut from, &mut said).await
+                if let Err(error) = copy(&mut from, &mut plain_writer).await
                     && error.kind() == io::ErrorKind::InvalidData
                 {
                     tracing::warn!(
@@ -150,7 +154,7 @@ impl Members {
                         "quorum TLS connection failed; check that the peer trusts this server's certificate (ssl.quorum.keyStore.location)"
                     );
                 }
-                let _ = said.shutdown().await;
+                let _ = plain_writer.shutdown().await;
             };
             tokio::pin!(out, into);
             // Members never half-close a connection, so the other direction gets only a short time to finish.
@@ -195,7 +199,7 @@ mod tests {
     use std::net::TcpListener;
     use std::path::Path;
 
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     /// A member with the key of [`STORE`], which is for `localhost`, and with these additional zoo.cfg lines.
     fn member(lines: &str) -> Members {
@@ -215,8 +219,8 @@ mod tests {
         let (address, names) = (listener.local_addr().unwrap(), [host.to_owned()]);
         std::thread::scope(|scope| {
             let connecting =
-                scope.spawn(|| member(lines).dialled(TcpStream::connect(address).unwrap(), &names, PATIENCE));
-            let accepted = member(lines).accepted(listener.accept().unwrap().0, &names, PATIENCE);
+                scope.spawn(|| member(lines).dialled(TcpStream::connect(address).unwrap(), &names, TIMEOUT));
+            let accepted = member(lines).accepted(listener.accept().unwrap().0, &names, TIMEOUT);
             [connecting.join().unwrap(), accepted].map(|result| result.map(drop).map_err(|error| error.to_string()))
         })
     }

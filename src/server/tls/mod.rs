@@ -13,11 +13,11 @@ use std::time::{Duration, SystemTime};
 /// `sslQuorumReloadCertFiles`.
 const RELOAD: Duration = Duration::from_secs(2);
 
-/// Calls `take_up` whenever one of the files changes, so that new connections use the new stores. If a store is
+/// Calls `load` whenever one of the files changes, so that new connections use the new stores. If a store is
 /// invalid, the previous ones stay in use.
 pub(in crate::server) async fn reload(
     files: Vec<PathBuf>,
-    mut take_up: impl FnMut() -> Result<(), crate::server::ServerError>,
+    mut load: impl FnMut() -> Result<(), crate::server::ServerError>,
 ) {
     let times = || -> HashMap<&PathBuf, Option<SystemTime>> {
         let changed = |file: &PathBuf| file.metadata().and_then(|file| file.modified()).ok();
@@ -30,14 +30,14 @@ pub(in crate::server) async fn reload(
         if now == known {
             continue;
         }
-        let is_news = refused.replace(now.clone()) != Some(now.clone());
-        match take_up() {
+        let is_new_change = refused.replace(now.clone()) != Some(now.clone());
+        match load() {
             Ok(()) => {
                 tracing::info!("reloaded the key store and trust store; new connections use them");
                 known = now;
             }
             // Another process may still be writing the file, so the next round tries again.
-            Err(error) if is_news => {
+            Err(error) if is_new_change => {
                 tracing::warn!(%error, "cannot reload the changed key store or trust store; keeping the previous ones")
             }
             Err(_) => {}
@@ -48,6 +48,6 @@ pub(in crate::server) async fn reload(
 #[cfg(test)]
 pub(in crate::server) mod tests;
 
-pub(in crate::server) use clients::{Secured, shake_hands};
+pub(in crate::server) use clients::{TlsSession, accept_handshake};
 pub(in crate::server) use https::{Https, Stream};
 pub(in crate::server) use members::Members;

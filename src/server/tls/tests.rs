@@ -42,7 +42,7 @@ fn ask_secured(port: u16, word: &str) -> String {
             Err(error) if matches!(error.kind(), ConnectionReset | NotConnected | UnexpectedEof) => {
                 std::thread::sleep(Duration::from_millis(10))
             }
-            locked => break locked.unwrap(),
+            encrypted => break encrypted.unwrap(),
         }
     };
     stream.write_all(word.as_bytes()).unwrap();
@@ -52,11 +52,11 @@ fn ask_secured(port: u16, word: &str) -> String {
 }
 
 /// Starts a server with these additional zoo.cfg lines.
-fn start(folder: &Path, settings: &str) -> Server {
+fn start(dir: &Path, settings: &str) -> Server {
     let text = format!(
         "tickTime=2000\ndataDir={}\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n\
          maxClientCnxns=1\nnetty.server.outstandingHandshake.limit=0\n4lw.commands.whitelist=*\n{settings}",
-        folder.display()
+        dir.display()
     );
     Server::start(&Config::parse(text.as_bytes(), Path::new("zoo.cfg"), &SystemProperties::default()).unwrap()).unwrap()
 }
@@ -66,32 +66,32 @@ fn free_port() -> u16 {
 }
 
 #[test]
-fn a_key_store_that_is_renewed_in_place_is_taken_up() {
-    let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
-    let store = folder.path().join("key.jks");
+fn a_key_store_that_is_renewed_in_place_is_reloaded() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let store = dir.path().join("key.jks");
     std::fs::copy(Path::new(STORE).with_file_name("roles.jks"), &store).unwrap();
-    let server = start(folder.path(), &settings(port).replacen(STORE, store.to_str().unwrap(), 1));
+    let server = start(dir.path(), &settings(port).replacen(STORE, store.to_str().unwrap(), 1));
     let is_trusted = || dialler().lock_blocking(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap()).is_ok();
     assert!(!is_trusted());
     std::fs::copy(STORE, &store).unwrap();
     let deadline = Instant::now() + Duration::from_secs(30);
     while !is_trusted() {
-        assert!(Instant::now() < deadline, "the old key is still shown");
+        assert!(Instant::now() < deadline, "the old certificate is still presented");
         std::thread::sleep(Duration::from_millis(50));
     }
     server.stop().unwrap();
 }
 
 #[test]
-fn each_port_has_places_of_its_own_and_shows_its_own_clients() {
-    let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
-    let server = start(folder.path(), &settings(port));
+fn each_port_has_its_own_connection_limit_and_lists_its_own_clients() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let server = start(dir.path(), &settings(port));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let plain = runtime.block_on(Client::connect(&[server.address()], &Options::default())).unwrap();
     assert_eq!(ask_secured(port, "ruok"), "imok");
-    assert_eq!(ask_secured(port, "cons").trim().lines().count(), 1, "who asks, and no plain client");
-    let told = ask_secured(port, "mntr");
-    assert!(told.contains("zk_non_mtls_local_conn_count\t1\n"), "who still speaks plainly is counted: {told}");
+    assert_eq!(ask_secured(port, "cons").trim().lines().count(), 1, "only the caller is listed");
+    let response = ask_secured(port, "mntr");
+    assert!(response.contains("zk_non_mtls_local_conn_count\t1\n"), "the plaintext client is counted: {response}");
     drop(plain);
     server.stop().unwrap();
 }
@@ -99,14 +99,14 @@ fn each_port_has_places_of_its_own_and_shows_its_own_clients() {
 /// In Apache ZooKeeper, `auth_failed_count` counts failed TLS handshakes and nothing else.
 #[test]
 fn a_failed_handshake_is_a_failed_authentication() {
-    let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
-    let server = start(folder.path(), &settings(port));
-    let mut stranger = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    stranger.write_all(b"this is no TLS").unwrap();
-    let _ = stranger.read_to_end(&mut Vec::new());
-    let told = ask_secured(port, "mntr");
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let server = start(dir.path(), &settings(port));
+    let mut outsider = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    outsider.write_all(b"this is no TLS").unwrap();
+    let _ = outsider.read_to_end(&mut Vec::new());
+    let response = ask_secured(port, "mntr");
     for line in ["zk_auth_failed_count\t1\n", "zk_unsuccessful_handshake\t1\n"] {
-        assert!(told.contains(line), "{line} in {told}");
+        assert!(response.contains(line), "{line} in {response}");
     }
     server.stop().unwrap();
 }

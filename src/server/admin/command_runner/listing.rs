@@ -30,16 +30,16 @@ const QUOTAS_MAX: usize = 10_000;
 const QUOTA_PATH_BYTES_MAX: usize = 4 << 20;
 
 /// The remaining size limit of a listing.
-pub(in crate::server) struct Allowance {
+pub(in crate::server) struct ListingBudget {
     bytes: usize,
     exceeded: bool,
 }
 
-impl Allowance {
+impl ListingBudget {
     /// Creates the limit for one command. `memory_budget` is `memoryBudgetInMb`, in bytes.
     pub fn new(memory_budget: Option<u64>) -> Self {
         let share = memory_budget.and_then(|budget| usize::try_from(budget / BUDGET_DIVISOR).ok());
-        Allowance { bytes: share.unwrap_or(usize::MAX).min(LISTING_BYTES_MAX), exceeded: false }
+        ListingBudget { bytes: share.unwrap_or(usize::MAX).min(LISTING_BYTES_MAX), exceeded: false }
     }
 
     /// Accounts for one entry. After the first `false` the listing is incomplete, and must stop.
@@ -98,7 +98,7 @@ pub(super) fn sessions(driver: &Driver, tracks: bool) -> Sessions {
 }
 
 /// The paths of the ephemeral nodes by owner, sorted.
-pub(super) fn ephemerals(tree_lock: &TreeLock, allowance: &mut Allowance) -> Vec<(SessionId, Vec<String>)> {
+pub(super) fn ephemerals(tree_lock: &TreeLock, listing_budget: &mut ListingBudget) -> Vec<(SessionId, Vec<String>)> {
     let mut owners: Vec<_> = tree_lock.read(|tree| tree.ephemeral_owners().collect());
     owners.sort_unstable();
     let mut nodes = Vec::new();
@@ -111,11 +111,11 @@ pub(super) fn ephemerals(tree_lock: &TreeLock, allowance: &mut Allowance) -> Vec
         // The node may have been deleted since its id was copied.
         if tree.is_ephemeral_of(owner, id) {
             let path = tree.path(id);
-            if allowance.take(&path) {
+            if listing_budget.take(&path) {
                 by_owner.entry(owner).or_default().push(path);
             }
         }
-        !allowance.is_exceeded()
+        !listing_budget.is_exceeded()
     });
     by_owner.values_mut().for_each(|paths| paths.sort_unstable());
     by_owner.into_iter().collect()
@@ -155,11 +155,11 @@ mod tests {
     use crate::state::tree::OwnerRules;
 
     #[test]
-    fn an_allowance_counts_escapes_and_stays_exceeded() {
-        let mut allowance = Allowance::new(Some(200 * BUDGET_DIVISOR));
-        assert!(allowance.take(&"a".repeat(20)) && !allowance.is_exceeded());
-        assert!(!allowance.take(&"\x1b".repeat(20)));
-        assert!(!allowance.take("/") && allowance.is_exceeded());
+    fn a_listing_budget_counts_escapes_and_stays_exceeded() {
+        let mut listing_budget = ListingBudget::new(Some(200 * BUDGET_DIVISOR));
+        assert!(listing_budget.take(&"a".repeat(20)) && !listing_budget.is_exceeded());
+        assert!(!listing_budget.take(&"\x1b".repeat(20)));
+        assert!(!listing_budget.take("/") && listing_budget.is_exceeded());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! This server's [`Report`], for `oxkeeper status` and the web page. It reads the file system, so it runs on a worker.
 
-use super::Words;
+use super::CommandRunner;
 use crate::member::{Member, Mode};
 use crate::server::admin::health::HealthView;
 use crate::survey::{DiskSpace, FINDINGS_FIELD, Report, Role};
@@ -9,7 +9,7 @@ use crate::telemetry::admin::version;
 /// The newest digest samples that a report holds. They span more transactions than a healthy member lags.
 const DIGESTS_MAX: usize = 100;
 
-impl Words {
+impl CommandRunner {
     /// The line that `srvr+` adds to the text of `srvr` while a member is sick, if the full report is withheld.
     pub(super) fn findings_line(&self) -> Option<String> {
         let findings = self.reports_findings.then(|| HealthView::of(&self.driver).findings)?;

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn localhost_is_where_java_has_it() {
+    fn localhost_binds_ipv4_as_in_java() {
         let bind = |host, port| bind(&Endpoint::new("admin.serverPort", host, port, true), host);
         assert_eq!(bind("localhost", 0).unwrap().1.ip().to_string(), "127.0.0.1");
         assert!(

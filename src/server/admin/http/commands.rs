@@ -2,7 +2,7 @@
 //! its fields as JSON (`org.apache.zookeeper.server.admin.Commands`, `JettyAdminServer`).
 
 use super::super::command_runner::Viewer;
-use super::routes::{ASTRAY, Peer, body, is_led_astray, text};
+use super::routes::{HOST_REJECTED, Peer, body, may_be_dns_rebinding, text};
 use super::{Running, Shared, log_level, move_leader, query, restore, shed_connections, snapshot};
 use crate::security::auth::{self, AuthOutcome};
 use crate::telemetry::admin::commands::{COMMANDS, named};
@@ -32,9 +32,9 @@ pub(super) async fn answer(State(shared): State<Arc<Shared>>, request: Request) 
     };
     match below.strip_prefix('/').unwrap_or_default() {
         "" => index(&shared.settings.command_url),
-        called => {
-            let called = query::decoded(called, false);
-            run(&shared, &called, post, request).await
+        requested_name => {
+            let requested_name = query::decoded(requested_name, false);
+            run(&shared, &requested_name, post, request).await
         }
     }
 }
@@ -49,7 +49,7 @@ fn not_allowed(allowed: &'static str) -> Response {
 fn index(url: &str) -> Response {
     let mut page = String::new();
     for Command { name, .. } in COMMANDS {
-        writeln!(page, "<a href=\"{url}/{name}\">{name}</a>\n<br/>").expect("a string takes everything");
+        writeln!(page, "<a href=\"{url}/{name}\">{name}</a>\n<br/>").expect("writing to a String cannot fail");
     }
     Response::new(Body::from(page))
 }
@@ -59,28 +59,28 @@ pub(super) fn document(status: StatusCode, fields: &Fields) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], jackson::document(fields)).into_response()
 }
 
-async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -> Response {
-    if called == move_leader::NAME || shed_connections::NAMES.contains(&called) {
-        return run_action(shared, called, post, request).await;
+async fn run(shared: &Arc<Shared>, requested_name: &str, post: bool, request: Request) -> Response {
+    if requested_name == move_leader::NAME || shed_connections::NAMES.contains(&requested_name) {
+        return run_action(shared, requested_name, post, request).await;
     }
-    if called == log_level::NAME {
+    if requested_name == log_level::NAME {
         return log_level::run(shared, post, &request);
     }
-    let Some(command) = named(called) else {
-        return document(StatusCode::OK, &json::refusal(called, &format!("Unknown command: {called}")));
+    let Some(command) = named(requested_name) else {
+        return document(StatusCode::OK, &json::refusal(requested_name, &format!("Unknown command: {requested_name}")));
     };
     let serving = shared.serving();
     // Backup and restore scripts check the HTTP status. They would mistake Apache ZooKeeper's response, 200 with an
     // error in the body, for success.
     let absent = if command.work == Work::Answer { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if command.needs_server && serving.is_none() {
-        return document(absent, &json::not_serving(called));
+        return document(absent, &json::not_serving(requested_name));
     }
     if command.work != Work::Answer {
-        let Some(running) = serving else { return document(absent, &json::not_serving(called)) };
+        let Some(running) = serving else { return document(absent, &json::not_serving(requested_name)) };
         if let Err((status, why)) = authorize(shared, running, &request) {
             tracing::warn!(command = command.name, why, "rejected an admin command");
-            return document(status, &json::refusal(called, why));
+            return document(status, &json::refusal(requested_name, why));
         }
     }
     if post != (command.work == Work::Restore) {
@@ -96,18 +96,18 @@ async fn run(shared: &Arc<Shared>, called: &str, post: bool, request: Request) -
 
 /// The commands that Apache ZooKeeper 3.9 lacks are not in the table. They need POST and every permission on the root
 /// node.
-async fn run_action(shared: &Shared, called: &str, post: bool, request: Request) -> Response {
+async fn run_action(shared: &Shared, requested_name: &str, post: bool, request: Request) -> Response {
     let Some(running) = shared.serving() else {
-        return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(called));
+        return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(requested_name));
     };
     if let Err((status, why)) = authorize(shared, running, &request) {
-        tracing::warn!(command = called, why, "rejected an admin command");
-        return document(status, &json::refusal(called, why));
+        tracing::warn!(command = requested_name, why, "rejected an admin command");
+        return document(status, &json::refusal(requested_name, why));
     }
     if !post {
         return not_allowed("POST");
     }
-    if called != move_leader::NAME {
+    if requested_name != move_leader::NAME {
         return shed_connections::run(running, request.into_body()).await;
     }
     let parameters = query::parameters(request.uri().query());
@@ -144,7 +144,7 @@ async fn fields(
         }
         Ok(Some(effect)) => {
             if let Some(running) = running {
-                running.words.perform(effect).await;
+                running.runner.perform(effect).await;
             }
         }
         Ok(None) => {}
@@ -156,7 +156,7 @@ async fn fields(
         jackson::document(&fields)
     };
     let output = match running {
-        Some(running) => running.words.report(command.needs(), viewer, render).await,
+        Some(running) => running.runner.report(command.needs(), viewer, render).await,
         None => Ok(render(shared.unloaded(), None).into()),
     };
     ([(header::CONTENT_TYPE, "application/json")], body(output)).into_response()
@@ -166,10 +166,11 @@ async fn fields(
 /// identity.
 pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
     let policy = shared.settings.policy.clone();
-    let mut identities = proven(shared, request).unwrap_or_default();
+    let mut identities = authenticate(shared, request).unwrap_or_default();
     identities.extend(peer(shared, request).map(auth::ip_identity));
-    let moved_to = shared.running.get().and_then(|running| running.words.moved_to());
-    let may_connect = shared.settings.visitors.include(request.extensions().get(), moved_to) && !is_led_astray(request);
+    let moved_to = shared.running.get().and_then(|running| running.runner.moved_to());
+    let may_connect =
+        shared.settings.page_access.include(request.extensions().get(), moved_to) && !may_be_dns_rebinding(request);
     Viewer { policy, identities, may_connect }
 }
 
@@ -179,14 +180,14 @@ pub(super) fn authorize(
     running: &Running,
     request: &Request,
 ) -> Result<(), (StatusCode, &'static str)> {
-    if is_led_astray(request) {
-        return Err((StatusCode::FORBIDDEN, ASTRAY));
+    if may_be_dns_rebinding(request) {
+        return Err((StatusCode::FORBIDDEN, HOST_REJECTED));
     }
     if !request.headers().contains_key(header::AUTHORIZATION) {
         return Err((StatusCode::UNAUTHORIZED, "Auth info is missing for the command"));
     }
     let policy = &shared.settings.policy;
-    let identities = proven(shared, request).ok_or((StatusCode::UNAUTHORIZED, "Not authenticated"))?;
+    let identities = authenticate(shared, request).ok_or((StatusCode::UNAUTHORIZED, "Not authenticated"))?;
     let list = running.driver.tree.read(|tree| tree.get("/").and_then(|root| tree.acl(root.acl())).cloned());
     let permitted = policy.permits_each(list.as_deref(), acl::ALL, &identities);
     if permitted { Ok(()) } else { Err((StatusCode::FORBIDDEN, "Not authorized")) }
@@ -203,14 +204,14 @@ fn peer(shared: &Shared, request: &Request) -> Option<IpAddr> {
 }
 
 /// Authenticates the header `Authorization: scheme [credentials]`. Returns at least one identity, or `None`.
-pub(super) fn proven(shared: &Shared, request: &Request) -> Option<Vec<Id>> {
+pub(super) fn authenticate(shared: &Shared, request: &Request) -> Option<Vec<Id>> {
     let header = String::from_utf8_lossy(request.headers().get(header::AUTHORIZATION)?.as_bytes());
     // Like Java's `String.split`, ignore trailing empty strings.
-    let mut words: Vec<&str> = header.split(' ').collect();
-    while words.last().is_some_and(|word| word.is_empty()) {
-        words.pop();
+    let mut parts: Vec<&str> = header.split(' ').collect();
+    while parts.last().is_some_and(|word| word.is_empty()) {
+        parts.pop();
     }
-    let (scheme, credentials) = match words[..] {
+    let (scheme, credentials) = match parts[..] {
         [scheme] => (scheme, None),
         [scheme, credentials] => (scheme, Some(credentials.as_bytes())),
         _ => return None,

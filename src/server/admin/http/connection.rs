@@ -47,11 +47,11 @@ pub async fn accept(
                 continue;
             }
         };
-        let Some(place) = limits.admit(peer.ip()).filter(|_| Callers::Pages.may_keep(&socket)) else {
+        let Some(permit) = limits.admit(peer.ip()).filter(|_| Callers::Pages.may_keep(&socket)) else {
             tracing::debug!(%peer, "too many connections to the admin server");
             continue;
         };
-        let came_to = socket.local_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |own| own.ip().to_canonical());
+        let local_address = socket.local_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |own| own.ip().to_canonical());
         let (routes, https) = (routes.clone(), https.clone());
         tokio::spawn(async move {
             let Some(socket) = Https::accept(https.as_deref(), socket, peer.ip()).await else { return };
@@ -63,7 +63,7 @@ pub async fn accept(
                 let (routes, busy) = (routes.clone(), Busy::new(&busy));
                 async move {
                     let mut request = request.map(Body::new);
-                    request.extensions_mut().insert(Peer { address: peer.ip(), came_to });
+                    request.extensions_mut().insert(Peer { address: peer.ip(), local_address });
                     let mut answered = answer(&routes, request).await;
                     if let (Ok(response), true) = (&mut answered, is_tls) {
                         response
@@ -80,7 +80,7 @@ pub async fn accept(
             if let Err(error) = builder.serve_connection(TokioIo::new(socket), service).await {
                 tracing::debug!(%peer, %error, "a connection to the admin server failed");
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -121,7 +121,7 @@ struct Idle {
 
 impl Idle {
     /// Runs `poll` under the idle timeout. Any progress restarts the timer.
-    fn watched<T>(
+    fn with_idle_timeout<T>(
         &mut self,
         context: &mut Context<'_>,
         poll: impl FnOnce(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<T>>,
@@ -145,25 +145,25 @@ impl Idle {
 
 impl AsyncRead for Idle {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().watched(context, |socket, context| socket.poll_read(context, buffer))
+        self.get_mut().with_idle_timeout(context, |socket, context| socket.poll_read(context, buffer))
     }
 }
 
 impl AsyncWrite for Idle {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.get_mut().watched(context, |socket, context| socket.poll_write(context, bytes))
+        self.get_mut().with_idle_timeout(context, |socket, context| socket.poll_write(context, bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // Only a blocked flush is timed. An empty flush must not restart the idle timer.
         let this = self.get_mut();
         match Pin::new(&mut this.socket).poll_flush(context) {
-            Poll::Pending => this.watched(context, |_, _| Poll::Pending),
+            Poll::Pending => this.with_idle_timeout(context, |_, _| Poll::Pending),
             done => done,
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().watched(context, |socket, context| socket.poll_shutdown(context))
+        self.get_mut().with_idle_timeout(context, |socket, context| socket.poll_shutdown(context))
     }
 }

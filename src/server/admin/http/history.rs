@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Rows that are kept.
 const ROWS_MAX: usize = 900;
 /// The time between two rows.
-const PACE: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The names of the values in a row.
 const COLUMNS: [&str; 10] = [
@@ -58,12 +58,12 @@ impl History {
 
 /// Records one row per second, once the server has loaded its data.
 pub(super) async fn record(shared: Arc<Shared>) {
-    let mut pace = tokio::time::interval(PACE);
-    pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    let mut interval = tokio::time::interval(SAMPLE_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
-        pace.tick().await;
+        interval.tick().await;
         if let Some(running) = shared.running.get() {
-            shared.history.push(running.words.pulse().await);
+            shared.history.push(running.runner.history_row().await);
         }
     }
 }
@@ -79,24 +79,24 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_new_is_told_and_old_rows_go() {
+    fn only_newer_rows_are_returned_and_the_oldest_are_dropped() {
         let history = History::default();
         for at_ms in 1..=ROWS_MAX as i64 + 5 {
             history.push(row(at_ms));
         }
-        let told = |since| history.since(since)["rows"].as_array().unwrap().len();
-        assert_eq!((told(0), told(ROWS_MAX as i64), told(ROWS_MAX as i64 + 5)), (ROWS_MAX, 5, 0));
+        let rows_since = |since| history.since(since)["rows"].as_array().unwrap().len();
+        assert_eq!((rows_since(0), rows_since(ROWS_MAX as i64), rows_since(ROWS_MAX as i64 + 5)), (ROWS_MAX, 5, 0));
         assert_eq!(history.since(ROWS_MAX as i64 + 4)["rows"][0][1], 7);
         assert_eq!(history.since(0)["columns"].as_array().unwrap().len(), COLUMNS.len());
     }
 
     #[test]
-    fn rows_go_on_after_the_clock_was_set_back() {
+    fn recording_continues_after_the_clock_was_set_back() {
         let history = History::default();
         [10, 20, 30, 15, 16].into_iter().for_each(|at_ms| history.push(row(at_ms)));
-        let told = |since| -> Vec<i64> {
+        let rows_since = |since| -> Vec<i64> {
             history.since(since)["rows"].as_array().unwrap().iter().map(|row| row[0].as_i64().unwrap()).collect()
         };
-        assert_eq!((told(30), told(15), told(16)), (vec![10, 15, 16], vec![16], vec![]));
+        assert_eq!((rows_since(30), rows_since(15), rows_since(16)), (vec![10, 15, 16], vec![16], vec![]));
     }
 }

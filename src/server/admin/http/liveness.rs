@@ -40,46 +40,46 @@ impl Misses {
 
 /// The liveness checks that have no response yet. None is repeated, so they do not pile up behind a stuck thread.
 #[derive(Default)]
-struct Questions {
+struct PendingChecks {
     core: Option<Receiver<Vitals>>,
     reactors: Vec<Receiver<()>>,
 }
 
-impl Questions {
-    fn ask(&mut self, driver: &Arc<Driver>) {
+impl PendingChecks {
+    fn send(&mut self, driver: &Arc<Driver>) {
         self.core.get_or_insert_with(|| {
-            let (driver, (sender, answer)) = (driver.clone(), oneshot::channel());
+            let (driver, (sender, response)) = (driver.clone(), oneshot::channel());
             tokio::task::spawn_blocking(move || sender.send(driver.vitals()));
-            answer
+            response
         });
         if self.reactors.is_empty() {
             for mailbox in &driver.mailboxes {
-                let (sender, answer) = oneshot::channel();
-                mailbox.ask(Box::new(move |_| _ = sender.send(())));
-                self.reactors.push(answer);
+                let (sender, response) = oneshot::channel();
+                mailbox.query(Box::new(move |_| _ = sender.send(())));
+                self.reactors.push(response);
             }
         }
     }
 
     /// The core's answer, and whether all reactors have answered.
-    fn answers(&mut self) -> (Option<Vitals>, bool) {
-        let vitals = self.core.as_mut().and_then(|answer| answer.try_recv().ok());
+    fn responses(&mut self) -> (Option<Vitals>, bool) {
+        let vitals = self.core.as_mut().and_then(|response| response.try_recv().ok());
         self.core.take_if(|_| vitals.is_some());
-        self.reactors.retain_mut(|answer| answer.try_recv().is_err());
+        self.reactors.retain_mut(|response| response.try_recv().is_err());
         (vitals, self.reactors.is_empty())
     }
 }
 
 /// Keeps [`Shared::stuck`] up to date, once the data is loaded.
 pub(super) async fn watch(shared: Arc<Shared>) {
-    let (mut questions, mut misses) = (Questions::default(), Misses::default());
+    let (mut checks, mut misses) = (PendingChecks::default(), Misses::default());
     loop {
-        let running = shared.running.get().inspect(|running| questions.ask(&running.driver));
+        let running = shared.running.get().inspect(|running| checks.send(&running.driver));
         tokio::time::sleep(ROUND).await;
         if running.is_none() {
             continue;
         }
-        let (vitals, have_reactors_answered) = questions.answers();
+        let (vitals, have_reactors_answered) = checks.responses();
         let stuck = misses.count(vitals, have_reactors_answered);
         let before = std::mem::replace(&mut *locked(&shared.stuck), stuck);
         match (before, stuck) {
@@ -114,17 +114,17 @@ mod tests {
     #[tokio::test]
     async fn stuck_threads_are_asked_once_and_do_not_block_the_watchdog() {
         let fixture = crate::server::driver::tests::Unstarted::new();
-        let (driver, mut questions) = (&fixture.server.driver, Questions::default());
+        let (driver, mut checks) = (&fixture.server.driver, PendingChecks::default());
         driver.member(|_| {
-            (0..3).for_each(|_| questions.ask(driver));
-            assert!(matches!(questions.answers(), (None, false)));
+            (0..3).for_each(|_| checks.send(driver));
+            assert!(matches!(checks.responses(), (None, false)));
         });
         for mailbox in &driver.mailboxes {
-            let mut asked = mailbox.others().1;
-            asked.pop().unwrap()(&mut fixture.reactor(0));
-            assert!(asked.is_empty());
+            let mut queued = mailbox.take_arrivals_and_queries().1;
+            queued.pop().unwrap()(&mut fixture.reactor(0));
+            assert!(queued.is_empty());
         }
-        assert!(!questions.core.take().unwrap().await.unwrap().is_timer_on_time, "no timer runs");
-        assert!(questions.answers().1);
+        assert!(!checks.core.take().unwrap().await.unwrap().is_timer_on_time, "no timer runs");
+        assert!(checks.responses().1);
     }
 }

@@ -27,11 +27,11 @@ pub use history::Row;
 pub(in crate::server) use probes::serve_probes;
 
 use super::HttpEndpoint;
-use super::command_runner::Words;
+use super::command_runner::CommandRunner;
 use super::monitor::Monitor;
 use crate::config::Config;
 use crate::security::auth::Policy;
-use crate::server::disk_threads::disk_metrics::Measures;
+use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::driver::Driver;
 use crate::server::net::endpoint::Endpoint;
@@ -64,7 +64,7 @@ pub struct Settings {
     /// `admin.page.enabled`.
     page: bool,
     /// The callers that may see znodes on the web page.
-    visitors: Visitors,
+    page_access: PageAccess,
     idle: Option<Duration>,
     /// `admin.snapshot.enabled`.
     snapshot_enabled: bool,
@@ -85,7 +85,7 @@ pub struct Settings {
 /// The callers to which the web page shows znodes. By default these are the callers that could also connect as
 /// plaintext clients, because a browser presents no client certificate here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Visitors {
+enum PageAccess {
     /// Every caller: the operator has set `admin.page.enabled` explicitly.
     All,
     /// Local callers, and callers that connected to the IP address of the plaintext client port. `None`, on a server
@@ -93,31 +93,32 @@ enum Visitors {
     OfPort(Option<IpAddr>),
 }
 
-impl Visitors {
+impl PageAccess {
     fn of(config: &Config) -> Self {
         let address = config.client_port_address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         match config.is_said("admin.page.enabled") {
-            true => Visitors::All,
-            false => Visitors::OfPort(config.client_port.map(|_| address)),
+            true => PageAccess::All,
+            false => PageAccess::OfPort(config.client_port.map(|_| address)),
         }
     }
 
     /// `moved` is the new address of the client port, if a reconfiguration has changed it.
     fn include(self, peer: Option<&Peer>, moved: Option<IpAddr>) -> bool {
-        let Visitors::OfPort(address) = self else { return true };
+        let PageAccess::OfPort(address) = self else { return true };
         moved.or(address).is_some_and(|address| {
-            address.is_unspecified() || peer.is_some_and(|peer| peer.address.is_loopback() || peer.came_to == address)
+            address.is_unspecified()
+                || peer.is_some_and(|peer| peer.address.is_loopback() || peer.local_address == address)
         })
     }
 }
 
 /// The parts of a loaded server that the handlers use.
 pub struct Running {
-    pub words: Arc<Words>,
+    pub runner: Arc<CommandRunner>,
     pub driver: Arc<Driver>,
     pub snapshotter: Arc<Snapshotter>,
     pub monitor: Arc<Monitor>,
-    pub measures: Arc<Measures>,
+    pub disk_metrics: Arc<DiskMetrics>,
     /// How a restored tree interprets `ephemeralOwner`.
     pub owners: OwnerRules,
     /// `digest.enabled`.
@@ -141,7 +142,7 @@ struct Shared {
 impl Shared {
     /// The server, if it serves.
     fn serving(&self) -> Option<&Running> {
-        self.running.get().filter(|running| running.words.is_serving())
+        self.running.get().filter(|running| running.runner.is_serving())
     }
 
     /// Why self-healing keeps this member from serving.
@@ -248,7 +249,7 @@ impl AdminServer {
         let Settings { accepts_http, accepts_https, ref command_url, .. } = self.shared.settings;
         let endpoint =
             AdminEndpoint { address: self.address, command_url: command_url.clone(), accepts_http, accepts_https };
-        running.words.admin.get_or_init(|| endpoint);
+        running.runner.admin.get_or_init(|| endpoint);
         assert!(self.shared.running.set(running).is_ok(), "a process loads its server once");
     }
 }
@@ -272,7 +273,7 @@ impl Settings {
             command_url: if url.starts_with('/') || url.is_empty() { url.to_owned() } else { format!("/{url}") },
             trusts_forwarded_for: config.ip_auth_use_x_forwarded_for,
             page: config.admin_page_enabled,
-            visitors: Visitors::of(config),
+            page_access: PageAccess::of(config),
             idle: Some(Duration::from_millis(millis(config.admin_idle_timeout_ms))).filter(|idle| !idle.is_zero()),
             move_leader_enabled: config.admin_move_leader_enabled(),
             log_level_enabled: config.admin_log_level_enabled(),

@@ -2,8 +2,8 @@
 //! the binary. Znodes are shown with the permissions of the identity that the request authenticates.
 
 use super::super::command_runner::Viewer;
-use super::commands::{proven, viewer};
-use super::routes::{ASTRAY, body, is_led_astray, text};
+use super::commands::{authenticate, viewer};
+use super::routes::{HOST_REJECTED, body, may_be_dns_rebinding, text};
 use super::{Running, Shared, page_statistics, query};
 use crate::security::auth;
 use crate::server::admin::health::HealthView;
@@ -42,7 +42,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
                       img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
 /// The response to a caller that requests a znode but could not connect as a client.
-const NO_VISITOR: &str = "znodes are hidden because the server has no plain-text client port on this address; \
+const ZNODES_HIDDEN: &str = "znodes are hidden because the server has no plain-text client port on this address; \
                           set admin.page.enabled=true in zoo.cfg to show them\n";
 
 /// The assets of the page: URL path, content type and content.
@@ -67,7 +67,7 @@ pub(super) fn routes(commands: &str) -> Router<Arc<Shared>> {
         .route("/api/ensemble", get(ensemble))
         .route("/api/latency", get(latency))
         .route("/api/subtrees", get(subtrees))
-        .route_layer(from_fn(own_names))
+        .route_layer(from_fn(reject_dns_rebinding))
         .route("/", get(move || async move { asset("text/html; charset=utf-8", index) }));
     for (address, kind, content) in FILES {
         routes = routes.route(address, get(move || async move { asset(kind, content) }));
@@ -76,8 +76,8 @@ pub(super) fn routes(commands: &str) -> Router<Arc<Shared>> {
 }
 
 /// Keeps other websites from reading the API through DNS rebinding.
-async fn own_names(request: Request, next: Next) -> Response {
-    if is_led_astray(&request) { text(StatusCode::FORBIDDEN, ASTRAY) } else { next.run(request).await }
+async fn reject_dns_rebinding(request: Request, next: Next) -> Response {
+    if may_be_dns_rebinding(&request) { text(StatusCode::FORBIDDEN, HOST_REJECTED) } else { next.run(request).await }
 }
 
 fn escaped(text: &str) -> String {
@@ -105,7 +105,7 @@ async fn report(
 ) -> Response {
     let Some(running) = shared.running.get() else { return not_loaded() };
     let viewer = viewer(shared, &request);
-    let output = running.words.report(parts, viewer, |view, _| json_text(&render(view))).await;
+    let output = running.runner.report(parts, viewer, |view, _| json_text(&render(view))).await;
     asset("application/json", body(output))
 }
 
@@ -167,7 +167,7 @@ fn connections_of(mut view: View, parameters: &BTreeMap<String, String>) -> Valu
     let searched = ["remote_socket_address", "session_id", "last_operation"];
     let texts = |connection: &Value| searched.map(|name| connection[name].as_str().unwrap_or_default()).join(" ");
     found.retain(|connection| texts(connection).to_lowercase().contains(&filter));
-    found.sort_by(|one, other| falling_numbers(&one[sort], &other[sort]));
+    found.sort_by(|one, other| compare_fields(&one[sort], &other[sort]));
     if parameter("reversed") == "true" {
         found.reverse();
     }
@@ -177,7 +177,7 @@ fn connections_of(mut view: View, parameters: &BTreeMap<String, String>) -> Valu
 }
 
 /// Orders numbers descending, and strings ascending.
-fn falling_numbers(one: &Value, other: &Value) -> Ordering {
+fn compare_fields(one: &Value, other: &Value) -> Ordering {
     other.as_i64().cmp(&one.as_i64()).then_with(|| one.as_str().cmp(&other.as_str()))
 }
 
@@ -201,13 +201,16 @@ async fn latency(State(shared): State<Arc<Shared>>, request: Request) -> Respons
 }
 
 /// The server and the caller, if the caller may look at znodes.
-fn visitor<'s>(shared: &'s Shared, request: &Request) -> Result<(&'s Running, Viewer), (StatusCode, &'static str)> {
+fn authorize_viewer<'s>(
+    shared: &'s Shared,
+    request: &Request,
+) -> Result<(&'s Running, Viewer), (StatusCode, &'static str)> {
     let running = shared.serving().ok_or((StatusCode::SERVICE_UNAVAILABLE, "this server is not serving clients\n"))?;
     let viewer = viewer(shared, request);
     if !viewer.may_connect {
-        return Err((StatusCode::FORBIDDEN, NO_VISITOR));
+        return Err((StatusCode::FORBIDDEN, ZNODES_HIDDEN));
     }
-    if request.headers().contains_key(header::AUTHORIZATION) && proven(shared, request).is_none() {
+    if request.headers().contains_key(header::AUTHORIZATION) && authenticate(shared, request).is_none() {
         return Err((StatusCode::UNAUTHORIZED, "authentication failed: check the scheme and the credentials\n"));
     }
     if !viewer.policy.admits(&viewer.identities) {
@@ -217,13 +220,13 @@ fn visitor<'s>(shared: &'s Shared, request: &Request) -> Result<(&'s Running, Vi
 }
 
 async fn subtrees(State(shared): State<Arc<Shared>>, request: Request) -> Response {
-    let (running, viewer) = match visitor(&shared, &request) {
+    let (running, viewer) = match authorize_viewer(&shared, &request) {
         Ok(found) => found,
         Err((status, why)) => return text(status, why),
     };
     let path = query::parameters(request.uri().query()).remove("path").unwrap_or_else(|| "/".into());
     let driver = running.driver.clone();
-    let output = running.words.reports.run_with(async move {
+    let output = running.runner.reports.run_with(async move {
         let found = page_statistics::largest_subtrees(&driver.tree, &path, &viewer);
         (found.is_some(), found.as_ref().map(json_text).unwrap_or_default())
     });
@@ -236,7 +239,7 @@ async fn subtrees(State(shared): State<Arc<Shared>>, request: Request) -> Respon
 }
 
 async fn node(State(shared): State<Arc<Shared>>, request: Request) -> Response {
-    let (running, viewer) = match visitor(&shared, &request) {
+    let (running, viewer) = match authorize_viewer(&shared, &request) {
         Ok(found) => found,
         Err((status, why)) => return text(status, why),
     };
@@ -244,8 +247,8 @@ async fn node(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let path = parameters.remove("path").unwrap_or_else(|| "/".into());
     let offset = parameters.get("offset").and_then(|offset| offset.parse().ok()).unwrap_or(0);
     let driver = running.driver.clone();
-    let output = running.words.reports.run_with(async move {
-        let Some((mut fields, list)) = driver.tree.read(|tree| shown(tree, &path, offset, &viewer)) else {
+    let output = running.runner.reports.run_with(async move {
+        let Some((mut fields, list)) = driver.tree.read(|tree| node_fields(tree, &path, offset, &viewer)) else {
             return (false, String::new());
         };
         fields.extend(list.map(|list| ("acl".to_owned(), list.into_json())));
@@ -277,7 +280,12 @@ impl ShownAcl {
 
 /// A node as far as the caller may see it: as for any client, its data and the names of its children need READ, its
 /// stat and ACL need READ or ADMIN.
-fn shown(tree: &Tree, path: &str, offset: usize, viewer: &Viewer) -> Option<(Map<String, Value>, Option<ShownAcl>)> {
+fn node_fields(
+    tree: &Tree,
+    path: &str,
+    offset: usize,
+    viewer: &Viewer,
+) -> Option<(Map<String, Value>, Option<ShownAcl>)> {
     let node = tree.get(path)?;
     let list = tree.acl(node.acl());
     let may = |wanted| viewer.policy.permits(list.map(|list| &**list), wanted, &viewer.identities);

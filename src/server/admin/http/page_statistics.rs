@@ -43,10 +43,10 @@ impl EnsembleView {
         if let Some((_, status)) = latest.as_ref().filter(|(at, _)| at.elapsed() < SURVEY_INTERVAL) {
             return status.clone();
         }
-        let (prober, words) = (self.prober.clone(), running.words.clone());
+        let (prober, runner) = (self.prober.clone(), running.runner.clone());
         let survey = move || {
-            let report = words.status_report(0);
-            let (id, address) = (report.id, words.own_address(&report));
+            let report = runner.status_report(0);
+            let (id, address) = (report.id, runner.own_address(&report));
             let status = prober.survey_from(vec![Seed { address, report }], true);
             status.map_or_else(|why| json!({ "error": why }), |status| json!({ "own_id": id, "status": status }))
         };

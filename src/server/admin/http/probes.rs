@@ -49,7 +49,7 @@ pub(super) async fn ready(State(shared): State<Arc<Shared>>) -> Response {
 
 fn readiness(shared: &Shared) -> Response {
     let Some(running) = shared.running.get() else { return not_serving("the server is loading its data") };
-    let (has_role, health) = (running.words.is_serving(), HealthView::of(&running.driver));
+    let (has_role, health) = (running.runner.is_serving(), HealthView::of(&running.driver));
     match shared.guard().filter(|_| !has_role).or_else(|| health.obstacle(has_role)) {
         Some(why) => not_serving(&why),
         None if has_role => text(StatusCode::OK, format!("ok\n{}", health.warnings())),

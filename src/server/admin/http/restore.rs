@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
 /// The maximum number of body chunks that are queued for the restore thread.
-const PIECES_MAX: usize = 8;
-/// The upload is aborted unless this many bytes arrive within each [`PACE_TIME`].
-const PACE_BYTES: u64 = 256 << 10;
-const PACE_TIME: Duration = Duration::from_secs(30);
+const CHUNKS_MAX: usize = 8;
+/// The upload is aborted unless this many bytes arrive within each [`PROGRESS_TIMEOUT`].
+const PROGRESS_BYTES_MIN: u64 = 256 << 10;
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The share of the available memory that a restore may use; the rest stays for the clients.
 const MEMORY_PERCENT_MAX: u64 = 66;
 /// The available memory that is assumed if the operating system does not report it.
@@ -77,7 +77,7 @@ impl Rate {
     }
 
     /// Allows the next call at once, because the previous one has failed.
-    fn give_back(&self) {
+    fn reset(&self) {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
@@ -103,10 +103,10 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
         );
     }
     if let Some(limited) = shared.settings.restores.too_early(command) {
-        running.measures.with(|readings| readings.add(metrics::RESTORE_RATE_LIMITED_COUNT, 1));
+        running.disk_metrics.with(|readings| readings.add(metrics::RESTORE_RATE_LIMITED_COUNT, 1));
         return limited;
     }
-    let (pieces, source) = mpsc::channel(PIECES_MAX);
+    let (chunks, source) = mpsc::channel(CHUNKS_MAX);
     let (to, from) = oneshot::channel();
     let shared = shared.clone();
     let queued = enqueue(Box::new(move || {
@@ -117,7 +117,7 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
     if let Err(error) = queued {
         return failed(&error.to_string());
     }
-    pass_on(&mut body, pieces).await;
+    forward_body(&mut body, chunks).await;
     match from.await.unwrap_or_else(|_| Err(THREAD_ENDED.into())) {
         Ok(zxid) => {
             let mut fields = Fields::new();
@@ -130,29 +130,29 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
 }
 
 /// Forwards the body to the restore thread until it ends, arrives too slowly, or that thread stops reading.
-async fn pass_on(body: &mut Body, pieces: mpsc::Sender<io::Result<Bytes>>) {
-    let (mut deadline, mut since) = (tokio::time::Instant::now() + PACE_TIME, 0);
+async fn forward_body(body: &mut Body, chunks: mpsc::Sender<io::Result<Bytes>>) {
+    let (mut deadline, mut since) = (tokio::time::Instant::now() + PROGRESS_TIMEOUT, 0);
     loop {
         let frame = match tokio::time::timeout_at(deadline, body.frame()).await {
             Ok(None) => return,
             Ok(Some(frame)) => frame.map_err(|error| io::Error::other(error.to_string())),
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the sender is too slow")),
         };
-        let piece = match frame.map(|frame| frame.into_data()) {
+        let chunk = match frame.map(|frame| frame.into_data()) {
             Ok(Ok(data)) => Ok(data),
             // HTTP trailers carry no data.
             Ok(Err(_)) => continue,
             Err(error) => Err(error),
         };
-        since += piece.as_ref().map_or(0, Bytes::len) as u64;
-        let (last, handing) = (piece.is_err(), tokio::time::Instant::now());
-        if pieces.send(piece).await.is_err() || last {
+        since += chunk.as_ref().map_or(0, Bytes::len) as u64;
+        let (last, handing) = (chunk.is_err(), tokio::time::Instant::now());
+        if chunks.send(chunk).await.is_err() || last {
             return;
         }
         // Time spent waiting for the restore thread does not count against the sender.
         deadline += handing.elapsed();
-        if since >= PACE_BYTES {
-            (deadline, since) = (tokio::time::Instant::now() + PACE_TIME, 0);
+        if since >= PROGRESS_BYTES_MIN {
+            (deadline, since) = (tokio::time::Instant::now() + PROGRESS_TIMEOUT, 0);
         }
     }
 }
@@ -160,8 +160,8 @@ async fn pass_on(body: &mut Body, pieces: mpsc::Sender<io::Result<Bytes>>) {
 fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: Instant) -> Result<Zxid, String> {
     let Some(running) = shared.running.get() else { return Err("the server is not loaded".into()) };
     let limit = Memory::of_this_process().available.unwrap_or(MEMORY_UNKNOWN_BYTES) / 100 * MEMORY_PERCENT_MAX;
-    let pieces = Pieces { source, piece: Bytes::new() };
-    let restored = upload::read(pieces, limit, running.owners, running.digest);
+    let chunks = BodyReader { source, chunk: Bytes::new() };
+    let restored = upload::read(chunks, limit, running.owners, running.digest);
     // The error may quote a path of any length.
     let put = restored.map_err(|error| error.to_string().chars().take(ERROR_CHARS_MAX).collect()).and_then(|tree| {
         tracing::warn!(nodes = tree.node_count(), zxid = %tree.zxid(), "replacing all data with the uploaded snapshot");
@@ -171,12 +171,12 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
     match &put {
         Ok(zxid) => {
             let ms = started.elapsed().as_millis() as i64;
-            running.measures.with(|readings| readings.record(metrics::RESTORE_TIME, ms));
+            running.disk_metrics.with(|readings| readings.record(metrics::RESTORE_TIME, ms));
             tracing::info!(%zxid, ms, "restored");
         }
         Err(why) => {
-            shared.settings.restores.give_back();
-            running.measures.with(|readings| readings.add(metrics::RESTORE_ERROR_COUNT, 1));
+            shared.settings.restores.reset();
+            running.disk_metrics.with(|readings| readings.add(metrics::RESTORE_ERROR_COUNT, 1));
             tracing::warn!(why, "restore failed; the data is unchanged");
         }
     }
@@ -184,21 +184,21 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
 }
 
 /// Presents the chunks of the body to the restore thread as a blocking reader.
-struct Pieces {
+struct BodyReader {
     source: mpsc::Receiver<io::Result<Bytes>>,
-    piece: Bytes,
+    chunk: Bytes,
 }
 
-impl Read for Pieces {
+impl Read for BodyReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
+        while self.chunk.is_empty() {
             match self.source.blocking_recv() {
-                Some(piece) => self.piece = piece?,
+                Some(chunk) => self.chunk = chunk?,
                 None => return Ok(0),
             }
         }
-        let count = buffer.len().min(self.piece.len());
-        buffer[..count].copy_from_slice(&self.piece.split_to(count));
+        let count = buffer.len().min(self.chunk.len());
+        buffer[..count].copy_from_slice(&self.chunk.split_to(count));
         Ok(count)
     }
 }

@@ -22,16 +22,16 @@ use std::sync::Arc;
 pub struct Peer {
     pub address: IpAddr,
     /// The local address to which the caller has connected.
-    pub came_to: IpAddr,
+    pub local_address: IpAddr,
 }
 
 /// The response to a request that may result from DNS rebinding.
-pub(super) const ASTRAY: &str = "Host header rejected to prevent DNS rebinding: on the server's own machine, use localhost, its host name or an IP address";
+pub(super) const HOST_REJECTED: &str = "Host header rejected to prevent DNS rebinding: on the server's own machine, use localhost, its host name or an IP address";
 
 /// Whether a request from loopback has a foreign name in its Host header. A website can make its own name resolve to
 /// this machine (DNS rebinding), and a local browser then lets it read the responses. A request without a Host header
 /// is not from a browser, and passes.
-pub(super) fn is_led_astray(request: &Request) -> bool {
+pub(super) fn may_be_dns_rebinding(request: &Request) -> bool {
     let from_here = request.extensions().get::<Peer>().is_some_and(|peer| peer.address.is_loopback());
     let Some(host) = request.headers().get(header::HOST).filter(|_| from_here) else { return false };
     let host = host.to_str().ok().and_then(|host| host.parse::<Authority>().ok());

@@ -27,7 +27,8 @@ pub(super) async fn run(running: &Running, body: Body) -> Response {
     let mut shed = 0;
     for mailbox in &running.driver.mailboxes {
         let (to, from) = oneshot::channel::<Vec<_>>();
-        mailbox.ask(Box::new(move |reactor| drop(to.send(reactor.connections().map(|(number, _)| number).collect()))));
+        mailbox
+            .query(Box::new(move |reactor| drop(to.send(reactor.connections().map(|(number, _)| number).collect()))));
         let numbers = timeout(TIMEOUT, from).await.ok().and_then(Result::ok).unwrap_or_default();
         let chosen = numbers.into_iter().filter(|_| rand::random_ratio(percentage, 100));
         let items: Vec<_> = chosen.map(|number| Item::Close { number }).collect();

@@ -35,11 +35,11 @@ pub(super) async fn send(
         return plain(StatusCode::INTERNAL_SERVER_ERROR);
     }
     if let Some(limited) = shared.settings.snapshots.too_early(command) {
-        running.measures.with(|readings| readings.add(metrics::SNAPSHOT_RATE_LIMITED_COUNT, 1));
+        running.disk_metrics.with(|readings| readings.add(metrics::SNAPSHOT_RATE_LIMITED_COUNT, 1));
         return limited;
     }
     let streaming = parameters.get("streaming").is_none_or(|value| value.eq_ignore_ascii_case("true"));
-    match taken(running).await {
+    match write_and_open(running).await {
         Ok((zxid, file, size)) => {
             let mut response = plain(StatusCode::OK);
             if streaming {
@@ -58,7 +58,7 @@ pub(super) async fn send(
             response
         }
         Err(why) => {
-            running.measures.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
+            running.disk_metrics.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
             tracing::error!(why, "the admin server's snapshot command failed");
             plain(StatusCode::INTERNAL_SERVER_ERROR)
         }
@@ -67,12 +67,12 @@ pub(super) async fn send(
 
 /// Writes a snapshot on a new thread. Returns its zxid, the file and its size. The file is already open, so it stays
 /// readable if a purge removes it.
-async fn taken(running: &Running) -> Result<(Zxid, File, u64), String> {
+async fn write_and_open(running: &Running) -> Result<(Zxid, File, u64), String> {
     let (to, from) = oneshot::channel();
     let snapshotter = running.snapshotter.clone();
     let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
         let open = || -> Result<(Zxid, File, u64), StoreError> {
-            let Snapshot { zxid, path, .. } = snapshotter.take_in_turn()?;
+            let Snapshot { zxid, path, .. } = snapshotter.lock_and_take()?;
             let opened = File::open(&path).and_then(|file| file.metadata().map(|data| (file, data.len())));
             let (file, size) = opened.map_err(StoreError::io(&path, "open the snapshot"))?;
             Ok((zxid, file, size))

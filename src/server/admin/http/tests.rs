@@ -40,21 +40,21 @@ fn config(data: &Path, more: &str) -> Config {
 struct Fixture {
     server: Option<Server>,
     admin: SocketAddr,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     more: String,
 }
 
 impl Fixture {
     fn start(more: &str) -> Fixture {
-        let folder = tempfile::tempdir().unwrap();
-        let server = Server::start(&config(folder.path(), more)).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(&config(dir.path(), more)).unwrap();
         let admin = server.admin_address().unwrap();
-        Fixture { server: Some(server), admin, folder, more: more.into() }
+        Fixture { server: Some(server), admin, dir, more: more.into() }
     }
 
     fn restart(&mut self) {
         self.server.take().unwrap().stop().unwrap();
-        let server = Server::start(&config(self.folder.path(), &self.more)).unwrap();
+        let server = Server::start(&config(self.dir.path(), &self.more)).unwrap();
         self.admin = server.admin_address().unwrap();
         self.server = Some(server);
     }
@@ -217,11 +217,11 @@ fn commands_answer_in_json_and_the_index_names_them() {
 
 /// Probes send `srvr` frequently, and clients would wait while it visited watches or measured files.
 #[test]
-fn what_an_answer_does_not_show_is_not_gathered() {
+fn a_command_gathers_only_the_parts_that_it_shows() {
     let fixture = Fixture::start("");
     fixture.create("/a", b"");
     let admin = fixture.server.as_ref().unwrap().admin.as_ref().unwrap();
-    let words = &admin.shared.running.get().unwrap().words;
+    let runner = &admin.shared.running.get().unwrap().runner;
     fixture.client(async |client| {
         client.get_data("/a", true).await.unwrap();
         let gathered = async |parts: &[Part]| {
@@ -231,7 +231,7 @@ fn what_an_answer_does_not_show_is_not_gathered() {
                 sender.send((view.watch_summary.total, view.sizes.log_dir > 0, view.statistics.connections)).unwrap();
                 String::new()
             };
-            words.report(parts.to_vec(), viewer, render).await.unwrap();
+            runner.report(parts.to_vec(), viewer, render).await.unwrap();
             receiver.recv().unwrap()
         };
         let srvr = named("srvr").unwrap();
@@ -270,7 +270,7 @@ fn methods_and_paths() {
 }
 
 #[test]
-fn snapshot_and_restore_ask_who_it_is() {
+fn snapshot_and_restore_require_authorization() {
     let fixture = Fixture::start(&super_digest());
     let ask = |headers: &[(&str, &str)]| {
         let answer = ask(fixture.admin, "GET", "/commands/snapshot?streaming=false", headers, &[]);
@@ -295,7 +295,7 @@ fn snapshot_and_restore_ask_who_it_is() {
     assert_eq!(ask(&[("Authorization", SUPER)]), (200, None));
     assert_eq!(ask(&[("Authorization", "ip")]), not_authorized);
     let forged = [("Authorization", "ip"), ("X-Forwarded-For", "10.9.8.7"), ("Forwarded", "for=10.9.8.7")];
-    assert_eq!(ask(&forged), not_authorized, "a header says nothing of who calls");
+    assert_eq!(ask(&forged), not_authorized, "forwarding headers are not trusted");
     let body = [0u8; 1000];
     let restore = super::tests::ask(fixture.admin, "POST", "/commands/restore", &[("Authorization", "ip")], &body);
     assert_eq!(restore.status, 403);
@@ -303,7 +303,7 @@ fn snapshot_and_restore_ask_who_it_is() {
 
 /// DNS rebinding: a website makes its name resolve to this machine, and the operator's browser sends the requests.
 #[test]
-fn a_strangers_name_opens_nothing_on_this_machine() {
+fn a_foreign_host_header_is_rejected_on_loopback() {
     let fixture = Fixture::start("");
     let status = |request: &str, host: &str| {
         let request = format!("{request} HTTP/1.1\r\n{host}Authorization: ip\r\nConnection: close\r\n\r\n");
@@ -317,7 +317,7 @@ fn a_strangers_name_opens_nothing_on_this_machine() {
     }
     let own = format!("Host: {}:8080\r\n", crate::telemetry::admin::environment::host_name().unwrap());
     for host in ["", "Host: localhost:8080\r\n", "Host: 10.0.0.5\r\n", "Host: [::1]:8080\r\n", &own] {
-        assert_eq!(asked.map(|request| status(request, host)), [200, 200, 200, 500], "{host}: no data is no snapshot");
+        assert_eq!(asked.map(|request| status(request, host)), [200, 200, 200, 500], "{host}: an empty restore fails");
     }
 }
 
@@ -330,7 +330,7 @@ fn restore_into(fixture: &Fixture, bytes: &[u8]) -> Answer {
 }
 
 #[test]
-fn a_snapshot_goes_from_one_server_to_another_and_lasts() {
+fn a_snapshot_restored_on_another_server_survives_restarts() {
     for compression in ["", "gz", "snappy"] {
         let one = Fixture::start(&format!("snapshot.compression.method={compression}"));
         for number in 0..300 {
@@ -359,7 +359,7 @@ fn a_snapshot_goes_from_one_server_to_another_and_lasts() {
 
 /// The zxid must not decrease, because the transaction log already contains the later zxids.
 #[test]
-fn an_older_snapshot_gets_a_newer_number() {
+fn restoring_an_older_snapshot_advances_the_zxid() {
     let mut fixture = Fixture::start("");
     fixture.create("/a", b"old");
     let sent = snapshot_of(&fixture);
@@ -403,7 +403,7 @@ fn sessions_are_those_of_the_snapshot() {
         let gone = Client::connect(&[address], &Options { resume: Some(lost), ..Options::default() }).await;
         assert!(gone.is_err(), "its session is not in the snapshot");
     });
-    assert_eq!(fixture.data("/e"), None, "closed after it came back");
+    assert_eq!(fixture.data("/e"), None, "the resumed session was closed");
 }
 
 #[test]
@@ -437,7 +437,7 @@ fn wrong_data_is_refused_and_nothing_changes() {
 }
 
 #[test]
-fn more_than_memory_allows_is_refused_while_it_comes() {
+fn an_upload_above_the_memory_limit_is_refused_while_it_is_read() {
     let fixture = Fixture::start("");
     let good = snapshot_of(&fixture).body;
     let owners = OwnerRules { extended_types: false, emulate_353: false };
@@ -453,7 +453,7 @@ fn calls_are_limited_and_can_be_switched_off() {
     let good = snapshot_of(&fixture);
     assert_eq!(good.status, 200);
     assert_eq!(restore_into(&fixture, b"x").status, 500);
-    assert_eq!(restore_into(&fixture, &good.body).status, 200, "what came to nothing does not count");
+    assert_eq!(restore_into(&fixture, &good.body).status, 200, "a failed restore does not count");
     let limited = restore_into(&fixture, &good.body);
     assert_eq!((limited.status, limited.header("retry-after")), (429, Some("100000")));
     assert!(limited.text().contains("the next in 100000 s"), "{}", limited.text());
@@ -523,8 +523,8 @@ fn no_more_connections_than_allowed() {
 
 #[test]
 fn before_the_data_is_loaded() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = config(folder.path(), "");
+    let dir = tempfile::tempdir().unwrap();
+    let config = config(dir.path(), "");
     let mask = Arc::new(AtomicI64::new(306));
     let admin = AdminServer::start(&config, Arc::new(Policy::default()), mask).unwrap().unwrap();
     let get = |path: &str| ask(admin.address(), "GET", path, &[], &[]);
@@ -548,8 +548,8 @@ fn before_the_data_is_loaded() {
 fn a_port_that_is_taken() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    let folder = tempfile::tempdir().unwrap();
-    let refused = Server::start(&config(folder.path(), &format!("admin.serverPort={port}"))).err().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let refused = Server::start(&config(dir.path(), &format!("admin.serverPort={port}"))).err().unwrap();
     assert_eq!(refused.exit_code(), 4);
     assert!(matches!(refused, ServerError::Admin(_)));
     assert!(refused.to_string().ends_with("Unable to start AdminServer, exiting abnormally"), "{refused}");
@@ -557,38 +557,38 @@ fn a_port_that_is_taken() {
     // Without a configuration, the server starts without its admin server. A port that is set explicitly is required.
     let mut embedded = Config::embedded_default();
     (embedded.admin_server_port, embedded.client_port) = (port, Some(0));
-    (embedded.data_dir, embedded.data_log_dir) = (folder.path().into(), folder.path().into());
+    (embedded.data_dir, embedded.data_log_dir) = (dir.path().into(), dir.path().into());
     let server = Server::start(&embedded).unwrap();
     assert_eq!(server.admin_address(), None);
     server.stop().unwrap();
     let property = port.to_string();
     let system = SystemProperties::of([("zookeeper.admin.serverPort", property.as_str())]);
-    let mut said = Config::embedded(&system).unwrap();
-    (said.data_dir, said.data_log_dir) = (folder.path().into(), folder.path().into());
-    said.client_port = Some(0);
-    assert_eq!(Server::start(&said).err().unwrap().exit_code(), 4);
+    let mut explicit = Config::embedded(&system).unwrap();
+    (explicit.data_dir, explicit.data_log_dir) = (dir.path().into(), dir.path().into());
+    explicit.client_port = Some(0);
+    assert_eq!(Server::start(&explicit).err().unwrap().exit_code(), 4);
 }
 
 #[test]
-fn off_when_it_is_switched_off_or_would_have_to_speak_in_the_clear() {
+fn no_admin_server_if_disabled_or_if_forced_https_has_no_key_store() {
     for more in ["admin.enableServer=false", "admin.forceHttps=true"] {
-        let folder = tempfile::tempdir().unwrap();
-        let server = Server::start(&config(folder.path(), more)).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(&config(dir.path(), more)).unwrap();
         assert_eq!(server.admin_address(), None, "{more}");
         server.stop().unwrap();
     }
 }
 
 #[test]
-fn a_leader_that_leaves_clients_to_the_others_is_seen_here_alone() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("myid"), "1\n").unwrap();
+fn without_leader_serves_only_the_admin_server_shows_the_leader() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("myid"), "1\n").unwrap();
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let more = format!(
         "initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nserver.1=127.0.0.1:0:{free}\nleaderServes=no\n\
          4lw.commands.whitelist=*"
     );
-    let server = Server::start(&config(folder.path(), &more)).unwrap();
+    let server = Server::start(&config(dir.path(), &more)).unwrap();
     let admin = server.admin_address().unwrap();
     while ask(admin, "GET", "/readyz", &[], &[]).status != 200 {
         std::thread::sleep(Duration::from_millis(10));
@@ -605,15 +605,15 @@ fn a_leader_that_leaves_clients_to_the_others_is_seen_here_alone() {
 
 /// With these gauges present, alerting rules would take a member that is not serving for a healthy one.
 #[test]
-fn the_metrics_of_a_member_without_a_leader_say_nothing_of_clients_and_nodes() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("myid"), "1\n").unwrap();
+fn a_member_without_a_leader_omits_client_and_znode_gauges() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("myid"), "1\n").unwrap();
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     // This member only votes, and has no client port.
     let text = format!(
         "dataDir={}\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0\ninitLimit=10\nsyncLimit=5\n\
          server.1=127.0.0.1:0:{free}\nserver.2=127.0.0.1:1:2",
-        folder.path().display()
+        dir.path().display()
     );
     let config = Config::parse(text.as_bytes(), Path::new("zoo.cfg"), &SystemProperties::default()).unwrap();
     let server = Server::start(&config).unwrap();
@@ -633,9 +633,9 @@ fn the_metrics_of_a_member_without_a_leader_say_nothing_of_clients_and_nodes() {
 /// DURABLE: a fuzzy snapshot of a busy standalone server may contain ephemerals whose session is not in its session
 /// table.
 #[test]
-fn durable_what_takes_the_place_of_an_orphaned_ephemeral_stays() {
-    let folder = tempfile::tempdir().unwrap();
-    let dirs = Dirs::new(folder.path(), None);
+fn durable_a_znode_that_replaces_an_orphaned_ephemeral_survives_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let dirs = Dirs::new(dir.path(), None);
     dirs.open(&RealDisk, true).unwrap();
     // Of two snapshots with the same zxid, the compressed one sorts as the newer.
     let none = [].into_iter();
@@ -645,9 +645,9 @@ fn durable_what_takes_the_place_of_an_orphaned_ephemeral_stays() {
         writer.node(path, Some(b"old"), -1, &stat).unwrap();
     }
     writer.finish(None, None).unwrap();
-    let server = Server::start(&config(folder.path(), "")).unwrap();
+    let server = Server::start(&config(dir.path(), "")).unwrap();
     let admin = server.admin_address().unwrap();
-    let mut fixture = Fixture { server: Some(server), admin, folder, more: String::new() };
+    let mut fixture = Fixture { server: Some(server), admin, dir, more: String::new() };
     fixture.create("/lock", b"new");
     fixture.create("/lock/below", b"");
     fixture.restart();
@@ -659,15 +659,15 @@ fn durable_what_takes_the_place_of_an_orphaned_ephemeral_stays() {
 /// contained the tail would preserve it.
 #[test]
 fn the_start_of_a_member_puts_no_uncommitted_transaction_into_a_snapshot() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("myid"), "1\n").unwrap();
-    let snapshots = || Dirs::new(folder.path(), None).list_snapshots(&RealDisk).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("myid"), "1\n").unwrap();
+    let snapshots = || Dirs::new(dir.path(), None).list_snapshots(&RealDisk).unwrap();
     let mut before = Vec::new();
     for _ in 0..2 {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let more =
             format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nserver.1=127.0.0.1:0:{free}:participant");
-        let server = Server::start(&config(folder.path(), &more)).unwrap();
+        let server = Server::start(&config(dir.path(), &more)).unwrap();
         let admin = server.admin_address().unwrap();
         while ask(admin, "GET", "/readyz", &[], &[]).status != 200 {
             std::thread::sleep(Duration::from_millis(10));
@@ -675,7 +675,7 @@ fn the_start_of_a_member_puts_no_uncommitted_transaction_into_a_snapshot() {
         if before.is_empty() {
             before = snapshots();
         }
-        let fixture = Fixture { server: Some(server), admin, folder: tempfile::tempdir().unwrap(), more };
+        let fixture = Fixture { server: Some(server), admin, dir: tempfile::tempdir().unwrap(), more };
         fixture.client(async |client| {
             let _ = client.create("/node", None, &open(), CreateMode::Persistent).await;
             client.close().await.unwrap();

@@ -11,13 +11,13 @@ use crate::member::Input;
 use crate::policy::throttle::LogLimiter;
 use crate::reactor::{Linearizable, Number, Reactor, Settings, TURN_WORK};
 use crate::security::auth::Policy;
-use crate::server::admin::command_runner::{Viewer, Words};
+use crate::server::admin::command_runner::{CommandRunner, Viewer};
 use crate::server::driver::Arrival;
 use crate::server::driver::Driver;
 use crate::server::locked;
 use crate::server::net::limits::{Admitted, Callers, Connections};
 use crate::server::net::named_port::NamedPort;
-use crate::server::tls::Secured;
+use crate::server::tls::TlsSession;
 use crate::telemetry::admin::memory::Memory;
 use crate::telemetry::metrics;
 use sockets::{Leftover, Ready, Sockets};
@@ -60,7 +60,7 @@ pub struct ReactorShared {
     /// Connection limits of the plaintext port.
     pub limits: Connections,
     /// Runs four-letter words.
-    pub words: Arc<Words>,
+    pub runner: Arc<CommandRunner>,
     /// `clientTcpKeepAlive`.
     pub keep_alive: bool,
     /// `setWatches.maxBytes`.
@@ -77,21 +77,21 @@ pub struct ReactorShared {
     /// Whether `KeyAuthenticationProvider` is configured.
     pub has_key_scheme: bool,
     /// `client.portUnification`: detects TLS on the plaintext port.
-    pub decides: Option<Arc<SecurePort>>,
+    pub tls_detector: Option<Arc<SecurePort>>,
     /// Rate limits for log lines.
-    pub complaints: Complaints,
+    pub log_limits: LogLimits,
 }
 
 /// Rate limits for log lines about rejected connections. Otherwise one client could fill the disk.
-pub struct Complaints {
+pub struct LogLimits {
     refused: Mutex<LogLimiter>,
     failed: Mutex<LogLimiter>,
 }
 
-impl Default for Complaints {
+impl Default for LogLimits {
     fn default() -> Self {
         let limiter = || Mutex::new(LogLimiter::new(LOG_INTERVAL_MS));
-        Complaints { refused: limiter(), failed: limiter() }
+        LogLimits { refused: limiter(), failed: limiter() }
     }
 }
 
@@ -111,7 +111,7 @@ impl ReactorShared {
 
     /// Logs and counts a connection beyond the limits. The socket is reset when it is dropped.
     pub fn reject(&self, socket: &TcpStream, peer: SocketAddr) {
-        if let Some(withheld) = self.may_log(&self.complaints.refused) {
+        if let Some(withheld) = self.may_log(&self.log_limits.refused) {
             let from = peer.ip();
             if Callers::Clients.may_keep(socket) {
                 tracing::warn!(
@@ -129,7 +129,7 @@ impl ReactorShared {
 
     /// Logs a failed accept and pauses. The usual cause is a lack of file descriptors.
     pub async fn accept_failed(&self, error: io::Error) {
-        if let Some(withheld) = self.may_log(&self.complaints.failed) {
+        if let Some(withheld) = self.may_log(&self.log_limits.failed) {
             tracing::warn!(%error, withheld, "accept failed");
         }
         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -149,7 +149,7 @@ impl ReactorShared {
     }
 
     /// Hands a connection to a reactor.
-    pub fn give(&self, arrival: Arrival) {
+    pub fn dispatch(&self, arrival: Arrival) {
         self.driver.mailboxes[self.assign_reactor()].arrive(arrival);
     }
 }
@@ -166,12 +166,12 @@ struct EventLoop {
     slice_began: Cell<usize>,
     /// While many connections are becoming heavy, others with much input queue here for their first step. They do not
     /// wait for `heavy`.
-    suspects: tokio::sync::Mutex<()>,
-    /// Connections that have turned out to be heavy since `suspects` last yielded, or since the last sweep.
+    maybe_heavy: tokio::sync::Mutex<()>,
+    /// Connections that have turned out to be heavy since `maybe_heavy` last yielded, or since the last sweep.
     newly_heavy: Cell<usize>,
     policy: Arc<Policy>,
     /// Four-letter words that the tasks of their connections have not picked up yet.
-    words: RefCell<HashMap<Number, Word>>,
+    pending_words: RefCell<HashMap<Number, Word>>,
 }
 
 /// A four-letter word and its argument.
@@ -203,10 +203,10 @@ pub fn run(
         submissions_pending: Notify::new(),
         heavy: Default::default(),
         slice_began: Cell::new(0),
-        suspects: Default::default(),
+        maybe_heavy: Default::default(),
         newly_heavy: Cell::new(0),
         policy,
-        words: RefCell::default(),
+        pending_words: RefCell::default(),
     });
     runtime.block_on(async move {
         spawn_local(event_loop.clone().sweep());
@@ -249,7 +249,7 @@ impl EventLoop {
             self.submissions_pending.notify_one();
         }
         for (number, word, argument) in std::mem::take(&mut sockets.effects.words) {
-            self.words.borrow_mut().insert(number, (word, argument));
+            self.pending_words.borrow_mut().insert(number, (word, argument));
             sockets.close(number);
         }
         result
@@ -274,10 +274,10 @@ impl EventLoop {
     /// once, and even their short steps would add up. So after [`NEWLY_HEAVY_MAX`] of them, only connections with
     /// little input are served immediately.
     async fn run_probe<R>(self: &Rc<Self>, number: Number, steps: impl FnOnce(&mut Sockets) -> R) -> R {
-        let is_crowd = || self.newly_heavy.get() >= NEWLY_HEAVY_MAX;
-        if is_crowd() && self.sockets().has_much_input(number) {
-            let _head_of_queue = self.suspects.lock().await;
-            if is_crowd() {
+        let are_many_heavy = || self.newly_heavy.get() >= NEWLY_HEAVY_MAX;
+        if are_many_heavy() && self.sockets().has_much_input(number) {
+            let _head_of_queue = self.maybe_heavy.lock().await;
+            if are_many_heavy() {
                 tokio::task::yield_now().await;
                 self.newly_heavy.set(0);
             }
@@ -296,10 +296,10 @@ impl EventLoop {
         let mailbox = &driver.mailboxes[self.id];
         loop {
             mailbox.woken().await;
-            let (arrivals, questions) = mailbox.others();
-            for Arrival { socket, peer, place, secured } in arrivals {
+            let (arrivals, queries) = mailbox.take_arrivals_and_queries();
+            for Arrival { socket, peer, permit, tls_session } in arrivals {
                 match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
-                    Ok(stream) => drop(spawn_local(self.clone().serve(stream, peer, place, secured))),
+                    Ok(stream) => drop(spawn_local(self.clone().serve(stream, peer, permit, tls_session))),
                     Err(error) => {
                         tracing::warn!(%peer, %error, "closing the connection: cannot register its socket");
                         mailbox.connections.fetch_sub(1, Ordering::Relaxed);
@@ -309,7 +309,7 @@ impl EventLoop {
             let is_busy = self.run(|sockets| {
                 let before = sockets.reactor.work_done();
                 sockets.step(None);
-                questions.into_iter().for_each(|question| question(&mut sockets.reactor));
+                queries.into_iter().for_each(|query| query(&mut sockets.reactor));
                 sockets.needs_step() || sockets.reactor.work_done().wrapping_sub(before) >= TURN_WORK
             });
             if is_busy {
@@ -338,16 +338,16 @@ impl EventLoop {
                     continue;
                 }
             };
-            let Some(place) = shared.admit(&shared.limits, &socket, peer) else { continue };
-            let least = if shared.decides.is_none() { shared.assign_reactor() } else { usize::MAX };
+            let Some(permit) = shared.admit(&shared.limits, &socket, peer) else { continue };
+            let least = if shared.tls_detector.is_none() { shared.assign_reactor() } else { usize::MAX };
             if least == self.id {
-                spawn_local(self.clone().serve(socket, peer, place, None));
+                spawn_local(self.clone().serve(socket, peer, permit, None));
                 continue;
             }
-            match (socket.into_std(), &shared.decides) {
-                (Ok(socket), Some(port)) => port.decide(socket, peer, place),
+            match (socket.into_std(), &shared.tls_detector) {
+                (Ok(socket), Some(port)) => port.detect_tls(socket, peer, permit),
                 (Ok(socket), None) => {
-                    shared.driver.mailboxes[least].arrive(Arrival { socket, peer, place, secured: None });
+                    shared.driver.mailboxes[least].arrive(Arrival { socket, peer, permit, tls_session: None });
                 }
                 (Err(error), _) => {
                     tracing::warn!(%peer, %error, "closing the connection: cannot hand its socket to a reactor")
@@ -398,13 +398,19 @@ impl EventLoop {
         }
     }
 
-    async fn serve(self: Rc<Self>, stream: TcpStream, peer: SocketAddr, place: Admitted, mut secured: Option<Secured>) {
+    async fn serve(
+        self: Rc<Self>,
+        stream: TcpStream,
+        peer: SocketAddr,
+        permit: Admitted,
+        mut tls_session: Option<TlsSession>,
+    ) {
         let mailbox = &self.shared.driver.mailboxes[self.id];
         let mut word = None;
-        if place.is_spare() {
+        if permit.is_spare() {
             // A connection beyond the limits does not count as a client while its four-letter word is awaited.
             mailbox.connections.fetch_sub(1, Ordering::Relaxed);
-            word = Box::pin(over_limit::read_word(&stream, secured.as_mut())).await;
+            word = Box::pin(over_limit::read_word(&stream, tls_session.as_mut())).await;
             if word.is_none() {
                 return self.shared.reject(&stream, peer);
             }
@@ -413,9 +419,9 @@ impl EventLoop {
         set_options(&stream, self.shared.keep_alive);
         let number = {
             let mut sockets = self.sockets();
-            let name = secured.as_ref().and_then(|secured| secured.name.as_deref());
-            let number = sockets.reactor.open_as(peer, name, place.is_secure(), self.shared.driver.clock.now_ms());
-            sockets.open(number, stream, secured);
+            let name = tls_session.as_ref().and_then(|tls_session| tls_session.name.as_deref());
+            let number = sockets.reactor.open_as(peer, name, permit.is_secure(), self.shared.driver.clock.now_ms());
+            sockets.open(number, stream, tls_session);
             number
         };
         if let Some(word) = word {
@@ -426,7 +432,7 @@ impl EventLoop {
         self.run(|sockets| {
             let stream = sockets.remove(number);
             // Release the permit first: the client may reconnect as soon as it sees the close.
-            drop(place);
+            drop(permit);
             if let Some(stream) = &stream {
                 let _ = socket2::SockRef::from(stream).shutdown(std::net::Shutdown::Write);
             }
@@ -437,7 +443,7 @@ impl EventLoop {
             mailbox.connections.fetch_sub(1, Ordering::Relaxed);
         });
         // A four-letter word may have arrived with the client's last bytes.
-        self.words.borrow_mut().remove(&number);
+        self.pending_words.borrow_mut().remove(&number);
     }
 
     /// Processes the requests that a client sent before it disconnected.
@@ -469,7 +475,7 @@ impl EventLoop {
         }
         // Events may still be in the reactor's send queue.
         self.sockets().flush_remaining(number);
-        let word = self.words.borrow_mut().remove(&number);
+        let word = self.pending_words.borrow_mut().remove(&number);
         match word {
             // Boxed: its state is several KB, which every idle connection's task would hold.
             Some(word) => Box::pin(self.answer_word(number, word)).await,
@@ -491,7 +497,7 @@ impl EventLoop {
             self.sockets().reactor.connection(number).map(|caller| (caller.is_secure(), caller.identities().to_vec()));
         let Some((secure, identities)) = caller else { return };
         let viewer = Viewer { policy: self.policy.clone(), identities, may_connect: true };
-        for chunk in self.shared.words.answer(word, &argument, secure, viewer).await.map_while(Result::ok) {
+        for chunk in self.shared.runner.answer(word, &argument, secure, viewer).await.map_while(Result::ok) {
             if let Some(output) = self.sockets().reactor.output(number) {
                 output.end().extend_from_slice(&chunk);
             }

@@ -4,7 +4,7 @@
 
 use crate::reactor::{Connection, Number, Reactor, Turn};
 use crate::server::driver::Driver;
-use crate::server::tls::Secured;
+use crate::server::tls::TlsSession;
 use crate::telemetry::metrics;
 use hashbrown::HashMap;
 use socket2::SockRef;
@@ -31,7 +31,7 @@ const LAST_READS_MAX: usize = 64;
 /// The socket of a connection.
 struct Slot {
     stream: TcpStream,
-    secured: Option<Secured>,
+    tls_session: Option<TlsSession>,
     /// Wakes the connection's task.
     waker: Option<Waker>,
     /// The connection's task is waiting for the socket to become readable.
@@ -87,8 +87,8 @@ impl Sockets {
     }
 
     /// Adds the socket of a connection that the reactor has opened.
-    pub fn open(&mut self, number: Number, stream: TcpStream, secured: Option<Secured>) {
-        let slot = Slot { stream, secured, waker: None, awaits_input: false, blocked: false, closing: false };
+    pub fn open(&mut self, number: Number, stream: TcpStream, tls_session: Option<TlsSession>) {
+        let slot = Slot { stream, tls_session, waker: None, awaits_input: false, blocked: false, closing: false };
         self.slots.insert(number, slot);
     }
 
@@ -197,11 +197,11 @@ impl Sockets {
             return;
         }
         let Some(output) = self.reactor.output(number) else { return };
-        let sent = match &mut slot.secured {
-            Some(secured) => secured.send(&slot.stream, output.waiting()),
+        let sent = match &mut slot.tls_session {
+            Some(tls_session) => tls_session.send(&slot.stream, output.waiting()),
             None => send(&slot.stream, output.waiting()),
         };
-        let tls_blocked = sent.is_ok() && slot.secured.as_ref().is_some_and(Secured::is_blocked);
+        let tls_blocked = sent.is_ok() && slot.tls_session.as_ref().is_some_and(TlsSession::is_blocked);
         let sent = sent.unwrap_or_else(|_| {
             // The client has disconnected. The connection's task will close it.
             slot.closing = true;
@@ -278,8 +278,8 @@ impl Sockets {
     /// Reads the socket and runs a step. Returns whether the client is still connected.
     pub fn receive(&mut self, number: Number) -> bool {
         let Some(slot) = self.slots.get_mut(&number) else { return false };
-        let received = match &mut slot.secured {
-            Some(secured) => secured.receive(&slot.stream, &mut self.buffer),
+        let received = match &mut slot.tls_session {
+            Some(tls_session) => tls_session.receive(&slot.stream, &mut self.buffer),
             None => read(&slot.stream, &mut self.buffer[..self.reactor.read_max(number).min(READ_MAX)]),
         };
         match received {
@@ -308,9 +308,9 @@ impl Sockets {
             if self.reactor.is_pooled(number) {
                 return Leftover::Waiting;
             }
-            let received = match &mut slot.secured {
+            let received = match &mut slot.tls_session {
                 _ if *reads == LAST_READS_MAX => Ok(0),
-                Some(secured) => secured.receive(&slot.stream, &mut self.buffer),
+                Some(tls_session) => tls_session.receive(&slot.stream, &mut self.buffer),
                 // Ignores the runtime's readiness state, which may be out of date.
                 None => (&*SockRef::from(&slot.stream)).read(&mut self.buffer),
             };
@@ -323,8 +323,8 @@ impl Sockets {
 
     /// Removes a connection's socket and returns it.
     pub fn remove(&mut self, number: Number) -> Option<TcpStream> {
-        let Slot { stream, mut secured, .. } = self.slots.remove(&number)?;
-        secured.iter_mut().for_each(|secured| secured.close(&stream));
+        let Slot { stream, mut tls_session, .. } = self.slots.remove(&number)?;
+        tls_session.iter_mut().for_each(|tls_session| tls_session.close(&stream));
         Some(stream)
     }
 }

@@ -22,16 +22,16 @@ const NAMES_MAX: usize = 4;
 const STARTUP_GRACE: Duration = Duration::from_secs(1);
 
 impl Shared {
-    /// Dials a peer unless it is connected or being dialled. `asked` is set if a peer with a smaller id has connected
-    /// in order to be dialled back, and holds the addresses from its greeting.
-    pub(super) fn dial(self: &Arc<Self>, peer: ServerId, asked: Option<Vec<HostPort>>) {
-        if self.is_closed() || !self.table.begin_dial(peer, self.lists(peer), asked.as_deref()) {
+    /// Dials a peer unless it is connected or being dialled. `dial_back` is set if a peer with a smaller id has
+    /// connected in order to be dialled back, and holds the addresses from its greeting.
+    pub(super) fn dial(self: &Arc<Self>, peer: ServerId, dial_back: Option<Vec<HostPort>>) {
+        if self.is_closed() || !self.table.begin_dial(peer, self.lists(peer), dial_back.as_deref()) {
             return;
         }
         let shared = self.clone();
         let dialing = thread("election-dial".into(), move || {
             let (mut connection, mut greeted) = (None, false);
-            match shared.greet(peer, &asked.unwrap_or_default()) {
+            match shared.greet(peer, &dial_back.unwrap_or_default()) {
                 Ok(Some(socket)) => connection = shared.attach(peer, socket),
                 Ok(None) => greeted = true,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData && shared.may_warn(peer, &error) => {
@@ -42,7 +42,7 @@ impl Shared {
                     shared.peers.host.unreachable(peer);
                 }
             }
-            if greeted && shared.table.asked_in_vain(peer) {
+            if greeted && shared.table.count_unanswered_greeting(peer) {
                 let me = shared.peers.me;
                 tracing::warn!(
                     peer,
@@ -70,7 +70,7 @@ impl Shared {
 
     /// The configured election addresses of a member.
     fn address_of(&self, peer: ServerId) -> String {
-        Vec::from_iter(self.peers.directory.election_ports(peer).iter().map(bracketed)).join("|")
+        Vec::from_iter(self.peers.address_book.election_ports(peer).iter().map(bracketed)).join("|")
     }
 
     /// Rate-limits warnings for each peer. Any host can claim an unlisted id, so those ids share one limit.
@@ -91,11 +91,11 @@ impl Shared {
 
     /// Keeps a Kerberos ticket for every other member ready.
     pub(super) fn renew_tickets(&self) {
-        let directory = &self.peers.directory;
+        let address_book = &self.peers.address_book;
         while !self.is_closed() {
-            let others = directory.ids().into_iter().filter(|id| *id != self.peers.me);
+            let others = address_book.ids().into_iter().filter(|id| *id != self.peers.me);
             others
-                .filter_map(|id| directory.election_ports(id).pop())
+                .filter_map(|id| address_book.election_ports(id).pop())
                 .for_each(|(host, _)| self.peers.credentials.renew(&host));
             std::thread::sleep(Duration::from_secs(1));
         }
@@ -105,12 +105,12 @@ impl Shared {
     /// addresses from the peer's own greeting are tried after the configured ones, because they are untrusted and
     /// lookups take time.
     fn greet(&self, peer: ServerId, extra: &[HostPort]) -> io::Result<Option<TcpStream>> {
-        let configured = self.peers.directory.election_ports(peer);
+        let configured = self.peers.address_book.election_ports(peer);
         let names = if configured.is_empty() { extra } else { &configured };
         let names: Vec<String> = names.iter().map(|(host, _)| host.clone()).collect();
         // As in Apache ZooKeeper, the last of several addresses supplies the host of the member's Kerberos principal.
         let host = names.last().map_or("", String::as_str);
-        self.peers.credentials.get_ready(host)?;
+        self.peers.credentials.fetch_ticket(host)?;
         let elsewhere: Vec<&HostPort> =
             extra.iter().filter(|name| !configured.contains(name)).take(NAMES_MAX).collect();
         let connect = |names: &mut dyn Iterator<Item = &HostPort>| {
@@ -126,13 +126,13 @@ impl Shared {
         })?;
         self.prepare(&socket, Some(peer))?;
         let mut socket = self.peers.credentials.dialled(socket, &names, self.timeout)?;
-        let mut addresses = Vec::from_iter(self.peers.directory.own_election_ports().iter().map(bracketed));
+        let mut addresses = Vec::from_iter(self.peers.address_book.own_election_ports().iter().map(bracketed));
         if !self.peers.config.multi_address_enabled {
             addresses.truncate(1);
         }
         // Use a single write: the Java server fails to read a greeting that arrives in parts.
         socket.write_all(&Greeting { server: self.peers.me, addresses }.encode())?;
-        self.peers.credentials.prove(&socket, host, self.timeout)?;
+        self.peers.credentials.authenticate_to_peer(&socket, host, self.timeout)?;
         Ok((peer < self.peers.me).then_some(socket))
     }
 
@@ -144,7 +144,7 @@ impl Shared {
         socket.set_read_timeout(None)?;
         let (raw, config) = (SockRef::from(socket), &self.peers.config);
         raw.set_keepalive(config.tcp_keep_alive)?;
-        let has_others = self.peers.directory.election_ports(peer).len() > 1;
+        let has_others = self.peers.address_book.election_ports(peer).len() > 1;
         let checks = has_others && config.multi_address_enabled && config.multi_address_reachability_check_enabled;
         let timeout =
             if checks { millis(config.multi_address_reachability_check_timeout_ms.into()) } else { self.timeout };

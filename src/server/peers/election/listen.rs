@@ -40,7 +40,7 @@ impl Listeners {
     /// Closes the listeners, and listens on this server's current addresses.
     pub fn replace(&mut self, shared: &Arc<Shared>) -> Result<(), ServerError> {
         self.close();
-        let addresses = ports::election(&shared.peers.config, &shared.peers.directory);
+        let addresses = ports::election(&shared.peers.config, &shared.peers.address_book);
         let alive = Arc::new(AtomicUsize::new(addresses.len()));
         for address in addresses {
             let one = Arc::new(Listener::default());
@@ -178,10 +178,10 @@ impl Shared {
         self.prepare(&socket, None)?;
         let wire = Arc::new(socket.try_clone()?);
         let permit = self.handshakes.admit(wire.clone())?;
-        let names = self.peers.directory.hosts();
+        let names = self.peers.address_book.hosts();
         let mut socket = self.peers.credentials.accepted(socket, &names, self.timeout)?;
         let greeting = read_greeting(&mut socket, self.timeout)?;
-        self.peers.credentials.judge(&socket, &names, self.timeout)?;
+        self.peers.credentials.authenticate_peer(&socket, &names, self.timeout)?;
         drop(permit);
         let broken = |error: crate::wire::jute::DecodeError| invalid(error.to_string());
         let addresses = greeting.dialable().map_err(broken)?;
@@ -215,7 +215,7 @@ impl Shared {
             return Ok(());
         }
         // The peer may have moved, and the resolver may be down by the time this server has to dial it.
-        for (host, _) in self.peers.directory.election_ports(peer).iter().filter(|(host, _)| is_name(host)) {
+        for (host, _) in self.peers.address_book.election_ports(peer).iter().filter(|(host, _)| is_name(host)) {
             names::refresh(host);
         }
         self.prepare(&wire, Some(peer))?;
@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_that_others_have_is_asked_for_as_often_as_told() {
+    fn a_port_in_use_is_retried_as_often_as_configured() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = ("127.0.0.1".to_owned(), taken.local_addr().unwrap().port());
         let error = bind_with_retries(&address, 1, || false).unwrap_err();
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_nobody_knows_costs_no_attempt() {
+    fn an_unresolvable_name_costs_no_attempt() {
         let asked = AtomicUsize::new(0);
         let closed = || asked.fetch_add(1, Ordering::Relaxed) == 2;
         assert!(bind_with_retries(&("no-such-host.invalid".into(), 1), 1, closed).unwrap().is_none());

@@ -103,10 +103,10 @@ impl Election {
     /// Adopts the addresses of a configuration. Closes all connections, and rebinds the listeners if this server's
     /// addresses have changed.
     pub fn configure(&mut self, configuration: &Configuration) {
-        let directory = &self.shared.peers.directory;
-        let before = directory.own_election_ports();
-        directory.set(&configuration.active, configuration.proposed.as_ref());
-        if directory.own_election_ports() != before
+        let address_book = &self.shared.peers.address_book;
+        let before = address_book.own_election_ports();
+        address_book.set(&configuration.active, configuration.proposed.as_ref());
+        if address_book.own_election_ports() != before
             && let Err(error) = self.listeners.replace(&self.shared)
         {
             tracing::error!(%error, "cannot listen on the election address of the new configuration");
@@ -129,7 +129,7 @@ impl Shared {
     }
 
     fn lists(&self, peer: ServerId) -> bool {
-        self.peers.directory.lists(peer)
+        self.peers.address_book.lists(peer)
     }
 
     /// Makes this the connection to the peer, and starts the thread that sends on it. The caller must read it.

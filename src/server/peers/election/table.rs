@@ -96,13 +96,13 @@ impl Table {
         locked(&self.peers).iter().filter(|(_, peer)| is_lost(peer)).map(|(id, _)| *id).collect()
     }
 
-    /// Returns whether the caller may dial: the peer is neither connected nor being dialled. `asked` holds the
+    /// Returns whether the caller may dial: the peer is neither connected nor being dialled. `dial_back` holds the
     /// addresses from the peer's dial-back request, if there is one.
-    pub fn begin_dial(&self, id: ServerId, listed: bool, asked: Option<&[HostPort]>) -> bool {
+    pub fn begin_dial(&self, id: ServerId, listed: bool, dial_back: Option<&[HostPort]>) -> bool {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
         if peer.dialing {
-            peer.again = asked.map(<[_]>::to_vec).or(peer.again.take());
+            peer.again = dial_back.map(<[_]>::to_vec).or(peer.again.take());
             return false;
         }
         if peer.socket.is_some() {
@@ -127,7 +127,7 @@ impl Table {
     }
 
     /// Counts a dial-back request to a larger id. Returns true once per outage, when too many have had no effect.
-    pub fn asked_in_vain(&self, id: ServerId) -> bool {
+    pub fn count_unanswered_greeting(&self, id: ServerId) -> bool {
         let mut peers = locked(&self.peers);
         let Some(peer) = peers.get_mut(&id).filter(|peer| peer.socket.is_none()) else { return false };
         peer.greetings = peer.greetings.saturating_add(1);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_message_waits_and_the_last_one_is_said_again() {
+    fn only_the_newest_message_is_queued_and_a_new_connection_repeats_it() {
         let peers = Arc::new(Table::default());
         assert!(peers.offer(2, b"old.".to_vec(), true));
         assert!(peers.offer(2, b"new.".to_vec(), true));
@@ -250,16 +250,16 @@ mod tests {
                 let (peers, near) = (peers.clone(), near.clone());
                 std::thread::spawn(move || peers.write(2, &near))
             };
-            let mut said = [0; 4];
-            far.read_exact(&mut said).unwrap();
-            assert_eq!(&said, b"new.");
+            let mut seen = [0; 4];
+            far.read_exact(&mut seen).unwrap();
+            assert_eq!(&seen, b"new.");
             peers.disconnect(2, &near, true);
             writer.join().unwrap();
         }
     }
 
     #[test]
-    fn one_dials_at_a_time_and_a_wish_meanwhile_is_kept() {
+    fn one_dial_runs_at_a_time_and_a_dial_back_request_is_remembered() {
         let peers = Table::default();
         let moved = [("10.0.0.2".to_owned(), 3888)];
         assert!(peers.begin_dial(2, true, None));
@@ -268,7 +268,7 @@ mod tests {
         assert!(peers.begin_dial(2, true, None));
         assert!(!peers.begin_dial(2, true, Some(&moved)), "it is being dialled");
         assert!(!peers.begin_dial(2, true, None));
-        assert_eq!(peers.end_dial(2, false).as_deref(), Some(&moved[..]), "and will be again, where it is now");
+        assert_eq!(peers.end_dial(2, false).as_deref(), Some(&moved[..]), "the next dial uses the new address");
         assert!(peers.begin_dial(2, true, None) && peers.end_dial(2, true).is_none());
         assert!(!peers.offer(2, Vec::new(), true), "it was greeted, and has a moment to dial back");
     }
@@ -283,31 +283,34 @@ mod tests {
             peers.connect(id, sockets[sockets.len() - 1].0.clone(), false);
         }
         assert_eq!(sockets[0].1.read(&mut [0]).unwrap(), 0, "the first has lost its connection");
-        let there = || Vec::from_iter(locked(&peers.peers).keys().copied());
-        assert_eq!((there().len(), &there()[..2]), (UNLISTED_MAX + 1, &[7, 101][..]));
+        let ids = || Vec::from_iter(locked(&peers.peers).keys().copied());
+        assert_eq!((ids().len(), &ids()[..2]), (UNLISTED_MAX + 1, &[7, 101][..]));
         peers.disconnect(101, &sockets[1].0, false);
-        assert_eq!(there().len(), UNLISTED_MAX, "nothing is left of it");
+        assert_eq!(ids().len(), UNLISTED_MAX, "the entry of the unlisted server is removed");
     }
 
     #[test]
-    fn who_never_dials_back_is_spoken_of_once() {
+    fn a_peer_that_never_dials_back_is_reported_once() {
         let peers = Table::default();
         peers.offer(2, Vec::new(), true);
         for _ in 0..2 {
-            assert_eq!((0..3 * GREETINGS_SUSPECT).filter(|_| peers.asked_in_vain(2)).count(), 1);
+            assert_eq!((0..3 * GREETINGS_SUSPECT).filter(|_| peers.count_unanswered_greeting(2)).count(), 1);
             let socket = pair().0;
             peers.connect(2, socket.clone(), true);
-            assert!((0..3 * GREETINGS_SUSPECT).all(|_| !peers.asked_in_vain(2)), "it was quicker than the count");
+            assert!(
+                (0..3 * GREETINGS_SUSPECT).all(|_| !peers.count_unanswered_greeting(2)),
+                "the peer has already dialled back"
+            );
             peers.disconnect(2, &socket, true);
         }
     }
 
     #[test]
-    fn an_id_that_comes_from_two_addresses_in_turns_is_suspect() {
+    fn an_id_that_alternates_between_two_addresses_is_reported() {
         let peers = Table::default();
         peers.offer(2, Vec::new(), true);
         let [one, two] = ["10.0.0.1", "10.0.0.2"].map(|ip| ip.parse().unwrap());
-        let said: Vec<bool> = [one, one, two, one, two, one].map(|from| peers.dialled_from(2, from)).to_vec();
-        assert_eq!(said, [false, false, false, false, true, false]);
+        let seen: Vec<bool> = [one, one, two, one, two, one].map(|from| peers.dialled_from(2, from)).to_vec();
+        assert_eq!(seen, [false, false, false, false, true, false]);
     }
 }

@@ -47,7 +47,7 @@ struct Pair {
     votes: Receiver<(ServerId, i64)>,
     port: u16,
     peer: TcpListener,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 fn pair() -> Pair {
@@ -55,8 +55,8 @@ fn pair() -> Pair {
 }
 
 fn pair_of(me: ServerId) -> Pair {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("myid"), format!("{me}\n")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("myid"), format!("{me}\n")).unwrap();
     let peer = TcpListener::bind("127.0.0.1:0").unwrap();
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
     let (port, other) = (free.local_addr().unwrap().port(), peer.local_addr().unwrap().port());
@@ -64,17 +64,17 @@ fn pair_of(me: ServerId) -> Pair {
     let text = format!(
         "dataDir={}\nclientPort=0\ntickTime=500\ninitLimit=20\nsyncLimit=6\n\
          server.{me}=127.0.0.1:1:{port}\nserver.{}=127.0.0.1:2:{other}\n",
-        folder.path().display(),
+        dir.path().display(),
         3 - me,
     );
-    let file = folder.path().join("zoo.cfg");
+    let file = dir.path().join("zoo.cfg");
     let config = Config::parse(text.as_bytes(), &file, &SystemProperties::default()).unwrap();
     let (election, votes) = start(&config, me).unwrap();
-    Pair { election, votes, port, peer, _folder: folder }
+    Pair { election, votes, port, peer, _dir: dir }
 }
 
-fn framed(told: &Notification) -> Vec<u8> {
-    let body = told.encode();
+fn framed(notification: &Notification) -> Vec<u8> {
+    let body = notification.encode();
     [&(body.len() as i32).to_be_bytes()[..], &body].concat()
 }
 
@@ -102,7 +102,7 @@ fn looking(round: i64) -> Notification {
 
 #[test]
 fn a_larger_id_is_greeted_dials_back_and_exchanges_votes() {
-    let Pair { election, votes, port, peer, _folder } = pair();
+    let Pair { election, votes, port, peer, _dir } = pair();
     election.send(2, &looking(7), None);
     assert_eq!(greeting_on(&peer).1.server, 1);
     let mut socket = greet(port, 2);
@@ -113,7 +113,7 @@ fn a_larger_id_is_greeted_dials_back_and_exchanges_votes() {
 /// Votes are resent with a backoff of up to a minute. Without a redial, a healed partition would wait that long.
 #[test]
 fn a_member_that_was_lost_is_dialled_again_and_gets_the_last_vote() {
-    let Pair { election, peer, _folder, .. } = pair_of(2);
+    let Pair { election, peer, _dir, .. } = pair_of(2);
     election.send(1, &looking(7), None);
     for _ in 0..3 {
         assert_eq!(vote_on(&mut greeting_on(&peer).0).vote.round, 7);
@@ -126,7 +126,7 @@ fn a_member_that_was_lost_is_dialled_again_and_gets_the_last_vote() {
 
 #[test]
 fn greetings_and_votes_that_cannot_be_read_lose_their_connection() {
-    let Pair { election, port, peer: _peer, _folder, .. } = pair();
+    let Pair { election, port, peer: _peer, _dir, .. } = pair();
     let hostile: [&[u8]; 4] = [b"\x7f\xff\xff\xff", b"\0\0\0\0", b"\xff\xff\xff\xff", b"\0\0\0\x04\0\0\0\x09"];
     for bytes in hostile {
         let mut socket = greet(port, 2);
@@ -183,8 +183,8 @@ fn vote_on(socket: &mut TcpStream) -> Notification {
 }
 
 #[test]
-fn a_smaller_id_that_dials_is_dialled_back_and_hears_the_last_vote_again() {
-    let Pair { election, port, peer, _folder, .. } = pair_of(2);
+fn a_smaller_id_that_dials_is_dialled_back_and_receives_the_last_vote_again() {
+    let Pair { election, port, peer, _dir, .. } = pair_of(2);
     election.send(1, &looking(7), None);
     // The larger id dials, and keeps that connection.
     let (mut first, greeting) = greeting_on(&peer);
@@ -199,8 +199,8 @@ fn a_smaller_id_that_dials_is_dialled_back_and_hears_the_last_vote_again() {
 }
 
 #[test]
-fn a_server_that_is_not_in_the_configuration_is_dialled_where_it_says_and_answered() {
-    let Pair { election, votes, port, _folder, .. } = pair_of(2);
+fn an_unlisted_server_is_dialled_at_its_announced_address_and_answered() {
+    let Pair { election, votes, port, _dir, .. } = pair_of(2);
     let joiner = TcpListener::bind("127.0.0.1:0").unwrap();
     drop(greet_as(port, 0, &format!("0.0.0.0:1|127.0.0.1:{}", joiner.local_addr().unwrap().port())));
     let (mut joining, _) = greeting_on(&joiner);
@@ -211,16 +211,16 @@ fn a_server_that_is_not_in_the_configuration_is_dialled_where_it_says_and_answer
 }
 
 #[test]
-fn all_addresses_are_told_and_dialled_if_members_may_have_several() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("myid"), "2\n").unwrap();
+fn with_multi_address_all_addresses_are_announced_and_dialled() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("myid"), "2\n").unwrap();
     let bound = |ip: &str| TcpListener::bind((ip, 0)).unwrap();
     let (peer, dead, one, two) = (bound("127.0.0.1"), bound("127.0.0.1"), bound("127.0.0.1"), bound("127.0.0.2"));
     let port = |listener: &TcpListener| listener.local_addr().unwrap().port();
     let text = format!(
         "dataDir={}\nclientPort=0\ntickTime=500\ninitLimit=20\nsyncLimit=6\nmultiAddress.enabled=true\n\
          server.1=127.0.0.1:1:{}|127.0.0.1:2:{}\nserver.2=127.0.0.1:3:{}|127.0.0.2:4:{}\n",
-        folder.path().display(),
+        dir.path().display(),
         port(&dead),
         port(&peer),
         port(&one),
@@ -228,7 +228,7 @@ fn all_addresses_are_told_and_dialled_if_members_may_have_several() {
     );
     let own = [port(&one), port(&two)];
     drop((dead, one, two));
-    let config = Config::parse(text.as_bytes(), &folder.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
+    let config = Config::parse(text.as_bytes(), &dir.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
     let (election, _votes) = start(&config, 2).unwrap();
     election.send(1, &looking(7), None);
     let (mut first, greeting) = greeting_on(&peer);
@@ -250,17 +250,17 @@ fn all_addresses_are_told_and_dialled_if_members_may_have_several() {
 
 #[test]
 fn a_server_with_the_same_id_is_refused_and_one_without_a_line_does_not_start() {
-    let Pair { election, port, peer: _peer, _folder, .. } = pair();
+    let Pair { election, port, peer: _peer, _dir, .. } = pair();
     let mut twin = greet(port, 1);
     twin.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     assert_eq!(twin.read(&mut [0]).unwrap_or(0), 0);
     drop(election);
     let text = format!(
         "dataDir={}\nclientPort=0\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.3=b:1:2",
-        _folder.path().display()
+        _dir.path().display()
     );
-    std::fs::write(_folder.path().join("myid"), "2\n").unwrap();
-    let config = Config::parse(text.as_bytes(), &_folder.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
+    std::fs::write(_dir.path().join("myid"), "2\n").unwrap();
+    let config = Config::parse(text.as_bytes(), &_dir.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
     let refusal = start(&config, 2).err().unwrap().to_string();
     assert_eq!(
         refusal,
@@ -271,7 +271,7 @@ fn a_server_with_the_same_id_is_refused_and_one_without_a_line_does_not_start() 
 
 #[test]
 fn a_crowd_of_silent_connections_keeps_no_member_out() {
-    let Pair { election, votes, port, _folder, .. } = pair();
+    let Pair { election, votes, port, _dir, .. } = pair();
     drop(greet(port, 2));
     let crowd: Vec<_> = (0..300)
         .map(|n| {
@@ -291,7 +291,7 @@ fn a_crowd_of_silent_connections_keeps_no_member_out() {
 
 #[test]
 fn a_later_configuration_brings_its_members_and_moves_the_listener() {
-    let Pair { mut election, port, peer, _folder, .. } = pair_of(2);
+    let Pair { mut election, port, peer, _dir, .. } = pair_of(2);
     let (third, free) = (TcpListener::bind("127.0.0.1:0").unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let moved = free.local_addr().unwrap().port();
     drop(free);
@@ -313,6 +313,6 @@ fn a_later_configuration_brings_its_members_and_moves_the_listener() {
     // A thread that was about to bind the old port may notice the close a moment later.
     let deadline = Instant::now() + Duration::from_secs(20);
     while TcpStream::connect(("127.0.0.1", port)).is_ok() {
-        assert!(Instant::now() < deadline, "nobody listens on the old port");
+        assert!(Instant::now() < deadline, "the old port is still open");
     }
 }

@@ -1,17 +1,17 @@
 //! Tests of the web page and its API.
 
-use super::super::Visitors;
+use super::super::PageAccess;
 use super::super::page::CONNECTIONS_MAX;
 use super::super::routes::Peer;
 use super::*;
 use crate::server::tls::tests as tls;
 
 #[test]
-fn the_page_is_whole_and_loads_nothing_from_elsewhere() {
+fn the_page_is_self_contained() {
     let fixture = Fixture::start("admin.commandURL=/zk\"<");
     let page = fixture.get("/");
     assert_eq!((page.status, page.header("content-type")), (200, Some("text/html; charset=utf-8")));
-    assert!(page.text().contains("content=\"/zk&quot;&lt;\""), "the address of the commands is told and is no markup");
+    assert!(page.text().contains("content=\"/zk&quot;&lt;\""), "the command URL is included and escaped");
     assert!(page.header("content-security-policy").unwrap().starts_with("default-src 'none'"));
     let mut files = 0;
     for part in page.text().split(['"', '\'']).filter(|part| part.ends_with(".js") || part.ends_with(".css")) {
@@ -30,11 +30,11 @@ fn the_page_is_whole_and_loads_nothing_from_elsewhere() {
     let off = Fixture::start("admin.page.enabled=false");
     assert_eq!((off.get("/").status, off.get("/api/node").status, off.get("/commands").status), (404, 404, 200));
     let root = Fixture::start("admin.commandURL=/");
-    assert!(root.get("/").text().starts_with("<a href=\"/configuration\">"), "commands at the root leave no room");
+    assert!(root.get("/").text().starts_with("<a href=\"/configuration\">"), "commands at the root replace the page");
 }
 
 #[test]
-fn the_overview_tells_what_was_before() {
+fn the_overview_includes_the_history() {
     let fixture = Fixture::start("");
     fixture.create("/a", b"");
     let read = |since: i64| fixture.get(&format!("/api/overview?since={since}")).json();
@@ -44,7 +44,7 @@ fn the_overview_tells_what_was_before() {
         rows.last().map_or(0, |row| row[column].as_i64().unwrap())
     };
     let mut overview = read(0);
-    assert_eq!(overview["observers"]["observers"], serde_json::json!([]), "the page goes through them");
+    assert_eq!(overview["observers"]["observers"], serde_json::json!([]), "the page iterates over it");
     while seen(&overview, 1) < 2 || seen(&overview, 6) < 1 {
         std::thread::sleep(Duration::from_millis(50));
         overview = read(0);
@@ -86,7 +86,7 @@ fn connections_are_filtered_sorted_and_cut() {
 
 /// A visitor of the page sees what a client with the same identity would get.
 #[test]
-fn the_tree_obeys_access_lists() {
+fn the_tree_view_enforces_acls() {
     let fixture = Fixture::start(&super_digest());
     let own = crate::security::auth::Algorithm::parse("SHA1").unwrap().identity("me:pw");
     fixture.client(async |client| {
@@ -116,7 +116,7 @@ fn the_tree_obeys_access_lists() {
     let forged = [("X-Forwarded-For", "10.1.1.1"), ("Forwarded", "for=10.1.1.1")];
     assert_eq!(json("/there", &forged)["readable"], false);
     assert_eq!(json("/here", &[])["data"], "bG9jYWw=");
-    assert_eq!(json("/half", &[])["acl"][1]["id"], "me:x", "no digests for who does not administrate");
+    assert_eq!(json("/half", &[])["acl"][1]["id"], "me:x", "digests need the ADMIN permission");
     let me = [("Authorization", "digest me:pw")];
     assert_eq!(json("/mine", &me)["data"], "c2VjcmV0");
     assert_eq!(json("/half", &me)["acl"][1]["id"], own.as_str());
@@ -132,14 +132,14 @@ fn the_tree_obeys_access_lists() {
 
     let strict = Fixture::start("enforce.auth.enabled=true\nenforce.auth.schemes=digest");
     let root = |headers: &[(&str, &str)]| ask(strict.admin, "GET", "/api/node?path=/", headers, &[]).status;
-    assert_eq!((root(&[]), root(&me)), (403, 200), "a server that asks its clients asks here too");
+    assert_eq!((root(&[]), root(&me)), (403, 200), "enforced authentication applies to the page");
 }
 
 #[test]
-fn nodes_are_shown_to_those_alone_who_can_be_clients() {
+fn znodes_are_shown_only_to_callers_that_could_be_clients() {
     let status = |without: &str, more: &str| {
-        let folder = tempfile::tempdir().unwrap();
-        let mut config = config(folder.path(), &format!("{}\n{more}", tls::settings(0)));
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = config(dir.path(), &format!("{}\n{more}", tls::settings(0)));
         if without == "clientPort" {
             (config.client_port, config.client_port_address) = (None, None);
         }
@@ -151,23 +151,23 @@ fn nodes_are_shown_to_those_alone_who_can_be_clients() {
     };
     assert_eq!(status("", ""), 200);
     assert_eq!(status("clientPort", ""), 403, "a client needs a certificate, and a browser shows none");
-    assert_eq!(status("clientPort", "admin.page.enabled=true"), 200, "the operator wants it");
-    let include = |client_port: [u8; 4], address: [u8; 4], came_to: [u8; 4]| {
+    assert_eq!(status("clientPort", "admin.page.enabled=true"), 200, "the page is enabled explicitly");
+    let include = |client_port: [u8; 4], address: [u8; 4], local_address: [u8; 4]| {
         let config = Config { client_port_address: Some(client_port.into()), ..config(Path::new("data"), "") };
-        let peer = Peer { address: address.into(), came_to: came_to.into() };
-        let moved = |to: [u8; 4]| Visitors::of(&config).include(Some(&peer), Some(to.into()));
-        assert!(moved(came_to) && moved([0, 0, 0, 0]) && moved([10, 9, 9, 9]) == (address[0] == 127));
-        Visitors::of(&config).include(Some(&peer), None)
+        let peer = Peer { address: address.into(), local_address: local_address.into() };
+        let moved = |to: [u8; 4]| PageAccess::of(&config).include(Some(&peer), Some(to.into()));
+        assert!(moved(local_address) && moved([0, 0, 0, 0]) && moved([10, 9, 9, 9]) == (address[0] == 127));
+        PageAccess::of(&config).include(Some(&peer), None)
     };
-    let (here, inside, outside, stranger) = ([127, 0, 0, 1], [10, 0, 0, 5], [192, 0, 2, 5], [192, 0, 2, 9]);
-    assert!(include(here, here, here) && !include(here, stranger, outside));
-    assert!(include(inside, here, here) && include(inside, stranger, inside), "by the address that clients use");
-    assert!(!include(inside, stranger, outside), "by another one");
-    assert!(include([0, 0, 0, 0], stranger, outside));
+    let (here, inside, outside, outsider) = ([127, 0, 0, 1], [10, 0, 0, 5], [192, 0, 2, 5], [192, 0, 2, 9]);
+    assert!(include(here, here, here) && !include(here, outsider, outside));
+    assert!(include(inside, here, here) && include(inside, outsider, inside), "by the address that clients use");
+    assert!(!include(inside, outsider, outside), "by an address that clients cannot use");
+    assert!(include([0, 0, 0, 0], outsider, outside));
 }
 
 #[test]
-fn children_come_in_pages() {
+fn children_are_paged() {
     let fixture = Fixture::start("");
     fixture.client(async |client| {
         client.create("/many", Some(b""), &open(), CreateMode::Persistent).await.unwrap();
