@@ -20,7 +20,7 @@ use saved::Saved;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Longest zoo.cfg.
+/// The size limit of zoo.cfg and of the saved membership.
 const CONFIG_BYTES_MAX: usize = 16 << 20;
 
 /// A member's active and last seen configurations.
@@ -151,7 +151,7 @@ impl<D: Disk> Membership<D> {
         self.after_loss(last, in_tree).map_or(Ok(()), |next| self.propose(next))
     }
 
-    /// Proposes the configuration of a received snapshot if it is newer than any that this server knows.
+    /// Proposes the configuration of a received snapshot if it is newer than the last seen one.
     pub fn copied(&mut self, text: Option<&[u8]>) -> Result<(), StoreError> {
         self.newer(text).map_or(Ok(()), |next| self.propose(next))
     }
@@ -546,6 +546,32 @@ mod tests {
                 assert!(disk.is_file(pending), "seed {seed}");
             }
         }
+    }
+
+    /// A server that waits for `reconfig -add` refuses to start if its configuration files are older than its data.
+    #[test]
+    fn a_proposal_is_withdrawn_in_the_data_directory_first() {
+        let [older, newer] = [7, 9].map(|version| parsed(&format!("{TWO}version={version}")));
+        let mut states = Vec::new();
+        for calls_before_kill in 0..64 {
+            let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+            dirs.open(&disk, true).unwrap();
+            disk.create_dir(Path::new("/etc")).unwrap();
+            let saved_path = Saved::path(&dirs);
+            let mut membership = Membership { dirs: Some(dirs), ..simulated(&disk, true) };
+            membership.propose(newer.clone()).unwrap();
+
+            disk.burn_fuse(calls_before_kill);
+            let _ = membership.propose(older.clone());
+            disk.orphan_files();
+            disk.burn_fuse(u64::MAX);
+
+            let read = |path: &Path| saved::read_text(&disk, path).unwrap().unwrap();
+            let in_data = Saved::parse(&read(&saved_path)).unwrap().last_seen.version;
+            states.push((in_data, parsed(&read(Path::new("/etc/zoo.cfg.dynamic.next"))).version));
+        }
+        states.dedup();
+        assert_eq!(states, [(9, 9), (7, 9), (7, 7)], "the versions in the data and in the .next file");
     }
 
     /// DURABLE: a saved proposal survives any crash, and zoo.cfg always refers to a complete dynamic file.
