@@ -22,7 +22,7 @@ use bytes::{Bytes, BytesMut};
 
 /// The type of a quorum packet whose data is an extension.
 pub const PACKET: i32 = 0x4f58;
-/// The sessions in one packet, which must fit in `jute.maxbuffer`.
+/// The limit on the sessions in one packet, which must fit in `jute.maxbuffer`.
 pub const SESSIONS_MAX: usize = 4_000;
 const MAGIC: &[u8] = b"OXK";
 const VERSION: u8 = 1;
@@ -38,7 +38,7 @@ pub struct Extension(pub Vec<Field>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Field {
-    /// First in a packet that an observer master relays: its link to the observer.
+    /// The first field of a packet that an observer master relays: the master's link to the observer.
     Via(LinkId),
     /// The observer that `Via` names has disconnected.
     Departed,
@@ -57,11 +57,11 @@ pub enum Field {
     Leader(LeaderReport),
     /// A voter's status. The notification that carries this field does not count as a vote.
     Voter(VoterReport),
-    /// Last in its packet: up to which zxid these sessions have received their watch events.
+    /// The zxid up to which each session has received its watch events. It is the last field of its packet.
     Receipts(Vec<(SessionId, Zxid)>),
 }
 
-/// From a learner that serves, to the leader.
+/// The periodic message from a serving learner to the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The send time on the learner's monotonic clock. The leader only echoes it.
@@ -72,12 +72,12 @@ pub struct Heartbeat {
     pub has_stock_observers: bool,
 }
 
-/// From the leader to a learner.
+/// The leader's status, which it sends to its learners.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeaderReport {
     /// The leader has received nothing from a quorum for the leader timeout.
     pub lacks_quorum: bool,
-    /// All its learners use leases, so replacing it early gives no lock a second owner.
+    /// All learners use session leases, so replacing the leader early cannot give a client's lock two owners.
     pub is_replaceable: bool,
     /// How long proposals have recently waited for their commits.
     pub commit_wait_ms: i64,
@@ -85,7 +85,7 @@ pub struct LeaderReport {
     pub live: Vec<ServerId>,
 }
 
-/// From a voter to every other member, on the election port.
+/// A voter's status, which it sends to every other member on the election port.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VoterReport {
     /// The voter has no leader, or its leader is silent (Raft's pre-vote).

@@ -51,13 +51,13 @@ impl Default for Pauses {
 /// An action or event for the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// Send a notification to this server, connecting first if necessary. It supersedes any that is still queued.
+    /// Send a notification to the given server, connecting first if necessary. It supersedes any that is still queued.
     Send(ServerId, Notification),
     /// The election is over.
     Decided(PeerState, Vote),
-    /// This server has sent a newer configuration. If reconfiguration is enabled, call [`Election::install`].
+    /// The given server has sent a newer configuration. If reconfiguration is enabled, call [`Election::install`].
     Newer(ServerId, Box<Ensemble>),
-    /// This server's configuration has the same version but other content, or cannot be parsed. Each difference is
+    /// The given server's configuration has the same version but other content, or cannot be parsed. Each difference is
     /// reported once, and the server's votes still count.
     Differs(ServerId, String),
     /// A voter that elected this leader is LOOKING again (`Leader.reportLookingSid`).
@@ -116,7 +116,7 @@ pub struct Election {
     oracle: Option<bool>,
     /// Whether all voters took part in the last election and chose its leader.
     was_unanimous: bool,
-    /// The successor for the next search.
+    /// The successor to vote for in the next election.
     nominee: Option<ServerId>,
 }
 
@@ -190,7 +190,7 @@ impl Election {
         self.nominee = Some(successor);
     }
 
-    /// This voter's election port cannot be reached, so the running search does not wait for its vote.
+    /// This voter's election port cannot be reached, so the running election does not wait for its vote.
     pub(crate) fn voter_unreachable(&mut self, voter: ServerId, now_ms: i64) {
         if let Some(search) = self.search.as_mut().filter(|_| self.membership.is_voter(voter)) {
             search.unreachable.insert(voter);
@@ -321,7 +321,7 @@ impl Election {
         Some(format!("{cause}: {}", Vec::from_iter(others).join(", ")))
     }
 
-    /// When [`Election::tick`] has something to do.
+    /// The time at which [`Election::tick`] is next due.
     pub fn deadline_ms(&self) -> Option<i64> {
         let search = self.search.as_ref()?;
         Some(search.final_at_ms.map_or(search.repeat_at_ms, |at| at.min(search.repeat_at_ms)))

@@ -70,7 +70,7 @@ impl Greeting {
         all.filter(|address| !address.as_ref().is_ok_and(|(host, _)| is_any(host))).collect()
     }
 
-    /// Reads a whole greeting.
+    /// Decodes a complete message.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::unlimited(bytes);
         let version = reader.long()?;

@@ -48,12 +48,12 @@ impl Membership {
         &self.text
     }
 
-    /// Whether the votes of this server count, in either configuration.
+    /// Whether server `id` votes in either configuration.
     pub fn is_voter(&self, id: ServerId) -> bool {
         self.voters.contains(id) || self.next.as_ref().is_some_and(|next| next.contains(id))
     }
 
-    /// Whether this server votes in the active configuration.
+    /// Whether server `id` votes in the active configuration.
     pub fn votes_now(&self, id: ServerId) -> bool {
         self.voters.contains(id)
     }

@@ -45,7 +45,7 @@ pub struct Vote {
 pub struct Notification {
     /// The sender's state.
     pub state: PeerState,
-    /// Its vote.
+    /// The sender's vote.
     pub vote: Vote,
     /// The format version: 0 before 3.4.6, 1 without the configuration, and 2 with it.
     pub version: i32,

@@ -86,8 +86,8 @@ impl<D> Membership<D> {
     /// `in_tree` is the configuration in its tree.
     ///
     /// A proposal after `last` was never acknowledged here; a member that has it proposes it again. An earlier one that
-    /// the tree lacks was in a log that a snapshot has replaced. A configuration in the tree goes on counting, whether
-    /// it is active here or not.
+    /// the tree lacks was in a log that a snapshot has replaced. A configuration in the tree still counts for quorums,
+    /// whether it is active here or not.
     pub(crate) fn after_loss(&self, last: i64, in_tree: Option<&[u8]>) -> Option<Ensemble> {
         let (proposed, in_tree) = (self.last_seen.version, in_tree.and_then(|text| parse(text).ok()));
         let is_in_tree = in_tree.as_ref().is_some_and(|in_tree| in_tree.version >= proposed);

@@ -17,7 +17,8 @@ const OWN_ADDRESSES_MAX: usize = 16;
 /// The content of the file: three paragraphs, in the order of these fields, and a fourth with their CRC-32.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Saved {
-    /// The addresses that this server has had, one a line. They tell a restart from data copied to another host.
+    /// The addresses that this server has had, one per line. They distinguish a restart from data copied to another
+    /// host.
     pub own: Vec<String>,
     pub active: Ensemble,
     /// The proposed configuration, or the active one again.
@@ -49,7 +50,8 @@ impl Saved {
 
     pub fn parse(text: &str) -> Option<Saved> {
         let checked = text.rsplit_once("\n\n").map(|(content, _)| content).filter(|it| with_checksum(it) == text);
-        // Some builds wrote no checksum. The version is the last line of a configuration, so it shows a complete file.
+        // Some builds wrote no checksum. The version is the last line of a configuration, so its presence shows that
+        // the file is complete.
         let is_complete = |content: &&str| content.rsplit('\n').next().is_some_and(|line| line.starts_with("version="));
         let content = checked.or_else(|| text.strip_suffix('\n').filter(is_complete))?;
         let [own, active, last_seen] = content.split("\n\n").collect::<Vec<_>>()[..] else { return None };

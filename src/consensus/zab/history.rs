@@ -153,7 +153,7 @@ impl History {
         Ok(())
     }
 
-    /// The log has synced everything up to `zxid`.
+    /// Records that the log is durable up to `zxid`.
     pub fn synced(&mut self, zxid: Zxid) {
         debug_assert!(zxid <= self.last(), "{zxid} is on disk, and {} was the last", self.last());
         self.logged = self.logged.max(zxid);

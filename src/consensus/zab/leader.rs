@@ -53,7 +53,7 @@ pub enum Pending {
 }
 
 impl Membership {
-    /// The same members under the version of an epoch's start.
+    /// This configuration with `start`, the first zxid of an epoch, as its version.
     fn versioned(&self, start: Zxid) -> Membership {
         let text = String::from_utf8_lossy(&self.text);
         let members = text.lines().filter(|line| !line.starts_with("version="));
@@ -296,7 +296,7 @@ impl Leader {
         }
     }
 
-    /// The history, once the role is over.
+    /// Ends the role and returns the history, for the next role.
     pub fn into_history(self) -> History {
         self.history
     }

@@ -151,7 +151,7 @@ impl Learner {
     }
 
     /// Reports no history, so that the leader sends a snapshot and does not count this server for its epoch. With a
-    /// `current` epoch of 0, a leader's safeguards may count it as an empty voter; with -1, none does.
+    /// `current` epoch of 0, a leader's safeguards may count it as a voter without data. With -1, it never counts.
     pub(crate) fn abstain(&mut self, current: i32) {
         self.abstains = Some(current);
     }
@@ -161,7 +161,7 @@ impl Learner {
         self.epoch
     }
 
-    /// The history, once the role is over.
+    /// Ends the role and returns the history, for the next role.
     pub fn into_history(self) -> History {
         self.history
     }
@@ -420,7 +420,7 @@ impl Learner {
         Ok(())
     }
 
-    /// This server's log has synced everything up to `zxid`.
+    /// Reports that this server's log is durable up to `zxid`.
     pub fn logged(&mut self, zxid: Zxid, now_ms: i64, out: &mut Vec<Output>) {
         self.history.synced(zxid.min(self.history.last()));
         if self.phase == Phase::Broadcast && !self.observer {

@@ -85,9 +85,9 @@ pub enum Output {
     WriteEpoch(EpochFile, i64),
     /// As learner: append a transaction to the log. On a leader, the caller appends without this output.
     Append {
-        /// Its zxid.
+        /// The transaction's zxid.
         zxid: Zxid,
-        /// Header, body and digest.
+        /// The encoded header, body and digest.
         record: Bytes,
     },
     /// Fsync the log, even if nothing was appended, and then call `logged`.
@@ -130,7 +130,7 @@ pub enum Output {
     Request {
         /// The learner's connection.
         link: LinkId,
-        /// Session, xid, operation, record.
+        /// The encoded session id, xid, opcode and request body.
         data: Bytes,
         /// The client's authenticated identities.
         ids: Vec<Id>,
@@ -140,7 +140,7 @@ pub enum Output {
     Revalidate {
         /// The learner's connection.
         link: LinkId,
-        /// Session and timeout.
+        /// The encoded session id and timeout.
         data: Bytes,
         /// True if the leadership check has passed and only the answer remains. False for a new request: see
         /// [`Leader::may_answer`].
@@ -168,7 +168,7 @@ pub enum Output {
     Seen(Bytes),
     /// Make a configuration the active one.
     Activate {
-        /// Its text; absent when it is the one of the transaction that was applied last.
+        /// The configuration's text. `None` means the configuration in the last applied transaction.
         text: Option<Bytes>,
         /// The leader that the old leader has designated for the new configuration.
         leader: Option<ServerId>,

@@ -1,4 +1,4 @@
-//! Which sets of servers are a quorum (`QuorumMaj`, `QuorumHierarchical`).
+//! Decides which sets of servers are a quorum (`QuorumMaj`, `QuorumHierarchical`).
 
 use super::ServerId;
 use crate::config::{Ensemble, PeerType};
@@ -41,7 +41,7 @@ impl Voters {
         self.ids.iter().copied()
     }
 
-    /// Whether this server votes.
+    /// Whether server `id` is a voter.
     pub fn contains(&self, id: ServerId) -> bool {
         self.ids.contains(&id)
     }

@@ -76,7 +76,7 @@ impl Leader {
         assert_eq!(appended, Ok(()), "C2: a leader's proposals must be consecutive");
     }
 
-    /// This server's log has synced everything up to `zxid`.
+    /// Reports that this server's log is durable up to `zxid`.
     pub fn logged(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
         self.history.synced(zxid.min(self.history.last()));
         if self.phase == Phase::Broadcast {
@@ -206,7 +206,7 @@ impl Leader {
 }
 
 /// Answers the syncs that wait for no more than the transaction `zxid` and this `round` of pings. The commit of a later
-/// transaction shows as well as a ping that a quorum followed this leader after the sync arrived.
+/// transaction proves, like a ping, that a quorum followed this leader after the sync arrived.
 fn answer_syncs(syncs: &mut VecDeque<(Zxid, i64, LinkId)>, zxid: Zxid, round: i64, out: &mut Vec<Output>) {
     while let Some((.., link)) = syncs.pop_front_if(|(last, its_round, _)| (*last, *its_round) <= (zxid, round)) {
         out.push(Output::Send { link, packet: Packet::bare(kind::SYNC, Zxid(0)).encode() });

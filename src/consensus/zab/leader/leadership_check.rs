@@ -24,8 +24,9 @@ pub type Client = (u16, u64);
 pub(super) struct LeadershipChecks {
     /// The last round that was sent.
     sent: i64,
-    /// The last round that a quorum has answered, and the last one that a sync waits for.
+    /// The last round that a quorum has answered.
     confirmed: i64,
+    /// The last round that a sync waits for.
     requested: i64,
     /// REVALIDATE requests: the round, the learner's link, and the encoded session id and timeout.
     learners: VecDeque<(i64, LinkId, [u8; 12])>,

@@ -1,4 +1,4 @@
-//! Which voters a leader lacks, and when it stops waiting for them.
+//! Reports the voters that a leader lacks, and decides when the leader stops waiting for them.
 
 use super::{Leader, Link, Pending, Phase, Step};
 use crate::consensus::zab::{Output, ServerId, Voters};
@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 const ABANDONED_TIMEOUT_MS: i64 = 1000;
 
 impl Leader {
-    /// A voter that elected this leader is in another election.
+    /// Records that a voter which elected this leader is in another election.
     pub(crate) fn elector_left(&mut self, now_ms: i64) {
         self.abandoned_ms.get_or_insert(now_ms);
     }
 
-    /// Steps down if an elector left a moment ago, and the voters that are connected by now cannot establish the epoch.
-    /// Returns whether it did.
+    /// Steps down if such a voter left [`ABANDONED_TIMEOUT_MS`] ago, and the voters that are connected by now cannot
+    /// establish the epoch. Returns whether it did.
     pub(crate) fn step_down_if_abandoned(&mut self, now_ms: i64, out: &mut Vec<Output>) -> bool {
         let is_due = self.abandoned_ms.take_if(|since| now_ms - *since >= ABANDONED_TIMEOUT_MS).is_some();
         if !is_due || self.ended || self.phase == Phase::Broadcast {
