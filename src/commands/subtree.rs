@@ -75,12 +75,12 @@ pub(crate) fn is_redacted(entry: &Acl) -> bool {
     entry.id.scheme == "digest" && entry.id.id.ends_with(":x")
 }
 
-fn is_same_acl(shown: &[Acl], wanted: &[Acl]) -> bool {
-    let is_same = |(shown, wanted): (&Acl, &Acl)| {
-        let is_same_user = || shown.id.id.split(':').next() == wanted.id.id.split(':').next();
-        shown == wanted || is_redacted(shown) && shown.perms == wanted.perms && is_same_user()
+fn is_same_acl(shown: &[Acl], expected: &[Acl]) -> bool {
+    let is_same = |(shown, expected): (&Acl, &Acl)| {
+        let is_same_user = || shown.id.id.split(':').next() == expected.id.id.split(':').next();
+        shown == expected || is_redacted(shown) && shown.perms == expected.perms && is_same_user()
     };
-    shown.len() == wanted.len() && shown.iter().zip(wanted).all(is_same)
+    shown.len() == expected.len() && shown.iter().zip(expected).all(is_same)
 }
 
 fn parent(path: &str) -> &str {
@@ -96,8 +96,8 @@ async fn for_each<'s, 'a: 's, T: Send + 'static, F: Future<Output = Result<T, Er
     let mut steps = steps.fuse();
     let mut outstanding = VecDeque::new();
     loop {
-        let room = PIPELINE - outstanding.len();
-        outstanding.extend(steps.by_ref().take(room).map(|step| (tokio::spawn(request(step)), step)));
+        let free_slots = PIPELINE - outstanding.len();
+        outstanding.extend(steps.by_ref().take(free_slots).map(|step| (tokio::spawn(request(step)), step)));
         let Some((task, step)) = outstanding.pop_front() else { return Ok(()) };
         if let Err(error) = handle(step, task.await.unwrap_or(Err(Error::Closed))) {
             outstanding.iter().for_each(|(task, _)| task.abort());

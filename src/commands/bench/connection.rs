@@ -67,7 +67,7 @@ pub struct Connection {
     written: usize,
     partial: Vec<u8>,
     xid_sent: i32,
-    xid_answered: i32,
+    xid_replied: i32,
 }
 
 fn next_xid(xid: i32) -> i32 {
@@ -132,7 +132,7 @@ impl Connection {
             written: 0,
             partial: Vec::new(),
             xid_sent: 0,
-            xid_answered: 0,
+            xid_replied: 0,
         })
     }
 
@@ -200,7 +200,7 @@ impl Connection {
             scratch.resize(kept * 2, 0);
         }
         scratch[..kept].copy_from_slice(&self.partial);
-        let room = scratch.len() - kept;
+        let capacity = scratch.len() - kept;
         let count = match self.socket.read(&mut scratch[kept..]) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(count) => count,
@@ -212,7 +212,7 @@ impl Connection {
         self.partial.clear();
         self.partial.extend_from_slice(&scratch[done..kept + count]);
         // A short read has drained a stream socket (epoll(7)), so the poller reports any later input.
-        Ok(count == room)
+        Ok(count == capacity)
     }
 
     fn frames(&mut self, bytes: &[u8], each: &mut impl FnMut(Frame<'_>)) -> io::Result<usize> {
@@ -241,12 +241,12 @@ impl Connection {
                 Ok(())
             }
             xid => {
-                let expected = next_xid(self.xid_answered);
+                let expected = next_xid(self.xid_replied);
                 let request = self.pending.pop_front();
                 let (Some(request), true) = (request, xid == expected) else {
                     return Err(invalid(format!("response out of order: got xid {xid}, expected {expected}")));
                 };
-                self.xid_answered = xid;
+                self.xid_replied = xid;
                 each(Frame::Reply { request, err: int(&frame[12..]), body: &frame[REPLY_HEAD - 4..] });
                 Ok(())
             }

@@ -2,7 +2,7 @@
 //! one system call. It uses workloads only through [`Workload`] and prints nothing; `run` starts it.
 
 use super::connection::{Connection, Frame, Tag};
-use super::run::Place;
+use super::run::Target;
 use super::stats::{Class, Outcome};
 use mio::{Events, Interest, Poll, Token};
 use rustix::event::{PollFd, PollFlags, Timespec};
@@ -16,11 +16,11 @@ const READ_BYTES: usize = 256 * 1024;
 /// Events taken from the poller at once.
 const EVENTS: usize = 1024;
 /// The interval at which idle sessions are checked and pinged.
-const SWEEP: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for outstanding replies after the end of the run.
-const DRAIN: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of a blocking read, so that the loop notices the end of the run.
-const BLOCKED: Duration = Duration::from_millis(50);
+const READ_TIMEOUT: Duration = Duration::from_millis(50);
 /// Backpressure: a session with this many unsent bytes gets no new requests.
 const UNSENT_MAX: usize = 1 << 20;
 
@@ -33,15 +33,15 @@ pub trait Workload: Send {
     fn next(&mut self, index: usize, now_ns: u64, out: &mut Vec<u8>) -> Option<Tag>;
 
     /// The error code in the body of a reply whose header reports success, as for a failed multi; otherwise 0.
-    fn hidden_error(&self, _tag: Tag, _body: &[u8]) -> i32 {
+    fn body_error(&self, _tag: Tag, _body: &[u8]) -> i32 {
         0
     }
 
     /// Handles a reply. Adds the sessions that now have a request to send to `wake`.
-    fn answered(&mut self, _index: usize, _tag: Tag, _wake: &mut Vec<usize>) {}
+    fn on_reply(&mut self, _index: usize, _tag: Tag, _wake: &mut Vec<usize>) {}
 
     /// Handles a watch event. Returns its class and the time from which its latency is measured.
-    fn notified(&mut self, _index: usize, _path: &[u8], _wake: &mut Vec<usize>) -> Option<(u8, u64)> {
+    fn on_event(&mut self, _index: usize, _path: &[u8], _wake: &mut Vec<usize>) -> Option<(u8, u64)> {
         None
     }
 
@@ -58,14 +58,14 @@ impl<W: Workload + ?Sized> Workload for Box<W> {
     fn next(&mut self, index: usize, now_ns: u64, out: &mut Vec<u8>) -> Option<Tag> {
         (**self).next(index, now_ns, out)
     }
-    fn hidden_error(&self, tag: Tag, body: &[u8]) -> i32 {
-        (**self).hidden_error(tag, body)
+    fn body_error(&self, tag: Tag, body: &[u8]) -> i32 {
+        (**self).body_error(tag, body)
     }
-    fn answered(&mut self, index: usize, tag: Tag, wake: &mut Vec<usize>) {
-        (**self).answered(index, tag, wake);
+    fn on_reply(&mut self, index: usize, tag: Tag, wake: &mut Vec<usize>) {
+        (**self).on_reply(index, tag, wake);
     }
-    fn notified(&mut self, index: usize, path: &[u8], wake: &mut Vec<usize>) -> Option<(u8, u64)> {
-        (**self).notified(index, path, wake)
+    fn on_event(&mut self, index: usize, path: &[u8], wake: &mut Vec<usize>) -> Option<(u8, u64)> {
+        (**self).on_event(index, path, wake)
     }
     fn exhausted(&self) -> bool {
         (**self).exhausted()
@@ -110,8 +110,8 @@ pub struct Engine {
 
 impl Engine {
     /// Opens `sessions` sessions, spread over the addresses.
-    pub fn open(place: &Place, sessions: usize) -> io::Result<Self> {
-        let Place { addresses, options, login } = place;
+    pub fn open(target: &Target, sessions: usize) -> io::Result<Self> {
+        let Target { addresses, options, login } = target;
         let poll = Poll::new()?;
         let mut connections = Vec::with_capacity(sessions);
         for index in 0..sessions {
@@ -125,38 +125,38 @@ impl Engine {
 
     /// Runs the workload to the end of the plan, waits for outstanding replies and closes the sessions.
     pub fn run<W: Workload>(mut self, workload: &mut W, plan: &Plan) -> Outcome {
-        let mut drive = Drive::new(workload, plan);
+        let mut event_loop = EventLoop::new(workload, plan);
         for index in 0..self.connections.len() {
-            drive.refill(index, &mut self.connections);
+            event_loop.refill(index, &mut self.connections);
         }
-        let lone = self.connections.len() == 1 && plan.depth == 1 && plan.rate.is_none();
-        if lone && let Err(error) = self.block(true) {
-            drive.outcome.lose(error);
+        let is_single_request = self.connections.len() == 1 && plan.depth == 1 && plan.rate.is_none();
+        if is_single_request && let Err(error) = self.block(true) {
+            event_loop.outcome.record_loss(error);
         }
         let mut events = Events::with_capacity(EVENTS);
         let mut sweep_ns = 0;
-        while !drive.over(&self.connections) {
-            if lone {
-                drive.ready(0, &mut self.connections);
-            } else if let Err(error) = self.wait(&mut events, drive.timeout(sweep_ns), plan.rate.is_some())
+        while !event_loop.is_finished(&self.connections) {
+            if is_single_request {
+                event_loop.ready(0, &mut self.connections);
+            } else if let Err(error) = self.wait(&mut events, event_loop.timeout(sweep_ns), plan.rate.is_some())
                 && error.kind() != io::ErrorKind::Interrupted
             {
-                drive.outcome.lose(format!("poll: {error}"));
+                event_loop.outcome.record_loss(format!("poll: {error}"));
                 break;
             }
-            drive.now_ns = plan.now_ns();
+            event_loop.now_ns = plan.now_ns();
             for event in &events {
-                drive.ready(event.token().0, &mut self.connections);
+                event_loop.ready(event.token().0, &mut self.connections);
             }
-            drive.wake(&mut self.connections);
-            drive.pace(&mut self.connections);
-            if drive.now_ns >= sweep_ns {
-                sweep_ns = drive.now_ns + SWEEP.as_nanos() as u64;
-                drive.sweep(&mut self.connections);
+            event_loop.wake(&mut self.connections);
+            event_loop.pace(&mut self.connections);
+            if event_loop.now_ns >= sweep_ns {
+                sweep_ns = event_loop.now_ns + SWEEP_INTERVAL.as_nanos() as u64;
+                event_loop.sweep(&mut self.connections);
             }
         }
-        let outcome = drive.finish();
-        if !lone || self.block(false).is_ok() {
+        let outcome = event_loop.finish();
+        if !is_single_request || self.block(false).is_ok() {
             self.close();
         }
         outcome
@@ -182,7 +182,7 @@ impl Engine {
         for connection in &self.connections {
             let socket = socket2::SockRef::from(&connection.socket);
             socket.set_nonblocking(!blocking)?;
-            socket.set_read_timeout(blocking.then_some(BLOCKED))?;
+            socket.set_read_timeout(blocking.then_some(READ_TIMEOUT))?;
         }
         Ok(())
     }
@@ -214,7 +214,7 @@ impl Engine {
 }
 
 /// A run in progress.
-struct Drive<'a, W> {
+struct EventLoop<'a, W> {
     workload: &'a mut W,
     plan: &'a Plan,
     outcome: Outcome,
@@ -224,15 +224,15 @@ struct Drive<'a, W> {
     warm_ns: u64,
     end_ns: u64,
     issued: u64,
-    under_way: usize,
+    outstanding: usize,
     counted: u64,
-    turn: usize,
+    session_cursor: usize,
 }
 
-impl<'a, W: Workload> Drive<'a, W> {
+impl<'a, W: Workload> EventLoop<'a, W> {
     fn new(workload: &'a mut W, plan: &'a Plan) -> Self {
         let outcome = Outcome::new(workload.classes().len());
-        Drive {
+        EventLoop {
             workload,
             plan,
             outcome,
@@ -242,23 +242,23 @@ impl<'a, W: Workload> Drive<'a, W> {
             warm_ns: plan.warmup.as_nanos() as u64,
             end_ns: plan.end_ns(),
             issued: 0,
-            under_way: 0,
+            outstanding: 0,
             counted: 0,
-            turn: 0,
+            session_cursor: 0,
         }
     }
 
     fn may_issue(&self) -> bool {
-        self.now_ns < self.end_ns && self.plan.requests.is_none_or(|most| self.issued < most)
+        self.now_ns < self.end_ns && self.plan.requests.is_none_or(|limit| self.issued < limit)
     }
 
-    fn over(&self, connections: &[Connection]) -> bool {
+    fn is_finished(&self, connections: &[Connection]) -> bool {
         if self.now_ns >= self.end_ns && self.end_ns != u64::MAX {
-            let given_up = self.now_ns >= self.end_ns + DRAIN.as_nanos() as u64;
-            return given_up || self.under_way == 0;
+            let timed_out = self.now_ns >= self.end_ns + DRAIN_TIMEOUT.as_nanos() as u64;
+            return timed_out || self.outstanding == 0;
         }
         let done = !self.may_issue() || self.workload.exhausted();
-        (done && self.under_way == 0) || connections.iter().all(|connection| !connection.alive)
+        (done && self.outstanding == 0) || connections.iter().all(|connection| !connection.alive)
     }
 
     /// When the next request of an open loop is due.
@@ -295,7 +295,7 @@ impl<'a, W: Workload> Drive<'a, W> {
             match result {
                 Ok(true) => {}
                 Ok(false) => break,
-                Err(error) => return self.lose(connection, &error),
+                Err(error) => return self.record_loss(connection, &error),
             }
         }
         self.plan.progress.fetch_add(std::mem::take(&mut self.counted), Ordering::Relaxed);
@@ -305,16 +305,16 @@ impl<'a, W: Workload> Drive<'a, W> {
     fn frame(&mut self, index: usize, frame: Frame<'_>) {
         match frame {
             Frame::Reply { request, err, body } => {
-                self.under_way -= 1;
-                let err = if err == 0 { self.workload.hidden_error(request.tag, body) } else { err };
+                self.outstanding -= 1;
+                let err = if err == 0 { self.workload.body_error(request.tag, body) } else { err };
                 match err {
                     0 => self.count(request.tag.class, request.start_ns),
                     _ => self.outcome.error(err),
                 }
-                self.workload.answered(index, request.tag, &mut self.woken);
+                self.workload.on_reply(index, request.tag, &mut self.woken);
             }
             Frame::Event(path) => {
-                if let Some((class, start_ns)) = self.workload.notified(index, path, &mut self.woken) {
+                if let Some((class, start_ns)) = self.workload.on_event(index, path, &mut self.woken) {
                     self.count(class, start_ns);
                 }
             }
@@ -347,7 +347,7 @@ impl<'a, W: Workload> Drive<'a, W> {
         }
         let put = connection.put(due_ns, |out| self.workload.next(index, self.now_ns, out));
         self.issued += u64::from(put);
-        self.under_way += usize::from(put);
+        self.outstanding += usize::from(put);
         put
     }
 
@@ -356,7 +356,7 @@ impl<'a, W: Workload> Drive<'a, W> {
             && connection.unsent() > 0
             && let Err(error) = connection.flush(self.now_ns)
         {
-            self.lose(connection, &error);
+            self.record_loss(connection, &error);
         }
     }
 
@@ -377,10 +377,10 @@ impl<'a, W: Workload> Drive<'a, W> {
             && due_ns <= self.now_ns
             && full < connections.len()
         {
-            self.turn = (self.turn + 1) % connections.len();
-            let connection = &mut connections[self.turn];
-            let room = connection.pending.len() < self.plan.depth;
-            full = if room && self.issue(self.turn, connection, due_ns) { 0 } else { full + 1 };
+            self.session_cursor = (self.session_cursor + 1) % connections.len();
+            let connection = &mut connections[self.session_cursor];
+            let has_capacity = connection.pending.len() < self.plan.depth;
+            full = if has_capacity && self.issue(self.session_cursor, connection, due_ns) { 0 } else { full + 1 };
         }
         connections.iter_mut().for_each(|connection| self.flush(connection));
     }
@@ -394,18 +394,18 @@ impl<'a, W: Workload> Drive<'a, W> {
         }
     }
 
-    fn lose(&mut self, connection: &mut Connection, error: &io::Error) {
+    fn record_loss(&mut self, connection: &mut Connection, error: &io::Error) {
         connection.alive = false;
-        self.under_way -= connection.pending.len();
+        self.outstanding -= connection.pending.len();
         connection.pending.clear();
-        self.outcome.lose(error);
+        self.outcome.record_loss(error);
     }
 
     fn finish(mut self) -> Outcome {
-        if self.under_way > 0 {
-            self.outcome.lose(format!("{} requests got no response", self.under_way));
+        if self.outstanding > 0 {
+            self.outcome.record_loss(format!("{} requests got no response", self.outstanding));
         }
-        self.outcome.latencies.iter_mut().for_each(super::stats::Latencies::settle);
+        self.outcome.latencies.iter_mut().for_each(super::stats::Latencies::flush);
         self.outcome
     }
 }

@@ -63,8 +63,8 @@ pub fn measure(workload: Workload, args: &Args) -> Result<Report, Error> {
         let dir = args.data_dir.as_deref().unwrap_or(Path::new("."));
         let replicas = (workload == Workload::CalibrateWrites).then(|| replicas::Replicas::start(dir)).transpose()?;
         let server = null_server::NullServer::start(replicas)?;
-        let place = run::Place { addresses: vec![server.address], options, login: None };
-        return run::bare(workload, args, &place);
+        let target = run::Target { addresses: vec![server.address], options, login: None };
+        return run::run_prepared(workload, args, &target);
     }
     let (system, _) = SystemProperties::collect([], "CLIENT_JVMFLAGS", |name| std::env::var(name).ok());
     let mut login = Login::or_warn(Login::of(&system));
@@ -73,8 +73,8 @@ pub fn measure(workload: Workload, args: &Args) -> Result<Report, Error> {
         let (host, _) = split(args.server.trim())?;
         login = login.map(|login| login.to(host));
     }
-    let place = run::Place { addresses: addresses(&args.server)?, options, login };
-    run::run(workload, args, &place)
+    let target = run::Target { addresses: addresses(&args.server)?, options, login };
+    run::run(workload, args, &target)
 }
 
 #[cfg(test)]
@@ -82,18 +82,18 @@ mod tests {
     use super::*;
     use clap::Parser;
 
-    fn args(words: &str) -> Args {
-        Args::parse_from(["bench", "--quiet", "--warmup", "0"].into_iter().chain(words.split(' ')))
+    fn args(line: &str) -> Args {
+        Args::parse_from(["bench", "--quiet", "--warmup", "0"].into_iter().chain(line.split(' ')))
     }
 
-    fn against_null(workload: Workload, words: &str) -> Report {
+    fn against_null(workload: Workload, line: &str) -> Report {
         let server = null_server::NullServer::start(None).unwrap();
-        let place = run::Place { addresses: vec![server.address], options: Options::default(), login: None };
-        run::bare(workload, &args(words), &place).unwrap()
+        let target = run::Target { addresses: vec![server.address], options: Options::default(), login: None };
+        run::run_prepared(workload, &args(line), &target).unwrap()
     }
 
     #[test]
-    fn so_many_operations_are_exactly_so_many() {
+    fn ops_sets_the_exact_number_of_requests() {
         let report = against_null(Workload::Mixed, "mixed --ops 1000 --sessions 3 --depth 7 --write-percent 30");
         assert_eq!(report.total.ops, 1000);
         let (get, set) = (report.classes["get"].ops, report.classes["set"].ops);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_request_under_way_is_waited_for_in_the_read() {
+    fn a_single_outstanding_request_uses_a_blocking_read() {
         let report = against_null(Workload::Get, "get --ops 100 --sessions 1 --depth 1");
         assert_eq!((report.total.ops, report.connections_lost), (100, 0));
         let report = against_null(Workload::Get, "get --duration 0.2 --sessions 1 --depth 1");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_come_and_go() {
+    fn the_idle_workload_opens_all_sessions() {
         let report = against_null(Workload::Idle, "idle --sessions 20 --duration 0");
         assert_eq!((report.total.ops, report.connections_lost), (20, 0));
     }
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_not_there_is_an_error() {
+    fn an_unreachable_server_is_an_error() {
         let gone = null_server::NullServer::start(None).unwrap().address;
         let args = args(&format!("get --server {gone}"));
         assert!(measure(Workload::Get, &args).is_err());

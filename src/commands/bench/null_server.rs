@@ -111,7 +111,7 @@ impl Peer {
                 Err(error) => return Err(error),
             };
             self.input.extend_from_slice(&scratch[..count]);
-            self.answer(token)?;
+            self.handle_input(token)?;
             if count < scratch.len() {
                 break;
             }
@@ -143,7 +143,7 @@ impl Peer {
         Ok(())
     }
 
-    fn answer(&mut self, token: Token) -> io::Result<()> {
+    fn handle_input(&mut self, token: Token) -> io::Result<()> {
         let input = std::mem::take(&mut self.input);
         let mut rest = &input[..];
         while let Some((head, tail)) = rest.split_first_chunk::<4>() {

@@ -105,14 +105,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stat_line_is_read_behind_the_name() {
+    fn a_stat_line_may_have_parentheses_in_the_name() {
         let line = "12 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 150 25 0 0";
         assert_eq!(times(line), Some(("a) b (c".to_owned(), 1500, 250)));
         assert_eq!(times("nonsense"), None);
     }
 
     #[test]
-    fn pools_of_threads_are_one_family() {
+    fn threads_of_a_pool_are_summed() {
         let at = |ms| (String::from("NIOWorkerThread-7"), ms);
         let before = Sample { threads: BTreeMap::from([(1, at(10))]), ..Sample::default() };
         let after = Sample { threads: BTreeMap::from([(1, at(30)), (2, at(5))]), ..Sample::default() };

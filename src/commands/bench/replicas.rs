@@ -12,7 +12,7 @@ use std::path::Path;
 
 /// The size of a proposal with 100 bytes of data, and the size of an ACK or a COMMIT.
 const PROPOSAL: usize = 207;
-const ANSWER: usize = 20;
+const ACK: usize = 20;
 /// The size of a log file. Writes wrap around to its start.
 const FILE: usize = 4 << 20;
 
@@ -23,7 +23,7 @@ pub struct Replicas {
     poll: Poll,
     followers: Vec<TcpStream>,
     /// The ACK bytes received from each follower.
-    answered: [usize; 2],
+    acked_bytes: [usize; 2],
     writes: usize,
 }
 
@@ -43,7 +43,7 @@ impl Replicas {
             // The thread exits when the connection closes.
             std::thread::Builder::new().name("null-follower".into()).spawn(move || follow(far, log))?;
         }
-        Ok(Replicas { log: Log::new(dir)?, poll, followers, answered: [0; 2], writes: 0 })
+        Ok(Replicas { log: Log::new(dir)?, poll, followers, acked_bytes: [0; 2], writes: 0 })
     }
 
     /// Proposes one write, and returns once the leader and one follower have fsynced it.
@@ -51,15 +51,15 @@ impl Replicas {
         self.followers.iter_mut().try_for_each(|follower| follower.write_all(&[1; PROPOSAL]))?;
         self.log.append()?;
         self.writes += 1;
-        let (mut events, mut scratch) = (Events::with_capacity(2), [0; 16 * ANSWER]);
-        while self.answered.iter().all(|answered| *answered < self.writes * ANSWER) {
+        let (mut events, mut scratch) = (Events::with_capacity(2), [0; 16 * ACK]);
+        while self.acked_bytes.iter().all(|acked_bytes| *acked_bytes < self.writes * ACK) {
             self.poll.poll(&mut events, None)?;
             for event in &events {
                 let id = event.token().0;
                 loop {
                     match self.followers[id].read(&mut scratch) {
                         Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                        Ok(count) => self.answered[id] += count,
+                        Ok(count) => self.acked_bytes[id] += count,
                         Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                         Err(error) => return Err(error),
                     }
@@ -71,7 +71,7 @@ impl Replicas {
 
     /// Sends COMMIT to both followers.
     pub fn commit(&mut self) -> io::Result<()> {
-        self.followers.iter_mut().try_for_each(|follower| follower.write_all(&[2; ANSWER]))
+        self.followers.iter_mut().try_for_each(|follower| follower.write_all(&[2; ACK]))
     }
 }
 
@@ -79,8 +79,8 @@ fn follow(mut leader: std::net::TcpStream, mut log: Log) -> io::Result<()> {
     loop {
         leader.read_exact(&mut [0; PROPOSAL])?;
         log.append()?;
-        leader.write_all(&[3; ANSWER])?;
-        leader.read_exact(&mut [0; ANSWER])?;
+        leader.write_all(&[3; ACK])?;
+        leader.read_exact(&mut [0; ACK])?;
     }
 }
 

@@ -135,7 +135,7 @@ pub fn rows(classes: &[Class], outcome: &mut Outcome, seconds: f64) -> (Row, BTr
     let mut each = BTreeMap::new();
     for (class, latencies) in classes.iter().zip(&mut outcome.latencies) {
         each.insert(class.name.to_owned(), row(latencies, seconds));
-        if class.headline {
+        if class.in_total {
             all.add(latencies.clone());
         }
     }

@@ -7,7 +7,7 @@ use super::process::Sample;
 use super::progress::Progress;
 use super::report::{self, Report};
 use super::setup;
-use super::snapshot::{Lookout, READS, Requests, WRITES};
+use super::snapshot::{READS, Requests, SnapshotMonitor, WRITES};
 use super::stats::{Class, Outcome};
 use super::storm::{self, Storm};
 use super::watch::{Fanout, WatchKind};
@@ -27,7 +27,7 @@ const DELETES: u64 = 100_000;
 
 /// The servers under test, and how to connect to them.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct Target {
     /// Addresses of the servers.
     pub addresses: Vec<SocketAddr>,
     /// How sessions are opened.
@@ -36,7 +36,7 @@ pub struct Place {
     pub(crate) login: Option<Login>,
 }
 
-impl Place {
+impl Target {
     /// Runs `work` in a new session, on a single-threaded runtime.
     pub fn with_client<T>(&self, work: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> Result<T, Error> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -51,23 +51,23 @@ impl Place {
 }
 
 /// Creates the znodes of a workload, runs the workload and deletes them.
-pub fn run(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
+pub fn run(kind: Kind, args: &Args, target: &Target) -> Result<Report, Error> {
     check(kind, args)?;
-    prepare(kind, args, place)?;
-    let report = bare(kind, args, place);
+    prepare(kind, args, target)?;
+    let report = run_prepared(kind, args, target);
     if kind != Kind::Fill && !args.keep {
-        place.with_client(async |client| setup::remove(client, &home(kind, args), &args.root).await)?;
+        target.with_client(async |client| setup::remove(client, &base_path(kind, args), &args.root).await)?;
     }
     report
 }
 
 /// Runs a workload without setup or cleanup.
-pub fn bare(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
+pub fn run_prepared(kind: Kind, args: &Args, target: &Target) -> Result<Report, Error> {
     match kind {
-        Kind::Connect => connect(args, place),
-        Kind::Idle => idle(args, place),
-        Kind::Snapshot => snapshot(args, place),
-        _ => measure(kind, args, place),
+        Kind::Connect => connect(args, target),
+        Kind::Idle => idle(args, target),
+        Kind::Snapshot => snapshot(args, target),
+        _ => measure(kind, args, target),
     }
 }
 
@@ -92,27 +92,27 @@ fn check(kind: Kind, args: &Args) -> io::Result<()> {
 }
 
 /// The parent znode of a workload. Each workload has its own, so that its cleanup deletes no other's znodes.
-fn home(kind: Kind, args: &Args) -> String {
+fn base_path(kind: Kind, args: &Args) -> String {
     format!("{}/{}", args.root, kind.name())
 }
 
 fn keys(kind: Kind, args: &Args) -> String {
-    format!("{}/k", home(kind, args))
+    format!("{}/k", base_path(kind, args))
 }
 
 fn session_directory(kind: Kind, args: &Args, index: usize) -> String {
-    format!("{}/s{index:05}", home(kind, args))
+    format!("{}/s{index:05}", base_path(kind, args))
 }
 
 fn deletes_each(args: &Args) -> u64 {
     args.ops.unwrap_or(DELETES).div_ceil(u64::from(args.sessions))
 }
 
-fn prepare(kind: Kind, args: &Args, place: &Place) -> Result<(), Error> {
+fn prepare(kind: Kind, args: &Args, target: &Target) -> Result<(), Error> {
     let data = Random::new(args.seed).bytes(args.size);
-    let home = home(kind, args);
-    place.with_client(async |client| {
-        setup::ensure(client, &home).await?;
+    let base_path = base_path(kind, args);
+    target.with_client(async |client| {
+        setup::ensure(client, &base_path).await?;
         match kind {
             Kind::Get | Kind::Exists | Kind::Set | Kind::Mixed | Kind::Multi | Kind::Snapshot => {
                 setup::numbered(client, &keys(kind, args), args.keys, &data).await
@@ -133,31 +133,31 @@ fn prepare(kind: Kind, args: &Args, place: &Place) -> Result<(), Error> {
             Kind::Children => setup::numbered(client, &keys(kind, args), args.children, b"").await,
             Kind::Fill => {
                 let directories = args.nodes.div_ceil(FILL_DIRECTORY);
-                setup::numbered(client, &format!("{home}/d"), directories, b"").await
+                setup::numbered(client, &format!("{base_path}/d"), directories, b"").await
             }
             Kind::Connect | Kind::Idle | Kind::Calibrate | Kind::CalibrateWrites => Ok(()),
         }
     })
 }
 
-fn keyed(kind: Kind, asks: KeyedKind, args: &Args, stream: u64) -> Keyed {
+fn keyed(kind: Kind, operation: KeyedKind, args: &Args, stream: u64) -> Keyed {
     let mut seeds = Random::new(args.seed);
     let data = seeds.bytes(args.size);
     let random = Random::new(seeds.next() ^ stream.wrapping_mul(0x2545_f491_4f6c_dd1d));
-    Keyed { prefix: keys(kind, args).into_bytes(), keys: args.keys, data, kind: asks, random }
+    Keyed { prefix: keys(kind, args).into_bytes(), keys: args.keys, data, kind: operation, random }
 }
 
 /// The workload of one thread, for the sessions from `first` on.
 fn workload(kind: Kind, args: &Args, first: usize, sessions: usize, taken: &Arc<AtomicU64>) -> Box<dyn Workload> {
     let data = Random::new(args.seed).bytes(args.size);
-    let keyed = |asks| -> Box<dyn Workload> { Box::new(keyed(kind, asks, args, first as u64)) };
+    let keyed = |operation| -> Box<dyn Workload> { Box::new(keyed(kind, operation, args, first as u64)) };
     let nodes = |change| -> Box<dyn Workload> {
         let prefix = |index| format!("{}/n", session_directory(kind, args, index)).into_bytes();
         let prefixes = (first..first + sessions).map(prefix).collect();
         Box::new(Nodes { prefixes, sent: vec![0; sessions], data: data.clone(), kind: change })
     };
     let watch = |watch| -> Box<dyn Workload> {
-        Box::new(Fanout::new(watch, &home(kind, args), "k", sessions, args.depth as usize, data.clone()))
+        Box::new(Fanout::new(watch, &base_path(kind, args), "k", sessions, args.depth as usize, data.clone()))
     };
     match kind {
         Kind::Get | Kind::Calibrate => keyed(KeyedKind::Get),
@@ -169,21 +169,23 @@ fn workload(kind: Kind, args: &Args, first: usize, sessions: usize, taken: &Arc<
         Kind::Delete => nodes(NodesKind::Delete(deletes_each(args))),
         Kind::CreateDelete => nodes(NodesKind::CreateDelete),
         Kind::Ephemeral => nodes(NodesKind::Ephemeral),
-        Kind::Children => Box::new(Listing { path: home(kind, args).into_bytes() }),
+        Kind::Children => Box::new(Listing { path: base_path(kind, args).into_bytes() }),
         Kind::Watch => watch(WatchKind::OneShot),
         Kind::WatchRecursive => watch(WatchKind::Recursive),
         Kind::Fill => Box::new(Fill {
-            prefix: format!("{}/d", home(kind, args)),
+            prefix: format!("{}/d", base_path(kind, args)),
             taken: Arc::clone(taken),
             nodes: args.nodes,
             batch: args.multi_size,
             data,
         }),
-        Kind::Connect | Kind::Idle | Kind::Snapshot => unreachable!("`bare` gives these drivers of their own"),
+        Kind::Connect | Kind::Idle | Kind::Snapshot => {
+            unreachable!("`run_prepared` dispatches these workloads elsewhere")
+        }
     }
 }
 
-fn measure(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
+fn measure(kind: Kind, args: &Args, target: &Target) -> Result<Report, Error> {
     let watch = matches!(kind, Kind::Watch | Kind::WatchRecursive);
     // The writer of a watch workload shares state with its watchers, so all run on one thread.
     let threads = if watch { 1 } else { args.threads.min(args.sessions) as usize };
@@ -197,7 +199,7 @@ fn measure(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
     let mut first = 0;
     for thread in 0..threads {
         let count = sessions / threads + usize::from(thread < sessions % threads);
-        let engine = Engine::open(place, count)?;
+        let engine = Engine::open(target, count)?;
         parts.push((engine, workload(kind, args, first, count, &taken)));
         first += count;
     }
@@ -224,18 +226,18 @@ fn measure(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
             std::thread::spawn(move || engine.run(&mut workload, &plan))
         })
         .collect();
-    let watcher = Samples::watch(&args.pid, &plan)?;
+    let sampler = Samples::watch(&args.pid, &plan)?;
     let mut outcome = Outcome::new(classes.len());
     for thread in running {
         outcome.add(thread.join().expect("generator threads do not panic"));
     }
-    let samples = watcher.finish()?;
+    let samples = sampler.finish()?;
     drop(bar);
     let seconds = match plan.duration {
         Some(duration) => duration.as_secs_f64(),
         None => Duration::from_nanos(outcome.last_ns).as_secs_f64(),
     };
-    let mut report = reported(kind, args, classes, outcome, &samples, seconds);
+    let mut report = build_report(kind, args, classes, outcome, &samples, seconds);
     if kind == Kind::Fill {
         let nodes = report.total.ops_per_s * args.multi_size as f64;
         report.more.insert("znodes_per_s".into(), nodes.round().into());
@@ -244,7 +246,7 @@ fn measure(kind: Kind, args: &Args, place: &Place) -> Result<Report, Error> {
 }
 
 /// Runs the `connect` workload, which opens and closes sessions.
-fn connect(args: &Args, place: &Place) -> Result<Report, Error> {
+fn connect(args: &Args, target: &Target) -> Result<Report, Error> {
     let plan = Plan {
         begin: Instant::now(),
         warmup: if args.ops.is_some() { Duration::ZERO } else { args.warmup },
@@ -256,19 +258,20 @@ fn connect(args: &Args, place: &Place) -> Result<Report, Error> {
     };
     let bar = Progress::start(&Kind::Connect.name(), args, &plan, args.ops);
     let (outcome, samples) = std::thread::scope(|scope| {
-        let cycle = || Ok(Storm::new(&place.addresses, &place.options, args.sessions as usize, false, &plan)?.cycle());
+        let cycle =
+            || Ok(Storm::new(&target.addresses, &target.options, args.sessions as usize, false, &plan)?.cycle());
         let storm = scope.spawn(cycle);
-        let watcher = Samples::watch(&args.pid, &plan)?;
+        let sampler = Samples::watch(&args.pid, &plan)?;
         let outcome: io::Result<Outcome> = storm.join().expect("generator threads do not panic");
-        Ok::<_, io::Error>((outcome?, watcher.finish()?))
+        Ok::<_, io::Error>((outcome?, sampler.finish()?))
     })?;
     drop(bar);
     let seconds = plan.duration.unwrap_or(Duration::from_nanos(outcome.last_ns)).as_secs_f64();
-    Ok(reported(Kind::Connect, args, storm::CYCLE_CLASSES, outcome, &samples, seconds))
+    Ok(build_report(Kind::Connect, args, storm::CYCLE_CLASSES, outcome, &samples, seconds))
 }
 
 /// Runs the `idle` workload, which opens sessions and keeps them open.
-fn idle(args: &Args, place: &Place) -> Result<Report, Error> {
+fn idle(args: &Args, target: &Target) -> Result<Report, Error> {
     let plan = Plan {
         begin: Instant::now(),
         warmup: Duration::ZERO,
@@ -279,13 +282,13 @@ fn idle(args: &Args, place: &Place) -> Result<Report, Error> {
         progress: Arc::default(),
     };
     let bar = Progress::start(&Kind::Idle.name(), args, &plan, Some(u64::from(args.sessions)));
-    let watcher = Watcher::start(&args.pid)?;
-    let storm = Storm::new(&place.addresses, &place.options, args.sessions as usize, true, &plan)?;
-    let (outcome, samples) = storm.hold(args.duration, || watcher.finish());
+    let sampler = Sampler::start(&args.pid)?;
+    let storm = Storm::new(&target.addresses, &target.options, args.sessions as usize, true, &plan)?;
+    let (outcome, samples) = storm.hold(args.duration, || sampler.finish());
     let samples = samples?;
     drop(bar);
     let seconds = Duration::from_nanos(outcome.last_ns).as_secs_f64();
-    let mut report = reported(Kind::Idle, args, storm::HOLD_CLASSES, outcome, &samples, seconds);
+    let mut report = build_report(Kind::Idle, args, storm::HOLD_CLASSES, outcome, &samples, seconds);
     if let Some(server) = &report.server_process {
         let grown = server.rss_bytes as f64 - server.rss_before_bytes as f64;
         let each = (grown / report.total.ops.max(1) as f64).round();
@@ -295,8 +298,8 @@ fn idle(args: &Args, place: &Place) -> Result<Report, Error> {
 }
 
 /// Reads and writes while snapshots are written.
-fn snapshot(args: &Args, place: &Place) -> Result<Report, Error> {
-    let lookout = Lookout::start(args)?;
+fn snapshot(args: &Args, target: &Target) -> Result<Report, Error> {
+    let monitor = SnapshotMonitor::start(args)?;
     let plan = Plan {
         begin: Instant::now(),
         warmup: args.warmup,
@@ -306,32 +309,32 @@ fn snapshot(args: &Args, place: &Place) -> Result<Report, Error> {
         depth: args.depth as usize,
         progress: Arc::default(),
     };
-    let readers = Engine::open(place, args.sessions as usize)?;
-    let writer = Engine::open(place, 1)?;
-    let requests = |asks, stream, classes| Requests {
-        keyed: keyed(Kind::Snapshot, asks, args, stream),
+    let readers = Engine::open(target, args.sessions as usize)?;
+    let writer = Engine::open(target, 1)?;
+    let requests = |operation, stream, classes| Requests {
+        keyed: keyed(Kind::Snapshot, operation, args, stream),
         classes,
-        during: Arc::clone(&lookout.during),
+        during: Arc::clone(&monitor.during),
     };
     let (mut reads, mut writes) = (requests(KeyedKind::Get, 0, READS), requests(KeyedKind::Set, 1, WRITES));
     let write_plan = Plan { rate: Some(args.write_rate), progress: Arc::default(), ..plan.clone() };
-    let classes = [READS, WRITES, &[Class::aside("set")]].concat();
+    let classes = [READS, WRITES, &[Class::auxiliary("set")]].concat();
     let bar = Progress::start(&Kind::Snapshot.name(), args, &plan, None);
     let (mut outcome, written, samples) = std::thread::scope(|scope| {
         let reader = scope.spawn(|| readers.run(&mut reads, &plan));
         let writer = scope.spawn(|| writer.run(&mut writes, &write_plan));
-        let watcher = Samples::watch(&args.pid, &plan)?;
+        let sampler = Samples::watch(&args.pid, &plan)?;
         let read = reader.join().expect("generator threads do not panic");
         let written = writer.join().expect("generator threads do not panic");
-        Ok::<_, io::Error>((read, written, watcher.finish()?))
+        Ok::<_, io::Error>((read, written, sampler.finish()?))
     })?;
     drop(bar);
     let mut all_writes = written.latencies[0].clone();
     all_writes.add(written.latencies[1].clone());
     outcome.latencies.extend(written.latencies.into_iter().chain([all_writes]));
     outcome.add(Outcome { latencies: Vec::new(), ..written });
-    let mut report = reported(Kind::Snapshot, args, &classes, outcome, &samples, args.duration.as_secs_f64());
-    report.more.insert("snapshots".into(), lookout.written()?.into());
+    let mut report = build_report(Kind::Snapshot, args, &classes, outcome, &samples, args.duration.as_secs_f64());
+    report.more.insert("snapshots".into(), monitor.written()?.into());
     let p99 = |class: &str| report.classes[class].latency_us.p99;
     let ratio = p99("during snapshot") / p99("usual");
     if ratio.is_finite() && ratio > 0.0 {
@@ -341,7 +344,7 @@ fn snapshot(args: &Args, place: &Place) -> Result<Report, Error> {
 }
 
 /// Builds the report from the counters and the process samples.
-pub fn reported(
+pub fn build_report(
     kind: Kind,
     args: &Args,
     classes: &[Class],
@@ -366,7 +369,7 @@ pub fn reported(
         classes: rows,
         errors: outcome.error_names(),
         connections_lost: outcome.lost,
-        connection_error: outcome.lost_why.clone(),
+        connection_error: outcome.first_loss.clone(),
         server_process: usage(&samples.server),
         generator: usage(&samples.own),
         more: BTreeMap::from_iter(args.rate.map(|rate| ("requested_rate".into(), rate.into()))),
@@ -386,7 +389,7 @@ pub struct Samples {
 
 /// Holds the first samples until the measurement ends.
 #[derive(Debug)]
-pub struct Watcher {
+pub struct Sampler {
     pids: Vec<u32>,
     begin: Instant,
     server: Option<Sample>,
@@ -396,22 +399,22 @@ pub struct Watcher {
 
 impl Samples {
     /// Sleeps through the warm-up, takes the first samples, and with a fixed duration the last ones too.
-    fn watch(pids: &[u32], plan: &Plan) -> io::Result<Watcher> {
+    fn watch(pids: &[u32], plan: &Plan) -> io::Result<Sampler> {
         sleep_until(plan.begin + plan.warmup);
-        let mut watcher = Watcher::start(pids)?;
+        let mut sampler = Sampler::start(pids)?;
         if let Some(duration) = plan.duration {
             sleep_until(plan.begin + plan.warmup + duration);
-            watcher.done = Some(watcher.take()?);
+            sampler.done = Some(sampler.take()?);
         }
-        Ok(watcher)
+        Ok(sampler)
     }
 }
 
-impl Watcher {
+impl Sampler {
     /// Takes the first samples.
     pub fn start(pids: &[u32]) -> io::Result<Self> {
         let server = Sample::of_all(pids)?;
-        Ok(Watcher { pids: pids.to_vec(), begin: Instant::now(), server, own: Sample::own().ok(), done: None })
+        Ok(Sampler { pids: pids.to_vec(), begin: Instant::now(), server, own: Sample::own().ok(), done: None })
     }
 
     fn take(&mut self) -> io::Result<Samples> {

@@ -16,16 +16,16 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The interval at which the directory is listed.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A snapshot file that has not grown for this long counts as complete.
-const QUIET: Duration = Duration::from_millis(200);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(200);
 /// The subdirectory of `dataDir` that holds the snapshots.
 const VERSION_DIRECTORY: &str = "version-2";
 
 /// The classes of reads.
 pub const READS: &[Class] = &[Class::new("usual"), Class::new("during snapshot")];
 /// The classes of writes.
-pub const WRITES: &[Class] = &[Class::aside("set usual"), Class::aside("set in snapshot")];
+pub const WRITES: &[Class] = &[Class::auxiliary("set usual"), Class::auxiliary("set in snapshot")];
 
 /// Requests outside of and during snapshots.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Workload for Requests {
 
 /// A thread that watches a data directory; ends when it is dropped.
 #[derive(Debug)]
-pub struct Lookout {
+pub struct SnapshotMonitor {
     /// True while a snapshot is written.
     pub during: Arc<AtomicBool>,
     directory: PathBuf,
@@ -61,7 +61,7 @@ pub struct Lookout {
     thread: Option<JoinHandle<()>>,
 }
 
-impl Lookout {
+impl SnapshotMonitor {
     /// Starts watching the directory of `--data-dir`.
     pub fn start(args: &Args) -> io::Result<Self> {
         let missing = || {
@@ -70,18 +70,18 @@ impl Lookout {
         let directory = args.data_dir.clone().ok_or_else(missing)?.join(VERSION_DIRECTORY);
         let mut sizes = snapshots(&directory)
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", directory.display())))?;
-        let mut lookout = Lookout {
+        let mut monitor = SnapshotMonitor {
             during: Arc::new(AtomicBool::new(false)),
             directory: directory.clone(),
             before: finished(&sizes),
             stop: Arc::new(AtomicBool::new(false)),
             thread: None,
         };
-        let (during, stop) = (Arc::clone(&lookout.during), Arc::clone(&lookout.stop));
-        lookout.thread = Some(std::thread::spawn(move || {
+        let (during, stop) = (Arc::clone(&monitor.during), Arc::clone(&monitor.stop));
+        monitor.thread = Some(std::thread::spawn(move || {
             let mut grew: Option<Instant> = None;
             while !stop.load(Ordering::Relaxed) {
-                std::thread::sleep(LOOK);
+                std::thread::sleep(POLL_INTERVAL);
                 // The directory may be missing briefly, or permanently after the server has stopped.
                 let Ok(now) = snapshots(&directory) else { continue };
                 let growing = now.iter().any(|(path, size)| sizes.get(path).is_none_or(|before| before < size));
@@ -89,14 +89,14 @@ impl Lookout {
                 let renamed = now.len() == sizes.len() && now.values().sum::<u64>() == sizes.values().sum::<u64>();
                 if growing && !renamed {
                     grew = Some(Instant::now());
-                } else if grew.is_some_and(|at| at.elapsed() > QUIET) {
+                } else if grew.is_some_and(|at| at.elapsed() > IDLE_TIMEOUT) {
                     grew = None;
                 }
                 during.store(grew.is_some(), Ordering::Relaxed);
                 sizes = now;
             }
         }));
-        Ok(lookout)
+        Ok(monitor)
     }
 
     /// The number of snapshots completed since the start.
@@ -105,7 +105,7 @@ impl Lookout {
     }
 }
 
-impl Drop for Lookout {
+impl Drop for SnapshotMonitor {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {

@@ -12,18 +12,18 @@ const LATENCY_MAX_NS: u64 = 600_000_000_000;
 pub struct Class {
     pub name: &'static str,
     /// Whether the class counts towards the workload's total. A phase of another operation does not.
-    pub headline: bool,
+    pub in_total: bool,
 }
 
 impl Class {
     /// A class that counts towards the total.
     pub const fn new(name: &'static str) -> Self {
-        Class { name, headline: true }
+        Class { name, in_total: true }
     }
 
     /// A class that is reported but does not count towards the total.
-    pub const fn aside(name: &'static str) -> Self {
-        Class { name, headline: false }
+    pub const fn auxiliary(name: &'static str) -> Self {
+        Class { name, in_total: false }
     }
 }
 
@@ -48,13 +48,13 @@ impl Latencies {
         if ns == self.last_ns {
             self.repeats += 1;
         } else {
-            self.settle();
+            self.flush();
             (self.last_ns, self.repeats) = (ns, 1);
         }
     }
 
     /// Adds the batched repeats to the histogram.
-    pub fn settle(&mut self) {
+    pub fn flush(&mut self) {
         if self.repeats > 0 {
             self.histogram.saturating_record_n(self.last_ns.max(1), self.repeats);
             self.repeats = 0;
@@ -63,14 +63,14 @@ impl Latencies {
 
     /// Merges the latencies of another thread.
     pub fn add(&mut self, mut other: Latencies) {
-        self.settle();
-        other.settle();
+        self.flush();
+        other.flush();
         self.histogram.add(&other.histogram).expect("all histograms have the same bounds");
     }
 
     /// The histogram, including the batched repeats.
     pub fn histogram(&mut self) -> &Histogram<u64> {
-        self.settle();
+        self.flush();
         &self.histogram
     }
 }
@@ -85,7 +85,7 @@ pub struct Outcome {
     /// The number of lost connections.
     pub lost: u64,
     /// The reason for the first lost connection.
-    pub lost_why: Option<String>,
+    pub first_loss: Option<String>,
     /// The time of the last counted reply, in ns since the start of the run.
     pub last_ns: u64,
 }
@@ -102,9 +102,9 @@ impl Outcome {
     }
 
     /// Counts a lost connection.
-    pub fn lose(&mut self, why: impl ToString) {
+    pub fn record_loss(&mut self, why: impl ToString) {
         self.lost += 1;
-        self.lost_why.get_or_insert_with(|| why.to_string());
+        self.first_loss.get_or_insert_with(|| why.to_string());
     }
 
     /// Merges the counters of another thread that has the same classes.
@@ -114,7 +114,7 @@ impl Outcome {
         }
         other.errors.iter().for_each(|(&code, count)| *self.errors.entry(code).or_default() += count);
         self.lost += other.lost;
-        self.lost_why = self.lost_why.take().or(other.lost_why);
+        self.first_loss = self.first_loss.take().or(other.first_loss);
         self.last_ns = self.last_ns.max(other.last_ns);
     }
 

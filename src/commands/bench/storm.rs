@@ -13,14 +13,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// The classes of the `connect` workload.
-pub const CYCLE_CLASSES: &[Class] = &[Class::new("session"), Class::aside("open"), Class::aside("close")];
+pub const CYCLE_CLASSES: &[Class] = &[Class::new("session"), Class::auxiliary("open"), Class::auxiliary("close")];
 /// The classes of the `idle` workload.
 pub const HOLD_CLASSES: &[Class] = &[Class::new("open")];
 const OPEN_OF_CYCLE: usize = 1;
 const CLOSE_OF_CYCLE: usize = 2;
 
 /// How long to wait, after the end of the run, for sessions that are still opening or closing.
-const DRAIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest accepted response frame.
 const FRAME_MAX: usize = 1024;
 const EVENTS: usize = 1024;
@@ -49,7 +49,7 @@ struct Slot {
     /// The start of the connection attempt, in ns since the start of the run.
     begun_ns: u64,
     /// When the last request was sent, ns.
-    asked_ns: u64,
+    sent_ns: u64,
     timeout_ms: i32,
 }
 
@@ -79,7 +79,7 @@ impl<'a> Storm<'a> {
         plan: &'a Plan,
     ) -> io::Result<Self> {
         let slot =
-            || Slot { state: State::Free, socket: None, input: Vec::new(), begun_ns: 0, asked_ns: 0, timeout_ms: 0 };
+            || Slot { state: State::Free, socket: None, input: Vec::new(), begun_ns: 0, sent_ns: 0, timeout_ms: 0 };
         let classes = if hold { HOLD_CLASSES } else { CYCLE_CLASSES };
         Ok(Storm {
             addresses,
@@ -99,14 +99,14 @@ impl<'a> Storm<'a> {
     pub fn cycle(mut self) -> Outcome {
         (0..self.slots.len()).for_each(|index| self.begin(index));
         let end_ns = self.plan.end_ns();
-        let give_up_ns = end_ns.saturating_add(DRAIN.as_nanos() as u64);
+        let give_up_ns = end_ns.saturating_add(DRAIN_TIMEOUT.as_nanos() as u64);
         while self.busy > 0 && self.now_ns < give_up_ns {
-            self.turn(Duration::from_millis(100));
+            self.poll_once(Duration::from_millis(100));
         }
         if self.busy > 0 {
-            self.outcome.lose(format!("{} sessions got no response", self.busy));
+            self.outcome.record_loss(format!("{} sessions got no response", self.busy));
         }
-        self.outcome.latencies.iter_mut().for_each(super::stats::Latencies::settle);
+        self.outcome.latencies.iter_mut().for_each(super::stats::Latencies::flush);
         self.outcome
     }
 
@@ -122,17 +122,17 @@ impl<'a> Storm<'a> {
             if until.is_none() && next == self.slots.len() && self.busy == 0 {
                 until = Some(Instant::now() + duration);
             }
-            self.turn(Duration::from_millis(100));
+            self.poll_once(Duration::from_millis(100));
             self.ping();
         }
         let result = held();
         self.close_all();
-        self.outcome.latencies.iter_mut().for_each(super::stats::Latencies::settle);
+        self.outcome.latencies.iter_mut().for_each(super::stats::Latencies::flush);
         (self.outcome, result)
     }
 
     fn may_begin(&self) -> bool {
-        self.hold || (self.now_ns < self.plan.end_ns() && self.plan.requests.is_none_or(|most| self.begun < most))
+        self.hold || (self.now_ns < self.plan.end_ns() && self.plan.requests.is_none_or(|limit| self.begun < limit))
     }
 
     fn begin(&mut self, index: usize) {
@@ -155,35 +155,35 @@ impl<'a> Storm<'a> {
                 slot.begun_ns = self.now_ns;
                 self.busy += 1;
             }
-            Err(error) => self.outcome.lose(format!("{address}: {error}")),
+            Err(error) => self.outcome.record_loss(format!("{address}: {error}")),
         }
     }
 
-    fn turn(&mut self, patience: Duration) {
+    fn poll_once(&mut self, timeout: Duration) {
         let mut events = Events::with_capacity(EVENTS);
-        if let Err(error) = self.poll.poll(&mut events, Some(patience))
+        if let Err(error) = self.poll.poll(&mut events, Some(timeout))
             && error.kind() != io::ErrorKind::Interrupted
         {
-            self.outcome.lose(format!("poll: {error}"));
+            self.outcome.record_loss(format!("poll: {error}"));
         }
         self.now_ns = self.plan.now_ns();
         for event in &events {
             let index = event.token().0;
             if let Err(error) = self.ready(index) {
-                self.lose(index, &error);
+                self.record_loss(index, &error);
             }
         }
     }
 
-    fn lose(&mut self, index: usize, error: &io::Error) {
+    fn record_loss(&mut self, index: usize, error: &io::Error) {
         let state = self.slots[index].state;
         self.slots[index].socket = None;
         self.slots[index].state = State::Free;
         match state {
             // The server is expected to disconnect after closeSession.
             State::Ended => {}
-            State::Held => return self.outcome.lose(error),
-            _ => self.outcome.lose(error),
+            State::Held => return self.outcome.record_loss(error),
+            _ => self.outcome.record_loss(error),
         }
         self.busy -= 1;
         // A failed slot is not reused, so the run ends if the server refuses all connections.
@@ -208,15 +208,15 @@ impl<'a> Storm<'a> {
             // The send buffer of a new socket always takes the whole request.
             socket.write_all(&self.request)?;
             slot.state = State::Opening;
-            slot.asked_ns = now_ns;
+            slot.sent_ns = now_ns;
         }
         let mut scratch = [0; FRAME_MAX];
         // The last reply and the end of the stream may arrive together. The reply is handled first.
-        let mut gone = false;
+        let mut is_eof = false;
         loop {
             match socket.read(&mut scratch) {
                 Ok(0) => {
-                    gone = true;
+                    is_eof = true;
                     break;
                 }
                 Ok(count) => slot.input.extend_from_slice(&scratch[..count]),
@@ -229,7 +229,7 @@ impl<'a> Storm<'a> {
         while let Some(frame) = take_frame(&mut self.slots[index].input)? {
             self.frame(index, &frame)?;
         }
-        if gone { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+        if is_eof { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
 
     fn frame(&mut self, index: usize, frame: &[u8]) -> io::Result<()> {
@@ -242,18 +242,18 @@ impl<'a> Storm<'a> {
                 let took = now_ns - slot.begun_ns;
                 if self.hold {
                     slot.state = State::Held;
-                    slot.asked_ns = now_ns;
+                    slot.sent_ns = now_ns;
                     self.busy -= 1;
                     self.count(0, took);
                 } else {
                     send(slot, 1, OpCode::CLOSE_SESSION)?;
                     slot.state = State::Closing;
-                    slot.asked_ns = now_ns;
+                    slot.sent_ns = now_ns;
                     self.count(OPEN_OF_CYCLE, took);
                 }
             }
             State::Closing => {
-                let (whole, closing) = (now_ns - slot.begun_ns, now_ns - slot.asked_ns);
+                let (whole, closing) = (now_ns - slot.begun_ns, now_ns - slot.sent_ns);
                 slot.state = State::Ended;
                 if !self.hold {
                     self.count(0, whole);
@@ -282,11 +282,11 @@ impl<'a> Storm<'a> {
         self.now_ns = self.plan.now_ns();
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
-            let quiet_ms = (self.now_ns.saturating_sub(slot.asked_ns) / 1_000_000) as i64;
+            let quiet_ms = (self.now_ns.saturating_sub(slot.sent_ns) / 1_000_000) as i64;
             if slot.state == State::Held && quiet_ms * 3 > i64::from(slot.timeout_ms) {
-                slot.asked_ns = self.now_ns;
+                slot.sent_ns = self.now_ns;
                 if let Err(error) = send(slot, -2, OpCode::PING) {
-                    self.lose(index, &error);
+                    self.record_loss(index, &error);
                 }
             }
         }
@@ -300,7 +300,7 @@ impl<'a> Storm<'a> {
                 self.busy += 1;
             }
         }
-        let until = Instant::now() + DRAIN;
+        let until = Instant::now() + DRAIN_TIMEOUT;
         // The usual event loop would open a new session for each closed one, so closing has its own loop.
         self.slots.iter_mut().for_each(|slot| slot.input.clear());
         while self.busy > 0 && Instant::now() < until {

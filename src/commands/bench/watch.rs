@@ -63,7 +63,7 @@ impl Fanout {
         }
     }
 
-    fn have(&mut self, key: usize, wake: &mut Vec<usize>) {
+    fn watcher_ready(&mut self, key: usize, wake: &mut Vec<usize>) {
         // A duplicate event must not make the count underflow.
         if self.missing[key] == 0 {
             return;
@@ -78,7 +78,7 @@ impl Fanout {
 
 impl Workload for Fanout {
     fn classes(&self) -> &'static [Class] {
-        const { &[Class::new("notification"), Class::aside("set"), Class::aside("arm")] }
+        const { &[Class::new("notification"), Class::auxiliary("set"), Class::auxiliary("arm")] }
     }
 
     fn next(&mut self, index: usize, now_ns: u64, out: &mut Vec<u8>) -> Option<Tag> {
@@ -102,22 +102,22 @@ impl Workload for Fanout {
         Some(Tag { class: ARM, number: key as u32 })
     }
 
-    fn answered(&mut self, _index: usize, tag: Tag, wake: &mut Vec<usize>) {
+    fn on_reply(&mut self, _index: usize, tag: Tag, wake: &mut Vec<usize>) {
         match (tag.class, self.kind) {
-            (ARM, WatchKind::OneShot) => self.have(tag.number as usize, wake),
-            (ARM, WatchKind::Recursive) => (0..self.missing.len()).for_each(|key| self.have(key, wake)),
+            (ARM, WatchKind::OneShot) => self.watcher_ready(tag.number as usize, wake),
+            (ARM, WatchKind::Recursive) => (0..self.missing.len()).for_each(|key| self.watcher_ready(key, wake)),
             _ => {}
         }
     }
 
-    fn notified(&mut self, index: usize, path: &[u8], wake: &mut Vec<usize>) -> Option<(u8, u64)> {
+    fn on_event(&mut self, index: usize, path: &[u8], wake: &mut Vec<usize>) -> Option<(u8, u64)> {
         let key = encode::number(path).map(|key| key as usize).filter(|&key| key < self.missing.len())?;
         match self.kind {
             WatchKind::OneShot => {
                 self.to_arm[index].push_back(key);
                 wake.push(index);
             }
-            WatchKind::Recursive => self.have(key, wake),
+            WatchKind::Recursive => self.watcher_ready(key, wake),
         }
         Some((NOTIFICATION, self.written_ns[key]))
     }
@@ -134,14 +134,14 @@ mod tests {
         assert_eq!(fanout.next(0, 1, &mut out), None);
         for index in [1, 2] {
             let tag = fanout.next(index, 1, &mut out).unwrap();
-            fanout.answered(index, tag, &mut wake);
+            fanout.on_reply(index, tag, &mut wake);
         }
         assert_eq!(wake, [0]);
         assert_eq!(fanout.next(0, 5, &mut out).unwrap().class, SET);
         assert_eq!(fanout.next(0, 6, &mut out), None);
-        assert_eq!(fanout.notified(1, b"/b/k0000000000", &mut wake), Some((NOTIFICATION, 5)));
+        assert_eq!(fanout.on_event(1, b"/b/k0000000000", &mut wake), Some((NOTIFICATION, 5)));
         assert_eq!(fanout.next(0, 6, &mut out), None);
-        fanout.notified(2, b"/b/k0000000000", &mut wake);
+        fanout.on_event(2, b"/b/k0000000000", &mut wake);
         assert!(fanout.next(0, 6, &mut out).is_some());
     }
 }

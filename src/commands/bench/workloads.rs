@@ -114,7 +114,7 @@ impl Workload for Keyed {
         tag(0, key)
     }
 
-    fn hidden_error(&self, _tag: Tag, body: &[u8]) -> i32 {
+    fn body_error(&self, _tag: Tag, body: &[u8]) -> i32 {
         if matches!(self.kind, KeyedKind::Multi(_)) { multi_error(body) } else { 0 }
     }
 }
@@ -173,13 +173,13 @@ impl Workload for Nodes {
     }
 
     fn next(&mut self, index: usize, _now_ns: u64, out: &mut Vec<u8>) -> Option<Tag> {
-        let (turn, prefix) = (self.sent[index], &self.prefixes[index]);
+        let (sent, prefix) = (self.sent[index], &self.prefixes[index]);
         let (number, deletes, flags) = match self.kind {
-            NodesKind::Create => (turn, false, 0),
-            NodesKind::Delete(most) if turn >= most => return None,
-            NodesKind::Delete(_) => (turn, true, 0),
-            NodesKind::CreateDelete => (turn / 2, turn % 2 == 1, 0),
-            NodesKind::Ephemeral => (turn / 2, turn % 2 == 1, 1),
+            NodesKind::Create => (sent, false, 0),
+            NodesKind::Delete(limit) if sent >= limit => return None,
+            NodesKind::Delete(_) => (sent, true, 0),
+            NodesKind::CreateDelete => (sent / 2, sent % 2 == 1, 0),
+            NodesKind::Ephemeral => (sent / 2, sent % 2 == 1, 1),
         };
         if deletes {
             OpCode::DELETE.0.encode(out);
@@ -194,7 +194,7 @@ impl Workload for Nodes {
     }
 
     fn exhausted(&self) -> bool {
-        matches!(self.kind, NodesKind::Delete(most) if self.sent.iter().all(|sent| *sent >= most))
+        matches!(self.kind, NodesKind::Delete(limit) if self.sent.iter().all(|sent| *sent >= limit))
     }
 }
 
@@ -241,7 +241,7 @@ impl Workload for Fill {
         tag(0, first)
     }
 
-    fn hidden_error(&self, _tag: Tag, body: &[u8]) -> i32 {
+    fn body_error(&self, _tag: Tag, body: &[u8]) -> i32 {
         if self.batch == 1 { 0 } else { multi_error(body) }
     }
 
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_multi_is_seen_behind_its_ok_header() {
+    fn a_failed_multi_is_detected_despite_its_ok_header() {
         let mut body = Vec::new();
         for code in [0, -101, -2] {
             MultiHeader { op: -1, done: false, err: code }.encode(&mut body);

@@ -71,7 +71,7 @@ pub struct Arguments {
 
 impl Arguments {
     /// Parses a command line. As in zkCli.sh, unknown options are ignored.
-    pub fn parse(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub fn parse(tokens: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> Self {
         let variable = |name| variable(name).filter(|value| !value.is_empty());
         let mut found = Arguments {
             server: variable("OXKEEPER_SERVER").unwrap_or_else(|| SERVER.into()),
@@ -87,12 +87,12 @@ impl Arguments {
             command: Vec::new(),
             mistake: None,
         };
-        let mut words = words.into_iter();
-        while let Some(word) = words.next() {
+        let mut tokens = tokens.into_iter();
+        while let Some(token) = tokens.next() {
             // A long option may have its value after `=`.
-            let (name, inline) = match word.split_once('=').filter(|_| word.starts_with("--")) {
+            let (name, inline) = match token.split_once('=').filter(|_| token.starts_with("--")) {
                 Some((name, value)) => (name, Some(value.to_owned())),
-                None => (word.as_str(), None),
+                None => (token.as_str(), None),
             };
             let value = match name {
                 "-server"
@@ -102,11 +102,11 @@ impl Arguments {
                 | "-client-configuration"
                 | "--client-configuration"
                 | "--auth"
-                | "--format" => inline.or_else(|| words.next()),
+                | "--format" => inline.or_else(|| tokens.next()),
                 _ => Some(String::new()),
             };
             let Some(value) = value else {
-                found.mistake = Some(format!("Error: no argument found for option {word}"));
+                found.mistake = Some(format!("Error: no argument found for option {token}"));
                 return found;
             };
             match name {
@@ -121,11 +121,11 @@ impl Arguments {
                 "-r" => found.read_only = true,
                 "-waitforconnection" => found.wait = true,
                 "-q" => found.quiet = true,
-                _ if word.starts_with("-D") => found.properties.push(word[2..].to_owned()),
+                _ if token.starts_with("-D") => found.properties.push(token[2..].to_owned()),
                 "-h" | "--help" => found.help = true,
-                _ if word.starts_with('-') => {}
+                _ if token.starts_with('-') => {}
                 _ => {
-                    found.command = std::iter::once(word).chain(words).collect();
+                    found.command = std::iter::once(token).chain(tokens).collect();
                     break;
                 }
             }
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_without_its_value_is_said_and_the_rest_counts() {
+    fn a_missing_value_is_reported_and_other_options_still_apply() {
         let found = parse("-r -server");
         assert_eq!(found.mistake.as_deref(), Some("Error: no argument found for option -server"));
         assert!(found.read_only && found.server == "localhost:2181");
@@ -296,10 +296,10 @@ mod tests {
     }
 
     #[test]
-    fn flags_and_file_say_how_to_connect() {
-        let load = |words: &str, flags: &str| {
+    fn flags_and_file_configure_the_connection() {
+        let load = |tokens: &str, flags: &str| {
             let variable = |name: &str| (name == "CLIENT_JVMFLAGS").then(|| flags.to_owned());
-            Configuration::load(&parse(words), SystemProperties::collect([], "CLIENT_JVMFLAGS", variable).0)
+            Configuration::load(&parse(tokens), SystemProperties::collect([], "CLIENT_JVMFLAGS", variable).0)
         };
         let found = load("", "-Xmx256m -Dzookeeper.request.timeout=1500").unwrap();
         assert_eq!(found.request_timeout, Some(Duration::from_millis(1500)));

@@ -13,7 +13,7 @@ use rustyline::{Context, Helper};
 use std::time::Duration;
 
 /// How long completion waits for getChildren.
-const PATIENCE: Duration = Duration::from_millis(800);
+const TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The completer for the line editor.
 pub struct Completion {
@@ -62,11 +62,11 @@ fn paths(session: &Session, word: &str) -> Vec<String> {
         return Vec::new();
     }
     let server = session.server_path(parent);
-    let asked = session.wait(async {
+    let reply = session.wait(async {
         let client = session.client().await.ok()?;
-        tokio::time::timeout(PATIENCE, client.children(&server, false)).await.ok()?.ok()
+        tokio::time::timeout(TIMEOUT, client.children(&server, false)).await.ok()?.ok()
     });
-    let Ok(Some((mut names, _))) = asked else { return Vec::new() };
+    let Ok(Some((mut names, _))) = reply else { return Vec::new() };
     names.retain(|name| name.starts_with(prefix));
     sort(&mut names);
     names.iter().map(|name| child(parent, name)).collect()

@@ -2,8 +2,8 @@
 //! prints watch events; a mutex keeps them from splitting a result. Must not depend on any command.
 
 use super::error::Failure;
-use super::output::Datum;
-use super::session::Notice;
+use super::output::Output;
+use super::session::WatchedEvent;
 use super::text::Stream;
 use super::{json, text};
 use crate::commands::terminal::{self, TerminalSafe};
@@ -24,7 +24,7 @@ pub enum Format {
 }
 
 /// The maximum number of events queued for the `watch` command.
-const TAPPED_MAX: usize = 65_536;
+const REDIRECTED_EVENTS_MAX: usize = 65_536;
 
 struct Streams {
     out: TerminalSafe<BufWriter<Stdout>>,
@@ -32,7 +32,7 @@ struct Streams {
     /// Prints above the line that is being edited.
     printer: Option<Box<dyn ExternalPrinter + Send>>,
     /// If set, events are sent to this channel instead of being printed.
-    tap: Option<mpsc::Sender<Notice>>,
+    event_sink: Option<mpsc::Sender<WatchedEvent>>,
 }
 
 /// The streams of the shell.
@@ -48,7 +48,7 @@ pub struct Console {
 impl Console {
     /// Prints on this process's streams.
     pub fn new(format: Format, quiet: bool) -> Self {
-        let streams = Streams { out: terminal::stdout(), err: terminal::stderr(), printer: None, tap: None };
+        let streams = Streams { out: terminal::stdout(), err: terminal::stderr(), printer: None, event_sink: None };
         let quiet = quiet || format == Format::Json;
         Console { format, quiet, print_watches: AtomicBool::new(true), streams: Mutex::new(streams) }
     }
@@ -76,29 +76,29 @@ impl Console {
     }
 
     /// Prints a result in the selected format.
-    pub fn say(&self, datum: &Datum) -> Result<(), Failure> {
+    pub fn print(&self, output: &Output) -> Result<(), Failure> {
         match self.format {
             Format::Text => {
-                let (stream, text) = text::render(datum);
+                let (stream, text) = text::render(output);
                 match stream {
                     Stream::Out => self.streams().out.write_all(text.as_bytes())?,
-                    Stream::Err => self.complain(&text),
+                    Stream::Err => self.write_stderr(&text),
                 }
             }
-            Format::Json => match json::render(datum) {
+            Format::Json => match json::render(output) {
                 Some(object) => {
                     let mut streams = self.streams();
                     serde_json::to_writer(&mut streams.out, &object).map_err(io::Error::from)?;
                     streams.out.write_all(b"\n")?;
                 }
-                None => self.streams().out.write_all(text::render(datum).1.as_bytes())?,
+                None => self.streams().out.write_all(text::render(output).1.as_bytes())?,
             },
         }
         Ok(())
     }
 
     /// Prints a banner or a prompt, unless the console is quiet.
-    pub fn greet(&self, text: &str) {
+    pub fn print_banner(&self, text: &str) {
         if !self.quiet {
             let mut streams = self.streams();
             let _ = streams.out.write_all(text.as_bytes());
@@ -107,11 +107,11 @@ impl Console {
     }
 
     /// Flushes standard output, then prints a line on standard error.
-    pub fn remark(&self, line: &str) {
-        self.complain(&format!("{line}\n"));
+    pub fn print_diagnostic(&self, line: &str) {
+        self.write_stderr(&format!("{line}\n"));
     }
 
-    fn complain(&self, text: &str) {
+    fn write_stderr(&self, text: &str) {
         let mut streams = self.streams();
         let _ = streams.out.flush();
         let _ = streams.err.write_all(text.as_bytes());
@@ -123,11 +123,11 @@ impl Console {
             return;
         }
         match self.format {
-            Format::Json => self.remark(&json::failure(failure).to_string()),
+            Format::Json => self.print_diagnostic(&json::failure(failure).to_string()),
             Format::Text => {
-                self.remark(&failure.message());
-                if let Failure::Keeper { trouble: Some(trouble), .. } = failure {
-                    self.remark(trouble);
+                self.print_diagnostic(&failure.message());
+                if let Failure::Keeper { cause: Some(cause), .. } = failure {
+                    self.print_diagnostic(cause);
                 }
             }
         }
@@ -138,22 +138,22 @@ impl Console {
     }
 
     /// Prints a watch event or a session state change.
-    pub fn notice(&self, notice: &Notice) {
+    pub fn notice(&self, notice: &WatchedEvent) {
         let mut streams = self.streams();
-        let news = notice.kind == "None";
-        if let Some(tap) = &streams.tap {
+        let is_state_change = notice.kind == "None";
+        if let Some(event_sink) = &streams.event_sink {
             // If the queue is full, close it: a slow reader must see the end of the stream rather than a gap.
-            if tap.try_send(notice.clone()).is_err() {
-                streams.tap = None;
+            if event_sink.try_send(notice.clone()).is_err() {
+                streams.event_sink = None;
             }
             return;
         }
-        if !self.prints_watches() || (news && self.quiet) {
+        if !self.prints_watches() || (is_state_change && self.quiet) {
             return;
         }
         let text = match self.format {
-            Format::Text => text::render(&Datum::Notice(notice)).1,
-            Format::Json => match json::render(&Datum::Notice(notice)) {
+            Format::Text => text::render(&Output::WatchedEvent(notice)).1,
+            Format::Json => match json::render(&Output::WatchedEvent(notice)) {
                 Some(object) => format!("{object}\n"),
                 None => return,
             },
@@ -166,15 +166,15 @@ impl Console {
         };
     }
 
-    /// Hands events to a command instead of showing them, until [`Console::untap`].
-    pub fn tap(&self) -> mpsc::Receiver<Notice> {
-        let (sender, receiver) = mpsc::channel(TAPPED_MAX);
-        self.streams().tap = Some(sender);
+    /// Sends events to a command instead of printing them, until [`Console::restore_events`].
+    pub fn redirect_events(&self) -> mpsc::Receiver<WatchedEvent> {
+        let (sender, receiver) = mpsc::channel(REDIRECTED_EVENTS_MAX);
+        self.streams().event_sink = Some(sender);
         receiver
     }
 
     /// Shows events again.
-    pub fn untap(&self) {
-        self.streams().tap = None;
+    pub fn restore_events(&self) {
+        self.streams().event_sink = None;
     }
 }

@@ -12,10 +12,10 @@ pub enum Failure {
         /// The path of the request, if it has one.
         path: Option<String>,
         /// Why there is no connection.
-        trouble: Option<String>,
+        cause: Option<String>,
     },
     /// Any other error, such as invalid input, with its message.
-    Said(String),
+    Message(String),
     /// There is no such command.
     NoCommand(String),
     /// Ctrl-C.
@@ -27,7 +27,7 @@ pub enum Failure {
 impl Failure {
     /// The error `code` for a request on `path`.
     pub fn keeper(code: ErrorCode, path: Option<&str>) -> Self {
-        Failure::Keeper { code, path: path.map(str::to_owned), trouble: None }
+        Failure::Keeper { code, path: path.map(str::to_owned), cause: None }
     }
 
     /// The ZooKeeper error code, if there is one.
@@ -52,7 +52,7 @@ impl Failure {
     pub fn message(&self) -> String {
         match self {
             Failure::Keeper { code, path, .. } => keeper_message(*code, path.as_deref()),
-            Failure::Said(text) => text.clone(),
+            Failure::Message(text) => text.clone(),
             Failure::NoCommand(name) => format!("Command not found: Command not found {name}"),
             Failure::Interrupted => "Interrupted".into(),
             Failure::Output(error) => error.to_string(),
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_words_are_those_of_the_original() {
+    fn messages_match_the_java_client() {
         let rows = [
             (ErrorCode::NO_NODE, Some("/a"), "Node does not exist: /a"),
             (ErrorCode::INVALID_ACL, None, "Acl is not valid : null"),

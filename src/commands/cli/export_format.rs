@@ -129,7 +129,7 @@ impl Document {
         let mut nodes = Vec::with_capacity(raw.nodes.len());
         for entry in raw.nodes {
             let shown = if entry.path.is_empty() { "the subtree root".to_owned() } else { entry.path.clone() };
-            let entry = judge(entry).map_err(|why| format!("{shown}: {why}"))?;
+            let entry = validate(entry).map_err(|why| format!("{shown}: {why}"))?;
             if let Some((parent, _)) = entry.path.rsplit_once('/')
                 && !seen.contains(parent)
             {
@@ -144,7 +144,7 @@ impl Document {
     }
 }
 
-fn judge(raw: RawEntry) -> Result<Entry, String> {
+fn validate(raw: RawEntry) -> Result<Entry, String> {
     if !raw.path.is_empty() {
         check(&raw.path, false)?;
     }
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn entries_round_trip() {
         let open = Acl::open_unsafe();
         let entries = [
             Entry { path: String::new(), kind: Kind::Persistent, acl: open.clone(), data: None },
@@ -266,7 +266,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_end_in_an_answer(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_cause_no_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = Document::read(&bytes[..]);
         }
     }

@@ -10,34 +10,34 @@ use std::time::Duration;
 /// Printed for invalid arguments.
 const USAGE: &str = "Usage: oxkeeper 4lw <host> <port> <command> [secure: true|false]";
 /// The connect, read and write timeout, as in `FourLetterWordMain`.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The response is cut off here. The limit allows for a dump of very many watches.
-const ANSWER_MAX: u64 = 1 << 30;
+const RESPONSE_BYTES_MAX: u64 = 1 << 30;
 
 /// Runs the command and returns its exit code. `variable` looks up an environment variable.
-pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
-    let words: Vec<_> = words.into_iter().collect();
-    let complain = |what: &str, code| {
+pub fn run(arguments: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
+    let arguments: Vec<_> = arguments.into_iter().collect();
+    let fail = |what: &str, code| {
         let _ = writeln!(std::io::stderr(), "{what}");
         code
     };
-    let (host, port, word, secure) = match words.as_slice() {
+    let (host, port, word, secure) = match arguments.as_slice() {
         [host, port, word] => (host, port, word, "false"),
         [host, port, word, secure] if secure == "true" || secure == "false" => (host, port, word, secure.as_str()),
-        _ => return complain(USAGE, 2),
+        _ => return fail(USAGE, 2),
     };
-    let Ok(port) = port.parse() else { return complain(&format!("{port} is not a valid port number"), 2) };
+    let Ok(port) = port.parse() else { return fail(&format!("{port} is not a valid port number"), 2) };
     let tls = match secure {
         "true" => match Dialler::of(&properties(variable)) {
             Ok(tls) => Some(tls.for_words()),
-            Err(why) => return complain(&why, 2),
+            Err(why) => return fail(&why, 2),
         },
         _ => None,
     };
     let mut out = crate::commands::terminal::stdout();
-    match ask(host, port, word, tls.as_ref()).and_then(|answer| out.write_all(&answer)).and_then(|()| out.flush()) {
+    match ask(host, port, word, tls.as_ref()).and_then(|response| out.write_all(&response)).and_then(|()| out.flush()) {
         Ok(()) => 0,
-        Err(error) => complain(&format!("{host}:{port}: {error}"), 1),
+        Err(error) => fail(&format!("{host}:{port}: {error}"), 1),
     }
 }
 
@@ -52,28 +52,30 @@ pub fn ask(host: &str, port: u16, word: &str, tls: Option<&Dialler>) -> std::io:
     let tls = tls.map(|tls| tls.to(host));
     let mut last = std::io::Error::other("the host name resolves to no address");
     for address in (host, port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, PATIENCE).and_then(|stream| patient(stream, word, tls.as_ref())) {
-            Ok(answer) => return Ok(answer),
+        match TcpStream::connect_timeout(&address, TIMEOUT)
+            .and_then(|stream| exchange_with_timeout(stream, word, tls.as_ref()))
+        {
+            Ok(response) => return Ok(response),
             Err(error) => last = error,
         }
     }
     Err(last)
 }
 
-fn patient(stream: TcpStream, word: &str, tls: Option<&Dialler>) -> std::io::Result<Vec<u8>> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn exchange_with_timeout(stream: TcpStream, word: &str, tls: Option<&Dialler>) -> std::io::Result<Vec<u8>> {
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     match tls {
-        None => converse(stream, word),
-        Some(tls) => converse(tls.lock_blocking(stream)?, word),
+        None => exchange(stream, word),
+        Some(tls) => exchange(tls.lock_blocking(stream)?, word),
     }
 }
 
-fn converse(mut stream: impl Read + Write, word: &str) -> std::io::Result<Vec<u8>> {
+fn exchange(mut stream: impl Read + Write, word: &str) -> std::io::Result<Vec<u8>> {
     stream.write_all(word.as_bytes())?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_MAX).read_to_end(&mut answer)?;
-    Ok(answer)
+    let mut response = Vec::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response)?;
+    Ok(response)
 }
 
 #[cfg(test)]
@@ -84,7 +86,7 @@ mod tests {
     fn a_word_is_sent_and_the_answer_is_read_to_its_end() {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = server.local_addr().unwrap().port();
-        let told = std::thread::spawn(move || {
+        let received = std::thread::spawn(move || {
             let (mut stream, _) = server.accept().unwrap();
             let mut word = [0; 4];
             stream.read_exact(&mut word).unwrap();
@@ -93,7 +95,7 @@ mod tests {
         });
         // zoo.cfg puts IPv6 addresses in brackets. The test uses IPv4, because not every machine has IPv6.
         assert_eq!(ask("[127.0.0.1]", port, "srvr", None).unwrap(), b"Mode: standalone\n");
-        assert_eq!(&told.join().unwrap(), b"srvr");
+        assert_eq!(&received.join().unwrap(), b"srvr");
         assert_eq!(run(["127.0.0.1".to_owned()], |_| None), 2);
     }
 }

@@ -2,7 +2,7 @@
 //! hexadecimal strings, because many JSON parsers lose precision above 2^53. `text` is the other renderer.
 
 use super::error::Failure;
-use super::output::Datum;
+use super::output::Output;
 use super::quota::Limits;
 use super::text::permissions;
 use crate::wire::proto::acl::Acl;
@@ -12,71 +12,71 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 /// Renders a result as an object. Returns `None` for part of an export file, which is JSON already.
-pub fn render(datum: &Datum) -> Option<Value> {
-    Some(match datum {
-        Datum::Created { path } => json!({"path": path, "created": true}),
-        Datum::Done { path, stat: done } => with_stat(json!({"path": path, "done": true}), *done),
-        Datum::TreeDeleted { path, whole } => json!({"path": path, "done": whole}),
-        Datum::Children { path, names, stat: of } => with_stat(json!({"path": path, "children": names}), *of),
-        Datum::Path { path } => json!({"path": path}),
-        Datum::Data { path, data: bytes, stat: of, .. } => {
+pub fn render(output: &Output) -> Option<Value> {
+    Some(match output {
+        Output::Created { path } => json!({"path": path, "created": true}),
+        Output::Done { path, stat: done } => with_stat(json!({"path": path, "done": true}), *done),
+        Output::TreeDeleted { path, whole } => json!({"path": path, "done": whole}),
+        Output::Children { path, names, stat: of } => with_stat(json!({"path": path, "children": names}), *of),
+        Output::Path { path } => json!({"path": path}),
+        Output::Data { path, data: bytes, stat: of, .. } => {
             let mut object = Map::from_iter([("path".to_owned(), json!(path))]);
             data(&mut object, *bytes);
             with_stat(Value::Object(object), *of)
         }
-        Datum::Stat { path, stat: of } => with_stat(json!({"path": path}), Some(of)),
-        Datum::Acl { path, acl: list, stat: of } => with_stat(json!({"path": path, "acl": acl(list)}), *of),
-        Datum::AclRefused { message } => json!({"message": message}),
-        Datum::Count { path, count } => json!({"path": path, "count": count}),
-        Datum::Ephemerals { paths } => json!({"ephemerals": paths}),
-        Datum::Quota { path, limits, usage } => {
+        Output::Stat { path, stat: of } => with_stat(json!({"path": path}), Some(of)),
+        Output::Acl { path, acl: list, stat: of } => with_stat(json!({"path": path, "acl": acl(list)}), *of),
+        Output::AclRefused { message } => json!({"message": message}),
+        Output::Count { path, count } => json!({"path": path, "count": count}),
+        Output::Ephemerals { paths } => json!({"ephemerals": paths}),
+        Output::Quota { path, limits, usage } => {
             json!({"path": path, "limits": numbers(limits), "usage": numbers(usage)})
         }
-        Datum::Identities { identities } => {
+        Output::Identities { identities } => {
             let each = identities.iter().map(|(scheme, user)| json!({"scheme": scheme, "user": user}));
             json!({"identities": each.collect::<Vec<_>>()})
         }
-        Datum::Configuration { text, stat: of, .. } => with_stat(json!({"configuration": text}), *of),
-        Datum::Synced { code } => json!({"done": *code == 0, "code": code}),
-        Datum::Version { text } => json!({"version": text, "oxkeeper": env!("CARGO_PKG_VERSION")}),
-        Datum::Notice(notice) => {
+        Output::Configuration { text, stat: of, .. } => with_stat(json!({"configuration": text}), *of),
+        Output::Synced { code } => json!({"done": *code == 0, "code": code}),
+        Output::Version { text } => json!({"version": text, "oxkeeper": env!("CARGO_PKG_VERSION")}),
+        Output::WatchedEvent(notice) => {
             let zxid = (notice.zxid >= 0).then(|| hex(notice.zxid));
             json!({"state": notice.state, "event": notice.kind, "path": notice.path, "zxid": zxid})
         }
-        Datum::Branch { path, depth, seen, .. } => match seen {
+        Output::Branch { path, depth, seen, .. } => match seen {
             Ok((of, kind)) => with_stat(json!({"path": path, "depth": depth, "kind": kind.name()}), Some(of)),
             Err(why) => json!({"path": path, "depth": depth, "message": why.message()}),
         },
-        Datum::TreeSize { nodes, bytes } => json!({"nodes": nodes, "bytes": bytes}),
-        Datum::Found { path, stat: of, kind } => with_stat(json!({"path": path, "kind": kind.name()}), Some(of)),
-        Datum::Seen { unix_ms, notice } => {
-            let mut object = render(&Datum::Notice(notice))?;
+        Output::TreeSize { nodes, bytes } => json!({"nodes": nodes, "bytes": bytes}),
+        Output::Found { path, stat: of, kind } => with_stat(json!({"path": path, "kind": kind.name()}), Some(of)),
+        Output::Seen { unix_ms, notice } => {
+            let mut object = render(&Output::WatchedEvent(notice))?;
             if let Value::Object(object) = &mut object {
                 object.insert("time".into(), json!(unix_ms));
             }
             object
         }
-        Datum::Imported { path, created, overwritten, kept, ephemeral, dry } => json!({
+        Output::Imported { path, created, overwritten, kept, ephemeral, dry } => json!({
             "path": path, "created": created, "overwritten": overwritten, "kept": kept, "ephemeral": ephemeral, "dry": dry,
         }),
-        Datum::Usage(usage) => {
+        Output::Usage(usage) => {
             json!({"path": usage.path, "nodes": usage.nodes, "bytes": usage.bytes, "dataBytes": usage.data_bytes})
         }
-        Datum::Difference { left, right, fields } => json!({"left": left, "right": right, "differs": fields}),
-        Datum::Document(_) => return None,
-        Datum::Line(line) => json!({"text": line}),
+        Output::Difference { left, right, fields } => json!({"left": left, "right": right, "differs": fields}),
+        Output::Document(_) => return None,
+        Output::Line(line) => json!({"text": line}),
     })
 }
 
 /// A failure as an object.
 pub fn failure(failure: &Failure) -> Value {
     match failure {
-        Failure::Keeper { code, path, trouble } => json!({
+        Failure::Keeper { code, path, cause } => json!({
             "error": code.name().unwrap_or("Unknown"),
             "code": code.0,
             "path": path,
             "message": failure.message(),
-            "cause": trouble,
+            "cause": cause,
         }),
         _ => json!({"error": "Command", "message": failure.message()}),
     }
@@ -139,14 +139,14 @@ mod tests {
 
     #[test]
     fn data_is_text_where_it_can_be() {
-        let rendered = |bytes| render(&Datum::Data { path: "/a", data: bytes, form: Form::Plain, stat: None });
+        let rendered = |bytes| render(&Output::Data { path: "/a", data: bytes, form: Form::Plain, stat: None });
         assert_eq!(rendered(Some(b"x")), Some(json!({"path": "/a", "data": "x"})));
         assert_eq!(rendered(Some(&[0xff])), Some(json!({"path": "/a", "base64": "/w=="})));
         assert_eq!(rendered(None), Some(json!({"path": "/a", "data": null})));
     }
 
     #[test]
-    fn failures_have_the_code_and_the_words() {
+    fn failures_have_the_code_and_the_message() {
         let object = failure(&Failure::keeper(crate::wire::proto::ErrorCode::NO_NODE, Some("/a")));
         assert_eq!(object["error"], "NoNode");
         assert_eq!(object["code"], -101);

@@ -39,8 +39,8 @@ pub(crate) use text::permissions;
 const INVALID_INVOCATION: u8 = 2;
 
 /// Runs the shell and returns its exit code. `variable` looks up an environment variable.
-pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
-    let arguments = Arguments::parse(words, &variable);
+pub fn run(args: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
+    let arguments = Arguments::parse(args, &variable);
     let mut err = std::io::stderr();
     if arguments.help {
         return std::io::stdout().write_all(HELP.as_bytes()).map_or(1, |()| 0);
@@ -59,8 +59,8 @@ pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> O
         Ok(shell) => shell.run(),
         Err(failure) => {
             let _ = writeln!(err, "{}", failure.message());
-            if let Failure::Keeper { trouble: Some(trouble), .. } = &failure {
-                let _ = writeln!(err, "{trouble}");
+            if let Failure::Keeper { cause: Some(cause), .. } = &failure {
+                let _ = writeln!(err, "{cause}");
             }
             failure.exit_code()
         }

@@ -26,7 +26,7 @@ pub const fn valued(name: &'static str, text: &'static str) -> Opt {
 
 /// How many different options of a command may be given (`OptionGroup`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Together {
+pub enum Combination {
     Any,
     AtMostOne,
     One,
@@ -36,7 +36,7 @@ pub enum Together {
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
     pub all: &'static [Opt],
-    pub together: Together,
+    pub combination: Combination,
 }
 
 /// A parsed command line.
@@ -44,7 +44,7 @@ pub struct Options {
 pub struct Parsed {
     given: Vec<(&'static str, Option<String>)>,
     /// The positional arguments, starting with the command name.
-    pub words: Vec<String>,
+    pub positionals: Vec<String>,
 }
 
 impl Parsed {
@@ -60,12 +60,12 @@ impl Parsed {
 
     /// The first positional argument after the command name.
     pub fn path(&self) -> &str {
-        self.word(1).unwrap_or_default()
+        self.positional(1).unwrap_or_default()
     }
 
     /// A positional argument. Index 0 is the command name.
-    pub fn word(&self, at: usize) -> Option<&str> {
-        self.words.get(at).map(String::as_str)
+    pub fn positional(&self, at: usize) -> Option<&str> {
+        self.positionals.get(at).map(String::as_str)
     }
 }
 
@@ -75,7 +75,7 @@ impl Options {
 
     /// Options that may be combined freely.
     pub const fn any(all: &'static [Opt]) -> Self {
-        Options { all, together: Together::Any }
+        Options { all, combination: Combination::Any }
     }
 
     fn find(&self, name: &str) -> Option<&'static Opt> {
@@ -83,21 +83,21 @@ impl Options {
     }
 
     /// Separates options from positional arguments. Errors have the messages of commons-cli.
-    pub fn parse(&self, words: &[String]) -> Result<Parsed, String> {
+    pub fn parse(&self, tokens: &[String]) -> Result<Parsed, String> {
         let mut parser = Parser { options: self, parsed: Parsed::default(), open: None };
         let mut plain = false;
-        for word in words {
+        for token in tokens {
             match () {
-                () if plain => parser.parsed.words.push(word.clone()),
-                () if word == "--" => plain = true,
-                () if parser.open.is_some() && !self.is_option(word) => parser.fill(word),
-                () if word.starts_with("--") => return Err(unrecognized(word)),
-                () if word.starts_with('-') && word != "-" => parser.option(word)?,
-                () => parser.parsed.words.push(word.clone()),
+                () if plain => parser.parsed.positionals.push(token.clone()),
+                () if token == "--" => plain = true,
+                () if parser.open.is_some() && !self.is_option(token) => parser.fill(token),
+                () if token.starts_with("--") => return Err(unrecognized(token)),
+                () if token.starts_with('-') && token != "-" => parser.option(token)?,
+                () => parser.parsed.positionals.push(token.clone()),
             }
         }
         parser.expect_no_value()?;
-        if self.together == Together::One && parser.parsed.given.is_empty() {
+        if self.combination == Combination::One && parser.parsed.given.is_empty() {
             return Err(missing(self.all));
         }
         Ok(parser.parsed)
@@ -105,8 +105,8 @@ impl Options {
 
     /// Whether a token counts as an option where a value is expected. A negative number does not, because no option is
     /// a digit.
-    fn is_option(&self, word: &str) -> bool {
-        let Some(name) = word.strip_prefix('-').filter(|name| !name.is_empty()) else { return false };
+    fn is_option(&self, token: &str) -> bool {
+        let Some(name) = token.strip_prefix('-').filter(|name| !name.is_empty()) else { return false };
         let name = name.split_once('=').map_or(name, |(name, _)| name);
         self.find(name).is_some()
             || name.chars().next().is_some_and(|first| self.find(first.encode_utf8(&mut [0; 4])).is_some())
@@ -134,8 +134,8 @@ struct Parser<'o> {
 
 impl Parser<'_> {
     /// Parses a token that begins with a dash: one option, combined flags, or an option with its value.
-    fn option(&mut self, word: &str) -> Result<(), String> {
-        let name = &word[1..];
+    fn option(&mut self, token: &str) -> Result<(), String> {
+        let name = &token[1..];
         if let Some((name, value)) = name.split_once('=') {
             return match self.options.find(name).filter(|option| option.valued && name.chars().count() == 1) {
                 Some(option) => {
@@ -143,14 +143,14 @@ impl Parser<'_> {
                     self.fill(value);
                     Ok(())
                 }
-                None => Err(unrecognized(word)),
+                None => Err(unrecognized(token)),
             };
         }
         if let Some(option) = self.options.find(name) {
             return self.take(option);
         }
         for (at, letter) in name.char_indices() {
-            let option = self.options.find(letter.encode_utf8(&mut [0; 4])).ok_or_else(|| unrecognized(word))?;
+            let option = self.options.find(letter.encode_utf8(&mut [0; 4])).ok_or_else(|| unrecognized(token))?;
             self.take(option)?;
             let rest = &name[at + letter.len_utf8()..];
             if option.valued && !rest.is_empty() {
@@ -164,7 +164,7 @@ impl Parser<'_> {
     fn take(&mut self, option: &'static Opt) -> Result<(), String> {
         self.expect_no_value()?;
         let other = self.parsed.given.iter().map(|(name, _)| *name).find(|name| *name != option.name);
-        if let Some(other) = other.filter(|_| self.options.together != Together::Any) {
+        if let Some(other) = other.filter(|_| self.options.combination != Combination::Any) {
             return Err(format!(
                 "org.apache.commons.cli.AlreadySelectedException: The option '{}' was specified but an option from \
                  this group has already been selected: '{other}'",
@@ -196,8 +196,8 @@ impl Parser<'_> {
     }
 }
 
-fn unrecognized(word: &str) -> String {
-    format!("org.apache.commons.cli.UnrecognizedOptionException: Unrecognized option: {word}")
+fn unrecognized(token: &str) -> String {
+    format!("org.apache.commons.cli.UnrecognizedOptionException: Unrecognized option: {token}")
 }
 
 fn missing(options: &[Opt]) -> String {
@@ -211,22 +211,23 @@ mod tests {
     use proptest::prelude::*;
 
     const GET: Options = Options::any(&[flag("s", "stat"), flag("w", "watch"), valued("v", "version")]);
-    const QUOTA: Options = Options { all: &[valued("n", "num"), valued("N", "hard num")], together: Together::One };
+    const QUOTA: Options =
+        Options { all: &[valued("n", "num"), valued("N", "hard num")], combination: Combination::One };
     const RECONFIG: Options = Options::any(&[valued("file", "f"), valued("add", "a"), flag("s", "stat")]);
 
     fn parse(options: &Options, line: &str) -> Result<String, String> {
-        let words = super::super::tokenize::split(line);
-        let parsed = options.parse(&words)?;
+        let tokens = super::super::tokenize::split(line);
+        let parsed = options.parse(&tokens)?;
         let given = parsed.given.iter().map(|(name, value)| match value {
             Some(value) => format!("{name}={value}"),
             None => (*name).to_owned(),
         });
-        Ok(format!("{} | {}", given.collect::<Vec<_>>().join(" "), parsed.words.join(" ")))
+        Ok(format!("{} | {}", given.collect::<Vec<_>>().join(" "), parsed.positionals.join(" ")))
     }
 
     /// The expected results were recorded from commons-cli 1.5.
     #[test]
-    fn options_stand_anywhere_together_and_with_their_values() {
+    fn options_may_be_anywhere_combined_or_joined_with_values() {
         let rows = [
             ("get /a", " | get /a"),
             ("get -s /a", "s | get /a"),
@@ -250,7 +251,7 @@ mod tests {
 
     /// The expected messages were recorded from commons-cli 1.5.
     #[test]
-    fn mistakes_have_the_words_of_the_original() {
+    fn error_messages_match_commons_cli() {
         let p = "org.apache.commons.cli.";
         let rows = [
             (GET, "get -q /a", "UnrecognizedOptionException: Unrecognized option: -q"),
@@ -280,10 +281,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_words_end_in_an_answer(words in proptest::collection::vec("[-svqé=\"1 ]{0,5}", 0..6)) {
-            let _ = GET.parse(&words);
-            let _ = QUOTA.parse(&words);
-            let _ = RECONFIG.parse(&words);
+        fn arbitrary_tokens_cause_no_panic(tokens in proptest::collection::vec("[-svqé=\"1 ]{0,5}", 0..6)) {
+            let _ = GET.parse(&tokens);
+            let _ = QUOTA.parse(&tokens);
+            let _ = RECONFIG.parse(&tokens);
         }
     }
 }

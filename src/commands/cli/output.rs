@@ -2,7 +2,7 @@
 
 use super::error::Failure;
 use super::quota::Limits;
-use super::session::Notice;
+use super::session::WatchedEvent;
 use super::znode_type::Kind;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::Stat;
@@ -33,7 +33,7 @@ pub struct Usage {
 
 /// One item of a command's output. An optional `stat` is present if the user gave `-s`.
 #[derive(Debug)]
-pub enum Datum<'a> {
+pub enum Output<'a> {
     /// A node was created.
     Created {
         /// The actual path, including any sequence number.
@@ -106,7 +106,7 @@ pub enum Datum<'a> {
     /// The version of this program.
     Version { text: &'a str },
     /// A watch event or a session state change.
-    Notice(&'a Notice),
+    WatchedEvent(&'a WatchedEvent),
     /// One line of `tree`.
     Branch {
         /// The tree lines before the name.
@@ -131,7 +131,7 @@ pub enum Datum<'a> {
     Seen {
         /// The time of arrival, in ms since the Unix epoch.
         unix_ms: i64,
-        notice: &'a Notice,
+        notice: &'a WatchedEvent,
     },
     /// The summary of `import` or `cp`.
     Imported {

@@ -3,10 +3,10 @@
 
 /// Validates a path. The path of a sequential znode is validated with a digit appended.
 pub fn check(path: &str, sequential: bool) -> Result<(), String> {
-    if sequential { judge(&format!("{path}1")) } else { judge(path) }
+    if sequential { validate(&format!("{path}1")) } else { validate(path) }
 }
 
-fn judge(path: &str) -> Result<(), String> {
+fn validate(path: &str) -> Result<(), String> {
     if path.is_empty() {
         return Err("Path length must be > 0".into());
     }
@@ -58,7 +58,7 @@ mod tests {
 
     /// The expected messages were recorded from the Java client.
     #[test]
-    fn the_words_are_those_of_the_original() {
+    fn messages_match_the_java_client() {
         let rows = [
             ("", "Path length must be > 0"),
             ("a", "Path must start with / character"),

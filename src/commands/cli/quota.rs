@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_that_of_the_original() {
+    fn the_text_matches_stats_track() {
         let mut limits = Limits::unset();
         limits.set(COUNT, 5);
         assert_eq!(limits.to_string(), "count=5,bytes=-1=;byteHardLimit=-1;countHardLimit=-1");

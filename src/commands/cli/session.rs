@@ -60,7 +60,7 @@ impl State {
 
 /// A watch event or a session state change (`WatchedEvent`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Notice {
+pub struct WatchedEvent {
     /// `SyncConnected`, `Disconnected`, ...
     pub state: &'static str,
     /// `None`, `NodeCreated`, ...
@@ -72,7 +72,7 @@ pub struct Notice {
 }
 
 /// The callback for events (`Watcher`).
-pub type Listener = Box<dyn Fn(&Notice) + Send + Sync>;
+pub type Listener = Box<dyn Fn(&WatchedEvent) + Send + Sync>;
 
 /// The settings of a session.
 pub struct Settings {
@@ -96,23 +96,23 @@ pub struct Settings {
 
 /// The current state and connection of a session.
 #[derive(Debug)]
-struct Life {
+struct Status {
     state: State,
     client: Option<Client>,
     /// The number of rounds over all servers in which none was reachable. A waiting request fails after one more.
     failed_rounds: u64,
-    trouble: Option<String>,
+    cause: Option<String>,
 }
 
 struct Shared {
     settings: Settings,
-    life: watch::Sender<Life>,
+    status: watch::Sender<Status>,
     watches: Mutex<Watches>,
     identities: Mutex<Vec<(String, Option<Vec<u8>>)>>,
     /// The tasks that wait for the replies to auth requests.
-    judged: Mutex<Vec<JoinHandle<()>>>,
+    pending_auth: Mutex<Vec<JoinHandle<()>>>,
     /// The last state reported to the listener, to suppress duplicates.
-    told: Mutex<&'static str>,
+    reported_state: Mutex<&'static str>,
     listener: Listener,
 }
 
@@ -131,24 +131,24 @@ pub fn runtime() -> std::io::Result<Arc<Runtime>> {
 impl Session {
     /// Starts connecting in the background. A notification on `interrupts` aborts a blocking call.
     pub fn open(runtime: &Arc<Runtime>, settings: Settings, interrupts: &Arc<Notify>, listener: Listener) -> Self {
-        let life = Life { state: State::Connecting, client: None, failed_rounds: 0, trouble: None };
+        let status = Status { state: State::Connecting, client: None, failed_rounds: 0, cause: None };
         let identities =
             settings.identities.iter().map(|(scheme, auth)| (scheme.clone(), Some(auth.clone().into_bytes())));
         let shared = Arc::new(Shared {
             identities: Mutex::new(identities.collect()),
             settings,
-            life: watch::Sender::new(life),
+            status: watch::Sender::new(status),
             watches: Mutex::default(),
-            judged: Mutex::default(),
-            told: Mutex::new("Disconnected"),
+            pending_auth: Mutex::default(),
+            reported_state: Mutex::new("Disconnected"),
             listener,
         });
-        runtime.spawn(shared.clone().keep());
+        runtime.spawn(shared.clone().keep_connected());
         Session { shared, runtime: runtime.clone(), interrupts: interrupts.clone() }
     }
 
     pub fn state(&self) -> State {
-        self.shared.life.borrow().state
+        self.shared.status.borrow().state
     }
 
     /// The registered watches.
@@ -157,9 +157,9 @@ impl Session {
     }
 
     /// Reports an event that the client generates itself, such as the removal of a watch.
-    pub fn tell(&self, kind: &'static str, path: &str) {
-        let state = *locked(&self.shared.told);
-        (self.shared.listener)(&Notice { state, kind, path: Some(path.to_owned()), zxid: -1 });
+    pub fn emit_event(&self, kind: &'static str, path: &str) {
+        let state = *locked(&self.shared.reported_state);
+        (self.shared.listener)(&WatchedEvent { state, kind, path: Some(path.to_owned()), zxid: -1 });
     }
 
     /// Prepends the chroot to a path.
@@ -168,25 +168,26 @@ impl Session {
     }
 
     /// Strips the chroot from a path that the server returned.
-    pub fn own_path(&self, path: &str) -> String {
-        self.shared.own_path(path)
+    pub fn client_path(&self, path: &str) -> String {
+        self.shared.client_path(path)
     }
 
     /// Waits until the session is connected. Returns false on a timeout, or if the session has ended.
-    pub fn wait_connected(&self, most: Duration) -> bool {
-        let mut life = self.shared.life.subscribe();
+    pub fn wait_connected(&self, limit: Duration) -> bool {
+        let mut status = self.shared.status.subscribe();
         let connected =
-            async { life.wait_for(|life| life.state.is_connected() || !life.state.is_alive()).await.map(drop) };
-        let _ = self.wait(async { timeout(most, connected).await });
+            async { status.wait_for(|status| status.state.is_connected() || !status.state.is_alive()).await.map(drop) };
+        let _ = self.wait(async { timeout(limit, connected).await });
         self.state().is_connected()
     }
 
     /// Waits until the session is connected or every server was tried once.
-    pub fn wait_first_round(&self, most: Duration) {
-        let mut life = self.shared.life.subscribe();
-        let tried =
-            async { life.wait_for(|life| life.state != State::Connecting || life.failed_rounds > 0).await.map(drop) };
-        let _ = self.wait(async { timeout(most, tried).await });
+    pub fn wait_first_round(&self, limit: Duration) {
+        let mut status = self.shared.status.subscribe();
+        let tried = async {
+            status.wait_for(|status| status.state != State::Connecting || status.failed_rounds > 0).await.map(drop)
+        };
+        let _ = self.wait(async { timeout(limit, tried).await });
     }
 
     /// Blocks on `work`. In an interactive shell, Ctrl-C aborts it.
@@ -202,12 +203,12 @@ impl Session {
 
     /// Waits for a connection. Fails if the session has ended, or after a round in which no server was reachable.
     pub async fn client(&self) -> Result<Client, Failure> {
-        let mut life = self.shared.life.subscribe();
-        let failed_before = life.borrow().failed_rounds;
+        let mut status = self.shared.status.subscribe();
+        let failed_before = status.borrow().failed_rounds;
         loop {
             {
-                let now = life.borrow_and_update();
-                let failure = |code| Failure::Keeper { code, path: None, trouble: now.trouble.clone() };
+                let now = status.borrow_and_update();
+                let failure = |code| Failure::Keeper { code, path: None, cause: now.cause.clone() };
                 match (now.state, &now.client) {
                     (State::AuthFailed, _) => return Err(failure(ErrorCode::AUTH_FAILED)),
                     (State::Closed, _) => return Err(failure(ErrorCode::SESSION_EXPIRED)),
@@ -216,24 +217,24 @@ impl Session {
                     _ => {}
                 }
             }
-            if life.changed().await.is_err() {
+            if status.changed().await.is_err() {
                 return Err(Failure::keeper(ErrorCode::CONNECTION_LOSS, None));
             }
         }
     }
 
     /// Sends a request and waits for the reply. `path` is only used in the error.
-    pub fn ask<T>(
+    pub fn request<T>(
         &self,
         path: Option<&str>,
-        question: impl AsyncFnOnce(&Client) -> Result<T, Error>,
+        operation: impl AsyncFnOnce(&Client) -> Result<T, Error>,
     ) -> Result<T, Failure> {
         let work = async {
             let client = self.client().await?;
-            question(&client).await.map_err(|error| failure(error, None))
+            operation(&client).await.map_err(|error| failure(error, None))
         };
         let limit = self.shared.settings.request_timeout;
-        let answer = self.wait(async {
+        let result = self.wait(async {
             match limit {
                 Some(limit) => {
                     timeout(limit, work).await.unwrap_or(Err(Failure::keeper(ErrorCode::REQUEST_TIMEOUT, None)))
@@ -241,7 +242,7 @@ impl Session {
                 None => work.await,
             }
         })?;
-        answer.map_err(|failure| about(failure, path))
+        result.map_err(|failure| with_path(failure, path))
     }
 
     /// The runtime, for spawning concurrent requests.
@@ -255,28 +256,28 @@ impl Session {
             return Ok(());
         }
         locked(&self.shared.identities).push((scheme.to_owned(), auth.clone()));
-        let client = self.shared.life.borrow().client.clone();
+        let client = self.shared.status.borrow().client.clone();
         // Without a connection, the credentials are sent after the next handshake.
         let Some(client) = client else { return Ok(()) };
         let shared = self.shared.clone();
         // Send before returning, so that the next request is authenticated.
         let Ok(pending) = self.wait(async { client.send_auth(scheme, auth.as_deref()).await })? else { return Ok(()) };
-        let judged = self.runtime.spawn(async move { shared.judge(pending).await });
-        locked(&self.shared.judged).push(judged);
+        let pending_auth = self.runtime.spawn(async move { shared.await_auth(pending).await });
+        locked(&self.shared.pending_auth).push(pending_auth);
         Ok(())
     }
 
     /// Ends the session, and its ephemeral nodes with it.
     pub fn close(&self) {
-        let client = self.shared.life.borrow().client.clone();
+        let client = self.shared.status.borrow().client.clone();
         if !self.state().is_alive() {
             return;
         }
-        self.shared.become_state(State::Closed, None);
+        self.shared.set_state(State::Closed, None);
         if let Some(client) = client {
             let _ = self.runtime.block_on(async { timeout(CLOSE_MAX, client.close()).await });
         }
-        self.shared.tell_state("Closed");
+        self.shared.report_state("Closed");
     }
 }
 
@@ -287,22 +288,20 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Converts a client error to the failure of a command.
 pub fn failure(error: Error, path: Option<&str>) -> Failure {
-    let (code, trouble) = match error {
+    let (code, cause) = match error {
         Error::Server(code) => (code, None),
         Error::SessionRefused => (ErrorCode::SESSION_EXPIRED, None),
         Error::Malformed(error) => (ErrorCode::MARSHALLING_ERROR, Some(error.to_string())),
         Error::Io(error) => (ErrorCode::CONNECTION_LOSS, Some(error.to_string())),
         Error::Closed => (ErrorCode::CONNECTION_LOSS, None),
     };
-    Failure::Keeper { code, path: path.map(str::to_owned), trouble }
+    Failure::Keeper { code, path: path.map(str::to_owned), cause }
 }
 
 /// Adds `path` to a ZooKeeper error that has none.
-fn about(failure: Failure, path: Option<&str>) -> Failure {
+fn with_path(failure: Failure, path: Option<&str>) -> Failure {
     match failure {
-        Failure::Keeper { code, path: None, trouble } => {
-            Failure::Keeper { code, path: path.map(str::to_owned), trouble }
-        }
+        Failure::Keeper { code, path: None, cause } => Failure::Keeper { code, path: path.map(str::to_owned), cause },
         other => other,
     }
 }
@@ -316,7 +315,7 @@ impl Shared {
     }
 
     /// `SendThread.stripChroot`.
-    fn own_path(&self, path: &str) -> String {
+    fn client_path(&self, path: &str) -> String {
         match path.strip_prefix(self.settings.chroot.as_str()) {
             Some("") => "/".to_owned(),
             Some(rest) if rest.starts_with('/') => rest.to_owned(),
@@ -324,37 +323,37 @@ impl Shared {
         }
     }
 
-    fn become_state(&self, state: State, client: Option<Client>) {
-        self.life.send_modify(|life| {
+    fn set_state(&self, state: State, client: Option<Client>) {
+        self.status.send_modify(|status| {
             // `Closed` and `AuthFailed` are final.
-            if life.state.is_alive() {
-                life.state = state;
-                life.client = client;
+            if status.state.is_alive() {
+                status.state = state;
+                status.client = client;
             }
         });
     }
 
-    fn tell_state(&self, state: &'static str) {
-        let last = std::mem::replace(&mut *locked(&self.told), state);
+    fn report_state(&self, state: &'static str) {
+        let last = std::mem::replace(&mut *locked(&self.reported_state), state);
         if last != state {
-            (self.listener)(&Notice { state, kind: "None", path: None, zxid: -1 });
+            (self.listener)(&WatchedEvent { state, kind: "None", path: None, zxid: -1 });
         }
     }
 
     fn is_alive(&self) -> bool {
-        self.life.borrow().state.is_alive()
+        self.status.borrow().state.is_alive()
     }
 
     /// Waits for the reply to an auth request, and ends the session on AuthFailed.
-    async fn judge(&self, pending: client::Pending) {
+    async fn await_auth(&self, pending: client::Pending) {
         if let Err(Error::Server(ErrorCode::AUTH_FAILED)) = pending.reply().await {
-            self.become_state(State::AuthFailed, None);
-            self.tell_state("AuthFailed");
+            self.set_state(State::AuthFailed, None);
+            self.report_state("AuthFailed");
         }
     }
 
     /// Keeps the session connected for as long as it lives.
-    async fn keep(self: Arc<Self>) {
+    async fn keep_connected(self: Arc<Self>) {
         let settings = &self.settings;
         let servers = u32::try_from(settings.servers.len()).unwrap_or(1).max(1);
         let mut options = Options {
@@ -367,7 +366,7 @@ impl Shared {
         order.shuffle(&mut rand::rng());
         let (mut pause_ms, mut received) = (50, Received::default());
         loop {
-            match self.round(&order, &options).await {
+            match self.try_servers(&order, &options).await {
                 Ok((client, events)) => {
                     pause_ms = 50;
                     // The session of a read-only server is local and cannot be resumed on another server.
@@ -377,32 +376,32 @@ impl Shared {
                     self.serve(&client, events, options.last_zxid, &mut received).await;
                     // A server disconnects after it replies AuthFailed. Handle that reply first, so that the session
                     // does not reconnect.
-                    let judged = std::mem::take(&mut *locked(&self.judged));
-                    for one in judged {
+                    let pending_auth = std::mem::take(&mut *locked(&self.pending_auth));
+                    for one in pending_auth {
                         let _ = one.await;
                     }
                     options.last_zxid = options.last_zxid.max(client.last_zxid());
                     if !self.is_alive() {
                         return;
                     }
-                    self.become_state(State::Connecting, None);
-                    self.tell_state("Disconnected");
+                    self.set_state(State::Connecting, None);
+                    self.report_state("Disconnected");
                     order.rotate_left(1);
                 }
                 Err(Error::SessionRefused) => {
-                    self.become_state(State::Closed, None);
-                    self.tell_state("Expired");
+                    self.set_state(State::Closed, None);
+                    self.report_state("Expired");
                     return;
                 }
                 Err(error) if error.is_rejected_login() => {
-                    self.life.send_modify(|life| life.trouble = Some(error.to_string()));
-                    self.tell_state("AuthFailed");
-                    self.become_state(State::AuthFailed, None);
+                    self.status.send_modify(|status| status.cause = Some(error.to_string()));
+                    self.report_state("AuthFailed");
+                    self.set_state(State::AuthFailed, None);
                     return;
                 }
-                Err(error) => self.life.send_modify(|life| {
-                    life.failed_rounds += 1;
-                    life.trouble = Some(error.to_string());
+                Err(error) => self.status.send_modify(|status| {
+                    status.failed_rounds += 1;
+                    status.cause = Some(error.to_string());
                 }),
             }
             let pause = rand::rng().random_range(0..=pause_ms);
@@ -422,7 +421,7 @@ impl Shared {
     }
 
     /// Tries the servers in order, and returns the first connection that succeeds.
-    async fn round(&self, order: &[String], options: &Options) -> Result<(Client, Events), Error> {
+    async fn try_servers(&self, order: &[String], options: &Options) -> Result<(Client, Events), Error> {
         let mut last = Error::Closed;
         for server in order {
             match resolve(server).await {
@@ -441,39 +440,39 @@ impl Shared {
     /// Restores the credentials and watches on a new connection, then delivers its events until it closes.
     async fn serve(&self, client: &Client, mut events: Events, last_zxid: i64, received: &mut Received) {
         let identities = locked(&self.identities).clone();
-        let mut judged = Vec::new();
+        let mut pending_auth = Vec::new();
         for (scheme, auth) in &identities {
             let Ok(pending) = client.send_auth(scheme, auth.as_deref()).await else { return };
-            judged.push(self.judge(pending));
+            pending_auth.push(self.await_auth(pending));
         }
-        for one in judged {
+        for one in pending_auth {
             one.await;
         }
-        let pieces = locked(&self.watches).pieces(|path| self.server_path(path));
-        for piece in &pieces {
-            if client.set_watches(last_zxid, &lists(piece)).await.is_err() {
+        let batches = locked(&self.watches).batches(|path| self.server_path(path));
+        for batch in &batches {
+            if client.set_watches(last_zxid, &lists(batch)).await.is_err() {
                 return;
             }
         }
-        let (state, told) = match client.read_only() {
+        let (state, reported_state) = match client.read_only() {
             true => (State::ConnectedReadOnly, "ConnectedReadOnly"),
             false => (State::Connected, "SyncConnected"),
         };
         // Report the state before releasing the waiting commands, so that it is printed before their output.
         if self.is_alive() {
-            self.tell_state(told);
+            self.report_state(reported_state);
             if self.settings.login.is_some() {
-                (self.listener)(&Notice { state: "SaslAuthenticated", kind: "None", path: None, zxid: -1 });
+                (self.listener)(&WatchedEvent { state: "SaslAuthenticated", kind: "None", path: None, zxid: -1 });
             }
         }
-        self.become_state(state, Some(client.clone()));
+        self.set_state(state, Some(client.clone()));
         let earlier = received.clone();
         while let Some(event) = events.recv().await {
             let Some(kind) = event_name(event.kind).filter(|_| !earlier.contains(&event)) else { continue };
             received.add(&event);
-            let path = self.own_path(&event.path);
+            let path = self.client_path(&event.path);
             if locked(&self.watches).fire(event.kind, &path) {
-                (self.listener)(&Notice { state: told, kind, path: Some(path), zxid: event.zxid });
+                (self.listener)(&WatchedEvent { state: reported_state, kind, path: Some(path), zxid: event.zxid });
             }
         }
     }

@@ -2,11 +2,11 @@
 //! commands are in `commands`.
 
 use super::arguments::{Arguments, Configuration};
-use super::commands::{Context, find, help, original_usage};
+use super::commands::{Context, find, help, zkcli_usage};
 use super::complete::Completion;
 use super::console::{Console, Format};
 use super::error::Failure;
-use super::output::Datum;
+use super::output::Output;
 use super::session::{Session, State, runtime};
 use super::tokenize;
 use rustyline::error::ReadlineError;
@@ -24,7 +24,7 @@ const HISTORY_SHOWN: usize = 10;
 /// Lines that the history file keeps.
 const HISTORY_FILE_MAX: usize = 1_000;
 /// How long the prompt waits for a connection.
-const PROMPT_PATIENCE: Duration = Duration::from_secs(1);
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The session that completion and commands share. `connect` replaces it.
 pub type Current = Arc<Mutex<Arc<Session>>>;
@@ -54,12 +54,12 @@ impl Shell {
     /// Creates the shell and starts connecting.
     pub fn new(arguments: Arguments, configuration: Configuration) -> Result<Self, Failure> {
         let console = Arc::new(Console::new(arguments.format, arguments.quiet));
-        console.greet(&format!("Connecting to {}\n", arguments.server));
+        console.print_banner(&format!("Connecting to {}\n", arguments.server));
         let runtime = runtime()?;
         // Dropping the runtime would wait for a DNS lookup in progress. Leak it: the process exits with the shell.
         std::mem::forget(runtime.clone());
         let interrupts = Arc::new(Notify::new());
-        let settings = configuration.settings(&arguments, &arguments.server).map_err(Failure::Said)?;
+        let settings = configuration.settings(&arguments, &arguments.server).map_err(Failure::Message)?;
         let session = Session::open(&runtime, settings, &interrupts, listener(&console));
         let host = arguments.server.clone();
         let sessions = Arc::new(Mutex::new(Arc::new(session)));
@@ -76,10 +76,10 @@ impl Shell {
             quit: false,
             scripted: false,
         };
-        shell.wait_as_told()?;
+        shell.wait_if_requested()?;
         if !shell.arguments.auth.is_empty() {
             // Rejected credentials must be an error, and not the "Not connected" of a closed session.
-            shell.session().wait_first_round(shell.arguments.timeout().map_err(Failure::Said)?);
+            shell.session().wait_first_round(shell.arguments.timeout().map_err(Failure::Message)?);
             if shell.session().state() == State::AuthFailed {
                 return Err(Failure::keeper(crate::wire::proto::ErrorCode::AUTH_FAILED, None));
             }
@@ -92,8 +92,8 @@ impl Shell {
     }
 
     /// Implements `-waitforconnection`.
-    fn wait_as_told(&self) -> Result<(), Failure> {
-        let timeout = self.arguments.timeout().map_err(Failure::Said)?;
+    fn wait_if_requested(&self) -> Result<(), Failure> {
+        let timeout = self.arguments.timeout().map_err(Failure::Message)?;
         if self.arguments.wait && !self.session().wait_connected(timeout) {
             self.session().close();
             return Err(Failure::keeper(crate::wire::proto::ErrorCode::CONNECTION_LOSS, None));
@@ -104,14 +104,14 @@ impl Shell {
     /// Runs the command in the arguments, or else reads commands from standard input. Returns the exit code.
     pub fn run(mut self) -> u8 {
         if !self.arguments.command.is_empty() {
-            let words = std::mem::take(&mut self.arguments.command);
-            self.execute(&words);
+            let tokens = std::mem::take(&mut self.arguments.command);
+            self.execute(&tokens);
             return self.exit_code;
         }
-        self.console.greet("Welcome to ZooKeeper!\n");
+        self.console.print_banner("Welcome to ZooKeeper!\n");
         let terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
         match terminal {
-            true => self.converse(),
+            true => self.run_interactive(),
             false => self.read_lines(),
         }
         self.exit_code
@@ -123,26 +123,26 @@ impl Shell {
 
     /// Reads commands from a file or a pipe. The banner and prompts are those of zkCli.sh on a dumb terminal.
     fn read_lines(&mut self) {
-        self.console.greet("JLine support is enabled\n");
-        self.session().wait_first_round(PROMPT_PATIENCE);
+        self.console.print_banner("JLine support is enabled\n");
+        self.session().wait_first_round(PROMPT_TIMEOUT);
         self.scripted = true;
         let mut lines = crate::config::text::lines(std::io::stdin().lock());
         while !self.quit {
-            self.console.greet(&self.prompt());
+            self.console.print_banner(&self.prompt());
             match lines.next() {
                 Some(Ok(line)) => self.line(&line),
                 Some(Err(error)) => {
-                    self.console.remark(&format!("Cannot read the commands: {error}"));
+                    self.console.print_diagnostic(&format!("Cannot read the commands: {error}"));
                     self.exit_code = 1;
                     break;
                 }
-                None => return self.console.greet("JLine support is disabled\n"),
+                None => return self.console.print_banner("JLine support is disabled\n"),
             }
         }
     }
 
     /// Reads commands from a terminal, with editing, history and completion. Ctrl-C aborts only the running command.
-    fn converse(&mut self) {
+    fn run_interactive(&mut self) {
         let config = Config::builder().completion_type(CompletionType::List).max_history_size(HISTORY_FILE_MAX);
         let Ok(config) = config.map(rustyline::config::Builder::build) else { return self.read_lines() };
         let Ok(mut editor) = Editor::<Completion, FileHistory>::with_config(config) else { return self.read_lines() };
@@ -150,7 +150,7 @@ impl Shell {
         if let Ok(printer) = editor.create_external_printer() {
             self.console.print_above(Box::new(printer));
         }
-        self.console.greet("Tab completes commands and paths, `help` lists the commands, Ctrl-D exits.\n");
+        self.console.print_banner("Tab completes commands and paths, `help` lists the commands, Ctrl-D exits.\n");
         let file = history_file();
         file.iter().for_each(|file| drop(editor.load_history(file)));
         let interrupts = self.interrupts.clone();
@@ -159,7 +159,7 @@ impl Shell {
                 interrupts.notify_waiters();
             }
         });
-        self.session().wait_first_round(PROMPT_PATIENCE);
+        self.session().wait_first_round(PROMPT_TIMEOUT);
         while !self.quit {
             match editor.readline(&self.prompt()) {
                 Ok(line) => {
@@ -177,16 +177,16 @@ impl Shell {
     }
 
     fn line(&mut self, line: &str) {
-        let words = tokenize::split(line);
+        let tokens = tokenize::split(line);
         if !line.trim().is_empty() {
             self.history.push(line.to_owned());
-            self.execute(&words);
+            self.execute(&tokens);
         }
     }
 
     /// Runs a command, prints its error and sets the exit code.
-    fn execute(&mut self, words: &[String]) {
-        let done = self.command(words).and_then(|()| self.console.flush());
+    fn execute(&mut self, tokens: &[String]) {
+        let done = self.command(tokens).and_then(|()| self.console.flush());
         self.exit_code = match done {
             Ok(()) if self.quit => self.exit_code,
             Ok(()) => 0,
@@ -198,15 +198,15 @@ impl Shell {
         };
     }
 
-    fn command(&mut self, words: &[String]) -> Result<(), Failure> {
+    fn command(&mut self, tokens: &[String]) -> Result<(), Failure> {
         let usage = |failure| {
-            self.console.remark(&original_usage());
+            self.console.print_diagnostic(&zkcli_usage());
             Err(failure)
         };
-        let Some(name) = words.first() else { return usage(Failure::Said("No command entered".into())) };
+        let Some(name) = tokens.first() else { return usage(Failure::Message("No command entered".into())) };
         let Some(command) = find(name) else { return usage(Failure::NoCommand(name.clone())) };
         let session = self.session();
-        match (command.name, words.get(1)) {
+        match (command.name, tokens.get(1)) {
             ("quit", _) => {
                 session.close();
                 self.quit = true;
@@ -214,60 +214,60 @@ impl Shell {
             }
             ("redo", Some(number)) => self.redo(number),
             ("history", _) => self.show_history(),
-            ("help", None) => self.console.say(&Datum::Line(&help())),
+            ("help", None) => self.console.print(&Output::Line(&help())),
             ("help", Some(name)) => {
                 let command = find(name).ok_or_else(|| Failure::NoCommand(name.clone()))?;
                 let options = command.options.help();
-                self.console.say(&Datum::Line(format!("{} {}\n{options}", command.name, command.usage).trim_end()))
+                self.console.print(&Output::Line(format!("{} {}\n{options}", command.name, command.usage).trim_end()))
             }
             ("printwatches", None) => {
                 let now = if self.console.prints_watches() { "on" } else { "off" };
-                self.console.say(&Datum::Line(&format!("printwatches is {now}")))
+                self.console.print(&Output::Line(&format!("printwatches is {now}")))
             }
             ("printwatches", Some(word)) => {
                 self.console.print_watches(word == "on");
                 Ok(())
             }
             ("connect", server) => self.connect(server.cloned()),
-            _ if command.is_of_shell() => Ok(()),
+            _ if command.is_builtin() => Ok(()),
             _ if !session.state().is_alive() => match self.console.format() {
-                Format::Text => self.console.say(&Datum::Line("Not connected")),
-                Format::Json => Err(Failure::Said("Not connected".into())),
+                Format::Text => self.console.print(&Output::Line("Not connected")),
+                Format::Json => Err(Failure::Message("Not connected".into())),
             },
-            _ => command.run(&Context { session: &session, console: &self.console, scripted: self.scripted }, words),
+            _ => command.run(&Context { session: &session, console: &self.console, scripted: self.scripted }, tokens),
         }
     }
 
     fn connect(&mut self, server: Option<String>) -> Result<(), Failure> {
         let server = server.unwrap_or_else(|| self.host.clone());
-        let settings = self.configuration.settings(&self.arguments, &server).map_err(Failure::Said)?;
+        let settings = self.configuration.settings(&self.arguments, &server).map_err(Failure::Message)?;
         self.session().close();
         let session = Session::open(&self.runtime, settings, &self.interrupts, listener(&self.console));
         *self.sessions.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(session);
         self.host = server;
-        self.wait_as_told()?;
-        self.session().wait_first_round(PROMPT_PATIENCE);
+        self.wait_if_requested()?;
+        self.session().wait_first_round(PROMPT_TIMEOUT);
         Ok(())
     }
 
     fn redo(&mut self, number: &str) -> Result<(), Failure> {
         let now = self.history.len().saturating_sub(1);
         let line = number.parse().ok().filter(|at: &usize| *at < now).and_then(|at| self.history.get(at)).cloned();
-        let line = line.ok_or_else(|| Failure::Said("Command index out of range".into()))?;
-        let words = tokenize::split(&line);
-        if words.first().is_some_and(|name| name == "redo") {
-            return Err(Failure::Said("No redoing redos".into()));
+        let line = line.ok_or_else(|| Failure::Message("Command index out of range".into()))?;
+        let tokens = tokenize::split(&line);
+        if tokens.first().is_some_and(|name| name == "redo") {
+            return Err(Failure::Message("No redoing redos".into()));
         }
         if let Some(present) = self.history.last_mut() {
             *present = line;
         }
-        self.command(&words)
+        self.command(&tokens)
     }
 
     fn show_history(&self) -> Result<(), Failure> {
         let first = self.history.len().saturating_sub(HISTORY_SHOWN + 1);
         let lines = self.history.iter().enumerate().skip(first);
-        lines.into_iter().try_for_each(|(at, line)| self.console.say(&Datum::Line(&format!("{at} - {line}"))))
+        lines.into_iter().try_for_each(|(at, line)| self.console.print(&Output::Line(&format!("{at} - {line}"))))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Renders the results of commands as the text of zkCli.sh, in Java's formats: `[a, b]` for a list and `Date.toString`
 //! for a date. `json` is the other renderer.
 
-use super::output::{Datum, Form};
+use super::output::{Form, Output};
 use super::znode_type::Kind;
 use crate::telemetry::admin::java_text::quoted;
 use crate::wire::proto::acl::{ADMIN, CREATE, DELETE, READ, WRITE};
@@ -22,21 +22,21 @@ pub enum Stream {
 }
 
 /// Renders a result, including its line end, and returns the stream on which zkCli.sh prints it.
-pub fn render(datum: &Datum) -> (Stream, String) {
+pub fn render(output: &Output) -> (Stream, String) {
     let mut text = String::new();
-    match datum {
-        Datum::Created { path } => return (Stream::Err, format!("Created {path}\n")),
-        Datum::TreeDeleted { whole, .. } => {
+    match output {
+        Output::Created { path } => return (Stream::Err, format!("Created {path}\n")),
+        Output::TreeDeleted { whole, .. } => {
             let failed = "Failed to delete some node(s) in the subtree!\n";
             return (Stream::Err, if *whole { String::new() } else { failed.into() });
         }
-        Datum::Done { stat, .. } => put_stat(&mut text, *stat),
-        Datum::Children { names, stat, .. } => {
+        Output::Done { stat, .. } => put_stat(&mut text, *stat),
+        Output::Children { names, stat, .. } => {
             text = format!("[{}]\n", names.join(", "));
             put_stat(&mut text, *stat);
         }
-        Datum::Path { path } => text = format!("{path}\n"),
-        Datum::Data { data, form, stat, .. } => {
+        Output::Path { path } => text = format!("{path}\n"),
+        Output::Data { data, form, stat, .. } => {
             let data = data.unwrap_or(b"null");
             text = match form {
                 Form::Plain => String::from_utf8_lossy(data).into_owned(),
@@ -46,39 +46,39 @@ pub fn render(datum: &Datum) -> (Stream, String) {
             text.push('\n');
             put_stat(&mut text, *stat);
         }
-        Datum::Stat { stat, .. } => put_stat(&mut text, Some(stat)),
-        Datum::Acl { acl, stat, .. } => {
+        Output::Stat { stat, .. } => put_stat(&mut text, Some(stat)),
+        Output::Acl { acl, stat, .. } => {
             for entry in *acl {
                 let (scheme, id) = (quoted(Some(&entry.id.scheme)), quoted(Some(&entry.id.id)));
                 let _ = writeln!(text, "{scheme},{id}\n: {}", permissions(entry.perms));
             }
             put_stat(&mut text, *stat);
         }
-        Datum::AclRefused { message } => text = (*message).to_owned(),
-        Datum::Count { count, .. } => text = format!("{count}\n"),
-        Datum::Ephemerals { paths } => text = format!("[{}]\n", paths.join(", ")),
-        Datum::Quota { path, limits, usage } => {
+        Output::AclRefused { message } => text = (*message).to_owned(),
+        Output::Count { count, .. } => text = format!("{count}\n"),
+        Output::Ephemerals { paths } => text = format!("[{}]\n", paths.join(", ")),
+        Output::Quota { path, limits, usage } => {
             text = format!("Output quota for {path} {limits}\nOutput stat for {path} {usage}\n");
         }
-        Datum::Identities { identities } => {
+        Output::Identities { identities } => {
             text = "Auth scheme: User\n".into();
             for (scheme, user) in *identities {
                 let _ = writeln!(text, "{scheme}: {user}");
             }
         }
-        Datum::Configuration { title, text: configuration, stat } => {
+        Output::Configuration { title, text: configuration, stat } => {
             text = format!("{title}{configuration}\n");
             put_stat(&mut text, *stat);
         }
-        Datum::Synced { code: 0 } => text = "Sync is OK\n".into(),
-        Datum::Synced { code } => text = format!("Sync has failed. rc={code}\n"),
-        Datum::Version { text: version } => text = format!("ZooKeeper CLI version: {version}\n"),
-        Datum::Notice(notice) => {
+        Output::Synced { code: 0 } => text = "Sync is OK\n".into(),
+        Output::Synced { code } => text = format!("Sync has failed. rc={code}\n"),
+        Output::Version { text: version } => text = format!("ZooKeeper CLI version: {version}\n"),
+        Output::WatchedEvent(notice) => {
             let path = notice.path.as_deref().unwrap_or("null");
             let (state, kind, zxid) = (notice.state, notice.kind, notice.zxid);
             text = format!("\nWATCHER::\n\nWatchedEvent state:{state} type:{kind} path:{path} zxid: {zxid}\n");
         }
-        Datum::Branch { lines, path, depth, seen, hidden } => {
+        Output::Branch { lines, path, depth, seen, hidden } => {
             let name = if *depth == 0 { path } else { path.rsplit('/').next().unwrap_or(path) };
             let marks = match seen {
                 Ok((stat, kind)) => marks(stat, *kind, *hidden),
@@ -86,15 +86,15 @@ pub fn render(datum: &Datum) -> (Stream, String) {
             };
             text = format!("{lines}{name}{}{marks}\n", if marks.is_empty() { "" } else { "  " });
         }
-        Datum::TreeSize { nodes, bytes } => text = format!("\n{nodes} znodes, {bytes} bytes of data\n"),
-        Datum::Found { path, .. } => text = format!("{path}\n"),
-        Datum::Seen { unix_ms, notice } => {
+        Output::TreeSize { nodes, bytes } => text = format!("\n{nodes} znodes, {bytes} bytes of data\n"),
+        Output::Found { path, .. } => text = format!("{path}\n"),
+        Output::Seen { unix_ms, notice } => {
             let path = notice.path.as_deref().unwrap_or("-");
             let zxid = if notice.zxid < 0 { "-".to_owned() } else { format!("{:#x}", notice.zxid) };
             let what = if notice.kind == "None" { notice.state } else { notice.kind };
             text = format!("{} {what} {path} {zxid}\n", clock(*unix_ms));
         }
-        Datum::Imported { path, created, overwritten, kept, ephemeral, dry } => {
+        Output::Imported { path, created, overwritten, kept, ephemeral, dry } => {
             let would = if *dry { "would have " } else { "" };
             text = format!("{path}: {would}created {created}, overwritten {overwritten}, kept {kept}");
             if *ephemeral > 0 {
@@ -102,18 +102,18 @@ pub fn render(datum: &Datum) -> (Stream, String) {
             }
             text.push('\n');
         }
-        Datum::Usage(usage) => {
+        Output::Usage(usage) => {
             text = format!("{:>12} {:>12} {:>9}  {}\n", usage.bytes, usage.data_bytes, usage.nodes, usage.path);
         }
-        Datum::Difference { left, right, fields } => {
+        Output::Difference { left, right, fields } => {
             text = match (left, right) {
                 (Some(_), Some(path)) => format!("~ {path} ({})\n", fields.join(", ")),
                 (Some(path), None) => format!("- {path}\n"),
                 (None, path) => format!("+ {}\n", path.unwrap_or_default()),
             };
         }
-        Datum::Document(piece) => text = (*piece).to_owned(),
-        Datum::Line(line) => text = format!("{line}\n"),
+        Output::Document(piece) => text = (*piece).to_owned(),
+        Output::Line(line) => text = format!("{line}\n"),
     }
     (Stream::Out, text)
 }
@@ -203,13 +203,13 @@ fn hex_dump(data: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::Notice;
+    use super::super::session::WatchedEvent;
     use super::*;
 
     #[test]
-    fn a_stat_block_has_the_lines_of_the_original() {
+    fn a_stat_block_matches_zkcli() {
         let stat = Stat { czxid: 0xd, ephemeral_owner: i64::MIN, num_children: 4, cversion: -1, ..Stat::default() };
-        let (stream, text) = render(&Datum::Stat { path: "/a", stat: &stat });
+        let (stream, text) = render(&Output::Stat { path: "/a", stat: &stat });
         assert_eq!(stream, Stream::Out);
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(lines.len(), 11);
@@ -243,16 +243,16 @@ mod tests {
     }
 
     #[test]
-    fn identities_are_written_with_the_escapes_of_the_original() {
+    fn identities_are_escaped_as_in_zkcli() {
         use crate::wire::proto::acl::{Acl, Id};
         let acl = [Acl { perms: READ, id: Id { scheme: "x509".into(), id: "CN=a,OU=50%".into() } }];
-        assert_eq!(render(&Datum::Acl { path: "/a", acl: &acl, stat: None }).1, "'x509,'CN=a%2COU=50%25\n: r\n");
+        assert_eq!(render(&Output::Acl { path: "/a", acl: &acl, stat: None }).1, "'x509,'CN=a%2COU=50%25\n: r\n");
     }
 
     #[test]
-    fn notices_stand_between_blank_lines() {
-        let notice = Notice { state: "SyncConnected", kind: "None", path: None, zxid: -1 };
+    fn events_are_set_off_by_blank_lines() {
+        let notice = WatchedEvent { state: "SyncConnected", kind: "None", path: None, zxid: -1 };
         let text = "\nWATCHER::\n\nWatchedEvent state:SyncConnected type:None path:null zxid: -1\n";
-        assert_eq!(render(&Datum::Notice(&notice)).1, text);
+        assert_eq!(render(&Output::WatchedEvent(&notice)).1, text);
     }
 }

@@ -3,10 +3,10 @@
 
 /// The tokens of a line. A quote that is never closed is dropped.
 pub fn split(line: &str) -> Vec<String> {
-    let mut words = Vec::new();
-    let mut rest = line.trim_start_matches(blank);
+    let mut tokens = Vec::new();
+    let mut rest = line.trim_start_matches(is_space);
     while let Some(first) = rest.chars().next() {
-        let (word, after) = match first {
+        let (token, after) = match first {
             '"' | '\'' => match rest[1..].split_once(first) {
                 Some(inner) => inner,
                 None => {
@@ -14,16 +14,16 @@ pub fn split(line: &str) -> Vec<String> {
                     continue;
                 }
             },
-            _ => rest.split_at(rest.find(blank).unwrap_or(rest.len())),
+            _ => rest.split_at(rest.find(is_space).unwrap_or(rest.len())),
         };
-        words.push(word.to_owned());
-        rest = after.trim_start_matches(blank);
+        tokens.push(token.to_owned());
+        rest = after.trim_start_matches(is_space);
     }
-    words
+    tokens
 }
 
 /// Whether `c` matches `\s` in a Java regular expression.
-fn blank(c: char) -> bool {
+fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\x0b' | '\x0c' | '\r')
 }
 
@@ -48,14 +48,14 @@ mod tests {
             (" ", &[]),
             ("\"", &[]),
         ];
-        for (line, words) in rows {
-            assert_eq!(split(line), words, "{line:?}");
+        for (line, tokens) in rows {
+            assert_eq!(split(line), tokens, "{line:?}");
         }
     }
 
     proptest! {
         #[test]
-        fn any_line_has_words(line in "[a \"'é/]{0,20}") {
+        fn arbitrary_lines_cause_no_panic(line in "[a \"'é/]{0,20}") {
             split(&line);
         }
     }

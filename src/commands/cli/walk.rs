@@ -4,7 +4,7 @@
 use super::error::Failure;
 use super::path::child;
 use super::session::{Session, failure};
-use super::znode_type::{Kind, Kinds};
+use super::znode_type::{Kind, TypeReader};
 use crate::client::{Client, Error};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::records::Stat;
@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use tokio::task::JoinHandle;
 
 /// The number of znodes to prefetch.
-pub const AHEAD: usize = 64;
+pub const PREFETCH: usize = 64;
 
 /// The traversal order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Order {
 }
 
 /// The state that a walk fetches for each znode.
-pub trait Answer: Send + 'static {
+pub trait NodeState: Send + 'static {
     /// The names of its children.
     fn names(&self) -> &[String];
 }
@@ -35,7 +35,7 @@ pub struct Children {
     pub names: Vec<String>,
 }
 
-impl Answer for Children {
+impl NodeState for Children {
     fn names(&self) -> &[String] {
         &self.names
     }
@@ -50,24 +50,24 @@ pub async fn children(client: Client, path: String) -> Result<Children, Error> {
 
 /// The sorted child names, the stat and the type of a znode.
 #[derive(Debug)]
-pub struct Known {
+pub struct Metadata {
     pub names: Vec<String>,
     pub stat: Stat,
     pub kind: Kind,
 }
 
-impl Answer for Known {
+impl NodeState for Metadata {
     fn names(&self) -> &[String] {
         &self.names
     }
 }
 
 /// Fetches the children, the stat and the type.
-pub async fn known(client: Client, path: String, kinds: Kinds) -> Result<Known, Error> {
+pub async fn metadata(client: Client, path: String, kinds: TypeReader) -> Result<Metadata, Error> {
     let (mut names, stat) = client.children(&path, false).await?;
     sort(&mut names);
     let kind = kinds.of(&client, &path, &stat).await?;
-    Ok(Known { names, stat, kind })
+    Ok(Metadata { names, stat, kind })
 }
 
 /// Sorts by UTF-16 code units, as Java's `String.compareTo` does.
@@ -82,40 +82,40 @@ pub struct Node<T> {
     /// The depth below the root of the walk.
     pub depth: usize,
     /// The fetched state. A znode that was deleted during the walk is not visited, unless it is the root.
-    pub answer: Result<T, Failure>,
+    pub result: Result<T, Failure>,
 }
 
 struct Next<T> {
     path: String,
     depth: usize,
-    answer: Option<JoinHandle<Result<T, Error>>>,
+    result: Option<JoinHandle<Result<T, Error>>>,
 }
 
 /// Visits `root` and its descendants. `visit` returns the fetched state to descend, or `None` to skip the children.
-pub fn walk<T: Answer, F: Future<Output = Result<T, Error>> + Send + 'static>(
+pub fn walk<T: NodeState, F: Future<Output = Result<T, Error>> + Send + 'static>(
     session: &Session,
     root: &str,
-    (order, ahead): (Order, usize),
-    ask: impl Fn(Client, String) -> F,
+    (order, prefetch): (Order, usize),
+    fetch: impl Fn(Client, String) -> F,
     mut visit: impl FnMut(Node<T>) -> Result<Option<T>, Failure>,
 ) -> Result<(), Failure> {
-    let mut next: VecDeque<Next<T>> = VecDeque::from([Next { path: root.to_owned(), depth: 0, answer: None }]);
+    let mut next: VecDeque<Next<T>> = VecDeque::from([Next { path: root.to_owned(), depth: 0, result: None }]);
     while !next.is_empty() {
         let client = session.wait(session.client())??;
-        for node in next.iter_mut().take(ahead.max(1)).filter(|node| node.answer.is_none()) {
-            let question = ask(client.clone(), session.server_path(&node.path));
-            node.answer = Some(session.runtime().spawn(question));
+        for node in next.iter_mut().take(prefetch.max(1)).filter(|node| node.result.is_none()) {
+            let request = fetch(client.clone(), session.server_path(&node.path));
+            node.result = Some(session.runtime().spawn(request));
         }
-        let Some(Next { path, depth, answer: Some(answer) }) = next.pop_front() else { break };
-        let answer = match session.wait(answer)? {
-            Ok(answer) => answer.map_err(|error| failure(error, Some(&path))),
+        let Some(Next { path, depth, result: Some(result) }) = next.pop_front() else { break };
+        let result = match session.wait(result)? {
+            Ok(result) => result.map_err(|error| failure(error, Some(&path))),
             Err(_) => Err(Failure::keeper(ErrorCode::CONNECTION_LOSS, Some(&path))),
         };
-        if depth > 0 && answer.as_ref().is_err_and(|failure| failure.code() == Some(ErrorCode::NO_NODE)) {
+        if depth > 0 && result.as_ref().is_err_and(|failure| failure.code() == Some(ErrorCode::NO_NODE)) {
             continue;
         }
-        let Some(answer) = visit(Node { path: path.clone(), depth, answer })? else { continue };
-        let below = answer.names().iter().map(|name| Next { path: child(&path, name), depth: depth + 1, answer: None });
+        let Some(result) = visit(Node { path: path.clone(), depth, result })? else { continue };
+        let below = result.names().iter().map(|name| Next { path: child(&path, name), depth: depth + 1, result: None });
         match order {
             Order::Breadth => next.extend(below),
             Order::Depth => below.rev().for_each(|node| next.push_front(node)),

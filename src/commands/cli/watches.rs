@@ -89,15 +89,15 @@ impl Watches {
 
     /// Returns whether any watch matches the event, and removes the matching one-shot watches.
     pub fn fire(&mut self, event: i32, path: &str) -> bool {
-        let mut wanted = match event {
+        let mut matched = match event {
             1 | 3 => self.data.remove(path) | self.exist.remove(path),
             2 => self.data.remove(path) | self.exist.remove(path) | self.child.remove(path),
             4 => self.child.remove(path),
             _ => return false,
         };
-        wanted |= self.persistent.contains(path);
+        matched |= self.persistent.contains(path);
         // Recursive watches do not get NodeChildrenChanged: they get the events of the children themselves.
-        wanted | (event != 4 && ancestors(path).any(|above| self.recursive.contains(above)))
+        matched | (event != 4 && ancestors(path).any(|above| self.recursive.contains(above)))
     }
 
     /// Whether there is a watch that a removal would remove.
@@ -115,26 +115,26 @@ impl Watches {
 
     /// Removes watches and returns the names of the resulting events.
     pub fn remove(&mut self, removal: Removal, path: &str) -> Vec<&'static str> {
-        let mut told = Vec::new();
+        let mut events = Vec::new();
         let any = removal == Removal::Any;
         if (any || removal == Removal::Children) && self.child.remove(path) {
-            told.push("ChildWatchRemoved");
+            events.push("ChildWatchRemoved");
         }
         if (any || removal == Removal::Data) && (self.data.remove(path) | self.exist.remove(path)) {
-            told.push("DataWatchRemoved");
+            events.push("DataWatchRemoved");
         }
         let persistent = (any || removal == Removal::Persistent) && self.persistent.remove(path);
         let recursive = (any || removal == Removal::Recursive) && self.recursive.remove(path);
         if persistent || recursive {
-            told.push("PersistentWatchRemoved");
+            events.push("PersistentWatchRemoved");
         }
-        told
+        events
     }
 
     /// The watches to register on a new connection, in batches of bounded size. `server_path` adds the chroot.
-    pub fn pieces(&self, server_path: impl Fn(&str) -> String) -> Vec<Vec<(Kind, String)>> {
+    pub fn batches(&self, server_path: impl Fn(&str) -> String) -> Vec<Vec<(Kind, String)>> {
         /// `ClientCnxn.SET_WATCHES_MAX_LENGTH`.
-        const PIECE_BYTES: usize = 128 * 1024;
+        const BATCH_BYTES: usize = 128 * 1024;
         let kinds = [
             (Kind::Data, &self.data),
             (Kind::Exist, &self.exist),
@@ -142,23 +142,23 @@ impl Watches {
             (Kind::Persistent, &self.persistent),
             (Kind::Recursive, &self.recursive),
         ];
-        let mut pieces: Vec<Vec<(Kind, String)>> = Vec::new();
-        let mut room = 0;
+        let mut batches: Vec<Vec<(Kind, String)>> = Vec::new();
+        let mut bytes_left = 0;
         for (kind, path) in kinds.into_iter().flat_map(|(kind, paths)| paths.iter().map(move |path| (kind, path))) {
-            if room < path.len() {
-                pieces.push(Vec::new());
-                room = PIECE_BYTES;
+            if bytes_left < path.len() {
+                batches.push(Vec::new());
+                bytes_left = BATCH_BYTES;
             }
-            room = room.saturating_sub(path.len());
-            pieces.last_mut().expect("a piece was begun").push((kind, server_path(path)));
+            bytes_left = bytes_left.saturating_sub(path.len());
+            batches.last_mut().expect("the first path starts a batch").push((kind, server_path(path)));
         }
-        pieces
+        batches
     }
 }
 
 /// Converts a batch to the lists of a setWatches request.
-pub fn lists(piece: &[(Kind, String)]) -> client::Watches<'_> {
-    let of = |wanted| piece.iter().filter(|(kind, _)| *kind == wanted).map(|(_, path)| path.as_str()).collect();
+pub fn lists(batch: &[(Kind, String)]) -> client::Watches<'_> {
+    let of = |wanted| batch.iter().filter(|(kind, _)| *kind == wanted).map(|(_, path)| path.as_str()).collect();
     client::Watches {
         data: of(Kind::Data),
         exist: of(Kind::Exist),
@@ -194,13 +194,13 @@ mod tests {
         assert!(!watches.fire(3, "/b"));
         assert!(watches.fire(3, "/a"));
         assert!(!watches.fire(3, "/a"));
-        assert!(watches.fire(2, "/a"), "the child watch hears of the deletion");
+        assert!(watches.fire(2, "/a"), "a deletion triggers the child watch");
         assert!(!watches.fire(4, "/a"));
         assert!(watches.fire(4, "/p") && watches.fire(4, "/p") && watches.fire(2, "/p"));
     }
 
     #[test]
-    fn a_recursive_watch_hears_of_everything_below_but_not_of_lists_of_children() {
+    fn a_recursive_watch_matches_descendants_but_not_children_changed() {
         let mut watches = Watches::default();
         watches.add(Kind::Recursive, "/a");
         assert!(watches.fire(1, "/a/b/c") && watches.fire(3, "/a"));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn removal_tells_what_it_removed() {
+    fn removal_returns_its_events() {
         let mut watches = Watches::default();
         watches.add(Kind::Exist, "/a");
         watches.add(Kind::Child, "/a");
@@ -237,8 +237,8 @@ mod tests {
         watches.add(Kind::Exist, "/a");
         watches.found("/a");
         watches.found("/gone");
-        let pieces = watches.pieces(|path| format!("/chroot{path}"));
-        assert_eq!(pieces, [[(Kind::Data, "/chroot/a".to_owned())]]);
-        assert_eq!(lists(&pieces[0]).data, ["/chroot/a"]);
+        let batches = watches.batches(|path| format!("/chroot{path}"));
+        assert_eq!(batches, [[(Kind::Data, "/chroot/a".to_owned())]]);
+        assert_eq!(lists(&batches[0]).data, ["/chroot/a"]);
     }
 }

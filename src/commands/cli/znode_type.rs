@@ -58,20 +58,20 @@ impl Kind {
 }
 
 /// How long the probe for support may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads znode types, and caches which servers support that.
 #[derive(Debug, Clone, Default)]
-pub struct Kinds {
-    tell: Arc<Mutex<HashMap<SocketAddr, bool>>>,
+pub struct TypeReader {
+    support: Arc<Mutex<HashMap<SocketAddr, bool>>>,
     /// Set by the request tasks (`Release`), and read after they have completed (`Acquire`).
-    untold: Arc<AtomicBool>,
+    unsupported: Arc<AtomicBool>,
 }
 
-impl Kinds {
+impl TypeReader {
     /// Whether any server could not distinguish container and TTL znodes from persistent ones.
-    pub fn untold(&self) -> bool {
-        self.untold.load(Ordering::Acquire)
+    pub fn unsupported(&self) -> bool {
+        self.unsupported.load(Ordering::Acquire)
     }
 
     /// The type of the znode at `path`. Sends a request only if `stat` does not show the type.
@@ -79,35 +79,35 @@ impl Kinds {
         if stat.ephemeral_owner != 0 {
             return Ok(Kind::of(stat.ephemeral_owner));
         }
-        if !self.are_told(client).await {
-            self.untold.store(true, Ordering::Release);
+        if !self.is_supported(client).await {
+            self.unsupported.store(true, Ordering::Release);
             return Ok(Kind::Persistent);
         }
         client.owner(path).await.map(Kind::of)
     }
 
-    async fn are_told(&self, client: &Client) -> bool {
-        let mut tell = self.tell.lock().await;
-        match tell.get(&client.address()) {
-            Some(told) => *told,
+    async fn is_supported(&self, client: &Client) -> bool {
+        let mut support = self.support.lock().await;
+        match support.get(&client.address()) {
+            Some(supported) => *supported,
             None => {
-                let told = tokio::time::timeout(PATIENCE, ask_in_a_session_of_its_own(client)).await.unwrap_or(false);
-                tell.insert(client.address(), told);
-                told
+                let supported = tokio::time::timeout(PROBE_TIMEOUT, probe_support(client)).await.unwrap_or(false);
+                support.insert(client.address(), supported);
+                supported
             }
         }
     }
 }
 
-async fn ask_in_a_session_of_its_own(client: &Client) -> bool {
+async fn probe_support(client: &Client) -> bool {
     let Ok((client, _)) = client.another().await else { return false };
-    let told = match client.owner("/").await {
+    let supported = match client.owner("/").await {
         Ok(_) => true,
         Err(Error::Server(code)) => code != ErrorCode::UNIMPLEMENTED,
         Err(_) => false,
     };
     let _ = client.close().await;
-    told
+    supported
 }
 
 #[cfg(test)]
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_owner_field_tells_the_kind() {
+    fn ephemeral_owner_encodes_the_type() {
         assert_eq!(Kind::of(0), Kind::Persistent);
         assert_eq!(Kind::of(i64::MIN), Kind::Container);
         assert_eq!(Kind::of(0xff00_0000_0009_27c0_u64 as i64), Kind::Ttl(600_000));

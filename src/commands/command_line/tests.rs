@@ -99,7 +99,7 @@ fn completions_name_commands_and_options() {
 }
 
 #[test]
-fn help_and_version_accept_any_words() {
+fn help_and_version_accept_any_arguments() {
     assert!(parse("version a b").is_ok());
     for (line, kept) in [("help me", "help"), ("help txnlog dump x", "help txnlog dump"), ("doctor x", "doctor x")] {
         assert_eq!(without_unknown_topic(&tree(), &arguments(line)), arguments(kept));

@@ -9,16 +9,16 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::member::{self, Member};
-use super::plan::{Place, Plan};
-use super::report::{Console, Known, State, state, table};
-use super::{Args, Refusal};
+use super::plan::{Layout, Plan};
+use super::report::{Console, MemberStatus, State, state, table};
+use super::{Args, StartError};
 
 /// The interval at which the processes are checked for exits.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before an exited member is restarted.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 /// The time between SIGTERM and SIGKILL.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 enum Event {
     /// The member with this id reports a new role; `None` if it is not serving.
@@ -29,9 +29,9 @@ enum Event {
 
 /// A member's layout, process and last reported role.
 struct Slot {
-    place: Place,
+    layout: Layout,
     process: Option<Member>,
-    again_at: Option<Instant>,
+    restart_at: Option<Instant>,
     role: Option<String>,
 }
 
@@ -45,22 +45,22 @@ pub struct Ensemble {
     restart: bool,
     verbose: bool,
     /// The last reported state.
-    told: Option<(State, Vec<Known>)>,
-    was_whole: bool,
+    reported: Option<(State, Vec<MemberStatus>)>,
+    was_healthy: bool,
 }
 
 impl Ensemble {
     /// Starts all members.
-    pub fn start(plan: Plan, args: &Args, console: Console) -> Result<Self, Refusal> {
-        let system = |what: &str, error: std::io::Error| Refusal::new(format!("{what}: {error}"));
+    pub fn start(plan: Plan, args: &Args, console: Console) -> Result<Self, StartError> {
+        let system = |what: &str, error: std::io::Error| StartError::new(format!("{what}: {error}"));
         let program = std::env::current_exe().map_err(|error| system("cannot locate the oxkeeper binary", error))?;
-        let (tell, events) = channel();
-        let signals = tell.clone();
+        let (sender, events) = channel();
+        let signals = sender.clone();
         std::thread::spawn(move || {
             while crate::os::signals::wait().is_ok_and(|code| signals.send(Event::Signal(code)).is_ok()) {}
         });
         let slots = plan.members.iter().cloned();
-        let slots = slots.map(|place| Slot { place, process: None, again_at: None, role: None }).collect();
+        let slots = slots.map(|layout| Slot { layout, process: None, restart_at: None, role: None }).collect();
         let (restart, verbose) = (args.restart, args.verbose);
         let mut ensemble = Ensemble {
             plan,
@@ -70,76 +70,76 @@ impl Ensemble {
             events,
             restart,
             verbose,
-            told: None,
-            was_whole: false,
+            reported: None,
+            was_healthy: false,
         };
-        let text = format!("starting {} members in {}", ensemble.slots.len(), ensemble.plan.folder.display());
-        ensemble.console.say("starting", &text, &[("directory", json!(ensemble.plan.folder.to_string_lossy()))]);
+        let text = format!("starting {} members in {}", ensemble.slots.len(), ensemble.plan.dir.display());
+        ensemble.console.print_event("starting", &text, &[("directory", json!(ensemble.plan.dir.to_string_lossy()))]);
         for at in 0..ensemble.slots.len() {
             if let Err(error) = ensemble.start_member(at) {
-                ensemble.end(0);
+                ensemble.stop(0);
                 return Err(system("cannot start a member", error));
             }
-            let (id, tell) = (ensemble.slots[at].place.id, tell.clone());
-            member::watch(ensemble.slots[at].place.port, move |role| tell.send(Event::Role(id, role)).is_ok());
+            let (id, sender) = (ensemble.slots[at].layout.id, sender.clone());
+            member::watch(ensemble.slots[at].layout.port, move |role| sender.send(Event::Role(id, role)).is_ok());
         }
         Ok(ensemble)
     }
 
     fn start_member(&mut self, at: usize) -> std::io::Result<()> {
         let slot = &mut self.slots[at];
-        slot.again_at = None;
-        slot.process = Some(Member::start(&self.program, &slot.place, self.verbose, &self.console)?);
+        slot.restart_at = None;
+        slot.process = Some(Member::start(&self.program, &slot.layout, self.verbose, &self.console)?);
         Ok(())
     }
 
     /// Runs until a signal arrives or all members have exited. Returns the exit code.
     pub fn run(mut self) -> u8 {
         loop {
-            match self.events.recv_timeout(LOOK_EVERY) {
-                Ok(Event::Signal(code)) => return self.end(code),
+            match self.events.recv_timeout(POLL_INTERVAL) {
+                Ok(Event::Signal(code)) => return self.stop(code),
                 Ok(Event::Role(id, role)) => {
-                    if let Some(slot) = self.slots.iter_mut().find(|slot| slot.place.id == id) {
+                    if let Some(slot) = self.slots.iter_mut().find(|slot| slot.layout.id == id) {
                         slot.role = role;
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return self.end(1),
+                Err(RecvTimeoutError::Disconnected) => return self.stop(1),
             }
-            self.bury();
-            self.start_again();
-            self.tell();
-            if self.slots.iter().all(|slot| slot.process.is_none() && slot.again_at.is_none()) {
-                self.console.say("stopped", "all members have exited", &[]);
+            self.reap();
+            self.restart_due();
+            self.report_state();
+            if self.slots.iter().all(|slot| slot.process.is_none() && slot.restart_at.is_none()) {
+                self.console.print_event("stopped", "all members have exited", &[]);
                 return 1;
             }
         }
     }
 
     /// Reaps the members that have exited, and schedules their restart with `--restart`.
-    fn bury(&mut self) {
+    fn reap(&mut self) {
         for slot in &mut self.slots {
             let Some(status) = slot.process.as_mut().and_then(Member::ended) else { continue };
             slot.process = None;
             slot.role = None;
             let next = match self.restart {
                 true => {
-                    slot.again_at = Some(Instant::now() + RESTART_AFTER);
+                    slot.restart_at = Some(Instant::now() + RESTART_AFTER);
                     "restarting it".to_owned()
                 }
-                false => format!("to restart it: oxkeeper server {}", slot.place.config().display()),
+                false => format!("to restart it: oxkeeper server {}", slot.layout.config().display()),
             };
-            let text = format!("member {} exited: {}; {next}", slot.place.id, member::how(status));
-            self.console.say("exited", &text, &[("member", json!(slot.place.id))]);
+            let text = format!("member {} exited: {}; {next}", slot.layout.id, member::describe_exit(status));
+            self.console.print_event("exited", &text, &[("member", json!(slot.layout.id))]);
         }
     }
 
-    fn start_again(&mut self) {
+    fn restart_due(&mut self) {
         for at in 0..self.slots.len() {
-            if self.slots[at].again_at.is_some_and(|due| due <= Instant::now()) {
-                let id = self.slots[at].place.id;
+            if self.slots[at].restart_at.is_some_and(|due| due <= Instant::now()) {
+                let id = self.slots[at].layout.id;
                 if let Err(error) = self.start_member(at) {
-                    self.console.say(
+                    self.console.print_event(
                         "error",
                         &format!("cannot restart member {id}: {error}"),
                         &[("member", json!(id))],
@@ -150,52 +150,54 @@ impl Ensemble {
     }
 
     /// Prints the state of the ensemble if it has changed.
-    fn tell(&mut self) {
-        let known: Vec<_> = self.slots.iter().map(Slot::known).collect();
-        let now = state(&known);
-        if self.told.as_ref().is_some_and(|told| *told == (now, known.clone())) {
+    fn report_state(&mut self) {
+        let members: Vec<_> = self.slots.iter().map(Slot::status).collect();
+        let now = state(&members);
+        if self.reported.as_ref().is_some_and(|reported| *reported == (now, members.clone())) {
             return;
         }
-        let before = self.told.as_ref().map(|(state, _)| *state);
-        let (servers, table) = (self.plan.connection_string(), table(&known));
-        let say = |event, text: String| {
-            self.console.say(event, &text, &[("servers", json!(servers)), ("members", json!(known))]);
+        let before = self.reported.as_ref().map(|(state, _)| *state);
+        let (servers, table) = (self.plan.connection_string(), table(&members));
+        let print_event = |event, text: String| {
+            self.console.print_event(event, &text, &[("servers", json!(servers)), ("members", json!(members))]);
         };
         match now {
             // The order in which the members first come up is of no interest.
-            State::Partly | State::Down if !self.was_whole => {}
-            State::Whole if !self.was_whole => {
-                let data = self.plan.folder.display();
+            State::Degraded | State::Down if !self.was_healthy => {}
+            State::Healthy if !self.was_healthy => {
+                let data = self.plan.dir.display();
                 let hints =
                     format!("Try: oxkeeper cli -server {servers}\nCtrl-C stops the ensemble; its data stays in {data}");
-                say("ready", format!("ready: {servers}\n{table}\n{hints}"));
+                print_event("ready", format!("ready: {servers}\n{table}\n{hints}"));
             }
-            State::Whole => say("healthy", format!("all members are serving again:\n{table}")),
-            State::Partly => say("degraded", format!("serving with a quorum, but not all members are up:\n{table}")),
+            State::Healthy => print_event("healthy", format!("all members are serving again:\n{table}")),
+            State::Degraded => {
+                print_event("degraded", format!("serving with a quorum, but not all members are up:\n{table}"))
+            }
             State::Down if before != Some(State::Down) => {
-                say("unavailable", format!("no leader, not serving clients:\n{table}"));
+                print_event("unavailable", format!("no leader, not serving clients:\n{table}"));
             }
             State::Down => {}
         }
-        self.was_whole |= now == State::Whole;
-        self.told = Some((now, known));
+        self.was_healthy |= now == State::Healthy;
+        self.reported = Some((now, members));
     }
 
     /// Stops all members with SIGTERM. After a second signal or the timeout, kills them.
-    fn end(&mut self, code: u8) -> u8 {
-        self.console.say("stopping", "stopping the members", &[]);
+    fn stop(&mut self, code: u8) -> u8 {
+        self.console.print_event("stopping", "stopping the members", &[]);
         self.signal(Signal::TERM);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         let mut killed = false;
         while self.slots.iter().any(|slot| slot.process.is_some()) {
-            let again = matches!(self.events.recv_timeout(LOOK_EVERY / 4), Ok(Event::Signal(_)));
+            let again = matches!(self.events.recv_timeout(POLL_INTERVAL / 4), Ok(Event::Signal(_)));
             for slot in &mut self.slots {
                 let Some(status) = slot.process.as_mut().and_then(Member::ended) else { continue };
                 slot.process = None;
                 // 143 is the exit code of a clean shutdown after SIGTERM.
                 if status.code() != Some(143) {
-                    let text = format!("member {} exited: {}", slot.place.id, member::how(status));
-                    self.console.say("exited", &text, &[("member", json!(slot.place.id))]);
+                    let text = format!("member {} exited: {}", slot.layout.id, member::describe_exit(status));
+                    self.console.print_event("exited", &text, &[("member", json!(slot.layout.id))]);
                 }
             }
             if !killed && (again || Instant::now() > deadline) {
@@ -203,7 +205,7 @@ impl Ensemble {
                 self.signal(Signal::KILL);
             }
         }
-        self.console.say("stopped", "all members have stopped", &[]);
+        self.console.print_event("stopped", "all members have stopped", &[]);
         code
     }
 
@@ -213,8 +215,8 @@ impl Ensemble {
 }
 
 impl Slot {
-    fn known(&self) -> Known {
-        let Place { id, port, votes, .. } = self.place;
-        Known { id, port, votes, process: self.process.as_ref().map(Member::id), role: self.role.clone() }
+    fn status(&self) -> MemberStatus {
+        let Layout { id, port, votes, .. } = self.layout;
+        MemberStatus { id, port, votes, process: self.process.as_ref().map(Member::id), role: self.role.clone() }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::plan::Place;
+use super::plan::Layout;
 use super::report::Console;
 use crate::commands::cli::four_letter;
 
@@ -18,7 +18,7 @@ pub const PARENT: &str = "OXKEEPER_DEV_PARENT";
 /// A longer line is shown in parts.
 const LINE_BYTES_MAX: u64 = 64 << 10;
 /// The interval between `srvr` requests.
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A member's process.
 pub struct Member {
@@ -28,20 +28,20 @@ pub struct Member {
 impl Member {
     /// Starts the process. The calling thread must live as long as the program, because the kernel sends the
     /// parent-death signal when that thread exits.
-    pub fn start(program: &Path, place: &Place, verbose: bool, console: &Arc<Console>) -> io::Result<Self> {
+    pub fn start(program: &Path, layout: &Layout, verbose: bool, console: &Arc<Console>) -> io::Result<Self> {
         let mut command = Command::new(program);
         // A separate process group keeps Ctrl-C from reaching the member; `dev` stops it instead.
-        command.arg("server").arg(place.config()).current_dir(&place.home).process_group(0);
+        command.arg("server").arg(layout.config()).current_dir(&layout.home).process_group(0);
         command.env(PARENT, std::process::id().to_string());
         if !verbose {
             command.env("OXKEEPER_LOG", "warn");
         }
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         if let Some(out) = child.stdout.take() {
-            show(place.id, out, console.clone());
+            forward_output(layout.id, out, console.clone());
         }
         if let Some(err) = child.stderr.take() {
-            show(place.id, err, console.clone());
+            forward_output(layout.id, err, console.clone());
         }
         Ok(Member { child })
     }
@@ -66,7 +66,7 @@ impl Member {
 }
 
 /// Describes an exit status.
-pub fn how(status: ExitStatus) -> String {
+pub fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
         (None, Some(9)) => "killed by SIGKILL".into(),
@@ -76,7 +76,7 @@ pub fn how(status: ExitStatus) -> String {
 }
 
 /// Starts a thread that copies a member's output to the console.
-fn show(id: u8, stream: impl Read + Send + 'static, console: Arc<Console>) {
+fn forward_output(id: u8, stream: impl Read + Send + 'static, console: Arc<Console>) {
     std::thread::spawn(move || {
         let mut reader = BufReader::new(stream);
         let mut line = Vec::new();
@@ -89,25 +89,25 @@ fn show(id: u8, stream: impl Read + Send + 'static, console: Arc<Console>) {
 
 /// Starts a thread that polls the role of the server on `port`. It passes each change to the callback, until that
 /// returns false.
-pub fn watch(port: u16, tell: impl Fn(Option<String>) -> bool + Send + 'static) {
+pub fn watch(port: u16, on_change: impl Fn(Option<String>) -> bool + Send + 'static) {
     std::thread::spawn(move || {
         let mut last = None;
         loop {
             let role = role(port);
             if role != last {
                 last.clone_from(&role);
-                if !tell(role) {
+                if !on_change(role) {
                     return;
                 }
             }
-            std::thread::sleep(ASK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     });
 }
 
 /// The `Mode:` line of `srvr`; `None` while the server is not serving.
 fn role(port: u16) -> Option<String> {
-    let answer = four_letter::ask("127.0.0.1", port, "srvr", None).ok()?;
-    let answer = String::from_utf8(answer).ok()?;
-    answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(|role| role.trim().to_owned())
+    let response = four_letter::ask("127.0.0.1", port, "srvr", None).ok()?;
+    let response = String::from_utf8(response).ok()?;
+    response.lines().find_map(|line| line.strip_prefix("Mode: ")).map(|role| role.trim().to_owned())
 }

@@ -65,7 +65,7 @@ pub(crate) fn execute(args: &Args) -> ExitCode {
     match started {
         Ok(ensemble) => ExitCode::from(ensemble.run()),
         Err(refusal) => {
-            report::complain(&refusal.0);
+            report::print_error(&refusal.0);
             ExitCode::from(2)
         }
     }
@@ -73,11 +73,11 @@ pub(crate) fn execute(args: &Args) -> ExitCode {
 
 /// Why an ensemble is not started.
 #[derive(Debug)]
-struct Refusal(String);
+struct StartError(String);
 
-impl Refusal {
+impl StartError {
     fn new(text: impl Into<String>) -> Self {
-        Refusal(text.into())
+        StartError(text.into())
     }
 }
 
@@ -88,9 +88,9 @@ pub fn end_with_parent() {
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-        let asked = set_parent_process_death_signal(Some(Signal::TERM));
-        let still = getppid().is_some_and(|pid| pid.as_raw_nonzero().to_string() == parent);
-        if asked.is_ok() && !still {
+        let registered = set_parent_process_death_signal(Some(Signal::TERM));
+        let is_parent_alive = getppid().is_some_and(|pid| pid.as_raw_nonzero().to_string() == parent);
+        if registered.is_ok() && !is_parent_alive {
             // The parent exited before the parent-death signal was set.
             std::process::exit(143);
         }

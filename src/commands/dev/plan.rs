@@ -4,7 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
-use super::{Args, Refusal};
+use super::{Args, StartError};
 use crate::config::{Config, SystemProperties};
 use crate::server;
 
@@ -19,7 +19,7 @@ const TRIES: u16 = 100;
 
 /// The id, directory and client port of a member.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct Layout {
     pub id: u8,
     /// Contains zoo.cfg, and `dataDir` as the subdirectory `data`.
     pub home: PathBuf,
@@ -28,7 +28,7 @@ pub struct Place {
     pub votes: bool,
 }
 
-impl Place {
+impl Layout {
     /// The path of the member's zoo.cfg.
     pub fn config(&self) -> PathBuf {
         self.home.join("zoo.cfg")
@@ -48,36 +48,39 @@ impl Place {
 #[derive(Debug)]
 pub struct Plan {
     /// The base directory.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// The members by ascending id. The voters have the lowest ids.
-    pub members: Vec<Place>,
+    pub members: Vec<Layout>,
     /// Keeps another `oxkeeper dev` from using the directory.
     _lock: File,
 }
 
 impl Plan {
     /// Chooses ports, creates the directories and writes the configurations.
-    pub fn make(args: &Args) -> Result<Self, Refusal> {
-        let failed = |path: &Path, error: std::io::Error| Refusal::new(format!("{}: {error}", path.display()));
+    pub fn make(args: &Args) -> Result<Self, StartError> {
+        let failed = |path: &Path, error: std::io::Error| StartError::new(format!("{}: {error}", path.display()));
         fs::create_dir_all(&args.data).map_err(|error| failed(&args.data, error))?;
-        let folder = fs::canonicalize(&args.data).map_err(|error| failed(&args.data, error))?;
-        let lock = lock(&folder)?;
+        let dir = fs::canonicalize(&args.data).map_err(|error| failed(&args.data, error))?;
+        let lock = lock(&dir)?;
         let count = u16::from(args.servers) + u16::from(args.observers);
-        same_ensemble(&folder, count)?;
+        same_ensemble(&dir, count)?;
         let first = match args.port {
-            Some(port) => free(port, count).map(|()| port).map_err(Refusal::new)?,
-            None => {
-                (0..TRIES).map(|at| FIRST + at * STEP).find(|port| free(*port, count).is_ok()).ok_or_else(|| {
-                    Refusal::new(format!("found no free ports from {FIRST} upwards: choose the first port with --port"))
-                })?
-            }
+            Some(port) => check_ports_free(port, count).map(|()| port).map_err(StartError::new)?,
+            None => (0..TRIES)
+                .map(|at| FIRST + at * STEP)
+                .find(|port| check_ports_free(*port, count).is_ok())
+                .ok_or_else(|| {
+                    StartError::new(format!(
+                        "found no free ports from {FIRST} upwards: choose the first port with --port"
+                    ))
+                })?,
         };
-        let place = |at: u16| {
+        let layout = |at: u16| {
             let id = at as u8 + 1;
-            Place { id, home: folder.join(id.to_string()), port: first + at, votes: id <= args.servers }
+            Layout { id, home: dir.join(id.to_string()), port: first + at, votes: id <= args.servers }
         };
-        let members: Vec<_> = (0..count).map(place).collect();
-        let plan = Plan { folder, members, _lock: lock };
+        let members: Vec<_> = (0..count).map(layout).collect();
+        let plan = Plan { dir, members, _lock: lock };
         for member in &plan.members {
             let write = |path: PathBuf, text: String| fs::write(&path, text).map_err(|error| failed(&path, error));
             fs::create_dir_all(member.data()).map_err(|error| failed(&member.home, error))?;
@@ -94,7 +97,7 @@ impl Plan {
         all.join(",")
     }
 
-    fn text(&self, member: &Place, settings: &[(String, String)]) -> String {
+    fn text(&self, member: &Layout, settings: &[(String, String)]) -> String {
         let (id, count, port, admin) = (member.id, self.members.len(), member.port, member.port + ADMIN);
         let data = escaped(&member.data().to_string_lossy());
         let mut text = format!(
@@ -106,15 +109,15 @@ impl Plan {
         if !member.votes {
             text += "peerType=observer\n";
         }
-        text.extend(self.members.iter().map(Place::server_line));
+        text.extend(self.members.iter().map(Layout::server_line));
         text.extend(settings.iter().map(|(key, value)| format!("{}={}\n", escaped(key), escaped(value))));
         text
     }
 }
 
 /// Parses the `key=value` of `--set`.
-pub fn setting(word: &str) -> Result<(String, String), String> {
-    match word.split_once('=') {
+pub fn setting(argument: &str) -> Result<(String, String), String> {
+    match argument.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().into(), value.trim().into())),
         _ => Err("expected key=value, as in zoo.cfg".into()),
     }
@@ -125,9 +128,9 @@ fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
 }
 
-fn lock(folder: &Path) -> Result<File, Refusal> {
-    let path = folder.join("lock");
-    let refused = |why: String| Refusal::new(format!("{}: {why}", folder.display()));
+fn lock(dir: &Path) -> Result<File, StartError> {
+    let path = dir.join("lock");
+    let refused = |why: String| StartError::new(format!("{}: {why}", dir.display()));
     let file = File::create(&path).map_err(|error| refused(error.to_string()))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
@@ -139,22 +142,22 @@ fn lock(folder: &Path) -> Result<File, Refusal> {
 }
 
 /// Rejects a change in the number of members: new, empty members could outvote those that have data.
-fn same_ensemble(folder: &Path, count: u16) -> Result<(), Refusal> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn same_ensemble(dir: &Path, count: u16) -> Result<(), StartError> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let members = entries.filter(|entry| entry.file_name().to_str().is_some_and(|name| name.parse::<u8>().is_ok()));
     // A rejected configuration leaves directories without data, which do not count.
-    let there = members.filter(|entry| entry.path().join("data/version-2").is_dir()).count();
-    if there == 0 || there == usize::from(count) {
+    let with_data = members.filter(|entry| entry.path().join("data/version-2").is_dir()).count();
+    if with_data == 0 || with_data == usize::from(count) {
         return Ok(());
     }
-    Err(Refusal::new(format!(
-        "{}: contains the data of {there} members, but {count} were requested. Remove it, or choose another directory with --data",
-        folder.display()
+    Err(StartError::new(format!(
+        "{}: contains the data of {with_data} members, but {count} were requested. Remove it, or choose another directory with --data",
+        dir.display()
     )))
 }
 
 /// Checks that all ports of `count` members are free, if the first client port is `first`.
-fn free(first: u16, count: u16) -> Result<(), String> {
+fn check_ports_free(first: u16, count: u16) -> Result<(), String> {
     if u32::from(first) + u32::from(ADMIN) + u32::from(count) > u32::from(u16::MAX) {
         return Err(format!(
             "--port {first} is too high for {count} members: their admin ports (client port + {ADMIN}) must be below 65535"
@@ -170,9 +173,9 @@ fn free(first: u16, count: u16) -> Result<(), String> {
 }
 
 /// Rejects a configuration that a server would reject, or in which `--set` overrides the assigned layout.
-fn check(member: &Place, members: usize) -> Result<(), Refusal> {
+fn check(member: &Layout, members: usize) -> Result<(), StartError> {
     let (system, _) = SystemProperties::collect([], "SERVER_JVMFLAGS", |name| std::env::var(name).ok());
-    let refused = |why: String| Refusal::new(format!("member {}: {why}", member.id));
+    let refused = |why: String| StartError::new(format!("member {}: {why}", member.id));
     let config = Config::load(&member.config(), &system).map_err(|error| refused(error.to_string()))?;
     server::check(&config).map_err(|error| refused(error.to_string()))?;
     let as_planned = config.data_dir == member.data()

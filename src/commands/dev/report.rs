@@ -33,7 +33,7 @@ impl Console {
     }
 
     /// Prints an event as `text`. The JSON form has the event's name, the first line of `text`, and `fields`.
-    pub fn say(&self, event: &str, text: &str, fields: &[(&str, Value)]) {
+    pub fn print_event(&self, event: &str, text: &str, fields: &[(&str, Value)]) {
         if !self.is_json {
             return text.lines().for_each(|line| self.line("dev", 1, line));
         }
@@ -42,10 +42,10 @@ impl Console {
         self.write(&format!("{object}\n"));
     }
 
-    fn line(&self, who: &str, colour: u8, line: &str) {
+    fn line(&self, source: &str, colour: u8, line: &str) {
         let line = match self.coloured {
-            true => format!("\x1b[{colour}m{who:>3} |\x1b[0m {line}\n"),
-            false => format!("{who:>3} | {line}\n"),
+            true => format!("\x1b[{colour}m{source:>3} |\x1b[0m {line}\n"),
+            false => format!("{source:>3} | {line}\n"),
         };
         self.write(&line);
     }
@@ -58,13 +58,13 @@ impl Console {
 }
 
 /// Prints a line on standard error.
-pub fn complain(text: &str) {
+pub fn print_error(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }
 
 /// The last observed state of a member.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-pub struct Known {
+pub struct MemberStatus {
     pub id: u8,
     /// The client port.
     pub port: u16,
@@ -79,31 +79,31 @@ pub struct Known {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
     /// All members are serving.
-    Whole,
+    Healthy,
     /// A quorum is serving, but not all members are.
-    Partly,
+    Degraded,
     /// There is no single leader with a quorum.
     Down,
 }
 
 /// Derives the health of the ensemble from its members.
-pub fn state(members: &[Known]) -> State {
-    let serving = |member: &&Known| member.process.is_some() && member.role.is_some();
-    let leads = |member: &Known| matches!(member.role.as_deref(), Some("leader" | "standalone"));
+pub fn state(members: &[MemberStatus]) -> State {
+    let serving = |member: &&MemberStatus| member.process.is_some() && member.role.is_some();
+    let leads = |member: &MemberStatus| matches!(member.role.as_deref(), Some("leader" | "standalone"));
     let voters = members.iter().filter(|member| member.votes).count();
     let voting = members.iter().filter(serving).filter(|member| member.votes).count();
     if 2 * voting <= voters || members.iter().filter(serving).filter(|member| leads(member)).count() != 1 {
         State::Down
     } else if members.iter().filter(serving).count() == members.len() {
-        State::Whole
+        State::Healthy
     } else {
-        State::Partly
+        State::Degraded
     }
 }
 
 /// One line for each member.
-pub fn table(members: &[Known]) -> String {
-    let line = |member: &Known| {
+pub fn table(members: &[MemberStatus]) -> String {
+    let line = |member: &MemberStatus| {
         let (id, port) = (member.id, member.port);
         match (member.process, member.role.as_deref()) {
             (None, _) => format!("  {id:<3} 127.0.0.1:{port:<6} not running"),

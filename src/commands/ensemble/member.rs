@@ -138,35 +138,37 @@ fn seed_port(target: &Target) -> &str {
 }
 
 fn add(args: &Add, target: &mut Target) -> Result<Outcome, Failure> {
-    let mut wanted = args.joiner.member(target)?;
+    let mut requested = args.joiner.member(target)?;
     if args.observer {
-        wanted.role = PeerType::Observer;
+        requested.role = PeerType::Observer;
     }
     let uses_tls = target.prober.tls.is_some();
-    let secure = wanted.secure_client().filter(|_| uses_tls);
-    let client = secure.or(wanted.client.as_ref());
+    let secure = requested.secure_client().filter(|_| uses_tls);
+    let client = secure.or(requested.client.as_ref());
     let client = client.ok_or_else(|| invalid("the server line has only a secure port; connect with TLS"))?;
-    let host = if client.host.is_any() { &wanted.addresses[0].host } else { &client.host };
+    let host = if client.host.is_any() { &requested.addresses[0].host } else { &client.host };
     // If the line names only the plaintext port, the secure one may be the same as on the other members.
     let ports = [Some(client.port), seed_port(target).parse().ok().filter(|_| uses_tls && secure.is_none())];
     let (prober, grace_end) = (target.prober.clone(), Instant::now() + START_GRACE);
-    let ask = |port| {
+    let probe = |port| {
         let address = connect::address(host.as_str(), port);
         prober.report(&address).map_err(|error| format!("{address}: {error}"))
     };
-    let role = if wanted.role == PeerType::Observer { "an observer" } else { "a voter" };
-    converge(target, &args.options, &format!("server.{} is {role}", wanted.id), None, |status| {
-        let joiner = ask(client.port).or_else(|why| ports[1].map_or(Err(why), ask));
+    let role = if requested.role == PeerType::Observer { "an observer" } else { "a voter" };
+    converge(target, &args.options, &format!("server.{} is {role}", requested.id), None, |status| {
+        let joiner = probe(client.port).or_else(|why| ports[1].map_or(Err(why), probe));
         match &joiner {
-            Err(why) if Instant::now() < grace_end && status.member(wanted.id).is_err() && !args.options.dry_run => {
+            Err(why) if Instant::now() < grace_end && status.member(requested.id).is_err() && !args.options.dry_run => {
                 Ok(Step::Wait(why.clone()))
             }
-            Ok(report) if plan::is_unverified(status, wanted.id, report) && !args.no_verify => Err(refused(format!(
-                "server.{} does not report its id and ports, so the server line cannot be checked. Start it with \
+            Ok(report) if plan::is_unverified(status, requested.id, report) && !args.no_verify => {
+                Err(refused(format!(
+                    "server.{} does not report its id and ports, so the server line cannot be checked. Start it with \
                  statusReport.enabled=true or with conf in 4lw.commands.whitelist, or use --no-verify",
-                wanted.id
-            ))),
-            _ => plan::add(status, &wanted, joiner.as_ref().map_err(String::as_str)),
+                    requested.id
+                )))
+            }
+            _ => plan::add(status, &requested, joiner.as_ref().map_err(String::as_str)),
         }
     })
 }

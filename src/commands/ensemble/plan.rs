@@ -60,17 +60,18 @@ pub(super) fn is_unverified(status: &Status, id: i64, joiner: &Report) -> bool {
 }
 
 /// The next step of adding a member. `joiner` is the new server's report, or the error of requesting it.
-pub(super) fn add(status: &Status, wanted: &Member, joiner: Result<&Report, &str>) -> Result<Step, Failure> {
+pub(super) fn add(status: &Status, requested: &Member, joiner: Result<&Report, &str>) -> Result<Step, Failure> {
     if let Some(step) = preconditions(status)? {
         return Ok(step);
     }
-    let (id, listed) = (wanted.id, status.ensemble.members.get(&wanted.id));
+    let (id, listed) = (requested.id, status.ensemble.members.get(&requested.id));
     let port = |member: &Member| member.client.as_ref().map(|client| client.port);
     if let Some(listed) = listed {
-        if listed.addresses != wanted.addresses || port(listed).is_some_and(|listed| Some(listed) != port(wanted)) {
+        if listed.addresses != requested.addresses || port(listed).is_some_and(|listed| Some(listed) != port(requested))
+        {
             return Err(invalid(format!("server.{id} is a member with another address, {listed}; remove it first")));
         }
-        if listed.role == PeerType::Participant && wanted.role == PeerType::Observer {
+        if listed.role == PeerType::Participant && requested.role == PeerType::Observer {
             return Err(invalid(format!("server.{id} is a voter; to make it an observer, remove it first")));
         }
         let member = status.member(id).map_err(invalid)?;
@@ -79,19 +80,19 @@ pub(super) fn add(status: &Status, wanted: &Member, joiner: Result<&Report, &str
             let why = member.problem.clone().unwrap_or_else(|| format!("it is not {state} yet"));
             return Ok(Step::Wait(format!("server.{id}: {why}")));
         }
-        if listed.role == wanted.role {
+        if listed.role == requested.role {
             return Ok(Step::Done);
         }
-    } else if let Some(why) = joiner_obstacle(status, wanted, joiner)? {
+    } else if let Some(why) = joiner_obstacle(status, requested, joiner)? {
         return Ok(Step::Wait(format!("server.{id}: {why}")));
     }
-    let observe = Change::Join(Member { role: PeerType::Observer, ..wanted.clone() });
-    if wanted.role == PeerType::Observer {
+    let observe = Change::Join(Member { role: PeerType::Observer, ..requested.clone() });
+    if requested.role == PeerType::Observer {
         return Ok(Step::Reconfig(vec![observe]));
     }
     let mut next = status.ensemble.clone();
-    next.members.insert(id, wanted.clone());
-    let vote = Change::Join(wanted.clone());
+    next.members.insert(id, requested.clone());
+    let vote = Change::Join(requested.clone());
     // An observer acknowledges nothing, so the present voters must be a quorum of the new configuration.
     if failures_tolerated(&next, |other| other != id && status.is_healthy(other)).is_some() {
         return Ok(Step::Reconfig(if listed.is_some() { vec![vote] } else { vec![observe, vote] }));
@@ -109,9 +110,13 @@ pub(super) fn add(status: &Status, wanted: &Member, joiner: Result<&Report, &str
 }
 
 /// Why the new server is not ready to join yet. Returns an error if waiting would not help.
-fn joiner_obstacle(status: &Status, wanted: &Member, joiner: Result<&Report, &str>) -> Result<Option<String>, Failure> {
-    let id = wanted.id;
-    if let Some(other) = status.ensemble.members.values().find(|other| other.addresses == wanted.addresses) {
+fn joiner_obstacle(
+    status: &Status,
+    requested: &Member,
+    joiner: Result<&Report, &str>,
+) -> Result<Option<String>, Failure> {
+    let id = requested.id;
+    if let Some(other) = status.ensemble.members.values().find(|other| other.addresses == requested.addresses) {
         return Err(invalid(format!("server.{} has this address already", other.id)));
     }
     let report =
@@ -130,7 +135,7 @@ fn joiner_obstacle(status: &Status, wanted: &Member, joiner: Result<&Report, &st
             format!("has the role {}, outside this ensemble", report.role.name())
         }
         Report { id: Some(other), .. } if *other != id => format!("is server.{other}"),
-        Report { peer_ports: Some(own), .. } if !ports(wanted).contains(own) => {
+        Report { peer_ports: Some(own), .. } if !ports(requested).contains(own) => {
             format!("has the ports {}:{}", own.0, own.1)
         }
         _ if !report.role.serves() => {

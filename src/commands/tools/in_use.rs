@@ -10,7 +10,7 @@ use super::output::Failure;
 use crate::disk::{Dirs, FolderLock, RealDisk, folder_of, holder as processes, markers};
 
 /// Describes the evidence that the directories are in use; `None` if there is none.
-pub fn holder(dirs: &Dirs) -> Option<String> {
+pub fn evidence(dirs: &Dirs) -> Option<String> {
     let locked = [&dirs.snapshots, &dirs.logs].into_iter().find_map(|dir| locked(dir));
     locked.or_else(|| pid_file(dirs)).or_else(|| processes::writer(dirs)).or_else(|| processes::apache_server(dirs))
 }
@@ -23,7 +23,7 @@ pub fn hold(dirs: &Dirs) -> Result<FolderLock, Failure> {
 
 /// Fails when a server holds the directories, or was interrupted while it replaced their files.
 pub fn refuse_if_held(dirs: &Dirs) -> Result<(), Failure> {
-    match holder(dirs) {
+    match evidence(dirs) {
         None => Ok(markers::refuse_unfinished_rescue(&RealDisk, dirs)?),
         Some(sign) => Err(Failure::new(format!(
             "{}: a server holds this directory: {sign}. Stop it first; nothing was changed",

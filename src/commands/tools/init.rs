@@ -40,7 +40,7 @@ pub struct Init {
 
 /// Creates the directories and files. Returns the exit code.
 pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
-    let (data_dir, log_dir) = places(args)?;
+    let (data_dir, log_dir) = target_dirs(args)?;
     let dirs = Dirs::new(&data_dir, Some(&log_dir));
     let full: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| dir.is_dir()).collect();
     if let Some(dir) = full.first().filter(|_| !args.force) {
@@ -88,13 +88,13 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-fn places(args: &Init) -> Result<(PathBuf, PathBuf), Failure> {
+fn target_dirs(args: &Init) -> Result<(PathBuf, PathBuf), Failure> {
     if let Some(file) = &args.configfile {
-        let (data_dir, log_dir) = super::named_folders(file)?;
+        let (data_dir, log_dir) = super::configured_dirs(file)?;
         let log_dir = log_dir.unwrap_or_else(|| data_dir.clone());
         return Ok((data_dir, log_dir));
     }
-    let data_dir = args.data_dir.clone().expect("clap wants it where there is no configuration");
+    let data_dir = args.data_dir.clone().expect("clap requires it without --configfile");
     let log_dir = args.log_dir.clone().unwrap_or_else(|| data_dir.clone());
     Ok((data_dir, log_dir))
 }

@@ -32,7 +32,7 @@ fn sorted_lines(printed: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn every_golden_file_is_shown_as_the_original_shows_it() {
+fn every_golden_file_is_printed_as_by_the_java_tools() {
     let mut by_case: BTreeMap<&str, Vec<[&str; 4]>> = BTreeMap::new();
     for line in ANSWERS.lines().filter(|line| !line.starts_with('#')) {
         let fields: [&str; 4] = line.split('\t').collect::<Vec<_>>().try_into().unwrap();
@@ -40,51 +40,51 @@ fn every_golden_file_is_shown_as_the_original_shows_it() {
     }
     let (mut wrong, mut compared) = (Vec::new(), 0);
     for (case, answers) in by_case {
-        let folder = golden(case);
-        let before = contents(folder.path());
+        let root = golden(case);
+        let before = contents(root.path());
         for [file, what, code, expected] in answers {
-            let path = folder.path().join(file.split_once('/').unwrap().1);
+            let path = root.path().join(file.split_once('/').unwrap().1);
             let path = path.to_str().unwrap();
-            let copy = folder.path().join("mended");
+            let copy = root.path().join("repaired");
             let copy = copy.to_str().unwrap();
-            let (found, printed, complaint) = match what {
+            let (found, printed, error_text) = match what {
                 "dump" => tool(&["txnlog", "dump", path]),
                 "nodes" | "data" => {
                     let data = if what == "data" { Some("--data") } else { None };
-                    let words: Vec<_> = ["snapshot", "dump"].into_iter().chain(data).chain([path]).collect();
-                    let (code, printed, complaint) = tool(&words);
+                    let arguments: Vec<_> = ["snapshot", "dump"].into_iter().chain(data).chain([path]).collect();
+                    let (code, printed, error_text) = tool(&arguments);
                     // `SnapshotFormatter` prints a damaged snapshot without an error.
-                    let told = complaint.contains("damaged");
-                    (if told { 0 } else { code }, sorted_dump(&printed), complaint)
+                    let is_reported = error_text.contains("damaged");
+                    (if is_reported { 0 } else { code }, sorted_dump(&printed), error_text)
                 }
                 "stats" => {
-                    let (code, printed, complaint) = tool(&["snapshot", "stats", path, "/", "3"]);
-                    if code == 1 && complaint.contains("offset") {
+                    let (code, printed, error_text) = tool(&["snapshot", "stats", path, "/", "3"]);
+                    if code == 1 && error_text.contains("offset") {
                         continue;
                     }
-                    (code, sorted_lines(&printed), complaint)
+                    (code, sorted_lines(&printed), error_text)
                 }
                 "recover" | "fixed" => {
-                    let (code, printed, complaint) = tool(&["txnlog", "recover", "-y", "-o", copy, path]);
+                    let (code, printed, error_text) = tool(&["txnlog", "recover", "-y", "-o", copy, path]);
                     let written = std::fs::read(copy).unwrap_or_default();
                     let _ = std::fs::remove_file(copy);
                     if what == "fixed" {
-                        (code, trimmed(&written), complaint)
+                        (code, trimmed(&written), error_text)
                     } else {
-                        (code, String::from_utf8_lossy(&printed).replace(copy, "F").into_bytes(), complaint)
+                        (code, String::from_utf8_lossy(&printed).replace(copy, "F").into_bytes(), error_text)
                     }
                 }
                 other => panic!("{other}"),
             };
             compared += 1;
             if (found.to_string().as_str(), sum(&printed).as_str()) != (code, expected) {
-                wrong.push(format!("{what} {file}: exit code {found}, {} bytes, {complaint}", printed.len()));
+                wrong.push(format!("{what} {file}: exit code {found}, {} bytes, {error_text}", printed.len()));
             }
             if code != "0" {
-                assert!(!complaint.is_empty(), "{what} {file} says why it fails");
+                assert!(!error_text.is_empty(), "{what} {file} says why it fails");
             }
         }
-        assert!(before == contents(folder.path()), "{case} was changed");
+        assert!(before == contents(root.path()), "{case} was changed");
     }
     assert!(wrong.is_empty(), "{} differences\n{}", wrong.len(), wrong.join("\n"));
     assert!(compared > 600, "{compared}");
@@ -98,7 +98,7 @@ fn trimmed(bytes: &[u8]) -> Vec<u8> {
 /// Unusual transactions, written with Apache ZooKeeper's classes and printed by `TxnLogToolkit`: null and empty lists,
 /// dates before 1970 and after 2099, negative numbers, malformed text, and names with commas and line feeds.
 #[test]
-fn odd_transactions_are_shown_as_the_original_shows_them() {
+fn unusual_transactions_are_printed_as_by_txn_log_toolkit() {
     let log = concat!(env!("CARGO_MANIFEST_DIR"), "/src/commands/tools/testdata/craft.log");
     let (code, printed, _) = tool(&["txnlog", "dump", log]);
     assert_eq!((code, String::from_utf8(printed).unwrap()), (0, include_str!("testdata/craft.txt").to_owned()));
@@ -106,16 +106,16 @@ fn odd_transactions_are_shown_as_the_original_shows_them() {
 
 /// The expected output was recorded from `SnapshotComparer`, without its timings.
 #[test]
-fn two_snapshots_are_compared_as_the_original_compares_them() {
+fn a_comparison_matches_snapshot_comparer() {
     let (left, right) = (golden("kinds"), golden("small"));
-    let path = |folder: &tempfile::TempDir, name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let path = |root: &tempfile::TempDir, name: &str| root.path().join(name).to_str().unwrap().to_owned();
     let (left, right) = (path(&left, "data/version-2/snapshot.5f"), path(&right, "data/version-2/snapshot.4a"));
     for (flags, expected) in
         [(&[][..], include_str!("testdata/compare.txt")), (&["-d"], include_str!("testdata/compare-debug.txt"))]
     {
-        let words = ["snapshot", "compare", "-l", &left, "-r", &right, "-b", "5", "-n", "3"];
-        let words: Vec<_> = words.into_iter().chain(flags.iter().copied()).collect();
-        let (code, printed, _) = text(&words);
+        let arguments = ["snapshot", "compare", "-l", &left, "-r", &right, "-b", "5", "-n", "3"];
+        let arguments: Vec<_> = arguments.into_iter().chain(flags.iter().copied()).collect();
+        let (code, printed, _) = text(&arguments);
         let lines = printed
             .lines()
             .map(|line| if line.ends_with(" seconds") { line.rsplitn(4, ' ').last().unwrap() } else { line });

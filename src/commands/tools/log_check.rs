@@ -27,7 +27,7 @@ pub enum Level {
 
 impl Level {
     /// The name in reports.
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Level::Fine => "healthy",
             Level::Warning => "warning",
@@ -54,15 +54,15 @@ pub struct Finding {
     /// The recommended action; empty if none is needed.
     pub remedy: String,
     /// Lets a later check lower the level if it finds a harmless cause.
-    pub sort: Sort,
+    pub category: Category,
 }
 
 /// The category of a finding, by its possible causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sort {
-    /// It concerns the configuration, not the data.
+pub enum Category {
+    /// A problem of the configuration, not of the data.
     Configuration,
-    /// It has no harmless explanation.
+    /// A problem without a harmless explanation.
     Fault,
     /// An incomplete write. A crash and a server that is still writing look the same.
     Unfinished,
@@ -72,7 +72,7 @@ pub enum Sort {
 
 impl Finding {
     pub fn new(level: Level, text: impl Into<String>) -> Self {
-        Finding { level, text: text.into(), remedy: String::new(), sort: Sort::Fault }
+        Finding { level, text: text.into(), remedy: String::new(), category: Category::Fault }
     }
 
     /// Sets the recommended action.
@@ -82,13 +82,13 @@ impl Finding {
     }
 
     /// Sets the category.
-    pub fn sort(mut self, sort: Sort) -> Self {
-        self.sort = sort;
+    pub fn category(mut self, category: Category) -> Self {
+        self.category = category;
         self
     }
 
     pub fn to_json(&self) -> Value {
-        let level = if self.level == Level::Fine { "note" } else { self.level.word() };
+        let level = if self.level == Level::Fine { "note" } else { self.level.label() };
         json!({"level": level, "what": self.text, "do": self.remedy})
     }
 }
@@ -162,7 +162,7 @@ pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], tog
         let mut walk = Walk { report: empty_report(path), next, last: at + 1 == paths.len(), writer, time_ms };
         // An unreadable log may hold acknowledged transactions.
         if let Err(failure) = read(&mut walk, previous.filter(|_| together)) {
-            walk.say(Level::Risk, failure.text);
+            walk.add_finding(Level::Risk, failure.text);
         }
         if let (true, Some(before), Some((first, _))) = (together, previous, walk.report.range)
             && first > before
@@ -172,7 +172,7 @@ pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], tog
                 "transactions between {before} and {first} are missing: a log was lost or truncated, or a snapshot was restored through \
                  the admin server at that point"
             );
-            walk.report.findings.push(Finding::new(Level::Risk, text).sort(Sort::Gap(before)));
+            walk.report.findings.push(Finding::new(Level::Risk, text).category(Category::Gap(before)));
         }
         previous = walk.report.range.map(|(_, last)| last).max(previous);
         time_ms = walk.time_ms;
@@ -180,12 +180,12 @@ pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], tog
             let snapshot = dirs.list_snapshots(&RealDisk).ok().and_then(|all| Some(all.first()?.zxid));
             let last = previous.max(snapshot).unwrap_or_default();
             if let Some(durable) = watermark.missing_after(last, time_ms) {
-                walk.report.findings.retain(|finding| finding.sort != Sort::Unfinished);
+                walk.report.findings.retain(|finding| finding.category != Category::Unfinished);
                 let end = walk.report.end;
                 let text = format!(
                     "offset {end}: the logs end with transaction {last}, but they had been synced up to {durable}"
                 );
-                walk.say(Level::Risk, text);
+                walk.add_finding(Level::Risk, text);
             }
         }
         reports.push(walk.report);
@@ -237,7 +237,7 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
         }
         HeaderFound::Log(_) => {}
         HeaderFound::Short(bytes) => {
-            walk.say(Level::Risk, format!("the file ends inside its header, after {bytes} bytes"));
+            walk.add_finding(Level::Risk, format!("the file ends inside its header, after {bytes} bytes"));
             return Ok(());
         }
         HeaderFound::Foreign(_) if walk.last && scan.is_blank()? => {
@@ -245,7 +245,7 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
             return Ok(());
         }
         HeaderFound::Foreign(magic) => {
-            walk.say(Level::Risk, format!("not a transaction log: it begins with {magic:02x?}"));
+            walk.add_finding(Level::Risk, format!("not a transaction log: it begins with {magic:02x?}"));
             return Ok(());
         }
     }
@@ -257,7 +257,7 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
         bar.set_position(offset);
         match scan.next_frame()? {
             Ok(frame) if frame.is_good() => {
-                let Some(zxid) = walk.good(&frame, seen) else { break };
+                let Some(zxid) = walk.check_record(&frame, seen) else { break };
                 seen = seen.max(Some(zxid));
             }
             _ => match scan.examine(offset, walk.writer)? {
@@ -280,21 +280,21 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
 }
 
 impl Walk {
-    fn say(&mut self, level: Level, text: impl Into<String>) {
+    fn add_finding(&mut self, level: Level, text: impl Into<String>) {
         self.report.findings.push(Finding::new(level, text));
     }
 
     fn unfinished(&mut self, text: impl Into<String>) {
-        self.report.findings.push(Finding::new(Level::Warning, text).sort(Sort::Unfinished));
+        self.report.findings.push(Finding::new(Level::Warning, text).category(Category::Unfinished));
     }
 
     /// Checks the order of a frame with a valid checksum. Returns its zxid, or `None` if it cannot be decoded.
-    fn good(&mut self, frame: &Frame<'_>, seen: Option<Zxid>) -> Option<Zxid> {
+    fn check_record(&mut self, frame: &Frame<'_>, seen: Option<Zxid>) -> Option<Zxid> {
         let offset = frame.offset;
         let record = match TxnRecord::decode(frame.body) {
             Ok(record) => record,
             Err(why) => {
-                self.say(
+                self.add_finding(
                     Level::Risk,
                     format!("offset {offset}: the checksum is valid, but the record cannot be read: {why}"),
                 );
@@ -304,14 +304,17 @@ impl Walk {
         let zxid = record.header.zxid();
         match seen {
             Some(before) if zxid <= before => {
-                self.say(
+                self.add_finding(
                     Level::Warning,
                     format!("offset {offset}: transaction {zxid} is out of order: it comes after {before}"),
                 );
             }
             // `logs_in` checks for gaps between files.
             Some(before) if self.report.range.is_some() && !follows(before, zxid) => {
-                self.say(Level::Risk, format!("offset {offset}: transactions between {before} and {zxid} are missing"));
+                self.add_finding(
+                    Level::Risk,
+                    format!("offset {offset}: transactions between {before} and {zxid} are missing"),
+                );
             }
             _ => {}
         }
@@ -329,13 +332,13 @@ impl Walk {
         let next_follows = self.next.zip(seen).is_some_and(|(next, seen)| follows(seen, next));
         if self.next.is_some() && self.next == seen.map(Zxid::next) {
             // A start after a crash continued in the next file, right after the last valid record.
-            self.say(Level::Warning, format!("{found}; the next log continues without a gap"));
+            self.add_finding(Level::Warning, format!("{found}; the next log continues without a gap"));
         } else if !flaw.torn {
-            self.say(Level::Risk, found);
+            self.add_finding(Level::Risk, found);
         } else if self.last || next_follows {
             self.unfinished(format!("{found}: {TORN_TAIL}"));
         } else {
-            self.say(Level::Risk, format!("{found}, and the next log does not continue from there"));
+            self.add_finding(Level::Risk, format!("{found}, and the next log does not continue from there"));
         }
     }
 }

@@ -108,7 +108,7 @@ fn settings(file: &Path) -> Result<Properties, Failure> {
 }
 
 /// The dataDir of a zoo.cfg, and its dataLogDir if that is set.
-fn named_folders(file: &Path) -> Result<(PathBuf, Option<PathBuf>), Failure> {
+fn configured_dirs(file: &Path) -> Result<(PathBuf, Option<PathBuf>), Failure> {
     let config = settings(file)?;
     let named = |key| config.get(key).map(|entry| PathBuf::from(&entry.value));
     let data_dir = named("dataDir").ok_or_else(|| Failure::new(format!("{}: dataDir is not set", file.display())))?;
@@ -117,18 +117,18 @@ fn named_folders(file: &Path) -> Result<(PathBuf, Option<PathBuf>), Failure> {
 }
 
 /// Resolves an argument to the data directories. It may name dataDir, its `version-2`, or a zoo.cfg.
-fn folders(path: &Path, log_dir: Option<&Path>) -> Result<Dirs, Failure> {
-    let (data_dir, named_log_dir) = if path.is_file() { named_folders(path)? } else { (path.to_owned(), None) };
+fn resolve_dirs(path: &Path, log_dir: Option<&Path>) -> Result<Dirs, Failure> {
+    let (data_dir, named_log_dir) = if path.is_file() { configured_dirs(path)? } else { (path.to_owned(), None) };
     let inner = |dir: &Path| {
         let version = dir.join("version-2");
-        Ok::<_, Failure>(if is_there(&version)? || !holds_data(dir)? { version } else { dir.to_owned() })
+        Ok::<_, Failure>(if path_exists(&version)? || !holds_data(dir)? { version } else { dir.to_owned() })
     };
     let logs = inner(log_dir.or(named_log_dir.as_deref()).unwrap_or(&data_dir))?;
     Ok(Dirs { snapshots: inner(&data_dir)?, logs })
 }
 
 /// Whether `path` exists. An inaccessible path is an error, so that it is not mistaken for a missing one.
-fn is_there(path: &Path) -> Result<bool, Failure> {
+fn path_exists(path: &Path) -> Result<bool, Failure> {
     path.try_exists().map_err(|error| unreadable(path, &error))
 }
 
@@ -137,7 +137,7 @@ fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
 }
 
 /// The advice for a directory without logs. `option` is the flag that names the log directory.
-fn no_log(option: &str) -> String {
+fn no_log_advice(option: &str) -> String {
     format!(
         "if zoo.cfg has a dataLogDir, pass it with {option}, or pass zoo.cfg instead of the directory; otherwise pass this directory with {option}"
     )
@@ -151,13 +151,18 @@ fn refuse_without_log(named: &Path, dirs: &Dirs, log_dir: Option<&Path>, option:
         && dirs.logs == dirs.snapshots
         && dirs.list_logs(&RealDisk).is_ok_and(|logs| logs.is_empty())
     {
-        return Err(Failure::new(format!("{}: no transaction log found: {}", dirs.logs.display(), no_log(option))));
+        return Err(Failure::new(format!(
+            "{}: no transaction log found: {}",
+            dirs.logs.display(),
+            no_log_advice(option)
+        )));
     }
     Ok(())
 }
 
 fn holds_data(dir: &Path) -> Result<bool, Failure> {
-    let names = if is_there(dir)? { RealDisk.list(dir).map_err(|error| unreadable(dir, &error))? } else { Vec::new() };
+    let names =
+        if path_exists(dir)? { RealDisk.list(dir).map_err(|error| unreadable(dir, &error))? } else { Vec::new() };
     Ok(names.iter().any(|name| LogName::parse(name).is_some() || SnapshotName::parse(name).is_some()))
 }
 

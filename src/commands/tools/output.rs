@@ -35,7 +35,7 @@ impl Failure {
     /// Prints the message on standard error.
     pub fn tell(&self) {
         if !self.text.is_empty() {
-            complain(&self.text);
+            print_diagnostic(&self.text);
         }
     }
 }
@@ -57,7 +57,7 @@ impl From<io::Error> for Failure {
 }
 
 /// Prints a line on standard error.
-pub fn complain(text: &str) {
+pub fn print_diagnostic(text: &str) {
     // A failure to write to standard error cannot be reported.
     let _ = writeln!(crate::commands::terminal::stderr(), "{text}");
 }
@@ -160,19 +160,19 @@ pub(super) fn count_bar(what: &str, count: usize) -> ProgressBar {
 }
 
 /// A reader that advances a progress bar.
-pub struct Watched<R> {
+pub struct ProgressReader<R> {
     inner: R,
     bar: ProgressBar,
 }
 
-impl<R> Watched<R> {
+impl<R> ProgressReader<R> {
     /// Moves `bar` with each read.
     pub fn new(inner: R, bar: ProgressBar) -> Self {
-        Watched { inner, bar }
+        ProgressReader { inner, bar }
     }
 }
 
-impl<R: io::Read> io::Read for Watched<R> {
+impl<R: io::Read> io::Read for ProgressReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.bar.inc(count as u64);
@@ -180,7 +180,7 @@ impl<R: io::Read> io::Read for Watched<R> {
     }
 }
 
-impl<R> Drop for Watched<R> {
+impl<R> Drop for ProgressReader<R> {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
     }

@@ -68,7 +68,7 @@ pub(super) fn examine(file: &Path, properties: &[String], loads_data: bool) -> V
         Err(error) => return vec![Finding::new(Level::Risk, error.to_string())],
     };
     let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-    let user = in_use::holder(&dirs);
+    let user = in_use::evidence(&dirs);
     let mut findings: Vec<_> = config.more.notes.iter().filter_map(finding_of).collect();
     findings.extend(user.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
     findings.extend(other_owner(&config));

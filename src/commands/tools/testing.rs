@@ -12,10 +12,10 @@ use super::output::{Failure, Output};
 /// Unpacks a case into a temporary directory, which then contains `data` and possibly `datalog`.
 pub(super) fn golden(name: &str) -> TempDir {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/disk/testdata/golden/{name}.tar.gz"));
-    let folder = tempfile::tempdir().unwrap();
+    let root = tempfile::tempdir().unwrap();
     let bytes = flate2::read::GzDecoder::new(std::fs::File::open(archive).unwrap());
-    tar::Archive::new(bytes).unpack(folder.path()).unwrap();
-    folder
+    tar::Archive::new(bytes).unpack(root.path()).unwrap();
+    root
 }
 
 /// The names of all cases.
@@ -69,9 +69,9 @@ impl Shared {
 }
 
 /// Runs a tool. Returns its exit code, its output and its final error message.
-pub(super) fn tool<S: AsRef<str>>(words: &[S]) -> (u8, Vec<u8>, String) {
-    let words = std::iter::once("oxkeeper").chain(words.iter().map(AsRef::as_ref));
-    let cli = super::Cli::try_parse_from(words).unwrap();
+pub(super) fn tool<S: AsRef<str>>(arguments: &[S]) -> (u8, Vec<u8>, String) {
+    let arguments = std::iter::once("oxkeeper").chain(arguments.iter().map(AsRef::as_ref));
+    let cli = super::Cli::try_parse_from(arguments).unwrap();
     let shared = Shared::default();
     let mut out = Output::to(shared.clone());
     let (code, text) = match super::execute(cli.command, &mut out) {
@@ -83,7 +83,7 @@ pub(super) fn tool<S: AsRef<str>>(words: &[S]) -> (u8, Vec<u8>, String) {
 }
 
 /// Like [`tool`], with the output as a string.
-pub(super) fn text<S: AsRef<str>>(words: &[S]) -> (u8, String, String) {
-    let (code, printed, complaint) = tool(words);
-    (code, String::from_utf8(printed).unwrap(), complaint)
+pub(super) fn text<S: AsRef<str>>(arguments: &[S]) -> (u8, String, String) {
+    let (code, printed, error_text) = tool(arguments);
+    (code, String::from_utf8(printed).unwrap(), error_text)
 }

@@ -1,7 +1,7 @@
 //! Renders the model as a screen or as plain text. Must not use the terminal itself, so that tests can draw into
 //! memory.
 
-use super::model::{Dimension, Model, Step};
+use super::model::{Dimension, Model, Rates};
 use crate::telemetry::admin::top::{Ranked, Row, Top};
 use crate::telemetry::talkers::Measure;
 use crate::wire::printable;
@@ -22,7 +22,7 @@ pub fn draw_servers(models: &[Model], selected: usize, frame: &mut Frame<'_>) {
     let lines = models.iter().enumerate().map(|(index, model)| {
         let marker = if index == selected { '>' } else { ' ' };
         let name = format!("{marker} {:width$}", model.server());
-        match (model.trouble(), model.latest()) {
+        match (model.error(), model.latest()) {
             (None, Some((top, step))) => Line::from(format!(
                 "{name}  {:<10} {:>6} requests/s {:>8.2} ms {:>6} connections",
                 top.mode,
@@ -30,7 +30,7 @@ pub fn draw_servers(models: &[Model], selected: usize, frame: &mut Frame<'_>) {
                 step.latency_ms,
                 top.connections
             )),
-            (trouble, _) => Line::from(format!("{name}  {}", trouble.unwrap_or_default())).red(),
+            (error, _) => Line::from(format!("{name}  {}", error.unwrap_or_default())).red(),
         }
     });
     let block = Block::bordered().title(" servers (Up, Down: select) ");
@@ -56,8 +56,8 @@ fn draw(model: &Model, frame: &mut Frame<'_>, area: Rect) {
     let at = Dimension::ALL.iter().position(|dimension| *dimension == model.dimension());
     frame.render_widget(Tabs::new(names).select(at).highlight_style(Style::new().reversed()), tabs);
     draw_list(model, top, frame, list);
-    let foot_line = match model.trouble() {
-        Some(trouble) => Line::from(format!(" {trouble} ")).style(Style::new().fg(Color::White).bg(Color::Red)),
+    let foot_line = match model.error() {
+        Some(error) => Line::from(format!(" {error} ")).style(Style::new().fg(Color::White).bg(Color::Red)),
         None => Line::from(KEYS).dim(),
     };
     frame.render_widget(foot_line, foot);
@@ -75,7 +75,7 @@ fn title(model: &Model, top: &Top) -> String {
     )
 }
 
-fn figure_lines(top: &Top, step: Step) -> [String; 3] {
+fn figure_lines(top: &Top, step: Rates) -> [String; 3] {
     let refused =
         if step.refused_per_s > 0.0 { format!("   REFUSED {}/s", amount(step.refused_per_s)) } else { String::new() };
     [
@@ -98,7 +98,7 @@ fn figure_lines(top: &Top, step: Step) -> [String; 3] {
     ]
 }
 
-fn draw_chart(model: &Model, step: Step, frame: &mut Frame<'_>, area: Rect) {
+fn draw_chart(model: &Model, step: Rates, frame: &mut Frame<'_>, area: Rect) {
     let block = Block::bordered().title(format!(" requests per second: {} ", amount(step.received_per_s)));
     let width = usize::from(block.inner(area).width);
     // Put the newest value at the right edge.
@@ -248,7 +248,7 @@ pub fn text(model: &Model) -> String {
 }
 
 fn put(out: &mut String, line: std::fmt::Arguments<'_>) {
-    writeln!(out, "{line}").expect("a string takes everything");
+    writeln!(out, "{line}").expect("writing to a string does not fail");
 }
 
 #[cfg(test)]
@@ -331,7 +331,7 @@ pub mod tests {
     #[test]
     fn the_screen_shows_the_server_and_its_talkers() {
         let shown = screen(&model(), 110, 30);
-        for wanted in [
+        for expected in [
             "zk1:2181",
             "leader",
             "ZooKeeper 3.9.5 ",
@@ -355,7 +355,7 @@ pub mod tests {
             "2.50",
             "q: quit",
         ] {
-            assert!(shown.contains(wanted), "{wanted} is missing in\n{shown}");
+            assert!(shown.contains(expected), "{expected} is missing in\n{shown}");
         }
         let first = |shown: &str| shown.find("0x100000a").unwrap() < shown.find("0x100000b").unwrap();
         assert!(first(&shown));
@@ -365,13 +365,13 @@ pub mod tests {
     }
 
     #[test]
-    fn every_list_has_its_rows_and_trouble_is_seen() {
+    fn every_list_has_its_rows_and_errors_are_shown() {
         let mut model = model();
-        let wanted = ["0x100000a", "10.0.0.7", "digest:bob", "/app/locks", "getData", "321"];
-        for (dimension, wanted) in Dimension::ALL.into_iter().zip(wanted) {
+        let expected = ["0x100000a", "10.0.0.7", "digest:bob", "/app/locks", "getData", "321"];
+        for (dimension, expected) in Dimension::ALL.into_iter().zip(expected) {
             model.show(dimension);
             let shown = screen(&model, 110, 30);
-            assert!(shown.contains(wanted), "{wanted} is missing in\n{shown}");
+            assert!(shown.contains(expected), "{expected} is missing in\n{shown}");
         }
         model.failed("zk1:2181: connection refused".into());
         model.pause();
@@ -384,13 +384,13 @@ pub mod tests {
         let mut down = Model::new("zk2:2181".into(), Dimension::Sessions, Measure::Requests);
         down.failed("connection refused".into());
         let shown = screen_of(&[model(), down], 110, 30);
-        for wanted in ["> zk1:2181  leader      1.50k requests/s", "  zk2:2181  connection refused", "0x100000a"] {
-            assert!(shown.contains(wanted), "{wanted} is missing in\n{shown}");
+        for expected in ["> zk1:2181  leader      1.50k requests/s", "  zk2:2181  connection refused", "0x100000a"] {
+            assert!(shown.contains(expected), "{expected} is missing in\n{shown}");
         }
     }
 
     #[test]
-    fn a_small_screen_is_no_reason_to_fall_over() {
+    fn a_small_screen_causes_no_panic() {
         for (width, height) in [(1, 1), (20, 5), (40, 11), (300, 3)] {
             screen(&model(), width, height);
         }
@@ -406,7 +406,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_name_says_nothing_to_the_terminal() {
+    fn control_characters_in_names_are_escaped() {
         let mut top = top();
         top.talkers.prefixes.by_requests[0].name = "/é\u{1b}]0;x\u{7}\n\u{9b}2J\u{202e}".into();
         let mut model = Model::new("zk1:2181".into(), Dimension::Prefixes, Measure::Requests);
@@ -419,8 +419,8 @@ pub mod tests {
     #[test]
     fn amounts_have_three_digits() {
         let shown = [0.0, 0.004, 5.678, 12.3, 999.4, 999.6, 12_345.0, 99_960.0, 123_456.0, 9.9e7, 1e16].map(amount);
-        let wanted = ["0.00", "0.00", "5.68", "12", "999", "1.00k", "12.3k", "100k", "123k", "99.0M", "10000T"];
-        assert_eq!(shown, wanted);
+        let expected = ["0.00", "0.00", "5.68", "12", "999", "1.00k", "12.3k", "100k", "123k", "99.0M", "10000T"];
+        assert_eq!(shown, expected);
         let shown = [0.0, 12.0, 6_620.0, 999_600.0, 1.07e8].map(time);
         assert_eq!(shown, ["0.00 us", "12 us", "6.62 ms", "1.00 s", "107 s"]);
     }

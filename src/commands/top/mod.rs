@@ -15,7 +15,7 @@ use crate::telemetry::admin::top::Top;
 use crate::telemetry::talkers::Measure;
 use crate::wire::printable;
 use clap::{Parser, ValueEnum};
-use model::{Dimension, Model, Step};
+use model::{Dimension, Model, Rates};
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use serde::Serialize;
 use std::io::Write;
@@ -90,8 +90,8 @@ enum Format {
 
 /// Runs the command. The exit code is 0, 1 if a server does not respond, or 2 for invalid settings. `variable` looks up
 /// an environment variable.
-pub fn run(words: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
-    execute(Args::parse_from(words), variable)
+pub fn run(arguments: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
+    execute(Args::parse_from(arguments), variable)
 }
 
 pub(crate) fn execute(mut args: Args, variable: impl Fn(&str) -> Option<String>) -> u8 {
@@ -123,9 +123,9 @@ impl Args {
         Duration::try_from_secs_f64(self.interval.clamp(0.1, 3600.0)).unwrap_or(Duration::from_secs(1))
     }
 
-    fn look(&self, server: &str) -> Result<Top, fetch::AskError> {
+    fn fetch(&self, server: &str) -> Result<Top, fetch::FetchError> {
         match self.admin.is_empty() {
-            true => fetch::word(server, self.tls.as_ref()),
+            true => fetch::from_client_port(server, self.tls.as_ref()),
             false => fetch::admin(server, self.authorization.as_deref(), self.tls.as_ref()),
         }
     }
@@ -135,7 +135,7 @@ impl Args {
         let model = |server: &String| Model::new(server.clone(), self.by, self.sort.into());
         let mut models: Vec<_> = self.servers.iter().map(model).collect();
         self.sample(&mut models);
-        if models.iter().all(|model| model.trouble().is_some()) {
+        if models.iter().all(|model| model.error().is_some()) {
             all_responded(&models)?;
         }
         Ok(models)
@@ -145,13 +145,13 @@ impl Args {
     fn sample(&self, models: &mut [Model]) {
         std::thread::scope(|scope| {
             for model in models {
-                scope.spawn(move || record(self.look(model.server()), model));
+                scope.spawn(move || record(self.fetch(model.server()), model));
             }
         });
     }
 }
 
-fn record(sample: Result<Top, fetch::AskError>, model: &mut Model) {
+fn record(sample: Result<Top, fetch::FetchError>, model: &mut Model) {
     match sample {
         Ok(top) => model.take(top),
         Err(error) => model.failed(error.to_string()),
@@ -159,7 +159,7 @@ fn record(sample: Result<Top, fetch::AskError>, model: &mut Model) {
 }
 
 fn all_responded(models: &[Model]) -> Result<(), String> {
-    let failures: Vec<_> = models.iter().filter_map(Model::trouble).collect();
+    let failures: Vec<_> = models.iter().filter_map(Model::error).collect();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
 }
 
@@ -167,7 +167,7 @@ fn all_responded(models: &[Model]) -> Result<(), String> {
 #[derive(Serialize)]
 struct Once<'a> {
     server: &'a str,
-    step: Step,
+    step: Rates,
     #[serde(flatten)]
     top: &'a Top,
 }
@@ -178,7 +178,7 @@ fn once(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
     std::thread::sleep(args.interval());
     args.sample(&mut models);
     let mut reports = Vec::new();
-    for model in models.iter().filter(|model| model.trouble().is_none()) {
+    for model in models.iter().filter(|model| model.error().is_none()) {
         reports.push(match (args.format, model.latest()) {
             (Format::Json, Some((top, step))) => {
                 let once = Once { server: model.server(), step, top };
@@ -192,28 +192,28 @@ fn once(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
 }
 
 /// An input of the interactive screen.
-enum Happening {
+enum Input {
     Key(KeyCode, KeyModifiers),
     Redraw,
     /// A sample of the server with this index.
-    Looked(usize, Box<Result<Top, fetch::AskError>>),
+    Sample(usize, Box<Result<Top, fetch::FetchError>>),
 }
 
 fn watch(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
     let mut models = args.models()?;
-    let (to, happenings) = channel();
+    let (to, inputs) = channel();
     std::thread::scope(|scope| {
         let (keys, (stop_keys, stopped_keys)) = (to.clone(), channel::<()>());
         scope.spawn(move || read_keys(&keys, &stopped_keys));
         let mut stops = vec![stop_keys];
         // One thread for each server, so that a server that hangs does not delay the others.
         for index in 0..models.len() {
-            let (looks, (stop, stopped)) = (to.clone(), channel());
-            scope.spawn(move || look_again(args, index, &looks, &stopped));
+            let (samples, (stop, stopped)) = (to.clone(), channel());
+            scope.spawn(move || poll_server(args, index, &samples, &stopped));
             stops.push(stop);
         }
         let mut terminal = ratatui::init();
-        let ended = show(&mut terminal, &mut models, &happenings);
+        let ended = show(&mut terminal, &mut models, &inputs);
         ratatui::restore();
         drop(stops);
         ended
@@ -224,19 +224,19 @@ fn watch(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
 fn show(
     terminal: &mut ratatui::DefaultTerminal,
     models: &mut [Model],
-    happenings: &Receiver<Happening>,
+    inputs: &Receiver<Input>,
 ) -> std::io::Result<()> {
-    let mut selected = models.iter().position(|model| model.trouble().is_none()).unwrap_or(0);
+    let mut selected = models.iter().position(|model| model.error().is_none()).unwrap_or(0);
     loop {
         terminal.draw(|frame| draw::draw_servers(models, selected, frame))?;
-        match happenings.recv() {
-            Ok(Happening::Key(KeyCode::Char('c'), KeyModifiers::CONTROL)) => return Ok(()),
-            Ok(Happening::Key(KeyCode::Char('q') | KeyCode::Esc, _)) | Err(_) => return Ok(()),
-            Ok(Happening::Key(KeyCode::Down, _)) => selected = (selected + 1) % models.len(),
-            Ok(Happening::Key(KeyCode::Up, _)) => selected = (selected + models.len() - 1) % models.len(),
-            Ok(Happening::Key(key, _)) => models.iter_mut().for_each(|model| press(model, key)),
-            Ok(Happening::Redraw) => {}
-            Ok(Happening::Looked(index, sample)) => record(*sample, &mut models[index]),
+        match inputs.recv() {
+            Ok(Input::Key(KeyCode::Char('c'), KeyModifiers::CONTROL)) => return Ok(()),
+            Ok(Input::Key(KeyCode::Char('q') | KeyCode::Esc, _)) | Err(_) => return Ok(()),
+            Ok(Input::Key(KeyCode::Down, _)) => selected = (selected + 1) % models.len(),
+            Ok(Input::Key(KeyCode::Up, _)) => selected = (selected + models.len() - 1) % models.len(),
+            Ok(Input::Key(key, _)) => models.iter_mut().for_each(|model| press(model, key)),
+            Ok(Input::Redraw) => {}
+            Ok(Input::Sample(index, sample)) => record(*sample, &mut models[index]),
         }
     }
 }
@@ -247,8 +247,8 @@ fn press(model: &mut Model, key: KeyCode) {
         KeyCode::Char('b') => model.sort(Measure::Bytes),
         KeyCode::Char('t') => model.sort(Measure::Time),
         KeyCode::Char('p' | ' ') => model.pause(),
-        KeyCode::Tab | KeyCode::Right => model.turn(1),
-        KeyCode::BackTab | KeyCode::Left => model.turn(Dimension::ALL.len() - 1),
+        KeyCode::Tab | KeyCode::Right => model.cycle_list(1),
+        KeyCode::BackTab | KeyCode::Left => model.cycle_list(Dimension::ALL.len() - 1),
         KeyCode::Char(digit) => {
             let chosen = digit.to_digit(10).and_then(|digit| Dimension::ALL.get(digit.checked_sub(1)? as usize));
             if let Some(dimension) = chosen {
@@ -260,32 +260,32 @@ fn press(model: &mut Model, key: KeyCode) {
 }
 
 /// Waits for `pause`. Returns false as soon as the sender of `stopped` is dropped.
-fn goes_on(stopped: &Receiver<()>, pause: Duration) -> bool {
+fn sleep_unless_stopped(stopped: &Receiver<()>, pause: Duration) -> bool {
     matches!(stopped.recv_timeout(pause), Err(RecvTimeoutError::Timeout))
 }
 
-fn read_keys(to: &Sender<Happening>, stopped: &Receiver<()>) {
-    while goes_on(stopped, Duration::ZERO) {
-        let happening = match event::poll(Duration::from_millis(100)) {
+fn read_keys(to: &Sender<Input>, stopped: &Receiver<()>) {
+    while sleep_unless_stopped(stopped, Duration::ZERO) {
+        let input = match event::poll(Duration::from_millis(100)) {
             Ok(false) => continue,
             Ok(true) => match event::read() {
-                Ok(Event::Key(key)) if key.kind != KeyEventKind::Release => Happening::Key(key.code, key.modifiers),
-                Ok(Event::Resize(..)) => Happening::Redraw,
+                Ok(Event::Key(key)) if key.kind != KeyEventKind::Release => Input::Key(key.code, key.modifiers),
+                Ok(Event::Resize(..)) => Input::Redraw,
                 Ok(_) => continue,
                 // Quit if the terminal can no longer be read.
-                Err(_) => Happening::Key(KeyCode::Esc, KeyModifiers::NONE),
+                Err(_) => Input::Key(KeyCode::Esc, KeyModifiers::NONE),
             },
-            Err(_) => Happening::Key(KeyCode::Esc, KeyModifiers::NONE),
+            Err(_) => Input::Key(KeyCode::Esc, KeyModifiers::NONE),
         };
-        if to.send(happening).is_err() {
+        if to.send(input).is_err() {
             return;
         }
     }
 }
 
-fn look_again(args: &Args, index: usize, to: &Sender<Happening>, stopped: &Receiver<()>) {
-    while goes_on(stopped, args.interval()) {
-        if to.send(Happening::Looked(index, Box::new(args.look(&args.servers[index])))).is_err() {
+fn poll_server(args: &Args, index: usize, to: &Sender<Input>, stopped: &Receiver<()>) {
+    while sleep_unless_stopped(stopped, args.interval()) {
+        if to.send(Input::Sample(index, Box::new(args.fetch(&args.servers[index])))).is_err() {
             return;
         }
     }

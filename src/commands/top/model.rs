@@ -52,7 +52,7 @@ impl Dimension {
 
 /// The rates between two samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub struct Step {
+pub struct Rates {
     /// The time between the samples.
     pub seconds: f64,
     /// Packets received each second.
@@ -72,24 +72,24 @@ pub struct Step {
 pub struct Model {
     server: String,
     latest: Option<Top>,
-    step: Step,
+    step: Rates,
     /// Packets received each second, the newest last.
     history: VecDeque<u64>,
     dimension: Dimension,
     measure: Measure,
     paused: bool,
-    trouble: Option<String>,
+    error: Option<String>,
 }
 
 impl Model {
     pub fn new(server: String, dimension: Dimension, measure: Measure) -> Self {
-        let (latest, step, history, paused, trouble) = (None, Step::default(), VecDeque::new(), false, None);
-        Model { server, latest, step, history, dimension, measure, paused, trouble }
+        let (latest, step, history, paused, error) = (None, Rates::default(), VecDeque::new(), false, None);
+        Model { server, latest, step, history, dimension, measure, paused, error }
     }
 
     /// Records a sample, unless the screen is paused.
     pub fn take(&mut self, top: Top) {
-        self.trouble = None;
+        self.error = None;
         if self.paused {
             return;
         }
@@ -105,7 +105,7 @@ impl Model {
 
     /// Records a failed poll. The last sample stays visible.
     pub fn failed(&mut self, why: String) {
-        self.trouble = Some(why);
+        self.error = Some(why);
     }
 
     pub fn server(&self) -> &str {
@@ -113,7 +113,7 @@ impl Model {
     }
 
     /// The latest sample, and the rates since the one before it.
-    pub fn latest(&self) -> Option<(&Top, Step)> {
+    pub fn latest(&self) -> Option<(&Top, Rates)> {
         self.latest.as_ref().map(|top| (top, self.step))
     }
 
@@ -137,8 +137,8 @@ impl Model {
     }
 
     /// The error of the last poll, if it failed.
-    pub fn trouble(&self) -> Option<&str> {
-        self.trouble.as_deref()
+    pub fn error(&self) -> Option<&str> {
+        self.error.as_deref()
     }
 
     /// Selects the sort column.
@@ -152,7 +152,7 @@ impl Model {
     }
 
     /// Advances the selection by `steps` lists, wrapping around.
-    pub fn turn(&mut self, steps: usize) {
+    pub fn cycle_list(&mut self, steps: usize) {
         let at = Dimension::ALL.iter().position(|dimension| *dimension == self.dimension).unwrap_or(0);
         self.dimension = Dimension::ALL[(at + steps) % Dimension::ALL.len()];
     }
@@ -164,7 +164,7 @@ impl Model {
 }
 
 /// The rates between two samples; `None` if the server was restarted or its counters were reset in between.
-fn step(before: &Top, after: &Top) -> Option<Step> {
+fn step(before: &Top, after: &Top) -> Option<Rates> {
     let seconds = (after.uptime_ms - before.uptime_ms) as f64 / 1e3;
     if seconds <= 0.0 || after.packets_received < before.packets_received || after.latency.count < before.latency.count
     {
@@ -173,7 +173,7 @@ fn step(before: &Top, after: &Top) -> Option<Step> {
     let rate = |after: u64, before: u64| after.saturating_sub(before) as f64 / seconds;
     let answered = after.latency.count - before.latency.count;
     let waited = (after.latency.sum_ms - before.latency.sum_ms).max(0) as f64;
-    Some(Step {
+    Some(Rates {
         seconds,
         received_per_s: rate(after.packets_received, before.packets_received),
         sent_per_s: rate(after.packets_sent, before.packets_sent),
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_answers_make_a_step_and_a_restart_makes_none() {
+    fn two_samples_give_rates_unless_the_server_restarted() {
         let mut model = Model::new("here".into(), Dimension::Sessions, Measure::Requests);
         let mut first = top();
         (first.uptime_ms, first.packets_received, first.latency.count, first.latency.sum_ms) = (1_000, 100, 90, 50);
@@ -197,7 +197,7 @@ mod tests {
         (second.uptime_ms, second.packets_received, second.latency.count, second.latency.sum_ms) =
             (3_000, 300, 190, 250);
         model.take(first.clone());
-        assert_eq!(model.latest().unwrap().1, Step::default());
+        assert_eq!(model.latest().unwrap().1, Rates::default());
         model.take(second);
         let step = model.latest().unwrap().1;
         assert_eq!((step.seconds, step.received_per_s, step.latency_ms), (2.0, 100.0, 2.0));
@@ -206,11 +206,11 @@ mod tests {
     }
 
     #[test]
-    fn keys_turn_the_lists_and_a_pause_keeps_the_picture() {
+    fn keys_cycle_the_lists_and_a_pause_keeps_the_sample() {
         let mut model = Model::new("here".into(), Dimension::Sessions, Measure::Requests);
-        model.turn(Dimension::ALL.len() - 1);
+        model.cycle_list(Dimension::ALL.len() - 1);
         assert_eq!(model.dimension(), Dimension::Watches);
-        model.turn(1);
+        model.cycle_list(1);
         assert_eq!(model.dimension(), Dimension::Sessions);
         model.take(top());
         model.pause();
@@ -222,6 +222,6 @@ mod tests {
         model.take(later);
         assert_eq!(model.latest().unwrap().0.connections, 4711);
         model.failed("gone".into());
-        assert_eq!(model.trouble(), Some("gone"));
+        assert_eq!(model.error(), Some("gone"));
     }
 }

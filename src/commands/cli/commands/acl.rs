@@ -3,7 +3,7 @@
 use super::{Context, version};
 use crate::commands::cli::error::{Failure, plain_message};
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
-use crate::commands::cli::output::Datum;
+use crate::commands::cli::output::Output;
 use crate::commands::cli::walk::{Order, children, walk};
 use crate::wire::proto::acl::{ADMIN, Acl, CREATE, DELETE, READ, WRITE};
 
@@ -23,7 +23,7 @@ pub(super) fn parse(cx: &Context, text: &str) -> Vec<Acl> {
             Some(Acl::new(perms, &piece[..first], &piece[first + 1..last]))
         }
         _ => {
-            cx.remark(&format!("{piece} does not have the form scheme:id:perm"));
+            cx.print_diagnostic(&format!("{piece} does not have the form scheme:id:perm"));
             None
         }
     };
@@ -39,7 +39,7 @@ fn permissions(cx: &Context, letters: &str) -> i32 {
             'd' => DELETE,
             'a' => ADMIN,
             _ => {
-                cx.remark(&format!("Unknown perm type: {letter}"));
+                cx.print_diagnostic(&format!("Unknown perm type: {letter}"));
                 0
             }
         }
@@ -48,17 +48,17 @@ fn permissions(cx: &Context, letters: &str) -> i32 {
 
 pub(super) fn get(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let (acl, stat) = cx.session.acl(args.path())?;
-    cx.say(&Datum::Acl { path: args.path(), acl: &acl, stat: args.has("s").then_some(&stat) })
+    cx.print(&Output::Acl { path: args.path(), acl: &acl, stat: args.has("s").then_some(&stat) })
 }
 
 pub(super) fn set(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let acl = parse(cx, args.word(2).unwrap_or_default());
+    let acl = parse(cx, args.positional(2).unwrap_or_default());
     let version = version(args)?;
     if args.has("R") {
         return set_below(cx, args.path(), &acl, version);
     }
     let stat = cx.session.set_acl(args.path(), &acl, version)?;
-    cx.say(&Datum::Done { path: args.path(), stat: args.has("s").then_some(&stat) })
+    cx.print(&Output::Done { path: args.path(), stat: args.has("s").then_some(&stat) })
 }
 
 /// Sets the ACL of each znode in a subtree. A rejected setACL is reported and does not stop the walk.
@@ -66,7 +66,7 @@ fn set_below(cx: &Context, path: &str, acl: &[Acl], version: i32) -> Result<(), 
     let set = |path: &str| match cx.session.set_acl(path, acl, version) {
         Ok(_) => Ok(()),
         Err(Failure::Keeper { code, path, .. }) => {
-            cx.say(&Datum::AclRefused { message: &plain_message(code, path.as_deref()) })
+            cx.print(&Output::AclRefused { message: &plain_message(code, path.as_deref()) })
         }
         Err(other) => Err(other),
     };
@@ -74,8 +74,8 @@ fn set_below(cx: &Context, path: &str, acl: &[Acl], version: i32) -> Result<(), 
     set(path)?;
     // No prefetching: getChildren must be checked against the ACL that was just set.
     walk(cx.session, path, (Order::Depth, 1), children, |node| {
-        let answer = node.answer?;
-        answer.names.iter().try_for_each(|name| set(&crate::commands::cli::path::child(&node.path, name)))?;
-        Ok(Some(answer))
+        let result = node.result?;
+        result.names.iter().try_for_each(|name| set(&crate::commands::cli::path::child(&node.path, name)))?;
+        Ok(Some(result))
     })
 }

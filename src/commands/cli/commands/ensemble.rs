@@ -3,7 +3,7 @@
 use super::Context;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
-use crate::commands::cli::output::Datum;
+use crate::commands::cli::output::Output;
 use crate::config::{Ensemble, Member, Properties};
 use crate::telemetry::admin::version::FULL;
 
@@ -24,7 +24,7 @@ pub(super) fn config(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let (data, stat) = cx.session.configuration(args.has("w"))?;
     let text = data.map_or("null".into(), |data| String::from_utf8_lossy(&data).into_owned());
     let text = if args.has("c") { client_text(&text) } else { text };
-    cx.say(&Datum::Configuration { title: "", text: &text, stat: args.has("s").then_some(&stat) })
+    cx.print(&Output::Configuration { title: "", text: &text, stat: args.has("s").then_some(&stat) })
 }
 
 /// `ConfigUtils.getClientConfigStr`: the version and the client addresses, by ascending server id.
@@ -48,33 +48,33 @@ fn client_text(text: &str) -> String {
 }
 
 pub(super) fn reconfig(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let said = |text: &str| Err(Failure::Said(text.to_owned()));
+    let fail = |text: &str| Err(Failure::Message(text.to_owned()));
     let lower = |name| args.value(name).map(str::to_lowercase);
     let (joining, leaving, mut members) = (lower("add"), lower("remove"), lower("members"));
     let file = args.value("file");
     let (whole, parts) = (file.is_some() || members.is_some(), joining.is_some() || leaving.is_some());
     if !whole && !parts {
-        return Err(Failure::Said(super::find("reconfig").map(super::Command::usage).unwrap_or_default()));
+        return Err(Failure::Message(super::find("reconfig").map(super::Command::usage).unwrap_or_default()));
     }
     let version = match args.value("v").map(|text| i64::from_str_radix(text, 16)) {
         None => -1,
         Some(Ok(version)) => version,
-        Some(Err(_)) => return said("-v must be followed by a long (configuration version)"),
+        Some(Err(_)) => return fail("-v must be followed by a long (configuration version)"),
     };
     if whole && parts {
-        return said(
+        return fail(
             "Can't use -file or -members together with -add or -remove (mixing incremental and non-incremental modes \
              is not allowed)",
         );
     }
     if file.is_some() && members.is_some() {
-        return said("Can't use -file and -members together (conflicting non-incremental modes)");
+        return fail("Can't use -file and -members together (conflicting non-incremental modes)");
     }
     if let Some(file) = file {
-        members = Some(members_of(file).map_err(|why| Failure::Said(format!("Error processing {file}: {why}")))?);
+        members = Some(members_of(file).map_err(|why| Failure::Message(format!("Error processing {file}: {why}")))?);
     }
     let (text, stat) = cx.session.reconfigure(joining.as_deref(), leaving.as_deref(), members.as_deref(), version)?;
-    cx.say(&Datum::Configuration {
+    cx.print(&Output::Configuration {
         title: "Committed new configuration:\n",
         text: &String::from_utf8_lossy(&text),
         stat: args.has("s").then_some(&stat),
@@ -94,21 +94,21 @@ fn members_of(file: &str) -> Result<String, String> {
 
 pub(super) fn sync(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let code = cx.session.sync(args.path())?;
-    cx.say(&Datum::Synced { code: code.0 })
+    cx.print(&Output::Synced { code: code.0 })
 }
 
 pub(super) fn version(cx: &Context, _: &Parsed) -> Result<(), Failure> {
-    cx.say(&Datum::Version { text: FULL })
+    cx.print(&Output::Version { text: FULL })
 }
 
 pub(super) fn who_am_i(cx: &Context, _: &Parsed) -> Result<(), Failure> {
     let identities = cx.session.identities()?;
-    cx.say(&Datum::Identities { identities: &identities })
+    cx.print(&Output::Identities { identities: &identities })
 }
 
 pub(super) fn add_auth(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let scheme = args.word(1).unwrap_or_default();
-    cx.session.add_identity(scheme, args.word(2).map(|auth| auth.as_bytes().to_vec()))
+    let scheme = args.positional(1).unwrap_or_default();
+    cx.session.add_identity(scheme, args.positional(2).map(|auth| auth.as_bytes().to_vec()))
 }
 
 pub(super) fn close(cx: &Context, _: &Parsed) -> Result<(), Failure> {

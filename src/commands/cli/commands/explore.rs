@@ -4,11 +4,11 @@ use super::{Context, number};
 use crate::client::{Client, Error, WatchMode};
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
-use crate::commands::cli::output::Datum;
-use crate::commands::cli::session::Notice;
-use crate::commands::cli::walk::{AHEAD, Answer, Known, Order, known, walk};
+use crate::commands::cli::output::Output;
+use crate::commands::cli::session::WatchedEvent;
+use crate::commands::cli::walk::{Metadata, NodeState, Order, PREFETCH, metadata, walk};
 use crate::commands::cli::watches::Removal;
-use crate::commands::cli::znode_type::Kinds;
+use crate::commands::cli::znode_type::TypeReader;
 use crate::os::clock::Clock;
 use crate::wire::proto::ErrorCode;
 use std::time::Duration;
@@ -35,29 +35,30 @@ pub(super) const WATCH: Options =
 pub(super) const WATCH_USAGE: &str = "[-n events] [-t seconds] [path]";
 
 /// The warning for a server that does not report znode types.
-pub(super) const UNTOLD: &str = "This server reports container and TTL znodes as persistent";
+pub(super) const TYPES_UNAVAILABLE: &str = "This server reports container and TTL znodes as persistent";
 
 fn levels(args: &Parsed) -> Result<usize, Failure> {
     args.value("L").map_or(Ok(usize::MAX), number)
 }
 
 pub(super) fn tree(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let (top, levels) = (args.word(1).unwrap_or("/"), levels(args)?);
-    crate::commands::cli::path::check(top, false).map_err(Failure::Said)?;
+    let (top, levels) = (args.positional(1).unwrap_or("/"), levels(args)?);
+    crate::commands::cli::path::check(top, false).map_err(Failure::Message)?;
     let (mut nodes, mut bytes, mut refused) = (0, 0, None);
     // For each level down to the current znode: the number of siblings not yet visited.
-    let mut to_come: Vec<usize> = Vec::new();
-    let kinds = Kinds::default();
-    let ask = move |client, path| known(client, path, kinds.clone());
-    walk(cx.session, top, (Order::Depth, AHEAD), ask, |node| {
-        to_come.truncate(node.depth);
-        if let Some(left) = to_come.last_mut() {
+    let mut remaining: Vec<usize> = Vec::new();
+    let kinds = TypeReader::default();
+    let fetch = move |client, path| metadata(client, path, kinds.clone());
+    walk(cx.session, top, (Order::Depth, PREFETCH), fetch, |node| {
+        remaining.truncate(node.depth);
+        if let Some(left) = remaining.last_mut() {
             *left = left.saturating_sub(1);
         }
-        let lines = branches(&to_come);
-        let show =
-            |seen, hidden| cx.say(&Datum::Branch { lines: &lines, path: &node.path, depth: node.depth, seen, hidden });
-        match node.answer {
+        let lines = branches(&remaining);
+        let show = |seen, hidden| {
+            cx.print(&Output::Branch { lines: &lines, path: &node.path, depth: node.depth, seen, hidden })
+        };
+        match node.result {
             Err(failure) if node.depth == 0 => Err(failure),
             Err(failure) if failure.code() == Some(ErrorCode::NO_AUTH) => {
                 show(Err(&failure), 0)?;
@@ -65,31 +66,31 @@ pub(super) fn tree(cx: &Context, args: &Parsed) -> Result<(), Failure> {
                 Ok(None)
             }
             Err(failure) => Err(failure),
-            Ok(answer) => {
+            Ok(result) => {
                 nodes += 1;
-                bytes += answer.stat.data_length.max(0) as u64;
+                bytes += result.stat.data_length.max(0) as u64;
                 let below = node.depth < levels;
-                show(Ok((&answer.stat, answer.kind)), if below { 0 } else { answer.names.len() })?;
-                to_come.push(answer.names.len());
-                Ok(below.then_some(answer))
+                show(Ok((&result.stat, result.kind)), if below { 0 } else { result.names.len() })?;
+                remaining.push(result.names.len());
+                Ok(below.then_some(result))
             }
         }
     })?;
-    cx.say(&Datum::TreeSize { nodes, bytes })?;
+    cx.print(&Output::TreeSize { nodes, bytes })?;
     // An unreadable znode fails the command, so that a partial tree is not mistaken for a complete one.
     refused.map_or(Ok(()), Err)
 }
 
 /// The tree lines before a znode's name, from the number of remaining siblings at each level.
-fn branches(to_come: &[usize]) -> String {
-    let Some((last, above)) = to_come.split_last() else { return String::new() };
+fn branches(remaining: &[usize]) -> String {
+    let Some((last, above)) = remaining.split_last() else { return String::new() };
     let mut lines: String = above.iter().map(|left| if *left > 0 { "│   " } else { "    " }).collect();
     lines.push_str(if *last > 0 { "├── " } else { "└── " });
     lines
 }
 
 /// The search criteria of `find`.
-struct Wanted<'a> {
+struct Criteria<'a> {
     name: Option<&'a str>,
     kind: Option<&'a str>,
     data: Option<&'a [u8]>,
@@ -98,11 +99,11 @@ struct Wanted<'a> {
     empty: bool,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> Criteria<'a> {
     fn of(args: &'a Parsed) -> Result<Self, Failure> {
         let kind = args.value("kind");
         if let Some(kind) = kind.filter(|kind| !["persistent", "ephemeral", "container", "ttl"].contains(kind)) {
-            return Err(Failure::Said(format!(
+            return Err(Failure::Message(format!(
                 "{kind} is not a znode type: use persistent, ephemeral, container or ttl"
             )));
         }
@@ -117,87 +118,86 @@ impl<'a> Wanted<'a> {
             }
             None => None,
         };
-        let owner =
-            match args.value("owner") {
-                Some(text) => {
-                    let digits = text.strip_prefix("0x").unwrap_or(text);
-                    let owner = u64::from_str_radix(digits, 16);
-                    Some(owner.map_err(|_| {
-                        Failure::Said(format!("{text} is not a session id: expected a hexadecimal number"))
-                    })? as i64)
-                }
-                None => None,
-            };
+        let owner = match args.value("owner") {
+            Some(text) => {
+                let digits = text.strip_prefix("0x").unwrap_or(text);
+                let owner = u64::from_str_radix(digits, 16);
+                Some(owner.map_err(|_| {
+                    Failure::Message(format!("{text} is not a session id: expected a hexadecimal number"))
+                })? as i64)
+            }
+            None => None,
+        };
         let data = args.value("data").map(str::as_bytes);
-        Ok(Wanted { name: args.value("name"), kind, data, size, owner, empty: args.has("empty") })
+        Ok(Criteria { name: args.value("name"), kind, data, size, owner, empty: args.has("empty") })
     }
 
-    fn is(&self, path: &str, found: &Looked) -> bool {
+    fn accepts(&self, path: &str, found: &Candidate) -> bool {
         let name = path.rsplit('/').next().unwrap_or(path);
-        let stat = &found.known.stat;
+        let stat = &found.metadata.stat;
         let holds = |part: &[u8]| part.is_empty() || found.data.windows(part.len()).any(|window| window == part);
         self.name.is_none_or(|pattern| matches(pattern, name))
-            && self.kind.is_none_or(|wanted| found.known.kind.name() == wanted)
+            && self.kind.is_none_or(|criteria| found.metadata.kind.name() == criteria)
             && self.size.is_none_or(|(order, size)| i64::from(stat.data_length).cmp(&size) == order)
             && self.owner.is_none_or(|owner| stat.ephemeral_owner == owner)
-            && (!self.empty || found.known.names.is_empty())
+            && (!self.empty || found.metadata.names.is_empty())
             && self.data.is_none_or(holds)
     }
 }
 
 /// The state of a znode that `find` compares with its criteria.
-struct Looked {
-    known: Known,
+struct Candidate {
+    metadata: Metadata,
     data: Vec<u8>,
 }
 
-impl Answer for Looked {
+impl NodeState for Candidate {
     fn names(&self) -> &[String] {
-        &self.known.names
+        &self.metadata.names
     }
 }
 
-async fn look(client: Client, path: String, with_data: bool, kinds: Kinds) -> Result<Looked, Error> {
+async fn fetch_candidate(client: Client, path: String, with_data: bool, kinds: TypeReader) -> Result<Candidate, Error> {
     let data = match with_data {
         true => client.get_data(&path, false).await?.0.unwrap_or_default(),
         false => Vec::new(),
     };
-    Ok(Looked { known: known(client, path, kinds).await?, data })
+    Ok(Candidate { metadata: metadata(client, path, kinds).await?, data })
 }
 
 pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let (top, levels) = (args.word(1).unwrap_or("/"), levels(args)?);
-    crate::commands::cli::path::check(top, false).map_err(Failure::Said)?;
-    let wanted = Wanted::of(args)?;
-    let with_data = wanted.data.is_some();
-    let kinds = Kinds::default();
+    let (top, levels) = (args.positional(1).unwrap_or("/"), levels(args)?);
+    crate::commands::cli::path::check(top, false).map_err(Failure::Message)?;
+    let criteria = Criteria::of(args)?;
+    let with_data = criteria.data.is_some();
+    let kinds = TypeReader::default();
     let mut refused = None;
     walk(
         cx.session,
         top,
-        (Order::Depth, AHEAD),
-        |client, path| look(client, path, with_data, kinds.clone()),
-        |node| match node.answer {
+        (Order::Depth, PREFETCH),
+        |client, path| fetch_candidate(client, path, with_data, kinds.clone()),
+        |node| match node.result {
             Err(failure) if node.depth > 0 && failure.code() == Some(ErrorCode::NO_AUTH) => {
-                cx.remark(&failure.message());
+                cx.print_diagnostic(&failure.message());
                 refused = Some(failure);
                 Ok(None)
             }
             Err(failure) => Err(failure),
             Ok(found) => {
-                if wanted.is(&node.path, &found) {
-                    let Known { stat, kind, .. } = &found.known;
-                    cx.say(&Datum::Found { path: &node.path, stat, kind: *kind })?;
+                if criteria.accepts(&node.path, &found) {
+                    let Metadata { stat, kind, .. } = &found.metadata;
+                    cx.print(&Output::Found { path: &node.path, stat, kind: *kind })?;
                 }
                 Ok((node.depth < levels).then_some(found))
             }
         },
     )?;
-    if wanted.kind.is_some() && kinds.untold() {
-        cx.remark(UNTOLD);
+    if criteria.kind.is_some() && kinds.unsupported() {
+        cx.print_diagnostic(TYPES_UNAVAILABLE);
     }
     match refused {
-        Some(_) => Err(Failure::Said("The search is incomplete: some znodes were not readable".into())),
+        Some(_) => Err(Failure::Message("The search is incomplete: some znodes were not readable".into())),
         None => Ok(()),
     }
 }
@@ -228,16 +228,17 @@ fn matches(pattern: &str, name: &str) -> bool {
 }
 
 pub(super) fn watch(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let path = args.word(1).unwrap_or("/");
-    let most: u64 = args.value("n").map_or(Ok(u64::MAX), number)?;
+    let path = args.positional(1).unwrap_or("/");
+    let max: u64 = args.value("n").map_or(Ok(u64::MAX), number)?;
     let seconds: Option<u32> = args.value("t").map(number).transpose()?;
-    let mut events = cx.console.tap();
-    let seen = watch_until(cx, path, &mut events, most, seconds);
-    cx.console.untap();
-    let there = cx.session.watches().has(Removal::Recursive, path);
-    if there && cx.session.state().is_alive() {
+    let mut events = cx.console.redirect_events();
+    let seen = watch_until(cx, path, &mut events, max, seconds);
+    cx.console.restore_events();
+    let is_registered = cx.session.watches().has(Removal::Recursive, path);
+    if is_registered && cx.session.state().is_alive() {
         let server = cx.session.server_path(path);
-        let _ = cx.session.ask(None, async |client| client.remove_watches(&server, Removal::Recursive as i32).await);
+        let _ =
+            cx.session.request(None, async |client| client.remove_watches(&server, Removal::Recursive as i32).await);
         cx.session.watches().remove(Removal::Recursive, path);
     }
     match seen {
@@ -250,15 +251,15 @@ pub(super) fn watch(cx: &Context, args: &Parsed) -> Result<(), Failure> {
 fn watch_until(
     cx: &Context,
     path: &str,
-    events: &mut Receiver<Notice>,
-    most: u64,
+    events: &mut Receiver<WatchedEvent>,
+    max: u64,
     seconds: Option<u32>,
 ) -> Result<(), Failure> {
     cx.session.add_watch(path, WatchMode::PersistentRecursive)?;
     let end = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
     let clock = Clock::default();
     let mut count = 0;
-    while count < most {
+    while count < max {
         let next = cx.session.wait(async {
             match end {
                 Some(end) => timeout_at(end, events.recv()).await,
@@ -269,7 +270,7 @@ fn watch_until(
             Err(_) => return Ok(()),
             Ok(Some(notice)) => notice,
             Ok(None) => {
-                return Err(Failure::Said(
+                return Err(Failure::Message(
                     "Watch events arrived faster than they could be printed; some were lost".into(),
                 ));
             }
@@ -277,7 +278,7 @@ fn watch_until(
         let unix_ms = clock.wall_ms();
         let of_node = notice.kind != "None";
         if of_node || notice.state != "SyncConnected" || count > 0 {
-            cx.say(&Datum::Seen { unix_ms, notice: &notice })?;
+            cx.print(&Output::Seen { unix_ms, notice: &notice })?;
             cx.console.flush()?;
         }
         count += u64::from(of_node);
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn the_picture_closes_a_branch_with_its_last_node() {
+    fn tree_closes_a_branch_at_its_last_node() {
         assert_eq!(branches(&[]), "");
         assert_eq!(branches(&[1]), "├── ");
         assert_eq!(branches(&[1, 0]), "│   └── ");

@@ -14,7 +14,7 @@ mod watching;
 use super::console::Console;
 use super::error::Failure;
 use super::options::{Options, Parsed};
-use super::output::Datum;
+use super::output::Output;
 use super::session::Session;
 
 /// The environment in which a command runs.
@@ -26,12 +26,12 @@ pub struct Context<'s> {
 }
 
 impl Context<'_> {
-    fn say(&self, datum: &Datum) -> Result<(), Failure> {
-        self.console.say(datum)
+    fn print(&self, output: &Output) -> Result<(), Failure> {
+        self.console.print(output)
     }
 
-    fn remark(&self, line: &str) {
-        self.console.remark(line);
+    fn print_diagnostic(&self, line: &str) {
+        self.console.print_diagnostic(line);
     }
 }
 
@@ -47,9 +47,9 @@ pub struct Command {
     /// Whether its usage explains the options.
     explained: bool,
     /// The minimum and maximum number of positional arguments, including the command name.
-    words: (usize, usize),
+    arity: (usize, usize),
     /// The description of a command that zkCli.sh does not have.
-    pub own: Option<&'static str>,
+    pub description: Option<&'static str>,
     /// `None` for the built-in commands, which `shell` runs itself.
     run: Option<Run>,
 }
@@ -57,12 +57,12 @@ pub struct Command {
 /// No limit on the number of arguments.
 const ANY: usize = usize::MAX;
 
-const fn command(name: &'static str, usage: &'static str, options: Options, least: usize, run: Run) -> Command {
-    Command { name, usage, options, explained: false, words: (least, ANY), own: None, run: Some(run) }
+const fn command(name: &'static str, usage: &'static str, options: Options, min: usize, run: Run) -> Command {
+    Command { name, usage, options, explained: false, arity: (min, ANY), description: None, run: Some(run) }
 }
 
-const fn of_shell(name: &'static str, usage: &'static str) -> Command {
-    Command { name, usage, options: Options::NONE, explained: false, words: (0, ANY), own: None, run: None }
+const fn builtin(name: &'static str, usage: &'static str) -> Command {
+    Command { name, usage, options: Options::NONE, explained: false, arity: (0, ANY), description: None, run: None }
 }
 
 impl Command {
@@ -70,12 +70,12 @@ impl Command {
         Command { explained: true, ..self }
     }
 
-    const fn at_most(self, most: usize) -> Self {
-        Command { words: (self.words.0, most), ..self }
+    const fn at_most(self, max: usize) -> Self {
+        Command { arity: (self.arity.0, max), ..self }
     }
 
-    const fn own(self, what: &'static str) -> Self {
-        Command { own: Some(what), ..self }
+    const fn extension(self, what: &'static str) -> Self {
+        Command { description: Some(what), ..self }
     }
 
     /// The usage line, followed by the options if zkCli.sh explains them.
@@ -85,16 +85,16 @@ impl Command {
     }
 
     /// Whether `shell` runs the command itself.
-    pub fn is_of_shell(&self) -> bool {
+    pub fn is_builtin(&self) -> bool {
         self.run.is_none()
     }
 
     /// Parses the arguments and runs the command. The first argument is the command name.
-    pub fn run(&self, context: &Context, words: &[String]) -> Result<(), Failure> {
+    pub fn run(&self, context: &Context, tokens: &[String]) -> Result<(), Failure> {
         let Some(run) = self.run else { return Ok(()) };
-        let parsed = self.options.parse(words).map_err(Failure::Said)?;
-        if !(self.words.0..=self.words.1).contains(&parsed.words.len()) {
-            return Err(Failure::Said(self.usage()));
+        let parsed = self.options.parse(tokens).map_err(Failure::Message)?;
+        if !(self.arity.0..=self.arity.1).contains(&parsed.positionals.len()) {
+            return Err(Failure::Message(self.usage()));
         }
         run(context, &parsed)
     }
@@ -106,50 +106,54 @@ pub static COMMANDS: &[Command] = &[
     command("addauth", "scheme auth", Options::NONE, 2, ensemble::add_auth),
     command("close", "", Options::NONE, 0, ensemble::close),
     command("config", "[-c] [-w] [-s]", ensemble::CONFIG, 1, ensemble::config),
-    of_shell("connect", "host:port"),
+    builtin("connect", "host:port"),
     command("cp", transfer::COPY_USAGE, transfer::COPY, 3, transfer::copy)
         .at_most(3)
-        .own("copy a znode or a subtree, with data, znode types and ACLs"),
+        .extension("copy a znode or a subtree, with data, znode types and ACLs"),
     command("create", "[-s] [-e] [-c] [-t ttl] path [data] [acl]", nodes::CREATE, 2, nodes::create),
     command("delete", "[-v version] path", nodes::DELETE, 2, nodes::delete),
     command("deleteall", "path [-b batch size]", subtree::DELETE_ALL, 2, subtree::delete_all),
     command("delquota", "[-n|-b|-N|-B] path", quotas::DELETE, 2, quotas::delete),
     command("diff", transfer::DIFF_USAGE, transfer::DIFF, 2, transfer::diff)
         .at_most(3)
-        .own("compare two subtrees, or a file written by export with a subtree"),
-    command("du", usage::USAGE, usage::OPTIONS, 1, usage::largest_subtrees).at_most(2).own("list the largest subtrees"),
+        .extension("compare two subtrees, or a file written by export with a subtree"),
+    command("du", usage::USAGE, usage::OPTIONS, 1, usage::largest_subtrees)
+        .at_most(2)
+        .extension("list the largest subtrees"),
     command("export", transfer::EXPORT_USAGE, transfer::EXPORT, 1, transfer::export)
         .at_most(2)
-        .own("export a subtree as JSON, with data, znode types and ACLs"),
+        .extension("export a subtree as JSON, with data, znode types and ACLs"),
     command("find", explore::FIND_USAGE, explore::FIND, 1, explore::find)
         .at_most(2)
-        .own("search a subtree by name, znode type, data, size or owner"),
+        .extension("search a subtree by name, znode type, data, size or owner"),
     command("get", "[-s] [-w] [-b] [-x] path", nodes::GET, 2, nodes::get).explained(),
     command("getAcl", "[-s] path", acl::GET, 2, acl::get),
     command("getAllChildrenNumber", "path", Options::NONE, 2, nodes::all_children_number),
     command("getEphemerals", "path", Options::NONE, 1, nodes::ephemerals),
-    of_shell("help", "[command]").own("list the commands, or the options of one command"),
-    of_shell("history", ""),
+    builtin("help", "[command]").extension("list the commands, or the options of one command"),
+    builtin("history", ""),
     command("import", transfer::IMPORT_USAGE, transfer::IMPORT, 2, transfer::import)
         .at_most(3)
-        .own("import a subtree from a file written by export"),
+        .extension("import a subtree from a file written by export"),
     command("listquota", "path", Options::NONE, 2, quotas::list),
     command("ls", "[-s] [-w] [-R] path", subtree::LIST, 0, subtree::list),
-    of_shell("printwatches", "on|off"),
-    of_shell("quit", ""),
+    builtin("printwatches", "on|off"),
+    builtin("quit", ""),
     command("reconfig", ensemble::RECONFIG_USAGE, ensemble::RECONFIG, 0, ensemble::reconfig),
-    of_shell("redo", "cmdno"),
+    builtin("redo", "cmdno"),
     command("removewatches", "path [-c|-d|-a] [-l]", watching::REMOVE, 2, watching::remove),
     command("set", "path data [-s] [-v version] [-b]", nodes::SET, 3, nodes::set).explained(),
     command("setAcl", "[-s] [-v version] [-R] path acl", acl::SET, 3, acl::set),
     command("setquota", "-n|-b|-N|-B val path", quotas::SET, 2, quotas::set),
     command("stat", "[-w] path", nodes::STAT, 2, nodes::stat),
     command("sync", "path", Options::NONE, 2, ensemble::sync),
-    command("tree", explore::TREE_USAGE, explore::TREE, 1, explore::tree).at_most(2).own("print a subtree as a tree"),
+    command("tree", explore::TREE_USAGE, explore::TREE, 1, explore::tree)
+        .at_most(2)
+        .extension("print a subtree as a tree"),
     command("version", "", Options::NONE, 1, ensemble::version).at_most(1),
     command("watch", explore::WATCH_USAGE, explore::WATCH, 1, explore::watch)
         .at_most(2)
-        .own("print the watch events of a subtree as they arrive"),
+        .extension("print the watch events of a subtree as they arrive"),
     command("whoami", "", Options::NONE, 0, ensemble::who_am_i),
 ];
 
@@ -161,22 +165,22 @@ pub fn find(name: &str) -> Option<&'static Command> {
 }
 
 /// The usage text that zkCli.sh prints for an unknown command. It lists only the commands of zkCli.sh.
-pub fn original_usage() -> String {
+pub fn zkcli_usage() -> String {
     let head = "ZooKeeper -server host:port -client-configuration properties-file cmd args".to_owned();
-    let original = COMMANDS.iter().filter(|command| command.own.is_none());
-    original.fold(head, |text, command| format!("{text}\n\t{} {}", command.name, command.usage))
+    let standard = COMMANDS.iter().filter(|command| command.description.is_none());
+    standard.fold(head, |text, command| format!("{text}\n\t{} {}", command.name, command.usage))
 }
 
 /// The output of `help`, which lists all commands.
 pub fn help() -> String {
-    let own = COMMANDS.iter().filter_map(|command| Some((command, command.own?)));
-    let head = format!("{}\nCommands that zkCli.sh does not have:", original_usage());
-    own.fold(head, |text, (command, what)| format!("{text}\n\t{} {}  # {what}", command.name, command.usage))
+    let extensions = COMMANDS.iter().filter_map(|command| Some((command, command.description?)));
+    let head = format!("{}\nCommands that zkCli.sh does not have:", zkcli_usage());
+    extensions.fold(head, |text, (command, what)| format!("{text}\n\t{} {}  # {what}", command.name, command.usage))
 }
 
 /// Parses an integer. The error has the text of Java's `NumberFormatException`.
 fn number<T: std::str::FromStr>(text: &str) -> Result<T, Failure> {
-    text.parse().map_err(|_| Failure::Said(format!("For input string: \"{text}\"")))
+    text.parse().map_err(|_| Failure::Message(format!("For input string: \"{text}\"")))
 }
 
 /// The expected version from `-v`, or -1 for any version.
@@ -195,8 +199,8 @@ mod tests {
 
     /// From `spec/captures/zkcli.session.stderr.txt`.
     #[test]
-    fn the_usage_is_that_of_the_original() {
-        let usage = original_usage();
+    fn the_usage_matches_zkcli() {
+        let usage = zkcli_usage();
         let lines: Vec<_> = usage.lines().collect();
         assert_eq!(lines.len(), 29);
         assert_eq!(lines[0], "ZooKeeper -server host:port -client-configuration properties-file cmd args");
@@ -210,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_usage_explains_options_where_the_original_does() {
+    fn a_usage_explains_options_where_zkcli_does() {
         let usage = find("get").map(Command::usage);
         let expected = "get [-s] [-w] [-b] [-x] path\n -b   Output data in base64 format\n \
              -s   Print znode stats additionally\n -w   Watch for changes on the znode\n \

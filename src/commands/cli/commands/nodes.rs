@@ -4,7 +4,7 @@ use super::{Context, version};
 use crate::client::CreateMode;
 use crate::commands::cli::error::{Failure, plain_message};
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
-use crate::commands::cli::output::{Datum, Form};
+use crate::commands::cli::output::{Form, Output};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::owner::TTL_MAX_MS;
@@ -33,12 +33,12 @@ pub(super) const SET: Options = Options::any(&[
 pub(super) const STAT: Options = Options::any(&[flag("w", "watch")]);
 
 pub(super) fn create(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let mode = create_mode(args).map_err(Failure::Said)?;
-    let acl = match args.word(3) {
+    let mode = create_mode(args).map_err(Failure::Message)?;
+    let acl = match args.positional(3) {
         Some(text) => super::acl::parse(cx, text),
         None => Acl::open_unsafe(),
     };
-    let data = args.word(2).map(str::as_bytes);
+    let data = args.positional(2).map(str::as_bytes);
     let create = || cx.session.create(args.path(), data, &acl, mode);
     let created = match create() {
         Err(failure) if args.has("p") && failure.code() == Some(ErrorCode::NO_NODE) => {
@@ -48,14 +48,14 @@ pub(super) fn create(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     };
     let created = created.inspect_err(|failure| match failure {
         Failure::Keeper { code: ErrorCode::INVALID_ACL, path, .. } => {
-            cx.remark(&plain_message(ErrorCode::INVALID_ACL, path.as_deref()));
+            cx.print_diagnostic(&plain_message(ErrorCode::INVALID_ACL, path.as_deref()));
         }
         Failure::Keeper { code: ErrorCode::EPHEMERAL_ON_LOCAL_SESSION, .. } => {
-            cx.remark("Unable to create ephemeral node on a local session");
+            cx.print_diagnostic("Unable to create ephemeral node on a local session");
         }
         _ => {}
     })?;
-    cx.say(&Datum::Created { path: &created })
+    cx.print(&Output::Created { path: &created })
 }
 
 /// Creates the missing ancestors of `path`. It starts with the nearest, because a create fails without permission on
@@ -109,18 +109,22 @@ fn create_mode(args: &Parsed) -> Result<CreateMode, String> {
 }
 
 pub(super) fn delete(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    if args.words.len() > 2 {
-        cx.remark("'delete path [version]' has been deprecated. Please use 'delete [-v version] path' instead.");
+    if args.positionals.len() > 2 {
+        cx.print_diagnostic(
+            "'delete path [version]' has been deprecated. Please use 'delete [-v version] path' instead.",
+        );
     }
     cx.session.delete(args.path(), version(args)?)?;
-    cx.say(&Datum::Done { path: args.path(), stat: None })
+    cx.print(&Output::Done { path: args.path(), stat: None })
 }
 
 /// Whether to set a watch: with `-w`, or with any argument after the path (the deprecated syntax).
 pub(super) fn watching(cx: &Context, args: &Parsed, name: &str, options: &str) -> bool {
-    let old = args.words.len() > 2;
+    let old = args.positionals.len() > 2;
     if old {
-        cx.remark(&format!("'{name} path [watch]' has been deprecated. Please use '{name} {options} path' instead."));
+        cx.print_diagnostic(&format!(
+            "'{name} path [watch]' has been deprecated. Please use '{name} {options} path' instead."
+        ));
     }
     old || args.has("w")
 }
@@ -134,33 +138,33 @@ pub(super) fn get(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         _ => Form::Plain,
     };
     let stat = args.has("s").then_some(&stat);
-    cx.say(&Datum::Data { path: args.path(), data: data.as_deref(), form, stat })
+    cx.print(&Output::Data { path: args.path(), data: data.as_deref(), form, stat })
 }
 
 pub(super) fn set(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let text = args.word(2).unwrap_or_default();
+    let text = args.positional(2).unwrap_or_default();
     let data = match args.has("b") {
-        true => STANDARD.decode(text).map_err(|error| Failure::Said(format!("Illegal base64: {error}")))?,
+        true => STANDARD.decode(text).map_err(|error| Failure::Message(format!("Illegal base64: {error}")))?,
         false => text.as_bytes().to_vec(),
     };
     let stat = cx.session.set_data(args.path(), &data, version(args)?)?;
-    cx.say(&Datum::Done { path: args.path(), stat: args.has("s").then_some(&stat) })
+    cx.print(&Output::Done { path: args.path(), stat: args.has("s").then_some(&stat) })
 }
 
 pub(super) fn stat(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let watch = watching(cx, args, "stat", "[-w]");
     match cx.session.exists(args.path(), watch)? {
-        Some(stat) => cx.say(&Datum::Stat { path: args.path(), stat: &stat }),
+        Some(stat) => cx.print(&Output::Stat { path: args.path(), stat: &stat }),
         None => Err(Failure::keeper(ErrorCode::NO_NODE, Some(args.path()))),
     }
 }
 
 pub(super) fn all_children_number(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let count = cx.session.all_children_number(args.path())?;
-    cx.say(&Datum::Count { path: args.path(), count })
+    cx.print(&Output::Count { path: args.path(), count })
 }
 
 pub(super) fn ephemerals(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let paths = cx.session.ephemerals(args.word(1).unwrap_or("/"))?;
-    cx.say(&Datum::Ephemerals { paths: &paths })
+    let paths = cx.session.ephemerals(args.positional(1).unwrap_or("/"))?;
+    cx.print(&Output::Ephemerals { paths: &paths })
 }

@@ -4,11 +4,11 @@
 use super::Context;
 use crate::client::CreateMode;
 use crate::commands::cli::error::Failure;
-use crate::commands::cli::options::{Options, Parsed, Together, flag, valued};
-use crate::commands::cli::output::Datum;
+use crate::commands::cli::options::{Combination, Options, Parsed, flag, valued};
+use crate::commands::cli::output::Output;
 use crate::commands::cli::path::check;
 use crate::commands::cli::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD, Limits};
-use crate::commands::cli::walk::{AHEAD, Order, children, walk};
+use crate::commands::cli::walk::{Order, PREFETCH, children, walk};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::path::{QUOTA, QUOTA_LIMITS, QUOTA_STATS, ZOOKEEPER};
@@ -20,7 +20,7 @@ pub(super) const SET: Options = Options {
         valued("N", "num hard quota"),
         valued("B", "bytes hard quota"),
     ],
-    together: Together::One,
+    combination: Combination::One,
 };
 pub(super) const DELETE: Options = Options {
     all: &[
@@ -29,7 +29,7 @@ pub(super) const DELETE: Options = Options {
         flag("N", "num hard quota"),
         flag("B", "bytes hard quota"),
     ],
-    together: Together::AtMostOne,
+    combination: Combination::AtMostOne,
 };
 
 /// Each option, its quota key, and whether it limits the number of znodes rather than bytes.
@@ -57,12 +57,12 @@ fn is_missing(failure: &Failure) -> bool {
 pub(super) fn list(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let path = args.path();
     let limits = limits_path(path);
-    cx.remark(&format!("absolute path is {limits}"));
+    cx.print_diagnostic(&format!("absolute path is {limits}"));
     let both = read(cx, &limits).and_then(|limits| Ok((limits, read(cx, &stats_path(path))?)));
     match both {
-        Ok((limits, usage)) => cx.say(&Datum::Quota { path, limits: &limits, usage: &usage }),
+        Ok((limits, usage)) => cx.print(&Output::Quota { path, limits: &limits, usage: &usage }),
         Err(failure) if is_missing(&failure) => {
-            cx.remark(&format!("quota for {path} does not exist."));
+            cx.print_diagnostic(&format!("quota for {path} does not exist."));
             Ok(())
         }
         Err(failure) => Err(failure),
@@ -73,27 +73,27 @@ pub(super) fn set(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let path = args.path();
     // As in zkCli.sh, the next two errors are printed, but the exit code is 0.
     if path.starts_with(QUOTA) {
-        cx.remark(&format!("cannot set a quota under the path: {QUOTA}"));
+        cx.print_diagnostic(&format!("cannot set a quota under the path: {QUOTA}"));
         return Ok(());
     }
-    let wanted = match wanted(args) {
-        Ok(wanted) => wanted,
+    let requested = match requested(args) {
+        Ok(requested) => requested,
         Err(why) => {
-            cx.remark(why);
+            cx.print_diagnostic(why);
             return Ok(());
         }
     };
     if cx.session.exists(path, false)?.is_none() {
-        return Err(Failure::Said(format!("{path} does not exist.")));
+        return Err(Failure::Message(format!("{path} does not exist.")));
     }
     no_quota_below(cx, path)?;
     no_quota_above(cx, path)?;
-    write(cx, path, &wanted)
+    write(cx, path, &requested)
 }
 
 /// Parses the limits in the options.
-fn wanted(args: &Parsed) -> Result<Vec<(&'static str, i64)>, &'static str> {
-    let mut wanted = Vec::new();
+fn requested(args: &Parsed) -> Result<Vec<(&'static str, i64)>, &'static str> {
+    let mut requested = Vec::new();
     for (option, key, nodes) in KEYS {
         let Some(text) = args.value(option) else { continue };
         let number: i64 = text.parse().map_err(|_| "NumberFormatException happens when parsing the option value")?;
@@ -103,10 +103,10 @@ fn wanted(args: &Parsed) -> Result<Vec<(&'static str, i64)>, &'static str> {
             }
             true if number <= 0 => return Err("the num quota must be greater than zero"),
             false if number < 0 => return Err("the bytes quota must be greater than or equal to zero"),
-            _ => wanted.push((key, number)),
+            _ => requested.push((key, number)),
         }
     }
-    Ok(wanted)
+    Ok(requested)
 }
 
 fn trimmed(quota_path: &str) -> &str {
@@ -116,16 +116,16 @@ fn trimmed(quota_path: &str) -> &str {
 fn no_quota_below(cx: &Context, path: &str) -> Result<(), Failure> {
     let top = format!("{QUOTA}{path}");
     // This rejects the root, as zkCli.sh does. A quota on the root would permanently break a Java server.
-    check(&top, false).map_err(Failure::Said)?;
-    let looked = walk(cx.session, &top, (Order::Depth, AHEAD), children, |node| {
-        let answer = node.answer?;
-        if node.path != top && answer.names.iter().any(|name| name == QUOTA_LIMITS) {
+    check(&top, false).map_err(Failure::Message)?;
+    let walked = walk(cx.session, &top, (Order::Depth, PREFETCH), children, |node| {
+        let result = node.result?;
+        if node.path != top && result.names.iter().any(|name| name == QUOTA_LIMITS) {
             let below = trimmed(&node.path);
-            return Err(Failure::Said(format!("{path} has a child {below} which has a quota")));
+            return Err(Failure::Message(format!("{path} has a child {below} which has a quota")));
         }
-        Ok(Some(answer))
+        Ok(Some(result))
     });
-    match looked {
+    match walked {
         Err(failure) if is_missing(&failure) => Ok(()),
         other => other,
     }
@@ -141,7 +141,7 @@ fn no_quota_above(cx: &Context, path: &str) -> Result<(), Failure> {
             Err(failure) => return Err(failure),
         };
         if names.iter().any(|name| name == QUOTA_LIMITS) {
-            return Err(Failure::Said(format!("{path} has a parent {above} which has a quota")));
+            return Err(Failure::Message(format!("{path} has a parent {above} which has a quota")));
         }
     }
     Ok(())
@@ -155,7 +155,7 @@ fn ensure(cx: &Context, path: &str) -> Result<(), Failure> {
     }
 }
 
-fn write(cx: &Context, path: &str, wanted: &[(&'static str, i64)]) -> Result<(), Failure> {
+fn write(cx: &Context, path: &str, requested: &[(&'static str, i64)]) -> Result<(), Failure> {
     if cx.session.exists(QUOTA, false)?.is_none() {
         ensure(cx, ZOOKEEPER)?;
         ensure(cx, QUOTA)?;
@@ -170,7 +170,7 @@ fn write(cx: &Context, path: &str, wanted: &[(&'static str, i64)]) -> Result<(),
     let (limits_path, stats_path) = (limits_path(path), stats_path(path));
     let fresh = cx.session.exists(&limits_path, false)?.is_none();
     let mut limits = if fresh { Limits::unset() } else { read(cx, &limits_path)? };
-    wanted.iter().for_each(|(key, number)| limits.set(key, *number));
+    requested.iter().for_each(|(key, number)| limits.set(key, *number));
     if fresh {
         let (open, mode) = (Acl::open_unsafe(), CreateMode::Persistent);
         cx.session.create(&limits_path, Some(limits.to_string().as_bytes()), &open, mode)?;
@@ -185,10 +185,10 @@ fn write(cx: &Context, path: &str, wanted: &[(&'static str, i64)]) -> Result<(),
 /// Warns of limits that are below the current usage.
 fn warn(cx: &Context, limits: &Limits, usage: &Limits) -> Result<(), Failure> {
     for (what, soft, hard) in [("count", COUNT, COUNT_HARD), ("bytes", BYTES, BYTES_HARD)] {
-        let there_is = usage.get(soft);
-        if [soft, hard].iter().any(|key| (0..there_is).contains(&limits.get(key))) {
-            let text = format!("[Warning]: the {what} quota you create is less than the existing {what}:{there_is}");
-            cx.say(&Datum::Line(&text))?;
+        let used = usage.get(soft);
+        if [soft, hard].iter().any(|key| (0..used).contains(&limits.get(key))) {
+            let text = format!("[Warning]: the {what} quota you create is less than the existing {what}:{used}");
+            cx.print(&Output::Line(&text))?;
         }
     }
     Ok(())
@@ -198,7 +198,7 @@ pub(super) fn delete(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let path = args.path();
     match delete_quota(cx, args, path) {
         Err(failure) if is_missing(&failure) => {
-            cx.remark(&format!("quota for {path} does not exist."));
+            cx.print_diagnostic(&format!("quota for {path} does not exist."));
             Ok(())
         }
         other => other,
@@ -208,7 +208,7 @@ pub(super) fn delete(cx: &Context, args: &Parsed) -> Result<(), Failure> {
 fn delete_quota(cx: &Context, args: &Parsed, path: &str) -> Result<(), Failure> {
     let limits_path = limits_path(path);
     if cx.session.exists(&limits_path, false)?.is_none() {
-        return cx.say(&Datum::Line(&format!("Quota does not exist for {path}")));
+        return cx.print(&Output::Line(&format!("Quota does not exist for {path}")));
     }
     let mut limits = read(cx, &limits_path)?;
     let parts: Vec<_> = KEYS.iter().filter(|(option, _, _)| args.has(option)).collect();

@@ -4,9 +4,9 @@ use super::{Context, number};
 use crate::client::{Error, Op, OpResult, Pending, multi_results};
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
-use crate::commands::cli::output::Datum;
+use crate::commands::cli::output::Output;
 use crate::commands::cli::path::child;
-use crate::commands::cli::walk::{AHEAD, Children, Order, children, sort, walk};
+use crate::commands::cli::walk::{Children, Order, PREFETCH, children, sort, walk};
 use crate::wire::proto::ErrorCode;
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
@@ -29,36 +29,36 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) fn list(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     if args.has("?") {
-        cx.say(&Datum::Line(&format!("usage: ls [options] path\n{}", LIST.help().trim_end())))?;
+        cx.print(&Output::Line(&format!("usage: ls [options] path\n{}", LIST.help().trim_end())))?;
     }
     let watch = super::nodes::watching(cx, args, "ls", "[-w]");
-    let Some(path) = args.word(1) else {
-        return Err(Failure::Said(super::find("ls").map(super::Command::usage).unwrap_or_default()));
+    let Some(path) = args.positional(1) else {
+        return Err(Failure::Message(super::find("ls").map(super::Command::usage).unwrap_or_default()));
     };
     if args.has("R") {
         return list_below(cx, path, watch);
     }
     let (mut names, stat) = cx.session.children(path, watch)?;
     sort(&mut names);
-    cx.say(&Datum::Children { path, names: &names, stat: args.has("s").then_some(&stat) })
+    cx.print(&Output::Children { path, names: &names, stat: args.has("s").then_some(&stat) })
 }
 
 /// Prints a znode, its children, and then the descendants of each child (`ZKUtil.visitSubTreeDFS`).
 fn list_below(cx: &Context, path: &str, watch: bool) -> Result<(), Failure> {
     cx.session.data(path, watch)?;
-    cx.say(&Datum::Path { path })?;
+    cx.print(&Output::Path { path })?;
     if watch {
         return list_watching(cx, path);
     }
-    walk(cx.session, path, (Order::Depth, AHEAD), children, |node| {
-        let answer = node.answer?;
-        show(cx, &node.path, &answer.names)?;
-        Ok(Some(answer))
+    walk(cx.session, path, (Order::Depth, PREFETCH), children, |node| {
+        let result = node.result?;
+        show(cx, &node.path, &result.names)?;
+        Ok(Some(result))
     })
 }
 
 fn show(cx: &Context, path: &str, names: &[String]) -> Result<(), Failure> {
-    names.iter().try_for_each(|name| cx.say(&Datum::Path { path: &child(path, name) }))
+    names.iter().try_for_each(|name| cx.print(&Output::Path { path: &child(path, name) }))
 }
 
 /// Lists a subtree and sets a watch on each znode. It does not prefetch, so no watch is set after a failure.
@@ -79,26 +79,26 @@ fn list_watching(cx: &Context, path: &str) -> Result<(), Failure> {
 
 pub(super) fn delete_all(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let batch: i32 = match args.value("b") {
-        Some(text) => number(text).map_err(|_| Failure::Said("-b argument must be an int value".into()))?,
+        Some(text) => number(text).map_err(|_| Failure::Message("-b argument must be an int value".into()))?,
         None => BATCH,
     };
     let path = args.path();
-    crate::commands::cli::path::check(path, false).map_err(Failure::Said)?;
+    crate::commands::cli::path::check(path, false).map_err(Failure::Message)?;
     let found = leaves_first(cx, path)?;
     let whole = match usize::try_from(batch).ok().filter(|batch| *batch > 0) {
         Some(batch) => delete_within_packet_limit(cx, found, batch)?,
         None => found.iter().try_for_each(|path| cx.session.delete(path, -1)).map(|()| true)?,
     };
-    cx.say(&Datum::TreeDeleted { path, whole })
+    cx.print(&Output::TreeDeleted { path, whole })
 }
 
 /// The paths of a subtree: the leaves first, its root last.
 fn leaves_first(cx: &Context, path: &str) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
-    walk(cx.session, path, (Order::Breadth, AHEAD), children, |node| {
-        let answer: Children = node.answer?;
+    walk(cx.session, path, (Order::Breadth, PREFETCH), children, |node| {
+        let result: Children = node.result?;
         found.push(node.path);
-        Ok(Some(answer))
+        Ok(Some(result))
     })?;
     found.reverse();
     Ok(found)
@@ -158,20 +158,20 @@ async fn delete_batches(cx: &Context<'_>, batches: &[&[String]]) -> Result<Outco
         _ => Outcome::Refused,
     };
     let client = cx.session.client().await?;
-    let mut under_way = VecDeque::new();
+    let mut outstanding = VecDeque::new();
     let mut outcome = Outcome::Deleted;
     for batch in batches {
-        if under_way.len() == BATCHES_MAX {
-            outcome = finish(under_way.pop_front().expect("a full queue has a first")).await;
+        if outstanding.len() == BATCHES_MAX {
+            outcome = finish(outstanding.pop_front().expect("the queue is full")).await;
         }
         if outcome != Outcome::Deleted {
             break;
         }
         let ops: Vec<_> = batch.iter().map(|path| Op::Delete { path, version: -1 }).collect();
         let Ok(pending) = client.send_multi(&ops).await else { return Ok(Outcome::ConnectionLost) };
-        under_way.push_back(pending);
+        outstanding.push_back(pending);
     }
-    for pending in under_way {
+    for pending in outstanding {
         outcome = outcome.max(finish(pending).await);
     }
     Ok(outcome)

@@ -4,18 +4,18 @@
 //! `export_format` defines the file format, and `commands::subtree` writes the znodes. Must not depend on the server.
 
 use super::Context;
-use super::explore::UNTOLD;
+use super::explore::TYPES_UNAVAILABLE;
 use super::nodes::create_parents;
 use crate::client::{Client, Error};
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::export_format::{Document, Entry, FORMAT, VERSION, entry_text};
 use crate::commands::cli::json::hex;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
-use crate::commands::cli::output::Datum;
+use crate::commands::cli::output::Output;
 use crate::commands::cli::path::check;
 use crate::commands::cli::session::failure;
-use crate::commands::cli::walk::{AHEAD, Answer, Order, sort, walk};
-use crate::commands::cli::znode_type::{Kind, Kinds};
+use crate::commands::cli::walk::{NodeState, Order, PREFETCH, sort, walk};
+use crate::commands::cli::znode_type::{Kind, TypeReader};
 use crate::commands::subtree::{self, Failed, Step, is_redacted};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::Acl;
@@ -51,7 +51,7 @@ pub(super) const DIFF: Options = Options::any(&[flag("f", "the first argument is
 pub(super) const DIFF_USAGE: &str = "path path | -f file [path]";
 
 /// The complete state of a znode.
-struct Whole {
+struct FullNode {
     names: Vec<String>,
     data: Option<Vec<u8>>,
     acl: Vec<Acl>,
@@ -59,13 +59,13 @@ struct Whole {
     kind: Kind,
 }
 
-impl Answer for Whole {
+impl NodeState for FullNode {
     fn names(&self) -> &[String] {
         &self.names
     }
 }
 
-async fn whole(client: Client, path: String, kinds: Kinds) -> Result<Whole, Error> {
+async fn fetch_node(client: Client, path: String, kinds: TypeReader) -> Result<FullNode, Error> {
     let (children, data, acl) =
         tokio::try_join!(client.children(&path, false), client.get_data(&path, false), client.acl(&path))?;
     let (mut names, (data, stat), (acl, _)) = (children.0, data, acl);
@@ -74,7 +74,7 @@ async fn whole(client: Client, path: String, kinds: Kinds) -> Result<Whole, Erro
     names.retain(|name| path != "/" || name != system);
     sort(&mut names);
     let kind = kinds.of(&client, &path, &stat).await?;
-    Ok(Whole { names, data, acl, stat, kind })
+    Ok(FullNode { names, data, acl, stat, kind })
 }
 
 /// Which znodes [`read_subtree`] visits.
@@ -94,33 +94,33 @@ fn read_subtree(
     scope: Scope,
     mut visit: impl FnMut(Entry, &Stat) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
-    check(top, false).map_err(Failure::Said)?;
+    check(top, false).map_err(Failure::Message)?;
     let mut skipped = Vec::new();
-    let kinds = Kinds::default();
-    let ask = |client, path| whole(client, path, kinds.clone());
-    walk(cx.session, top, (Order::Depth, AHEAD), ask, |node| {
-        let is_unreadable = match &node.answer {
+    let kinds = TypeReader::default();
+    let fetch = |client, path| fetch_node(client, path, kinds.clone());
+    walk(cx.session, top, (Order::Depth, PREFETCH), fetch, |node| {
+        let is_unreadable = match &node.result {
             Ok(found) => found.acl.iter().any(is_redacted),
             Err(failure) => failure.code() == Some(ErrorCode::NO_AUTH),
         };
         if is_unreadable && scope == Scope::Readable && node.depth > 0 {
-            cx.remark(&format!("Skipped, because its data or ACL is not readable: {}", node.path));
+            cx.print_diagnostic(&format!("Skipped, because its data or ACL is not readable: {}", node.path));
             skipped.push(node.path);
             return Ok(None);
         }
-        let mut found = node.answer?;
+        let mut found = node.result?;
         if is_unreadable {
             let why =
                 "the server hides this ACL's digests from clients without ADMIN permission; authenticate with addauth";
-            return Err(Failure::Said(format!("{}: {why}", node.path)));
+            return Err(Failure::Message(format!("{}: {why}", node.path)));
         }
         let below = if node.depth == 0 { "" } else { &node.path[top.trim_end_matches('/').len()..] };
         let (acl, data) = (std::mem::take(&mut found.acl), found.data.take());
         visit(Entry { path: below.to_owned(), kind: found.kind, acl, data }, &found.stat)?;
         Ok((scope != Scope::Root).then_some(found))
     })?;
-    if kinds.untold() {
-        cx.remark(&format!("{UNTOLD}: all are treated as persistent"));
+    if kinds.unsupported() {
+        cx.print_diagnostic(&format!("{TYPES_UNAVAILABLE}: all are treated as persistent"));
     }
     Ok(skipped)
 }
@@ -140,19 +140,19 @@ fn absolute(top: &str, below: &str) -> String {
 }
 
 pub(super) fn export(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let top = args.word(1).unwrap_or("/");
+    let top = args.positional(1).unwrap_or("/");
     let scope = if args.has("skip") { Scope::Readable } else { Scope::All };
     let Some(file) = args.value("o") else {
-        return write_export(cx, top, scope, &mut |text| cx.say(&Datum::Document(text)));
+        return write_export(cx, top, scope, &mut |text| cx.print(&Output::Document(text)));
     };
-    let wrong = |error: std::io::Error| Failure::Said(format!("{file}: {error}"));
+    let io_failure = |error: std::io::Error| Failure::Message(format!("{file}: {error}"));
     let unfinished = format!("{file}.part");
     let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished);
-    let mut out = BufWriter::new(opened.map_err(wrong)?);
-    let written = write_export(cx, top, scope, &mut |text| out.write_all(text.as_bytes()).map_err(wrong));
+    let mut out = BufWriter::new(opened.map_err(io_failure)?);
+    let written = write_export(cx, top, scope, &mut |text| out.write_all(text.as_bytes()).map_err(io_failure));
     let done = written.and_then(|()| {
-        out.flush().and_then(|()| out.get_ref().sync_all()).map_err(wrong)?;
-        std::fs::rename(&unfinished, file).map_err(wrong)
+        out.flush().and_then(|()| out.get_ref().sync_all()).map_err(io_failure)?;
+        std::fs::rename(&unfinished, file).map_err(io_failure)
     });
     // Leave no partial export behind.
     done.inspect_err(|_| drop(std::fs::remove_file(&unfinished)))
@@ -182,7 +182,7 @@ fn write_export(
 }
 
 fn read_document(cx: &Context, file: &str) -> Result<Document, Failure> {
-    let failed = |why: &dyn std::fmt::Display| Failure::Said(format!("{file}: {why}"));
+    let failed = |why: &dyn std::fmt::Display| Failure::Message(format!("{file}: {why}"));
     let read = match file {
         "-" if cx.scripted => return Err(failed(&"standard input is already used for commands; give a file name")),
         "-" => Document::read(std::io::stdin().lock()),
@@ -193,18 +193,18 @@ fn read_document(cx: &Context, file: &str) -> Result<Document, Failure> {
 
 pub(super) fn import(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let document = read_document(cx, args.path())?;
-    write_subtree(cx, args, &document.nodes, args.word(2).unwrap_or(&document.path))
+    write_subtree(cx, args, &document.nodes, args.positional(2).unwrap_or(&document.path))
 }
 
 pub(super) fn copy(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let (source, target) = (args.path(), args.word(2).unwrap_or_default());
+    let (source, target) = (args.path(), args.positional(2).unwrap_or_default());
     let scope = if args.has("r") { Scope::All } else { Scope::Root };
     if scope == Scope::All && format!("{target}/").starts_with(&absolute(source, "/")) {
-        return Err(Failure::Said(format!("Cannot copy {source} into itself: {target}")));
+        return Err(Failure::Message(format!("Cannot copy {source} into itself: {target}")));
     }
     write_subtree(cx, args, &read_entries(cx, source, scope)?, target)?;
     if scope == Scope::Root && cx.session.exists(source, false)?.is_some_and(|stat| stat.num_children > 0) {
-        cx.remark(&format!("The children of {source} are copied only with -r"));
+        cx.print_diagnostic(&format!("The children of {source} are copied only with -r"));
     }
     Ok(())
 }
@@ -213,7 +213,7 @@ pub(super) fn copy(cx: &Context, args: &Parsed) -> Result<(), Failure> {
 fn run<T>(cx: &Context, part: impl AsyncFnOnce(&Client) -> Result<T, Failed>) -> Result<T, Failure> {
     cx.session.wait(async {
         let client = cx.session.client().await?;
-        part(&client).await.map_err(|failed| failure(failed.error, Some(&cx.session.own_path(&failed.path))))
+        part(&client).await.map_err(|failed| failure(failed.error, Some(&cx.session.client_path(&failed.path))))
     })?
 }
 
@@ -221,9 +221,9 @@ fn run<T>(cx: &Context, part: impl AsyncFnOnce(&Client) -> Result<T, Failed>) ->
 fn write_subtree(cx: &Context, args: &Parsed, entries: &[Entry], top: &str) -> Result<(), Failure> {
     let (skip, overwrite, dry) = (args.has("skip"), args.has("overwrite"), args.has("n"));
     if skip && overwrite {
-        return Err(Failure::Said("-skip and -overwrite cannot be combined".into()));
+        return Err(Failure::Message("-skip and -overwrite cannot be combined".into()));
     }
-    check(top, false).map_err(Failure::Said)?;
+    check(top, false).map_err(Failure::Message)?;
     let mut steps = Vec::new();
     for entry in entries {
         let path = cx.session.server_path(&absolute(top, &entry.path));
@@ -234,9 +234,9 @@ fn write_subtree(cx: &Context, args: &Parsed, entries: &[Entry], top: &str) -> R
     let root = cx.session.server_path("/");
     let mut conflicts = steps.iter().filter(|step| step.is_present() && step.path != root);
     if let Some(first) = conflicts.next().filter(|_| !skip && !overwrite) {
-        return Err(Failure::Said(format!(
+        return Err(Failure::Message(format!(
             "Node already exists: {} ({} of {} exist); -skip keeps them, -overwrite replaces them",
-            cx.session.own_path(&first.path),
+            cx.session.client_path(&first.path),
             conflicts.count() + 1,
             steps.len()
         )));
@@ -257,7 +257,7 @@ fn write_subtree(cx: &Context, args: &Parsed, entries: &[Entry], top: &str) -> R
     let present = steps.iter().filter(|step| step.is_present()).count();
     let (overwritten, kept) = if overwrite { (present, 0) } else { (0, present) };
     let (created, ephemeral) = (steps.len() - present, entries.len() - steps.len());
-    cx.say(&Datum::Imported { path: top, created, overwritten, kept, ephemeral, dry })
+    cx.print(&Output::Imported { path: top, created, overwritten, kept, ephemeral, dry })
 }
 
 /// Writes the znodes and then the ACLs. After a failure, the new znodes still get their final ACLs.
@@ -268,19 +268,21 @@ fn apply(cx: &Context, steps: &mut [Step]) -> Result<(), Failure> {
     }
     let protected = run(cx, async |client| subtree::write_acls(client, steps).await);
     for step in steps.iter().filter(|step| step.set_acl) {
-        let path = cx.session.own_path(&step.path);
-        cx.remark(&format!("{path}: the ACL has not been set yet; run the command again with -skip or -overwrite"));
+        let path = cx.session.client_path(&step.path);
+        cx.print_diagnostic(&format!(
+            "{path}: the ACL has not been set yet; run the command again with -skip or -overwrite"
+        ));
     }
     written.and(protected)
 }
 
 pub(super) fn diff(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let (left_top, left) = match (args.has("f"), args.word(2)) {
+    let (left_top, left) = match (args.has("f"), args.positional(2)) {
         (true, _) => read_document(cx, args.path()).map(|document| (document.path, document.nodes))?,
         (false, Some(_)) => (args.path().to_owned(), read_entries(cx, args.path(), Scope::All)?),
-        (false, None) => return Err(Failure::Said(format!("diff {DIFF_USAGE}"))),
+        (false, None) => return Err(Failure::Message(format!("diff {DIFF_USAGE}"))),
     };
-    let right_top = args.word(2).unwrap_or(&left_top);
+    let right_top = args.positional(2).unwrap_or(&left_top);
     let right = read_entries(cx, right_top, Scope::All)?;
     let mut pairs: BTreeMap<&str, [Option<&Entry>; 2]> = BTreeMap::new();
     for (side, entries) in [&left, &right].into_iter().enumerate() {
@@ -299,7 +301,7 @@ pub(super) fn diff(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         }
         count += 1;
         let (left, right) = (left.map(|_| absolute(&left_top, below)), right.map(|_| absolute(right_top, below)));
-        cx.say(&Datum::Difference { left: left.as_deref(), right: right.as_deref(), fields: &fields })?;
+        cx.print(&Output::Difference { left: left.as_deref(), right: right.as_deref(), fields: &fields })?;
     }
-    if count == 0 { Ok(()) } else { Err(Failure::Said(format!("The subtrees differ in {count} znodes"))) }
+    if count == 0 { Ok(()) } else { Err(Failure::Message(format!("The subtrees differ in {count} znodes"))) }
 }

@@ -6,9 +6,9 @@ use crate::client::{Client, Error};
 use crate::commands::cli::console::Format;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
-use crate::commands::cli::output::{Datum, Usage};
+use crate::commands::cli::output::{Output, Usage};
 use crate::commands::cli::path::check;
-use crate::commands::cli::walk::{AHEAD, Answer, Order, walk};
+use crate::commands::cli::walk::{NodeState, Order, PREFETCH, walk};
 use crate::wire::proto::ErrorCode;
 
 pub(super) const OPTIONS: Options = Options::any(&[
@@ -24,7 +24,7 @@ struct Measured {
     data_bytes: u64,
 }
 
-impl Answer for Measured {
+impl NodeState for Measured {
     fn names(&self) -> &[String] {
         &self.names
     }
@@ -83,32 +83,32 @@ impl Ranking {
 }
 
 pub(super) fn largest_subtrees(cx: &Context, args: &Parsed) -> Result<(), Failure> {
-    let top = args.word(1).unwrap_or("/");
-    check(top, false).map_err(Failure::Said)?;
+    let top = args.positional(1).unwrap_or("/");
+    check(top, false).map_err(Failure::Message)?;
     let (shown, levels) = (args.value("n").map_or(Ok(SHOWN), number)?, args.value("L").map_or(Ok(usize::MAX), number)?);
     let mut ranking = Ranking { shown, levels, by_count: args.has("c"), open: Vec::new(), largest: Vec::new() };
     let mut unreadable = 0;
-    walk(cx.session, top, (Order::Depth, AHEAD), measure, |node| {
-        let measured = match node.answer {
+    walk(cx.session, top, (Order::Depth, PREFETCH), measure, |node| {
+        let measured = match node.result {
             Err(failure) if node.depth > 0 && failure.code() == Some(ErrorCode::NO_AUTH) => {
                 if unreadable < SHOWN {
-                    cx.remark(&failure.message());
+                    cx.print_diagnostic(&failure.message());
                 }
                 unreadable += 1;
                 None
             }
-            answer => Some(answer?),
+            result => Some(result?),
         };
         ranking.add(node.path, node.depth, measured.as_ref().map_or(0, |measured| measured.data_bytes));
         Ok(measured)
     })?;
     if cx.console.format() == Format::Text {
-        cx.say(&Datum::Line(&format!("{:>12} {:>12} {:>9}  PATH", "BYTES", "DATA", "ZNODES")))?;
+        cx.print(&Output::Line(&format!("{:>12} {:>12} {:>9}  PATH", "BYTES", "DATA", "ZNODES")))?;
     }
-    ranking.finish().iter().try_for_each(|usage| cx.say(&Datum::Usage(usage)))?;
+    ranking.finish().iter().try_for_each(|usage| cx.print(&Output::Usage(usage)))?;
     match unreadable {
         0 => Ok(()),
-        count => Err(Failure::Said(format!("The sizes are incomplete: {count} subtrees were not readable"))),
+        count => Err(Failure::Message(format!("The sizes are incomplete: {count} subtrees were not readable"))),
     }
 }
 

@@ -22,7 +22,7 @@ pub(super) fn add(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let mode = match args.value("m").map(str::to_uppercase).as_deref() {
         None | Some("PERSISTENT_RECURSIVE") => WatchMode::PersistentRecursive,
         Some("PERSISTENT") => WatchMode::Persistent,
-        Some(_) => return Err(Failure::Said(format!("addWatch {ADD_USAGE}"))),
+        Some(_) => return Err(Failure::Message(format!("addWatch {ADD_USAGE}"))),
     };
     cx.session.add_watch(args.path(), mode)
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::copy::Copied;
+use super::copy::HistoryCopy;
 use super::log_end::{committed_by, end_of};
 use super::manifest::{Manifest, dirs_of};
-use crate::commands::tools::output::{Failure, Output, complain, rfc3339};
-use crate::commands::tools::{folders, in_use, parse_zxid, refuse_without_log};
+use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
+use crate::commands::tools::{in_use, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::disk::disk::FileStream;
 use crate::disk::{
     Decompress, Dirs, Disk, EpochFile, FolderLock, NodeRefused, RealDisk, Restore, SnapshotName, SnapshotNode,
@@ -65,7 +65,7 @@ fn seconds(text: &str) -> Result<f64, String> {
 
 /// Creates or continues a backup. The exit code is 1 on a digest mismatch.
 pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
-    let from = folders(&args.dir, args.log_dir.as_deref())?;
+    let from = resolve_dirs(&args.dir, args.log_dir.as_deref())?;
     for dir in [&from.snapshots, &from.logs] {
         if !dir.is_dir() {
             return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
@@ -74,9 +74,9 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     refuse_without_log(&args.dir, &from, args.log_dir.as_deref(), "--log-dir")?;
     let to = dirs_of(&args.backup);
     refuse_inside(&from, &args.backup)?;
-    let held = in_use::holder(&from);
+    let held = in_use::evidence(&from);
     if let Some(sign) = &held {
-        complain(&format!("a server is using the directory ({sign}): its files are read while it writes"));
+        print_diagnostic(&format!("a server is using the directory ({sign}): its files are read while it writes"));
     }
     if Manifest::read(&args.backup)?.is_none() && !is_new(&args.backup)? {
         let why = "the directory is not empty and is not a backup: name a new directory";
@@ -86,7 +86,7 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     let _lock = FolderLock::take(&to)?;
     // Read the manifest again under the lock: another run may have just finished the backup.
     let mut copied = match &Manifest::read(&args.backup)? {
-        Some(manifest) => go_on(args, &from, &to, manifest)?,
+        Some(manifest) => resume(args, &from, &to, manifest)?,
         None => begin(args, &from, &to, if held.is_some() { ATTEMPTS } else { 1 })?,
     };
     copied.read_back()?;
@@ -95,7 +95,7 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
         let path = to.snapshots.join(UNFINISHED);
         RealDisk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
     }
-    tell(args, &manifest, copied.differences(), out)?;
+    print_result(args, &manifest, copied.differences(), out)?;
     if args.follow {
         follow(args, &from, &mut copied, out)?;
     }
@@ -140,7 +140,7 @@ fn is_new(dir: &Path) -> Result<bool, Failure> {
 fn target(args: &Backup, from: &Dirs) -> Result<Option<Zxid>, Failure> {
     let committed = args.server.as_deref().map(committed_by).transpose()?;
     let end = end_of(from)?.map(|end| end.zxid);
-    let Some(wanted) = args.zxid else {
+    let Some(requested) = args.zxid else {
         return Ok(match (end, committed) {
             (Some(end), Some(committed)) => Some(end.min(committed)),
             (end, committed) => end.or(committed),
@@ -148,15 +148,15 @@ fn target(args: &Backup, from: &Dirs) -> Result<Option<Zxid>, Failure> {
     };
     let newest = from.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
     match end.max(newest) {
-        Some(last) if wanted <= last => Ok(Some(wanted)),
+        Some(last) if requested <= last => Ok(Some(requested)),
         last => Err(Failure::new(format!(
-            "transaction {wanted} is not in the data: the data ends with {}",
+            "transaction {requested} is not in the data: the data ends with {}",
             last.unwrap_or_default()
         ))),
     }
 }
 
-fn begin(args: &Backup, from: &Dirs, to: &Dirs, attempts: u32) -> Result<Copied, Failure> {
+fn begin(args: &Backup, from: &Dirs, to: &Dirs, attempts: u32) -> Result<HistoryCopy, Failure> {
     let mut attempt = 0;
     loop {
         attempt += 1;
@@ -193,7 +193,7 @@ pub fn discard(to: &Dirs) {
 
 /// One attempt at a first backup. It chooses the snapshot before it finds the end of the logs, so that the logs cover
 /// all changes in that fuzzy snapshot.
-fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<Copied, Failure> {
+fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<HistoryCopy, Failure> {
     let (base, seen) = match args.zxid {
         Some(zxid) => (base_for(from, zxid)?, zxid),
         None => newest(from)?,
@@ -207,7 +207,7 @@ fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<Copied, Failure> {
             base.name
         )));
     }
-    let mut copied = Copied::begin(&from.snapshots.join(&base.name), &base, to)?;
+    let mut copied = HistoryCopy::begin(&from.snapshots.join(&base.name), &base, to)?;
     copied.follow(from, end)?;
     if copied.zxid < end && args.zxid.is_none() {
         return Err(Failure::new(format!("the logs end with {}, but {end} was seen in them", copied.zxid)));
@@ -259,16 +259,16 @@ impl Restore for Latest {
     fn replay(&mut self, _: &TxnRecord<'_>, _: &[u8]) {}
 }
 
-fn go_on(args: &Backup, from: &Dirs, to: &Dirs, manifest: &Manifest) -> Result<Copied, Failure> {
-    let mut copied = Copied::resume(to)?;
-    let promised = manifest.zxid()?;
-    if copied.zxid < promised {
+fn resume(args: &Backup, from: &Dirs, to: &Dirs, manifest: &Manifest) -> Result<HistoryCopy, Failure> {
+    let mut copied = HistoryCopy::resume(to)?;
+    let manifest_zxid = manifest.zxid()?;
+    if copied.zxid < manifest_zxid {
         let why = "the backup is damaged: it ends before the transaction in its manifest";
-        return Err(Failure::new(format!("{}: {why} ({} before {promised})", args.backup.display(), copied.zxid)));
+        return Err(Failure::new(format!("{}: {why} ({} before {manifest_zxid})", args.backup.display(), copied.zxid)));
     }
     match target(args, from)? {
         Some(end) if end < copied.zxid => {
-            complain(&format!(
+            print_diagnostic(&format!(
                 "the backup already contains {}, which is later than {end}: nothing to copy",
                 copied.zxid
             ));
@@ -279,7 +279,7 @@ fn go_on(args: &Backup, from: &Dirs, to: &Dirs, manifest: &Manifest) -> Result<C
     Ok(copied)
 }
 
-fn write_manifest(copied: &Copied, from: &Dirs, backup: &Path) -> Result<Manifest, Failure> {
+fn write_manifest(copied: &HistoryCopy, from: &Dirs, backup: &Path) -> Result<Manifest, Failure> {
     let digest = copied.replay.tree.digest();
     let mut manifest =
         Manifest::new(copied.zxid, digest, copied.digest_proven(), copied.base.name.clone(), copied.nodes());
@@ -290,7 +290,12 @@ fn write_manifest(copied: &Copied, from: &Dirs, backup: &Path) -> Result<Manifes
     Ok(manifest)
 }
 
-fn tell(args: &Backup, manifest: &Manifest, differences: Option<String>, out: &mut Output) -> Result<(), Failure> {
+fn print_result(
+    args: &Backup,
+    manifest: &Manifest,
+    differences: Option<String>,
+    out: &mut Output,
+) -> Result<(), Failure> {
     let backup = &args.backup;
     if args.json {
         let result = serde_json::json!({
@@ -319,10 +324,10 @@ fn tell(args: &Backup, manifest: &Manifest, differences: Option<String>, out: &m
 }
 
 /// Copies new transactions at each interval, until a signal arrives. The backup is consistent after each round.
-fn follow(args: &Backup, from: &Dirs, copied: &mut Copied, out: &mut Output) -> Result<(), Failure> {
+fn follow(args: &Backup, from: &Dirs, copied: &mut HistoryCopy, out: &mut Output) -> Result<(), Failure> {
     let stop = on_signal()?;
     let interval = Duration::from_secs_f64(args.interval);
-    let (mut manifest, mut trouble) = (None, String::new());
+    let (mut manifest, mut last_error) = (None, String::new());
     while !stop.load(Ordering::Relaxed) {
         std::thread::sleep(interval);
         let end = match target(args, from) {
@@ -330,9 +335,9 @@ fn follow(args: &Backup, from: &Dirs, copied: &mut Copied, out: &mut Output) -> 
             Ok(None) => continue,
             // The server may be restarting or purging. Retry, and do not repeat the same message.
             Err(failure) => {
-                if failure.text != trouble {
-                    complain(&failure.text);
-                    trouble = failure.text;
+                if failure.text != last_error {
+                    print_diagnostic(&failure.text);
+                    last_error = failure.text;
                 }
                 continue;
             }
@@ -342,7 +347,7 @@ fn follow(args: &Backup, from: &Dirs, copied: &mut Copied, out: &mut Output) -> 
         }
     }
     match manifest {
-        Some(manifest) => tell(args, &manifest, copied.differences(), out),
+        Some(manifest) => print_result(args, &manifest, copied.differences(), out),
         None => Ok(()),
     }
 }

@@ -26,7 +26,7 @@ const LOG_BYTES_MAX: u64 = 64 << 20;
 const _: () = assert!(BATCH >= crate::wire::proto::JUTE_MAX_BUFFER);
 
 /// A backup or restore in progress, and the tree that its files replay to.
-pub struct Copied {
+pub struct HistoryCopy {
     /// The destination.
     pub dirs: Dirs,
     /// The state after the last record.
@@ -44,7 +44,7 @@ pub struct Copied {
     resumed: bool,
 }
 
-impl Copied {
+impl HistoryCopy {
     /// Copies `snapshot` into the existing directories `to` under the name `base`, and verifies it by loading it.
     pub fn begin(snapshot: &Path, base: &SnapshotName, to: &Dirs) -> Result<Self, Failure> {
         let target = to.snapshots.join(&base.name);
@@ -55,7 +55,7 @@ impl Copied {
         let stream = Decompress::new(FileStream::new(Arc::new(file), 0), base.compression);
         read_snapshot(stream, base.zxid, &mut replay)
             .map_err(|why| Failure::new(format!("{}: the copied snapshot is invalid: {why}", target.display())))?;
-        Ok(Copied {
+        Ok(HistoryCopy {
             dirs: to.clone(),
             replay,
             base: base.clone(),
@@ -69,13 +69,13 @@ impl Copied {
 
     /// Loads the files of an earlier run, in order to continue or verify them.
     pub fn resume(dirs: &Dirs) -> Result<Self, Failure> {
-        let mut replay = Remember { replay: Replay::new(Tree::new(OWNERS, true)), last: None };
+        let mut replay = LastRecordReplay { replay: Replay::new(Tree::new(OWNERS, true)), last: None };
         let recovered = examine(&RealDisk, dirs, &RecoverOptions::default(), &mut replay)?;
         let (base, _) = recovered
             .snapshot
             .ok_or_else(|| Failure::new(format!("{}: there is no snapshot", dirs.snapshots.display())))?;
         let time_ms = replay.last.as_ref().map(|(_, time_ms, _)| *time_ms);
-        Ok(Copied {
+        Ok(HistoryCopy {
             dirs: dirs.clone(),
             replay: replay.replay,
             base,
@@ -99,7 +99,7 @@ impl Copied {
             None => (self.zxid.next(), self.zxid),
         };
         let mut reader = LogReader::open(&RealDisk, from, start, Some(previous), ReadOptions::default())?;
-        let mut copies = Copies::within(from, self.zxid, until)?;
+        let mut expected = ExpectedSnapshots::within(from, self.zxid, until)?;
         let known_from = from.copies_known_from(&RealDisk)?;
         let progress = records_bar(until, self.zxid);
         let mut count = 0;
@@ -109,19 +109,19 @@ impl Copied {
                 Ok(Some(record)) => record,
                 Ok(None) => break,
                 Err(StoreError::Hole { found, .. }) if self.resumed && count == 0 => {
-                    return Err(gone(found, self.zxid));
+                    return Err(purged_error(found, self.zxid));
                 }
                 Err(error) => return Err(error.into()),
             };
             if std::mem::take(&mut first) {
-                self.recognize(record.zxid, record.body)?;
+                self.verify_same_history(record.zxid, record.body)?;
                 continue;
             }
             if record.zxid > until {
                 break;
             }
-            if let Some(copy) = copies.passed_by(record.zxid) {
-                return Err(not_led_up_to(copy, self.zxid));
+            if let Some(snapshot) = expected.skipped_before(record.zxid) {
+                return Err(snapshot_gap_error(snapshot, self.zxid));
             }
             if record.zxid > self.zxid.next() && self.zxid < known_from {
                 return Err(Failure::new(format!(
@@ -157,16 +157,16 @@ impl Copied {
         }
         progress.finish_and_clear();
         self.log.commit()?;
-        if let Some(copy) = copies.passed_by(until.next()) {
-            return Err(not_led_up_to(copy, self.zxid));
+        if let Some(snapshot) = expected.skipped_before(until.next()) {
+            return Err(snapshot_gap_error(snapshot, self.zxid));
         }
         Ok(count)
     }
 
-    fn recognize(&self, zxid: Zxid, body: &[u8]) -> Result<(), Failure> {
+    fn verify_same_history(&self, zxid: Zxid, body: &[u8]) -> Result<(), Failure> {
         match &self.last {
             Some((last, same)) if *last == zxid && same == body => Ok(()),
-            Some((last, _)) if zxid > *last => Err(gone(zxid, *last)),
+            Some((last, _)) if zxid > *last => Err(purged_error(zxid, *last)),
             _ => Err(Failure::new(format!(
                 "transaction {zxid} differs from the one in the backup: the data belongs to another server, or a \
                  TRUNC sync has changed its history. Begin a new backup"
@@ -200,7 +200,7 @@ impl Copied {
 
     /// Reloads the written files, and compares their zxid and digest with those in memory.
     pub fn read_back(&self) -> Result<(), Failure> {
-        let found = Copied::resume(&self.dirs)?;
+        let found = HistoryCopy::resume(&self.dirs)?;
         let (digest, expected) = (found.replay.tree.digest(), self.replay.tree.digest());
         if (found.zxid, digest) != (self.zxid, expected) {
             return Err(Failure::new(format!(
@@ -218,27 +218,27 @@ impl Copied {
 /// The zxids of the snapshots in a range, each of which must appear in the logs. If the logs skip one, that snapshot
 /// came from a SNAP sync or a restore, and the earlier logs do not lead up to it. Zxids alone cannot show such a gap,
 /// because the first transaction of an epoch may follow any transaction of an earlier epoch.
-pub struct Copies(Vec<Zxid>);
+pub struct ExpectedSnapshots(Vec<Zxid>);
 
-impl Copies {
+impl ExpectedSnapshots {
     /// The snapshots after `after` and up to `until`. Those with counter 0 are ignored: Java servers name snapshots
     /// after the start of an epoch, which is not a transaction.
     pub fn within(from: &Dirs, after: Zxid, until: Zxid) -> Result<Self, StoreError> {
         let mut all = from.snapshots_within(&RealDisk, after, until)?;
         all.retain(|zxid| zxid.counter() > 0);
-        Ok(Copies(all))
+        Ok(ExpectedSnapshots(all))
     }
 
     /// Records that the logs contain `zxid`. Returns the newest snapshot that they have skipped.
-    pub fn passed_by(&mut self, zxid: Zxid) -> Option<Zxid> {
-        self.0.retain(|copy| *copy != zxid);
-        self.0.iter().copied().find(|copy| *copy < zxid)
+    pub fn skipped_before(&mut self, zxid: Zxid) -> Option<Zxid> {
+        self.0.retain(|snapshot| *snapshot != zxid);
+        self.0.iter().copied().find(|snapshot| *snapshot < zxid)
     }
 }
 
-fn not_led_up_to(copy: Zxid, last: Zxid) -> Failure {
+fn snapshot_gap_error(snapshot: Zxid, last: Zxid) -> Failure {
     Failure::new(format!(
-        "the snapshot of {copy} came from a SNAP sync or a restore, and no log leads from {last} up to it: begin a \
+        "the snapshot of {snapshot} came from a SNAP sync or a restore, and no log leads from {last} up to it: begin a \
          new backup"
     ))
 }
@@ -248,7 +248,7 @@ fn options() -> LogOptions {
     LogOptions { preallocate: 0, size_limit: Some(LOG_BYTES_MAX), ..LogOptions::default() }
 }
 
-fn gone(first: Zxid, last: Zxid) -> Failure {
+fn purged_error(first: Zxid, last: Zxid) -> Failure {
     Failure::new(format!(
         "the logs begin with {first}, and the transactions after {last} have been purged: begin a new backup"
     ))
@@ -289,12 +289,12 @@ fn copy_file(source: &Path, target: &Path) -> Result<(), Failure> {
 }
 
 /// A replay that keeps the last record.
-struct Remember {
+struct LastRecordReplay {
     replay: Replay,
     last: Option<(Zxid, i64, Vec<u8>)>,
 }
 
-impl Restore for Remember {
+impl Restore for LastRecordReplay {
     fn clear(&mut self) {
         self.replay.clear();
         self.last = None;

@@ -11,9 +11,9 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnHeader;
 
 /// The delay before apparent damage is read again. A write in progress completes much sooner.
-const SETTLE: Duration = Duration::from_millis(200);
+const RESCAN_DELAY: Duration = Duration::from_millis(200);
 /// The connect and read timeout for `srvr`.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The last complete record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub fn end_of(dirs: &Dirs) -> Result<Option<End>, Failure> {
         let mut found = scan(&path, writer)?;
         if let Some((stuck, _)) = found.damage {
             // A concurrent write can look like a gap for a moment, so scan again.
-            std::thread::sleep(SETTLE);
+            std::thread::sleep(RESCAN_DELAY);
             found = scan(&path, writer)?;
             if let Some((_, what)) = found.damage.filter(|(offset, _)| *offset == stuck) {
                 return Err(Failure::new(format!(
@@ -102,16 +102,16 @@ pub fn committed_by(server: &str) -> Result<Zxid, Failure> {
     let failed = |why: String| Failure::new(format!("{server}: cannot ask for its last zxid: {why}"));
     let address = server.to_socket_addrs().map_err(|error| failed(error.to_string()))?.next();
     let address = address.ok_or_else(|| failed("the name has no address".into()))?;
-    let ask = || -> std::io::Result<String> {
-        let mut stream = TcpStream::connect_timeout(&address, ANSWER)?;
-        stream.set_read_timeout(Some(ANSWER))?;
+    let request = || -> std::io::Result<String> {
+        let mut stream = TcpStream::connect_timeout(&address, RESPONSE_TIMEOUT)?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         stream.write_all(b"srvr")?;
-        let mut answer = String::new();
-        stream.take(64 << 10).read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.take(64 << 10).read_to_string(&mut response)?;
+        Ok(response)
     };
-    let answer = ask().map_err(|error| failed(error.to_string()))?;
-    let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: "));
-    let zxid = zxid.ok_or_else(|| failed(format!("it answered {:?}", answer.lines().next().unwrap_or_default())))?;
+    let response = request().map_err(|error| failed(error.to_string()))?;
+    let zxid = response.lines().find_map(|line| line.strip_prefix("Zxid: "));
+    let zxid = zxid.ok_or_else(|| failed(format!("it answered {:?}", response.lines().next().unwrap_or_default())))?;
     crate::commands::tools::parse_zxid(zxid.trim()).map_err(failed)
 }

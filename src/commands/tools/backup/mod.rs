@@ -15,8 +15,8 @@ mod verify;
 
 pub(super) use command::base_for;
 pub use command::{Backup, backup};
-pub(super) use copy::Copies;
+pub(super) use copy::ExpectedSnapshots;
 pub(super) use log_end::end_of;
-pub(super) use restore::last_wanted;
+pub(super) use restore::target_zxid;
 pub use restore::{RestoreArgs, restore};
 pub use verify::{Verify, verify};

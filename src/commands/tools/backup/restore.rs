@@ -7,11 +7,11 @@ use std::sync::Arc;
 use clap::Args;
 
 use super::command::{Latest, base_for, discard, is_unfinished, newest};
-use super::copy::{Copied, Copies};
+use super::copy::{ExpectedSnapshots, HistoryCopy};
 use super::log_end::end_of;
 use super::manifest::Manifest;
-use crate::commands::tools::output::{Failure, Output, complain, parse_time, rfc3339};
-use crate::commands::tools::{folders, named_folders, parse_zxid, refuse_without_log};
+use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
+use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::disk::disk::FileStream;
 use crate::disk::markers::MARKERS;
 use crate::disk::{
@@ -55,10 +55,10 @@ pub struct RestoreArgs {
 
 /// Runs the command. The exit code is 1 on a digest mismatch.
 pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
-    let (data_dir, log_dir) = if args.dir.is_file() { named_folders(&args.dir)? } else { (args.dir.clone(), None) };
+    let (data_dir, log_dir) = if args.dir.is_file() { configured_dirs(&args.dir)? } else { (args.dir.clone(), None) };
     let to = Dirs::new(&data_dir, args.log_dir.as_deref().or(log_dir.as_deref()));
     refuse_used(&to)?;
-    let source = match single(args)? {
+    let source = match single_snapshot(args)? {
         Some(source) => source,
         None => source(args)?,
     };
@@ -72,7 +72,7 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     // Remove the staged files of an interrupted restore.
     discard(&unfinished);
     unfinished.open(&RealDisk, true)?;
-    let made = make(args, &source, &unfinished).and_then(|copied| put_in_place(&unfinished, &to).map(|()| copied));
+    let made = stage(args, &source, &unfinished).and_then(|copied| put_in_place(&unfinished, &to).map(|()| copied));
     if made.is_err() {
         // Remove the partial data: the next server to start here would serve it.
         discard(&to);
@@ -96,12 +96,12 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     }
     out.flush()?;
     if let Some(differences) = copied.differences() {
-        complain(&differences);
+        print_diagnostic(&differences);
     }
     if args.new_ensemble {
-        complain(&format!("Copy {to} onto every member of the new ensemble before the first of them starts"));
+        print_diagnostic(&format!("Copy {to} onto every member of the new ensemble before the first of them starts"));
     } else if read_epoch(&RealDisk, &to, EpochFile::Current)?.is_some() {
-        complain(
+        print_diagnostic(
             "This is the data of a member of an ensemble. If the other members have later data, do not start it with \
              them: run `oxkeeper recover --rejoin` on it first. If all members have lost their data, \
              use --new-ensemble",
@@ -122,7 +122,7 @@ struct Source {
 }
 
 fn source(args: &RestoreArgs) -> Result<Source, Failure> {
-    let from = folders(&args.backup, args.from_log_dir.as_deref())?;
+    let from = resolve_dirs(&args.backup, args.from_log_dir.as_deref())?;
     if !from.snapshots.is_dir() {
         return Err(Failure::new(format!("{}: there is neither a backup nor a data directory", args.backup.display())));
     }
@@ -133,7 +133,7 @@ fn source(args: &RestoreArgs) -> Result<Source, Failure> {
         }
         refuse_without_log(&args.backup, &from, args.from_log_dir.as_deref(), "--from-log-dir")?;
     }
-    let target = last_wanted(&from, args.zxid, args.time)?;
+    let target = target_zxid(&from, args.zxid, args.time)?;
     let newest = if args.zxid.is_none() && args.time.is_none() { Some(newest(&from)?) } else { None };
     let base = match newest {
         Some((base, seen)) if seen <= target => base,
@@ -145,7 +145,7 @@ fn source(args: &RestoreArgs) -> Result<Source, Failure> {
 
 /// The source if the argument is a single snapshot file, whose content records its last zxid. `None` for anything else,
 /// such as a zoo.cfg.
-fn single(args: &RestoreArgs) -> Result<Option<Source>, Failure> {
+fn single_snapshot(args: &RestoreArgs) -> Result<Option<Source>, Failure> {
     let path = &args.backup;
     if !path.is_file() {
         return Ok(None);
@@ -175,10 +175,10 @@ fn single(args: &RestoreArgs) -> Result<Option<Source>, Failure> {
     Ok(Some(Source { from, manifest: None, snapshot: path.clone(), target: base.zxid, base }))
 }
 
-fn make(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<Copied, Failure> {
+fn stage(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<HistoryCopy, Failure> {
     let Source { from, manifest, snapshot, base, target } = source;
     let (manifest, target) = (manifest.as_ref(), *target);
-    let mut copied = Copied::begin(snapshot, base, to)?;
+    let mut copied = HistoryCopy::begin(snapshot, base, to)?;
     copied.follow(from, target)?;
     if args.zxid.is_none() && copied.zxid < target {
         return Err(Failure::new(format!(
@@ -189,7 +189,7 @@ fn make(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<Copied, Failur
     }
     copied.read_back()?;
     if let Some(manifest) = manifest {
-        agree(manifest, &copied)?;
+        verify_digest(manifest, &copied)?;
     }
     epochs(args, manifest, from, to, copied.zxid)?;
     if args.new_ensemble {
@@ -231,7 +231,7 @@ fn refuse_used(to: &Dirs) -> Result<(), Failure> {
 }
 
 /// The last transaction to restore: the given one, the last one at the given time, or the last of all.
-pub fn last_wanted(from: &Dirs, zxid: Option<Zxid>, time_ms: Option<i64>) -> Result<Zxid, Failure> {
+pub fn target_zxid(from: &Dirs, zxid: Option<Zxid>, time_ms: Option<i64>) -> Result<Zxid, Failure> {
     let end = end_of(from)?;
     let newest = from.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
     let last = end.map(|end| end.zxid).max(newest);
@@ -255,7 +255,7 @@ fn at_time(from: &Dirs, time_ms: i64, last: Zxid) -> Result<Zxid, Failure> {
     let mut starts = snapshots.iter().rev().map(|name| name.zxid);
     let mut start = starts.next().unwrap_or(Zxid::ZERO);
     loop {
-        match at_time_behind(from, start, time_ms, last) {
+        match at_time_after(from, start, time_ms, last) {
             Ok(found) => return found,
             Err(hole) => {
                 let covers = |zxid: &Zxid| matches!(hole, StoreError::Hole { found, .. } if zxid.next() >= found);
@@ -267,13 +267,13 @@ fn at_time(from: &Dirs, time_ms: i64, last: Zxid) -> Result<Zxid, Failure> {
 
 /// Like [`at_time`], from the snapshot at `start`. A leader's clock may go backwards, so everything after the first
 /// later transaction is excluded, whatever its timestamp.
-fn at_time_behind(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<Result<Zxid, Failure>, StoreError> {
+fn at_time_after(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<Result<Zxid, Failure>, StoreError> {
     let mut reader = LogReader::open(&RealDisk, from, start.next(), Some(start), ReadOptions::default())?;
-    let mut copies = Copies::within(from, start, last)?;
+    let mut expected = ExpectedSnapshots::within(from, start, last)?;
     let mut before = start;
     while let Some(record) = reader.next_record()? {
-        if let Some(copy) = copies.passed_by(record.zxid) {
-            return at_time_behind(from, copy, time_ms, last);
+        if let Some(copy) = expected.skipped_before(record.zxid) {
+            return at_time_after(from, copy, time_ms, last);
         }
         let header = match record.decode() {
             Ok(decoded) => decoded.header,
@@ -295,7 +295,7 @@ fn at_time_behind(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<
 }
 
 /// Checks that a restore of the whole backup has the digest in the manifest.
-fn agree(manifest: &Manifest, copied: &Copied) -> Result<(), Failure> {
+fn verify_digest(manifest: &Manifest, copied: &HistoryCopy) -> Result<(), Failure> {
     let digest = format!("{:#x}", copied.replay.tree.digest());
     if manifest.zxid()? == copied.zxid && manifest.digest != digest {
         return Err(Failure::new(format!(

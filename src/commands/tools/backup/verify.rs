@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use super::copy::Copied;
+use super::copy::HistoryCopy;
 use super::manifest::Manifest;
-use crate::commands::tools::folders;
-use crate::commands::tools::output::{Failure, Output, complain, rfc3339};
+use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
+use crate::commands::tools::resolve_dirs;
 
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
@@ -33,14 +33,16 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
             ),
         )
     })?;
-    let found = folders(&args.backup, None).and_then(|dirs| Copied::resume(&dirs)).map_err(Failure::at_risk)?;
+    let found =
+        resolve_dirs(&args.backup, None).and_then(|dirs| HistoryCopy::resume(&dirs)).map_err(Failure::at_risk)?;
     let digest = format!("{:#x}", found.replay.tree.digest());
-    let promised = manifest.zxid().map_err(Failure::at_risk)?;
-    if found.zxid < promised {
-        let text = format!("{}: ends with {}, but its manifest says {promised}", args.backup.display(), found.zxid);
+    let manifest_zxid = manifest.zxid().map_err(Failure::at_risk)?;
+    if found.zxid < manifest_zxid {
+        let text =
+            format!("{}: ends with {}, but its manifest says {manifest_zxid}", args.backup.display(), found.zxid);
         return Err(Failure::with_code(2, text));
     }
-    if found.zxid == promised && digest != manifest.digest {
+    if found.zxid == manifest_zxid && digest != manifest.digest {
         let text = format!(
             "{}: leads to the digest {digest}, but its manifest says {}",
             args.backup.display(),
@@ -73,7 +75,7 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
     }
     if let Some(differences) = found.differences() {
         out.flush()?;
-        complain(&differences);
+        print_diagnostic(&differences);
     }
     Ok(if found.replay.diverged_at().is_some() { 2 } else { u8::from(mismatches > 0) })
 }

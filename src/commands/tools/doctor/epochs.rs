@@ -22,7 +22,7 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         }
         Ok(settled) => {
             if let Some(current) = current.filter(|current| settled.current > *current) {
-                report.findings.push(behind(dirs, current, of_data, settled.current));
+                report.findings.push(stale_epoch_finding(dirs, current, of_data, settled.current));
             }
             if accepted.is_some() != current.is_some() {
                 let missing = if accepted.is_some() { "currentEpoch" } else { "acceptedEpoch" };
@@ -90,17 +90,17 @@ fn check_markers(dirs: &Dirs, last: Zxid, report: &mut Report) {
 }
 
 /// The finding for a currentEpoch that is older than the data but does not prevent a start.
-fn behind(dirs: &Dirs, current: i64, of_data: i64, settled: i64) -> Finding {
+fn stale_epoch_finding(dirs: &Dirs, current: i64, of_data: i64, settled: i64) -> Finding {
     let text = format!("currentEpoch says {current}, the data is of epoch {of_data}");
     let pending = ["currentEpoch.tmp", "updatingEpoch"].into_iter().find(|name| dirs.snapshots.join(name).is_file());
     match pending {
         Some(name) => Finding::new(Level::Warning, format!("{text}; {name} lets the next start continue")),
         None => {
             let why = "the member stopped while it was synchronizing with a leader";
-            let who = format!("Oxkeeper starts with epoch {settled}, Apache ZooKeeper refuses");
+            let effect = format!("Oxkeeper starts with epoch {settled}, Apache ZooKeeper refuses");
             let remedy = "No action is needed for Oxkeeper. Its next start corrects the file, after which Apache ZooKeeper \
                  starts too";
-            Finding::new(Level::Warning, format!("{text}: {why}. {who}")).remedy(remedy)
+            Finding::new(Level::Warning, format!("{text}: {why}. {effect}")).remedy(remedy)
         }
     }
 }

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::log_check::{self, Finding, Level, LogReport, Sort, TORN_TAIL};
+use super::log_check::{self, Category, Finding, Level, LogReport, TORN_TAIL};
 use super::output::{Failure, Output};
-use super::{OWNERS, in_use, is_there, unreadable};
+use super::{OWNERS, in_use, path_exists, unreadable};
 use crate::disk::{
     Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, Watermark,
     examine, is_incomplete,
@@ -53,11 +53,11 @@ pub fn run(args: &Doctor, out: &mut Output) -> Result<u8, Failure> {
 
 fn examined(args: &Doctor) -> Result<Report, Failure> {
     for dir in [Some(&args.dir), args.log_dir.as_ref()].into_iter().flatten() {
-        if !is_there(dir)? {
+        if !path_exists(dir)? {
             return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
         }
     }
-    let mut report = diagnose(&super::folders(&args.dir, args.log_dir.as_deref())?)?;
+    let mut report = diagnose(&super::resolve_dirs(&args.dir, args.log_dir.as_deref())?)?;
     if args.dir.is_file() {
         // A second load would only repeat a finding about the data, or look for the logs elsewhere.
         let loads_data = report.level() < Level::Risk && args.log_dir.is_none();
@@ -65,7 +65,7 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
             super::preflight::examine(&args.dir, &[], loads_data).into_iter().map(|finding| match finding.level {
                 Level::Risk => Finding {
                     text: format!("a server refuses to start: {}", finding.text),
-                    sort: Sort::Configuration,
+                    category: Category::Configuration,
                     ..finding
                 },
                 // The verdict is about the data, and whether a server starts.
@@ -78,10 +78,10 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
 
 /// Runs all checks on the data directories.
 pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
-    let mut report = Report::new(dirs, in_use::holder(dirs));
+    let mut report = Report::new(dirs, in_use::evidence(dirs));
     // After an interrupted save from memory, the files in place are not those that a server would load.
     crate::disk::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
-    report.findings.extend(names(dirs)?);
+    report.findings.extend(check_names(dirs)?);
     if !dirs.snapshots.is_dir() && !dirs.logs.is_dir() {
         report.findings.push(empty(dirs));
         return Ok(report);
@@ -91,9 +91,9 @@ pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
     let logs: Vec<_> = list_logs(dirs)?.into_iter().map(|log| dirs.logs.join(log.name)).collect();
     report.logs = log_check::logs_in(dirs, &watermark, &logs, true);
     report.logs.retain(|log| !snapshots::is_gone(&log.path));
-    start(dirs, &mut report);
+    check_recovery(dirs, &mut report);
     epochs::check(dirs, &mut report)?;
-    report.excuse_the_server();
+    report.tolerate_writes_in_progress();
     Ok(report)
 }
 
@@ -118,7 +118,7 @@ fn empty(dirs: &Dirs) -> Finding {
 }
 
 /// Checks the file names for stray files, and for a swapped dataDir and dataLogDir.
-fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
+fn check_names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
     let mut findings = Vec::new();
     let list = |dir: &Path| {
         if dir.is_dir() { RealDisk.list(dir).map_err(|error| unreadable(dir, &error)) } else { Ok(Vec::new()) }
@@ -173,7 +173,7 @@ fn names(dirs: &Dirs) -> Result<Vec<Finding>, Failure> {
         };
         let level = if name.starts_with(SUPERSEDED) { Level::Fine } else { Level::Warning };
         let finding = Finding::new(level, format!("{name}: {text}")).remedy(remedy);
-        findings.push(if name.ends_with(".tmp") { finding.sort(Sort::Unfinished) } else { finding });
+        findings.push(if name.ends_with(".tmp") { finding.category(Category::Unfinished) } else { finding });
     }
     Ok(findings)
 }
@@ -190,7 +190,7 @@ fn odd_suffix(name: &str) -> bool {
 }
 
 /// Runs recovery in memory, and uses its result to rate the findings about single files.
-fn start(dirs: &Dirs, report: &mut Report) {
+fn check_recovery(dirs: &Dirs, report: &mut Report) {
     let mut replay = Replay::new(Tree::new(OWNERS, true));
     let result = match [&dirs.snapshots, &dirs.logs].into_iter().find(|dir| !dir.is_dir()) {
         Some(dir) => Err(StoreError::Folder {
@@ -224,13 +224,13 @@ fn refused(error: &StoreError, replay: &Replay, report: &mut Report) {
 
 fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
     let base = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |(name, _)| name.zxid);
-    relieve(base, report);
+    downgrade_log_findings(base, report);
     for (at, (name, why)) in recovered.skipped.iter().enumerate() {
         let text = format!("{name} cannot be used ({why}); an older snapshot and the logs after it contain all data");
         let remedy = "Remove the file, or keep it aside for analysis; the next snapshot takes its place";
         // The Java server writes a snapshot under its final name, so the newest one may still be in progress.
-        let sort = if at == 0 { Sort::Unfinished } else { Sort::Fault };
-        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).sort(sort));
+        let category = if at == 0 { Category::Unfinished } else { Category::Fault };
+        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).category(category));
     }
     for end in &recovered.ends {
         let path = end.path.file_name().unwrap_or_default().to_string_lossy();
@@ -238,7 +238,7 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
             if end.blocks_original { "; Apache ZooKeeper refuses to start on it, Oxkeeper truncates it" } else { "" };
         let text = format!("{path}: offset {}: {}: {TORN_TAIL}{apache}", end.offset, end.what);
         let remedy = "No action is needed: the next start continues after the last valid record";
-        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).sort(Sort::Unfinished));
+        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy).category(Category::Unfinished));
     }
     if recovered.backwards > 0 {
         let text = format!("{} transactions are out of order in the logs", recovered.backwards);
@@ -246,8 +246,8 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
             .findings
             .push(Finding::new(Level::Warning, text).remedy("Compare this server's tree with another member's"));
     }
-    behind_the_walk(&recovered, report);
-    unknown_to_the_logs(&recovered, report);
+    check_fuzzy_range(&recovered, report);
+    check_unlogged_changes(&recovered, report);
     if report.logs.is_empty() {
         let text = format!("there is a snapshot of {base}, but no log at all: any later writes are missing");
         let elsewhere = if report.dirs.logs == report.dirs.snapshots {
@@ -272,24 +272,25 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
 }
 
 /// Lowers the findings in logs to warnings, because recovery succeeded without the affected records.
-fn relieve(base: Zxid, report: &mut Report) {
+fn downgrade_log_findings(base: Zxid, report: &mut Report) {
     let from = base.next();
     let name =
         |log: &LogReport| log.path.file_name().and_then(|name| LogName::parse(name.to_str()?)).map(|log| log.zxid);
     let needed = report.logs.iter().rposition(|log| name(log).is_some_and(|zxid| zxid <= from)).unwrap_or(0);
     let member = is_member(&report.dirs);
-    let whole: Vec<_> = report.snapshots.iter().filter(|snapshot| snapshot.bad.is_none()).collect();
+    let valid: Vec<_> = report.snapshots.iter().filter(|snapshot| snapshot.bad.is_none()).collect();
     for (at, log) in report.logs.iter_mut().enumerate() {
         for finding in log.findings.iter_mut().filter(|finding| finding.level == Level::Risk) {
             finding.level = Level::Warning;
-            if let (Sort::Gap(before), Some((first, _))) = (finding.sort, log.range)
-                && let Some(copy) = whole.iter().find(|copy| copy.zxid > before && log_check::follows(copy.zxid, first))
+            if let (Category::Gap(before), Some((first, _))) = (finding.category, log.range)
+                && let Some(snapshot) =
+                    valid.iter().find(|snapshot| snapshot.zxid > before && log_check::follows(snapshot.zxid, first))
                 && member
             {
                 finding.text = format!(
                     "continues after {}, but the older logs end with {before}: this is normal after a SNAP sync, \
                      otherwise a log was lost; a start does not need the missing transactions",
-                    copy.name
+                    snapshot.name
                 );
                 finding.remedy = "No action is needed; the next purge removes the older files".into();
             } else if at < needed {
@@ -302,7 +303,7 @@ fn relieve(base: Zxid, report: &mut Report) {
 
 /// Checks that the logs cover the fuzzy base snapshot. It holds parts of later transactions, and is consistent only
 /// after those have been replayed.
-fn behind_the_walk(recovered: &Recovered, report: &mut Report) {
+fn check_fuzzy_range(recovered: &Recovered, report: &mut Report) {
     let Some((name, summary)) = &recovered.snapshot else { return };
     let Some(seen) = report.snapshots.iter().find(|snapshot| snapshot.name == name.name) else { return };
     let last = recovered.last_zxid;
@@ -327,7 +328,7 @@ fn behind_the_walk(recovered: &Recovered, report: &mut Report) {
 
 /// Reports fuzzy snapshots whose later changes are in no log. Either logs were lost, or a TRUNC sync truncated them and
 /// kept the snapshot, so that uncommitted transactions can reappear (ZOOKEEPER-4837).
-fn unknown_to_the_logs(recovered: &Recovered, report: &mut Report) {
+fn check_unlogged_changes(recovered: &Recovered, report: &mut Report) {
     let base = recovered.snapshot.as_ref().map(|(name, _)| name.name.as_str());
     let mut found = Vec::new();
     for snapshot in report.snapshots.iter().filter(|snapshot| snapshot.bad.is_none() && snapshot.latest > snapshot.zxid)

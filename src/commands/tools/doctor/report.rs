@@ -5,7 +5,7 @@ use std::io::Write;
 use serde_json::{Value, json};
 
 use super::snapshots::Checked;
-use super::{Finding, Level, LogReport, Sort};
+use super::{Category, Finding, Level, LogReport};
 use crate::commands::tools::output::{Failure, Output, rfc3339};
 use crate::disk::Dirs;
 use crate::wire::proto::Zxid;
@@ -60,10 +60,10 @@ impl Report {
     }
 
     /// Lowers incomplete writes to notes if a server is running, because it may still be writing those files.
-    pub fn excuse_the_server(&mut self) {
+    pub fn tolerate_writes_in_progress(&mut self) {
         if self.held_by.is_some() {
             let all = self.logs.iter_mut().flat_map(|log| &mut log.findings).chain(&mut self.findings);
-            for finding in all.filter(|finding| finding.sort == Sort::Unfinished) {
+            for finding in all.filter(|finding| finding.category == Category::Unfinished) {
                 finding.level = Level::Fine;
                 finding.remedy.clear();
             }
@@ -83,9 +83,9 @@ impl Report {
             let name = log.path.file_name().unwrap_or_default().to_string_lossy();
             for finding in &log.findings {
                 // Skip a finding that recovery has already reported with a remedy.
-                let said =
+                let is_duplicate =
                     |other: &Finding| other.level >= finding.level && other.text.contains(&format!("{name}: offset "));
-                if !self.findings.iter().any(said) {
+                if !self.findings.iter().any(is_duplicate) {
                     all.push(Finding { text: format!("{name}: {}", finding.text), ..finding.clone() });
                 }
             }
@@ -96,7 +96,7 @@ impl Report {
 
     /// The zxid up to which the data is provably intact; `None` if the files contradict each other.
     fn proven(&self) -> Option<Zxid> {
-        let is_risk = |finding: &Finding| finding.level == Level::Risk && finding.sort != Sort::Configuration;
+        let is_risk = |finding: &Finding| finding.level == Level::Risk && finding.category != Category::Configuration;
         self.safe.filter(|_| self.state.is_none() || !self.all().iter().any(is_risk))
     }
 
@@ -116,7 +116,7 @@ impl Report {
                 "digest": format!("{:#x}", state.digest), "digestProven": state.digest_proven})
         });
         let report = json!({
-            "verdict": level.word(),
+            "verdict": level.label(),
             "exitCode": level.exit_code(),
             "snapshotFolder": self.dirs.snapshots.display().to_string(),
             "logFolder": self.dirs.logs.display().to_string(),
@@ -178,12 +178,12 @@ impl Report {
             writeln!(out, "a server is using the directory ({held}): files that it is writing may look incomplete")?;
         }
         for finding in self.all() {
-            let word = if finding.level == Level::Fine { "note" } else { finding.level.word() };
+            let word = if finding.level == Level::Fine { "note" } else { finding.level.label() };
             writeln!(out, "{word}: {}", finding.text)?;
             if !finding.remedy.is_empty() {
                 writeln!(out, "    {}", finding.remedy)?;
             }
         }
-        Ok(writeln!(out, "verdict: {}", self.level().word())?)
+        Ok(writeln!(out, "verdict: {}", self.level().label())?)
     }
 }

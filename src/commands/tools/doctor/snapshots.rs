@@ -1,6 +1,6 @@
 //! Reads every snapshot of a data directory to its end, to validate it and to find its latest change.
 
-use crate::commands::tools::output::{Failure, Watched, bar};
+use crate::commands::tools::output::{Failure, ProgressReader, bar};
 use crate::disk::disk::FileStream;
 use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, NodeRefused, RealDisk, Restore, SnapshotNode, read_snapshot,
@@ -45,7 +45,7 @@ pub fn check(dirs: &Dirs) -> Result<Vec<Checked>, Failure> {
                 continue;
             }
         };
-        let source = Watched::new(FileStream::new(Arc::new(file), 0), bar("checking", bytes));
+        let source = ProgressReader::new(FileStream::new(Arc::new(file), 0), bar("checking", bytes));
         let mut seen = Seen { nodes: 0, latest: Zxid::ZERO };
         let result = read_snapshot(Decompress::new(source, Compression::of_name(&name.name)), name.zxid, &mut seen);
         checked.push(Checked {

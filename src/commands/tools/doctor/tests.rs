@@ -36,29 +36,29 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
             "ttl-disabled",
         ],
         "",
-        "whole files of each version, setting and compression",
+        "intact files of each version, setting and compression",
     ),
-    (0, &["kill9-midwrite"], "", "the process died, not the machine: what it wrote is whole"),
+    (0, &["kill9-midwrite"], "", "the process died, not the machine: what it wrote is intact"),
     (
         0,
         &["quorum-before-s2", "quorum-before-s4", "quorum-s1", "quorum-s2", "quorum-s3", "quorum-s4"],
         "",
-        "members after elections, copies from a leader and reconfigurations; their epochs fit the data",
+        "members after elections, SNAP syncs and reconfigurations; their epochs fit the data",
     ),
     (
         0,
         &["trunc-before", "trunc-after", "trunc-dirty-before"],
         "",
-        "a member with transactions that were never committed, and one that was cut well: each is whole by itself",
+        "a member with transactions that were never committed, and one after a TRUNC sync: each is consistent",
     ),
     (
         0,
         &["empty-autocreate", "empty-noautocreate", "empty-noautocreate-initialize"],
         "a server creates a new database here",
-        "nothing can be at risk where nothing is; the setting db.autocreate is not in the folder",
+        "there is no data to lose, and the files do not record db.autocreate",
     ),
     (0, &["log-flip-version", "log-flip-dbid"], "", "no server looks at these fields, and every record is unchanged"),
-    (0, &["log-trunc-exact"], "", "cut behind a record: nothing in the files shows that there was another"),
+    (0, &["log-trunc-exact"], "", "truncated after a record: nothing in the files shows that there was another"),
     (
         0,
         &["snap-newest-deleted", "snap-only-zero"],
@@ -69,7 +69,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
         0,
         &["snap-trunc-after-seal1", "snap-trunc-after-seal2"],
         "",
-        "cut behind a seal: the layout of an older version, whole by its checksums",
+        "truncated after a checksum: the valid layout of an older version",
     ),
     (
         1,
@@ -81,7 +81,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
         1,
         &["kinds-digest-off", "kinds-digest-off-default-reader"],
         "digest.enabled=false",
-        "Oxkeeper reads it, Apache's server with default settings refuses",
+        "Oxkeeper reads it, the Java server with default settings refuses",
     ),
     (1, &["seq-overflow-start"], "numbers left", "a sequence counter is near its end"),
     (
@@ -91,7 +91,12 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
         "nothing is lost, but the next sequence node fails",
     ),
     (1, &["log-empty-tail"], "the file is empty", "a crash at the creation of a file; nothing was in it"),
-    (1, &["log-trunc-header16"], "too short to hold a transaction", "the same, or a cut: the files do not show which"),
+    (
+        1,
+        &["log-trunc-header16"],
+        "too short to hold a transaction",
+        "a crash or a truncation: the files do not show which",
+    ),
     (
         1,
         &["log-torn-body", "log-torn-half", "log-torn-marker"],
@@ -106,7 +111,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
     ),
     (1, &["log-flip-old"], "no start needs this file", "damage in a log that is older than every start"),
     (1, &["log-garbage-name"], "servers ignore it", "names that only look like ours"),
-    (1, &["logs-none"], "no log at all", "a server starts, and nobody knows what came after the snapshot"),
+    (1, &["logs-none"], "no log at all", "a server starts, but writes after the snapshot may be missing"),
     (
         1,
         &[
@@ -126,9 +131,9 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
             "snap-trunc-in-digest",
         ],
         "snapshot.4a cannot be used",
-        "the newest snapshot is damaged, the older one and the logs since are whole",
+        "the newest snapshot is damaged, the older one and the logs since are intact",
     ),
-    (2, &["snap-all-bad"], "not able to find a valid snapshot", "no snapshot is whole"),
+    (2, &["snap-all-bad"], "not able to find a valid snapshot", "no snapshot is valid"),
     (
         2,
         &["snap-none", "snap-none-trust"],
@@ -145,13 +150,13 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
         2,
         &["log-flip-len-huge", "log-flip-len-negative", "log-len-minus1"],
         "claims the length",
-        "a length that cannot be, with good records behind it",
+        "an invalid length, followed by valid records",
     ),
     (
         2,
         &["log-flip-len-small", "log-torn-mid", "log-zero-mid"],
         "9 good records follow",
-        "whole records behind the place where Apache's server stops without a word",
+        "valid records after the offset at which the Java server stops silently",
     ),
     (2, &["log-flip-magic"], "not a transaction log", "the newest log cannot be read"),
     (1, &["log-trunc-header8"], "too short to hold a transaction", "a full disk can leave half a header"),
@@ -160,54 +165,54 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
         2,
         &["log-missing-middle", "log-prefix-lost"],
         "in between are missing",
-        "transactions behind the snapshot are gone",
+        "transactions after the snapshot are missing",
     ),
     (2, &["swapped-datalogdir"], "swapped", "no server starts"),
     (
         2,
         &["trunc-dirty-after"],
         "which no log has",
-        "Apache's server brought back transactions that the ensemble had taken back",
+        "the Java server restored transactions that a TRUNC sync had removed",
     ),
 ];
 
-fn doctor(folder: &Path, json: bool) -> (u8, String) {
-    let data = folder.join("data").to_str().unwrap().to_owned();
-    let logs = folder.join("datalog").to_str().unwrap().to_owned();
-    let mut words = vec!["doctor", &data];
+fn doctor(root: &Path, json: bool) -> (u8, String) {
+    let data = root.join("data").to_str().unwrap().to_owned();
+    let logs = root.join("datalog").to_str().unwrap().to_owned();
+    let mut arguments = vec!["doctor", &data];
     if Path::new(&logs).is_dir() {
-        words.extend(["--log-dir", &logs]);
+        arguments.extend(["--log-dir", &logs]);
     }
     if json {
-        words.push("--json");
+        arguments.push("--json");
     }
-    let (code, printed, complaint) = text(&words);
-    (code, printed + &complaint)
+    let (code, printed, error_text) = text(&arguments);
+    (code, printed + &error_text)
 }
 
 #[test]
-fn every_golden_folder_gets_the_right_verdict() {
+fn every_golden_directory_gets_the_right_verdict() {
     let mut wrong = Vec::new();
     for case in cases() {
         let rows: Vec<_> = VERDICTS.iter().filter(|(_, names, _, _)| names.contains(&case.as_str())).collect();
-        let [(code, _, word, why)] = rows[..] else { panic!("{case} stands in {} rows", rows.len()) };
-        let folder = golden(&case);
-        let before = contents(folder.path());
-        let (found, printed) = doctor(folder.path(), false);
+        let [(code, _, expected, why)] = rows[..] else { panic!("{case} is in {} rows", rows.len()) };
+        let root = golden(&case);
+        let before = contents(root.path());
+        let (found, printed) = doctor(root.path(), false);
         let flawed = printed.lines().any(|line| line.starts_with("warning") || line.starts_with("at risk"));
-        if found != *code || !printed.contains(word) || flawed != (*code > 0) {
+        if found != *code || !printed.contains(expected) || flawed != (*code > 0) {
             wrong.push(format!("{case}: expected {code} ({why}), found {found}\n{printed}"));
         }
-        let (found, printed) = doctor(folder.path(), true);
+        let (found, printed) = doctor(root.path(), true);
         let json: serde_json::Value = serde_json::from_str(&printed).unwrap();
         assert_eq!((found, json["exitCode"].as_u64()), (*code, Some(u64::from(*code))), "{case}");
-        assert!(before == contents(folder.path()), "{case} was changed");
+        assert!(before == contents(root.path()), "{case} was changed");
     }
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
 }
 
 #[test]
-fn what_is_safe_is_named_with_its_proof() {
+fn the_last_safe_zxid_is_reported_with_its_proof() {
     let json =
         |case: &str| -> serde_json::Value { serde_json::from_str(&doctor(golden(case).path(), true).1).unwrap() };
     let kinds = json("kinds");
@@ -226,11 +231,11 @@ fn what_is_safe_is_named_with_its_proof() {
 }
 
 #[test]
-fn a_fuzzy_snapshot_needs_the_logs_up_to_the_end_of_its_walk() {
-    let folder = golden("fuzzy");
-    let logs = folder.path().join("data/version-2");
+fn a_fuzzy_snapshot_needs_the_logs_up_to_its_latest_change() {
+    let root = golden("fuzzy");
+    let logs = root.path().join("data/version-2");
     std::fs::remove_file(logs.join("log.376d")).unwrap();
-    let (code, printed) = doctor(folder.path(), false);
+    let (code, printed) = doctor(root.path(), false);
     assert_eq!(code, 2, "{printed}");
     assert!(printed.contains("snapshot.374a.gz holds changes up to 0x3786, but the logs end with 0x376c"), "{printed}");
     assert!(!printed.contains("provably safe"), "{printed}");
@@ -245,10 +250,10 @@ fn unreadable(path: &Path) {
 #[test]
 fn a_log_that_cannot_be_read_is_a_finding_like_others() {
     for (name, code) in [("log.4c", 2), ("log.1", 1)] {
-        let folder = golden("small");
-        let log = folder.path().join("data/version-2").join(name);
+        let root = golden("small");
+        let log = root.path().join("data/version-2").join(name);
         unreadable(&log);
-        let (found, printed) = doctor(folder.path(), false);
+        let (found, printed) = doctor(root.path(), false);
         assert!(found == code && printed.contains("verdict: "), "{name}: {found} {printed}");
         assert!(printed.contains(&format!("{name}: cannot read the log")), "{printed}");
         let (found, printed, _) = text(&["txnlog", "verify", log.parent().unwrap().to_str().unwrap()]);
@@ -259,38 +264,38 @@ fn a_log_that_cannot_be_read_is_a_finding_like_others() {
 /// A server falls back to an older snapshot.
 #[test]
 fn a_snapshot_that_cannot_be_read_stops_no_tool() {
-    let folder = golden("kinds");
-    unreadable(&folder.path().join("data/version-2/snapshot.8b"));
-    let (code, printed) = doctor(folder.path(), false);
+    let root = golden("kinds");
+    unreadable(&root.path().join("data/version-2/snapshot.8b"));
+    let (code, printed) = doctor(root.path(), false);
     assert!(code == 1 && printed.contains("snapshot.8b cannot be used"), "{code} {printed}");
-    let to = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    let (code, printed, complaint) = text(&["backup", &to("data"), &to("backup")]);
-    assert!(code == 0 && printed.contains("0x91 from snapshot.5f"), "{printed}{complaint}");
-    let (code, printed, complaint) = text(&["restore", &to("data"), &to("restored"), "--zxid", "0x8e"]);
-    assert!(code == 0 && printed.contains("restored: 0x8e"), "{printed}{complaint}");
+    let to = |name: &str| root.path().join(name).to_str().unwrap().to_owned();
+    let (code, printed, error_text) = text(&["backup", &to("data"), &to("backup")]);
+    assert!(code == 0 && printed.contains("0x91 from snapshot.5f"), "{printed}{error_text}");
+    let (code, printed, error_text) = text(&["restore", &to("data"), &to("restored"), "--zxid", "0x8e"]);
+    assert!(code == 0 && printed.contains("restored: 0x8e"), "{printed}{error_text}");
 }
 
 #[test]
-fn what_cannot_be_looked_at_is_not_healthy() {
-    let folder = golden("small");
-    let config = folder.path().join("zoo.cfg");
-    for (said, complaint) in
+fn unreadable_input_is_not_healthy() {
+    let root = golden("small");
+    let config = root.path().join("zoo.cfg");
+    for (content, error_text) in
         [("clientPort=1\n", "dataDir is not set"), ("dataDir=\\u", "cannot read the configuration")]
     {
-        std::fs::write(&config, said).unwrap();
+        std::fs::write(&config, content).unwrap();
         let (code, _, found) = text(&["doctor", config.to_str().unwrap()]);
-        assert!(code == 2 && found.contains(complaint), "{code} {found}");
+        assert!(code == 2 && found.contains(error_text), "{code} {found}");
     }
-    let version = folder.path().join("data/version-2");
+    let version = root.path().join("data/version-2");
     std::fs::remove_dir_all(&version).unwrap();
     std::os::unix::fs::symlink(&version, &version).unwrap();
-    let (code, printed) = doctor(folder.path(), false);
+    let (code, printed) = doctor(root.path(), false);
     assert!(code == 2 && printed.contains("version-2: cannot read"), "{code} {printed}");
 }
 
 #[test]
-fn epochs_are_held_against_the_data() {
-    for (accepted, current, more, code, word) in [
+fn epochs_are_checked_against_the_data() {
+    for (accepted, current, more, code, expected) in [
         (Some("5"), Some("4"), None, 0, ""),
         (Some("4"), Some("3"), None, 1, "Oxkeeper starts with epoch 4, Apache ZooKeeper refuses"),
         (Some("3"), Some("3"), None, 2, "the current epoch, 3, is older than the last zxid"),
@@ -300,8 +305,8 @@ fn epochs_are_held_against_the_data() {
         (Some("x"), Some("4"), None, 2, "cannot use its data"),
         (None, Some("4"), None, 1, "acceptedEpoch is missing"),
     ] {
-        let folder = golden("quorum-s1");
-        let files = folder.path().join("data/version-2");
+        let root = golden("quorum-s1");
+        let files = root.path().join("data/version-2");
         for (name, content) in [("acceptedEpoch", accepted), ("currentEpoch", current)] {
             match content {
                 Some(content) => std::fs::write(files.join(name), content).unwrap(),
@@ -311,15 +316,15 @@ fn epochs_are_held_against_the_data() {
         if let Some(name) = more {
             std::fs::write(files.join(name), "4").unwrap();
         }
-        let (found, printed) = doctor(folder.path(), false);
+        let (found, printed) = doctor(root.path(), false);
         assert_eq!(found, code, "{accepted:?} {current:?} {more:?}\n{printed}");
-        assert!(printed.contains(word), "{printed}");
+        assert!(printed.contains(expected), "{printed}");
     }
 }
 
 /// A log of one transaction that changes nothing.
-fn log_of(folder: &Path, zxid: i64) {
-    let dirs = Dirs::new(&folder.join("data"), None);
+fn log_of(root: &Path, zxid: i64) {
+    let dirs = Dirs::new(&root.join("data"), None);
     let mut log = LogWriter::new(&RealDisk, &dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
     let mut body = Vec::new();
     let header = crate::wire::proto::txn::TxnHeader { client_id: 1, cxid: 1, zxid, time_ms: 5, op: -1 };
@@ -330,24 +335,24 @@ fn log_of(folder: &Path, zxid: i64) {
 
 /// A Java server keeps its logs from before a SNAP sync, and has never logged the transactions in between.
 #[test]
-fn a_member_that_got_a_copy_is_told_so() {
-    let folder = golden("small");
-    let files = folder.path().join("data/version-2");
+fn a_gap_after_a_snap_sync_is_explained() {
+    let root = golden("small");
+    let files = root.path().join("data/version-2");
     std::fs::copy(files.join("snapshot.0"), files.join("snapshot.fff0")).unwrap();
-    log_of(folder.path(), 0xfff1);
-    let (code, printed) = doctor(folder.path(), false);
-    assert!(code == 1 && printed.contains("and 0xfff1 are missing"), "a standalone server gets no copies: {printed}");
+    log_of(root.path(), 0xfff1);
+    let (code, printed) = doctor(root.path(), false);
+    assert!(code == 1 && printed.contains("and 0xfff1 are missing"), "a standalone server has no SNAP sync: {printed}");
     for epoch in ["acceptedEpoch", "currentEpoch"] {
         std::fs::write(files.join(epoch), "0").unwrap();
     }
-    let (code, printed) = doctor(folder.path(), false);
+    let (code, printed) = doctor(root.path(), false);
     assert!(code == 1 && printed.contains("normal after a SNAP sync"), "{printed}");
 }
 
 #[test]
-fn the_end_of_the_counter_is_seen_coming() {
-    let folder = golden("small");
-    let files = folder.path().join("data/version-2");
+fn a_nearly_exhausted_zxid_counter_causes_a_warning() {
+    let root = golden("small");
+    let files = root.path().join("data/version-2");
     for entry in std::fs::read_dir(&files).unwrap() {
         let path: PathBuf = entry.unwrap().path();
         if path.file_name().unwrap() != "snapshot.0" {
@@ -355,30 +360,30 @@ fn the_end_of_the_counter_is_seen_coming() {
         }
     }
     std::fs::rename(files.join("snapshot.0"), files.join("snapshot.fffffff0")).unwrap();
-    log_of(folder.path(), 0xffff_fff1);
-    let (code, printed) = doctor(folder.path(), false);
-    assert!(code == 0 && !printed.contains("are left"), "a standalone server counts on: {printed}");
+    log_of(root.path(), 0xffff_fff1);
+    let (code, printed) = doctor(root.path(), false);
+    assert!(code == 0 && !printed.contains("are left"), "a standalone server has no limit: {printed}");
     for epoch in ["acceptedEpoch", "currentEpoch"] {
         std::fs::write(files.join(epoch), "0").unwrap();
     }
-    let (code, printed) = doctor(folder.path(), false);
+    let (code, printed) = doctor(root.path(), false);
     assert!(code == 1 && printed.contains("14 transactions are left in this epoch"), "{printed}");
 }
 
 #[test]
-fn a_folder_that_a_server_holds_is_looked_at_and_said_to_be_held() {
-    let folder = golden("small");
-    let lock = FolderLock::take(&Dirs::new(&folder.path().join("data"), None)).unwrap();
-    let (code, printed) = doctor(folder.path(), false);
+fn a_directory_in_use_is_checked_and_reported_as_in_use() {
+    let root = golden("small");
+    let lock = FolderLock::take(&Dirs::new(&root.path().join("data"), None)).unwrap();
+    let (code, printed) = doctor(root.path(), false);
     assert!(code == 0 && printed.contains("a server is using the directory"), "{printed}");
     // Files that the server may still be writing cause no warning.
-    std::fs::write(folder.path().join("data/version-2/unfinished-snapshot.ff.tmp"), b"ZKSN").unwrap();
-    std::fs::write(folder.path().join("data/version-2/log.fff"), b"").unwrap();
-    let (code, printed) = doctor(folder.path(), false);
+    std::fs::write(root.path().join("data/version-2/unfinished-snapshot.ff.tmp"), b"ZKSN").unwrap();
+    std::fs::write(root.path().join("data/version-2/log.fff"), b"").unwrap();
+    let (code, printed) = doctor(root.path(), false);
     assert!(code == 0 && printed.contains("note: unfinished-snapshot.ff.tmp"), "{printed}");
     drop(lock);
-    let (code, printed) = doctor(folder.path(), false);
+    let (code, printed) = doctor(root.path(), false);
     assert!(code == 1 && printed.contains("warning: unfinished-snapshot.ff.tmp"), "{printed}");
-    let (code, _, complaint) = text(&["doctor", "/nowhere"]);
-    assert_eq!((code, complaint.as_str()), (2, "/nowhere: there is no such directory"));
+    let (code, _, error_text) = text(&["doctor", "/nowhere"]);
+    assert_eq!((code, error_text.as_str()), (2, "/nowhere: there is no such directory"));
 }

@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::scan::{Source, is_within, operations, parse_moment, scan};
 use crate::commands::cli::permissions;
-use crate::commands::tools::output::{Failure, Output, complain, rfc3339};
+use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
 use crate::wire::printable::{escape, escape_json};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Acl;
@@ -249,7 +249,7 @@ pub(crate) fn history(args: &History, out: &mut Output) -> Result<u8, Failure> {
     let mut printer = Printer { args, out, ephemerals, line: Vec::new(), time, printed: 0 };
     let scanned = scan(&dirs, (None, None), |record| printer.transaction(record))?;
     printer.out.flush()?;
-    complain(&match scanned.first.zip(scanned.last) {
+    print_diagnostic(&match scanned.first.zip(scanned.last) {
         Some(((first, first_ms), (last, last_ms))) => format!(
             "{} changes in {} transactions. The logs reach from {first} ({}) to {last} ({})",
             printer.printed,

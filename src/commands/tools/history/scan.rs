@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::commands::tools::backup::{Copies, end_of};
+use crate::commands::tools::backup::{ExpectedSnapshots, end_of};
 use crate::commands::tools::output::{Failure, bar, parse_time};
-use crate::commands::tools::{folders, is_there, refuse_without_log};
+use crate::commands::tools::{path_exists, refuse_without_log, resolve_dirs};
 use crate::disk::{Dirs, LogReader, ReadOptions, RealDisk, StoreError};
 use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{OpCode, Zxid, path};
@@ -41,9 +41,9 @@ impl Source {
                 "there is no /etc/zookeeper/zoo.cfg: name a data directory, a backup or a zoo.cfg after the znode",
             )
         })?;
-        let dirs = folders(&source, self.log_dir.as_deref())?;
+        let dirs = resolve_dirs(&source, self.log_dir.as_deref())?;
         for dir in [&dirs.snapshots, &dirs.logs] {
-            if !is_there(dir)? {
+            if !path_exists(dir)? {
                 let hint =
                     if Path::new(&self.path).exists() { ". The znode comes first, then the directory" } else { "" };
                 return Err(Failure::new(format!(
@@ -125,7 +125,7 @@ pub(super) fn scan(
     let options = ReadOptions { accept_damage: true, ..ReadOptions::default() };
     let mut reader = LogReader::open(&RealDisk, dirs, after.next(), Some(after), options)?;
     let newest = until.unwrap_or(Zxid(i64::MAX));
-    let mut snapshots = Copies::within(dirs, after, newest)?;
+    let mut snapshots = ExpectedSnapshots::within(dirs, after, newest)?;
 
     let sizes: Vec<u64> =
         logs.iter().map(|log| dirs.logs.join(&log.name).metadata().map_or(0, |file| file.len())).collect();
@@ -135,13 +135,13 @@ pub(super) fn scan(
         let Some(record) = reader.next_record()?.filter(|record| record.zxid <= newest) else { break };
         let (zxid, offset) = (record.zxid, record.offset);
         // The zxids alone do not show a gap before the first transaction of an epoch.
-        if let Some(snapshot) = snapshots.passed_by(zxid) {
+        if let Some(snapshot) = snapshots.skipped_before(zxid) {
             if zxid.follows(previous) {
                 scanned
                     .gaps
                     .push(format!("a SNAP sync or a restore replaced the transactions from {previous} to {snapshot}"));
             }
-            snapshots = Copies::within(dirs, zxid, newest)?;
+            snapshots = ExpectedSnapshots::within(dirs, zxid, newest)?;
         }
         let txn = match record.decode() {
             Ok(txn) => txn,

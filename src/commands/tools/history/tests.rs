@@ -102,12 +102,12 @@ fn history_reads_past_damage_reports_it_and_changes_no_file() {
     for (case, expected) in [("small", 0), ("log-torn-half", 0), ("log-missing-middle", 1), ("log-zero-mid", 1)] {
         let home = golden(case);
         let before = contents(home.path());
-        let (code, printed, complaint) = history("/", &home.path().join("data"), &[]);
-        assert_eq!((code, complaint.contains("incomplete")), (expected, expected == 1), "{case}: {complaint}");
+        let (code, printed, error_text) = history("/", &home.path().join("data"), &[]);
+        assert_eq!((code, error_text.contains("incomplete")), (expected, expected == 1), "{case}: {error_text}");
         assert!(printed.contains(" create /") && before == contents(home.path()), "{case}");
     }
-    let (code, _, complaint) = history("/", Path::new("/no/such/directory"), &[]);
-    assert!(code == 1 && complaint.contains("neither a data directory nor a backup"), "{complaint}");
+    let (code, _, error_text) = history("/", Path::new("/no/such/directory"), &[]);
+    assert!(code == 1 && error_text.contains("neither a data directory nor a backup"), "{error_text}");
 }
 
 #[test]
@@ -127,8 +127,8 @@ fn a_deletion_is_undone_with_what_other_clients_wrote_during_it() {
     assert_eq!(znodes.keys().collect::<Vec<_>>(), ["/p", "/p/a", "/p/a/x", "/p/a/y"]);
     assert_eq!(znodes["/p/a/y"].data.as_deref(), Some(&b"late"[..]));
 
-    let (code, _, complaint) = text(&["undelete", "/", dirs.snapshots.to_str().unwrap(), "--server", "127.0.0.1:1"]);
-    assert!(code == 1 && complaint.ends_with("add --zxid 0x2"), "{complaint}");
+    let (code, _, error_text) = text(&["undelete", "/", dirs.snapshots.to_str().unwrap(), "--server", "127.0.0.1:1"]);
+    assert!(code == 1 && error_text.ends_with("add --zxid 0x2"), "{error_text}");
     assert_eq!(as_of(&dirs, "/p/a", Zxid(2)).unwrap().len(), 5);
     assert!(as_of(&dirs, "/p/a", Zxid(5)).unwrap().is_empty());
     assert!(as_of(&dirs, "/p/a", Zxid(9)).is_err());

@@ -13,8 +13,8 @@ use super::scan::{Source, is_within, parse_moment, parse_path};
 use crate::client::{Client, CreateMode};
 use crate::commands::connect::{self, ConnectArgs, Connector};
 use crate::commands::subtree::{self, Failed, Found, Step};
-use crate::commands::tools::backup::last_wanted;
-use crate::commands::tools::output::{Failure, Output, complain, count_bar, rfc3339};
+use crate::commands::tools::backup::target_zxid;
+use crate::commands::tools::output::{Failure, Output, count_bar, print_diagnostic, rfc3339};
 use crate::commands::tools::parse_zxid;
 use crate::disk::Dirs;
 use crate::state::tree::Owner;
@@ -154,7 +154,7 @@ fn verify_origin(connector: &Connector, dirs: &Dirs, zxid: Zxid, target: &str) -
 fn reconstruct(args: &Undelete, dirs: &Dirs) -> Result<(Zxid, Option<Deletion>, Znodes), Failure> {
     let top = args.source.path.as_str();
     if args.zxid.is_some() || args.time.is_some() {
-        let zxid = last_wanted(dirs, args.zxid, args.time)?;
+        let zxid = target_zxid(dirs, args.zxid, args.time)?;
         let znodes = as_of(dirs, top, zxid)?;
         if znodes.is_empty() {
             return Err(Failure::new(format!("{top} did not exist at {zxid}; `oxkeeper history` shows when it did")));
@@ -165,7 +165,7 @@ fn reconstruct(args: &Undelete, dirs: &Dirs) -> Result<(Zxid, Option<Deletion>, 
     match find_deletions(dirs, top)? {
         (Some(deletion), largest) => {
             if let Some(larger) = largest.filter(|largest| largest.znodes > deletion.znodes) {
-                complain(&format!(
+                print_diagnostic(&format!(
                     "There is a larger deletion below {top}, which this does not undo: {}",
                     option(larger)
                 ));

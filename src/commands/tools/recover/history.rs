@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::commands::tools::OWNERS;
-use crate::commands::tools::output::{Failure, Watched, bar};
+use crate::commands::tools::output::{Failure, ProgressReader, bar};
 use crate::disk::disk::FileStream;
 use crate::disk::markers::Markers;
 use crate::disk::{
@@ -287,7 +287,7 @@ fn load((zxid, file): &File, replay: &mut Replay) -> Result<(Zxid, bool), String
     let name = name_of(file);
     let opened = RealDisk.open(file).and_then(|file| Ok((file.len()?, file)));
     let (bytes, file) = opened.map_err(|error| format!("{name}: cannot read: {error}"))?;
-    let source = Watched::new(FileStream::new(Arc::new(file), 0), bar("loading", bytes));
+    let source = ProgressReader::new(FileStream::new(Arc::new(file), 0), bar("loading", bytes));
     let summary = read_snapshot(Decompress::new(source, Compression::of_name(&name)), *zxid, replay);
     let summary = summary.map_err(|why| format!("{name}: {why}"))?;
     // Neither the start of an epoch nor the version of the configuration is a transaction.

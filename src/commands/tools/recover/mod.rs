@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::output::{Failure, Output};
-use super::{folders, in_use, is_there, no_log, unreadable};
+use super::{in_use, no_log_advice, path_exists, resolve_dirs, unreadable};
 use crate::config::{Config, Ensemble, SystemProperties};
 use crate::disk::markers::{self, Committed, FORCE_ELECTION, Markers};
 use crate::disk::{Dirs, Disk, EpochFile, FolderLock, RealDisk, WATERMARK, read_epoch};
@@ -87,15 +87,15 @@ pub(super) fn is_interrupted(dirs: &Dirs) -> bool {
 
 /// Shows the plan, and carries it out with `--yes`.
 pub fn run(args: &Recover, out: &mut Output) -> Result<u8, Failure> {
-    let places = places(args)?;
+    let member_dirs = member_dirs(args)?;
     let mut locks = Vec::new();
-    for (_, dirs) in &places {
+    for (_, dirs) in &member_dirs {
         in_use::refuse_if_held(dirs)?;
         if let [first, .., last] | [first @ last] = existing(dirs)[..] {
             locks.push(FolderLock::take(&Dirs { snapshots: first.clone(), logs: last.clone() })?);
         }
     }
-    let members = places.into_iter().map(|(name, dirs)| examine(name, dirs)).collect::<Result<Vec<_>, _>>()?;
+    let members = member_dirs.into_iter().map(|(name, dirs)| examine(name, dirs)).collect::<Result<Vec<_>, _>>()?;
     let plan = Plan::new(&members, args);
     if !args.json {
         // A closed pipe normally means exit code 0, which would look like a successful recovery.
@@ -118,19 +118,19 @@ fn existing(dirs: &Dirs) -> Vec<&PathBuf> {
 }
 
 /// The directories of each member. They must be known completely, and belong to no other member.
-fn places(args: &Recover) -> Result<Vec<(&Path, Dirs)>, Failure> {
+fn member_dirs(args: &Recover) -> Result<Vec<(&Path, Dirs)>, Failure> {
     if !args.log_dir.is_empty() && args.log_dir.len() != args.members.len() {
         return Err(Failure::new("give --log-dir once for each member, or name the zoo.cfg files instead"));
     }
-    let (mut places, mut seen) = (Vec::new(), Vec::new());
+    let (mut member_dirs, mut seen) = (Vec::new(), Vec::new());
     for (at, name) in args.members.iter().enumerate() {
         let log_dir = args.log_dir.get(at).map(PathBuf::as_path);
         for path in [name.as_path()].into_iter().chain(log_dir) {
-            if !is_there(path)? {
+            if !path_exists(path)? {
                 return Err(Failure::new(format!("{}: there is no such file or directory", path.display())));
             }
         }
-        let mut dirs = folders(name, log_dir)?;
+        let mut dirs = resolve_dirs(name, log_dir)?;
         let mut own = Vec::from_iter(existing(&dirs).into_iter().filter_map(|dir| dir.canonicalize().ok()));
         if let Some(dir) = own.iter().find(|dir| seen.contains(*dir)) {
             return Err(Failure::new(format!("{}: this directory is named twice; nothing was changed", dir.display())));
@@ -140,7 +140,7 @@ fn places(args: &Recover) -> Result<Vec<(&Path, Dirs)>, Failure> {
         }
         seen.append(&mut own);
         if name.is_dir() && log_dir.is_none() && are_logs_elsewhere(&dirs)? {
-            let (dir, remedy) = (dirs.logs.display(), no_log("--log-dir"));
+            let (dir, remedy) = (dirs.logs.display(), no_log_advice("--log-dir"));
             return Err(Failure::new(format!("{dir}: no transaction log found: {remedy}")));
         }
         let holds = |dir: &Path, prefix| names_in(dir).map(|names| names.iter().any(|name| name.starts_with(prefix)));
@@ -148,9 +148,9 @@ fn places(args: &Recover) -> Result<Vec<(&Path, Dirs)>, Failure> {
             let why = "logs or snapshots are in the wrong directory; check whether dataDir and dataLogDir are swapped";
             return Err(Failure::new(format!("{dirs}: {why}")));
         }
-        places.push((name.as_path(), dirs));
+        member_dirs.push((name.as_path(), dirs));
     }
-    Ok(places)
+    Ok(member_dirs)
 }
 
 /// Whether a directory has been used, and nothing shows that its logs were here.
@@ -205,5 +205,5 @@ pub(super) fn data_set_aside(dirs: &Dirs) -> Vec<PathBuf> {
 
 /// The files of a directory; none if it is missing.
 fn names_in(dir: &Path) -> Result<Vec<String>, Failure> {
-    if is_there(dir)? { RealDisk.list(dir).map_err(|error| unreadable(dir, &error)) } else { Ok(Vec::new()) }
+    if path_exists(dir)? { RealDisk.list(dir).map_err(|error| unreadable(dir, &error)) } else { Ok(Vec::new()) }
 }

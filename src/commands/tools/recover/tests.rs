@@ -17,23 +17,23 @@ use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnReco
 use crate::wire::proto::{OpCode, Zxid};
 
 /// A member with generated data.
-struct Made {
+struct TestMember {
     dir: TempDir,
     dirs: Dirs,
     tree: Tree,
 }
 
-impl Made {
-    fn new(epoch: i64) -> Made {
+impl TestMember {
+    fn new(epoch: i64) -> TestMember {
         let dir = tempfile::tempdir().unwrap();
-        let made = Made { dirs: Dirs::new(dir.path(), None), dir, tree: Tree::new(OWNERS, true) };
-        made.dirs.open(&RealDisk, true).unwrap();
-        made.snapshot();
+        let member = TestMember { dirs: Dirs::new(dir.path(), None), dir, tree: Tree::new(OWNERS, true) };
+        member.dirs.open(&RealDisk, true).unwrap();
+        member.snapshot();
         for (name, text) in [("acceptedEpoch", epoch.to_string()), ("currentEpoch", epoch.to_string())] {
-            fs::write(made.file(name), text).unwrap();
+            fs::write(member.file(name), text).unwrap();
         }
-        MARKERS[..2].iter().for_each(|name| fs::write(made.file(name), "old").unwrap());
-        made
+        MARKERS[..2].iter().for_each(|name| fs::write(member.file(name), "old").unwrap());
+        member
     }
 
     fn storage(&self) -> Storage<RealDisk> {
@@ -45,7 +45,7 @@ impl Made {
     }
 
     /// Logs transactions that set the data of a node, in a new file. Other values of `origin` give other histories.
-    fn log(mut self, epoch: u32, counters: std::ops::RangeInclusive<u32>, origin: i64) -> Made {
+    fn log(mut self, epoch: u32, counters: std::ops::RangeInclusive<u32>, origin: i64) -> TestMember {
         let mut log = LogWriter::new(&RealDisk, &self.dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
         for counter in counters {
             let zxid = Zxid::new(epoch, counter);
@@ -88,16 +88,16 @@ impl Made {
 }
 
 #[track_caller]
-fn recover(words: &[&str]) -> Value {
-    let (code, printed, complaint) = text(&[&["recover", "--json"], words].concat());
-    assert_eq!(code, 0, "{complaint}");
+fn recover(arguments: &[&str]) -> Value {
+    let (code, printed, error_text) = text(&[&["recover", "--json"], arguments].concat());
+    assert_eq!(code, 0, "{error_text}");
     serde_json::from_str(&printed).unwrap()
 }
 
 #[track_caller]
-fn assert_refused(words: &[&str], why: &str) {
-    let (code, _, complaint) = text(&[&["recover", "--yes"], words].concat());
-    assert!(code == 1 && complaint.contains(why), "{code}: {complaint}");
+fn assert_refused(arguments: &[&str], why: &str) {
+    let (code, _, error_text) = text(&[&["recover", "--yes"], arguments].concat());
+    assert!(code == 1 && error_text.contains(why), "{code}: {error_text}");
 }
 
 #[track_caller]
@@ -110,30 +110,30 @@ fn assert_nothing_deleted(before: &[(PathBuf, Vec<u8>)], dir: &Path) {
 
 #[test]
 fn tools_name_an_unfinished_save_from_memory_and_change_nothing() {
-    let made = Made::new(1).log(1, 1..=3, 0);
-    made.storage().stage_rescue(&made.tree, &Default::default(), 0).unwrap();
-    let (dir, before) = (made.name(), contents(made.dir.path()));
-    for words in [&["recover", "--yes", dir][..], &["purge", dir, "-n", "3"], &["doctor", dir]] {
-        let (_, printed, complaint) = text(words);
-        assert!((printed + &complaint).contains("rescue.tmp"), "{words:?}: {complaint}");
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    member.storage().stage_rescue(&member.tree, &Default::default(), 0).unwrap();
+    let (dir, before) = (member.name(), contents(member.dir.path()));
+    for arguments in [&["recover", "--yes", dir][..], &["purge", dir, "-n", "3"], &["doctor", dir]] {
+        let (_, printed, error_text) = text(arguments);
+        assert!((printed + &error_text).contains("rescue.tmp"), "{arguments:?}: {error_text}");
     }
-    assert_eq!(contents(made.dir.path()), before);
+    assert_eq!(contents(member.dir.path()), before);
 }
 
 #[test]
 fn the_newest_member_is_chosen_and_the_others_are_emptied() {
     // The highest zxid was never committed: a later leader did not have it.
-    let uncommitted = Made::new(2).log(1, 1..=3, 0).log(2, 1..=1, 0);
-    let (newest, lagging) = (Made::new(3).log(1, 1..=5, 0), Made::new(1).log(1, 1..=2, 0));
+    let uncommitted = TestMember::new(2).log(1, 1..=3, 0).log(2, 1..=1, 0);
+    let (newest, lagging) = (TestMember::new(3).log(1, 1..=5, 0), TestMember::new(1).log(1, 1..=2, 0));
     fs::write(lagging.file("acceptedEpoch"), "7").unwrap();
     fs::write(lagging.file("membership"), "kept").unwrap();
     let all = [&uncommitted, &newest, &lagging];
-    let (names, before) = (all.map(Made::name), all.map(|made| contents(made.dir.path())));
+    let (names, before) = (all.map(TestMember::name), all.map(|member| contents(member.dir.path())));
 
     let plan = recover(&names);
     assert_eq!((&plan["chosen"], &plan["applied"]), (&newest.name().into(), &false.into()));
     assert!(plan["warnings"][0].as_str().unwrap().contains("after 0x100000005 up to 0x200000001"), "{plan}");
-    assert_eq!(all.map(|made| contents(made.dir.path())), before);
+    assert_eq!(all.map(|member| contents(member.dir.path())), before);
 
     for _ in 0..2 {
         assert_eq!(recover(&[&names[..], &["--yes"]].concat())["chosen"], newest.name());
@@ -145,12 +145,13 @@ fn the_newest_member_is_chosen_and_the_others_are_emptied() {
     }
     assert!(newest.storage().markers().forces_election);
     assert!(lagging.storage().markers().state.unwrap().had_data && lagging.dirs.may_initialize(&RealDisk));
-    all.iter().zip(&before).for_each(|(made, before)| assert_nothing_deleted(before, made.dir.path()));
+    all.iter().zip(&before).for_each(|(member, before)| assert_nothing_deleted(before, member.dir.path()));
 }
 
 #[test]
 fn damaged_data_counts_up_to_its_last_good_transaction() {
-    let (damaged, lagging) = (Made::new(2).log(1, 1..=5, 0).log(2, 1..=2, 0), Made::new(1).log(1, 1..=3, 0));
+    let (damaged, lagging) =
+        (TestMember::new(2).log(1, 1..=5, 0).log(2, 1..=2, 0), TestMember::new(1).log(1, 1..=3, 0));
     damaged.flip("log.100000001", 20);
     fs::write(damaged.file("currentEpoch"), "0").unwrap();
     fs::write(damaged.file(DATA_LOST), "").unwrap();
@@ -171,11 +172,11 @@ fn damaged_data_counts_up_to_its_last_good_transaction() {
 
 #[test]
 fn what_only_the_markers_show_is_reported() {
-    let made = Made::new(1).log(1, 1..=3, 0);
+    let member = TestMember::new(1).log(1, 1..=3, 0);
     let state = MemberState { standalone_after: Some(0x1_0000_0002), ..MemberState::new(1) };
-    made.storage().save_member_state(&state).unwrap();
-    made.storage().save_committed(&Committed { zxid: 0x1_0000_0009, ..Committed::default() });
-    let (doctor, warnings) = (text(&["doctor", made.name()]).1, recover(&[made.name()])["warnings"].to_string());
+    member.storage().save_member_state(&state).unwrap();
+    member.storage().save_committed(&Committed { zxid: 0x1_0000_0009, ..Committed::default() });
+    let (doctor, warnings) = (text(&["doctor", member.name()]).1, recover(&[member.name()])["warnings"].to_string());
     for printed in [doctor, warnings] {
         assert!(printed.contains("0x100000009") && printed.contains("a standalone server wrote"), "{printed}");
     }
@@ -183,7 +184,7 @@ fn what_only_the_markers_show_is_reported() {
 
 #[test]
 fn standalone_writes_do_not_make_a_member_the_newest() {
-    let (stray, right) = (Made::new(1).log(1, 1..=2, 0).log(1, 3..=9, 1), Made::new(1).log(1, 1..=4, 0));
+    let (stray, right) = (TestMember::new(1).log(1, 1..=2, 0).log(1, 3..=9, 1), TestMember::new(1).log(1, 1..=4, 0));
     let state = MemberState { standalone_after: Some(0x1_0000_0002), ..MemberState::new(1) };
     stray.storage().save_member_state(&state).unwrap();
     let plan = recover(&[stray.name(), right.name()]);
@@ -192,7 +193,7 @@ fn standalone_writes_do_not_make_a_member_the_newest() {
 
 #[test]
 fn a_database_that_a_standalone_server_created_has_no_claim_to_the_members_epoch() {
-    let (stray, right) = (Made::new(2).log(0, 1..=2, 1), Made::new(1).log(1, 1..=4, 0));
+    let (stray, right) = (TestMember::new(2).log(0, 1..=2, 1), TestMember::new(1).log(1, 1..=4, 0));
     stray.storage().save_member_state(&MemberState { standalone_after: Some(-1), ..MemberState::new(2) }).unwrap();
     assert_eq!(recover(&[stray.name(), right.name()])["chosen"], right.name());
     for tool in ["doctor", "recover"] {
@@ -202,42 +203,43 @@ fn a_database_that_a_standalone_server_created_has_no_claim_to_the_members_epoch
 
 #[test]
 fn the_chosen_member_still_knows_what_is_committed() {
-    let (made, committed) = (Made::new(1).log(1, 1..=3, 0), Committed { zxid: 0x1_0000_0003, ..Committed::default() });
-    made.storage().save_member_state(&MemberState::new(1)).unwrap();
-    made.storage().save_committed(&committed);
-    recover(&[made.name(), "--yes"]);
-    assert_eq!(made.storage().markers().committed, committed);
+    let (member, committed) =
+        (TestMember::new(1).log(1, 1..=3, 0), Committed { zxid: 0x1_0000_0003, ..Committed::default() });
+    member.storage().save_member_state(&MemberState::new(1)).unwrap();
+    member.storage().save_committed(&committed);
+    recover(&[member.name(), "--yes"]);
+    assert_eq!(member.storage().markers().committed, committed);
 }
 
 #[test]
 fn data_that_was_set_aside_is_named_and_can_be_moved_back() {
-    let made = Made::new(1).log(1, 1..=3, 0);
-    recover(&[made.name(), "--rejoin", "--yes"]);
-    let aside = data_set_aside(&made.dirs).pop().unwrap();
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    recover(&[member.name(), "--rejoin", "--yes"]);
+    let aside = data_set_aside(&member.dirs).pop().unwrap();
     for tool in ["doctor", "recover"] {
-        assert!(text(&[tool, made.name()]).1.contains(aside.to_str().unwrap()), "{tool}");
+        assert!(text(&[tool, member.name()]).1.contains(aside.to_str().unwrap()), "{tool}");
     }
-    names_in(&aside).unwrap().iter().for_each(|name| fs::rename(aside.join(name), made.file(name)).unwrap());
-    assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x100000003");
+    names_in(&aside).unwrap().iter().for_each(|name| fs::rename(aside.join(name), member.file(name)).unwrap());
+    assert_eq!(recover(&[member.name(), "--yes"])["zxid"], "0x100000003");
 }
 
 #[test]
 fn damage_that_other_files_cover_loses_nothing() {
-    let made = Made::new(1).log(1, 1..=3, 0);
-    made.flip("snapshot.0", 100);
-    assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x100000003");
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    member.flip("snapshot.0", 100);
+    assert_eq!(recover(&[member.name(), "--yes"])["zxid"], "0x100000003");
 
-    let made = Made::new(1).log(1, 1..=3, 0);
-    made.snapshot();
-    made.flip("log.100000001", 20);
-    let made = made.log(2, 1..=2, 0);
-    assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x200000002");
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    member.snapshot();
+    member.flip("log.100000001", 20);
+    let member = member.log(2, 1..=2, 0);
+    assert_eq!(recover(&[member.name(), "--yes"])["zxid"], "0x200000002");
 }
 
 #[test]
 fn a_diff_from_a_foreign_leader_is_left_out() {
     for has_later_snapshot in [false, true] {
-        let (mut survivor, foreign) = (Made::new(1).log(1, 1..=3, 0), Made::new(1).log(1, 1..=3, 1));
+        let (mut survivor, foreign) = (TestMember::new(1).log(1, 1..=3, 0), TestMember::new(1).log(1, 1..=3, 1));
         let own = std::mem::replace(&mut survivor.tree, foreign.tree);
         // The logged digests are the leader's from now on, whose tree differs in a way that no later write undoes.
         let header = TxnHeader { client_id: 1, cxid: 0, zxid: own.zxid().0, time_ms: 5, op: OpCode::SET_ACL.0 };
@@ -257,27 +259,27 @@ fn a_diff_from_a_foreign_leader_is_left_out() {
 
 #[test]
 fn superseded_files_are_restored_on_request() {
-    let mut made = Made::new(1).log(1, 1..=5, 0);
-    let digest = made.tree.digest();
-    made.tree = Made::new(2).log(2, 1..=1, 1).tree;
-    made.snapshot();
-    disk::supersede(&RealDisk, &made.dirs, made.tree.zxid()).unwrap();
-    assert_eq!(recover(&[made.name()])["zxid"], "0x200000001");
-    assert_eq!(recover(&[made.name(), "--superseded", "--yes"])["zxid"], "0x100000005");
-    assert_eq!((made.start(), made.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
-    assert_refused(&[made.name(), "--superseded"], "no superseded-* files");
+    let mut member = TestMember::new(1).log(1, 1..=5, 0);
+    let digest = member.tree.digest();
+    member.tree = TestMember::new(2).log(2, 1..=1, 1).tree;
+    member.snapshot();
+    disk::supersede(&RealDisk, &member.dirs, member.tree.zxid()).unwrap();
+    assert_eq!(recover(&[member.name()])["zxid"], "0x200000001");
+    assert_eq!(recover(&[member.name(), "--superseded", "--yes"])["zxid"], "0x100000005");
+    assert_eq!((member.start(), member.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
+    assert_refused(&[member.name(), "--superseded"], "no superseded-* files");
 
-    let made = Made::new(1).log(1, 1..=4, 0).log(1, 5..=6, 0);
-    disk::truncate(&RealDisk, &made.dirs, Zxid::new(1, 2), ReadOptions::default()).unwrap();
-    let made = made.log(1, 3..=3, 1);
-    assert_eq!(recover(&[made.name(), "--superseded", "--yes"])["zxid"], "0x100000006");
+    let member = TestMember::new(1).log(1, 1..=4, 0).log(1, 5..=6, 0);
+    disk::truncate(&RealDisk, &member.dirs, Zxid::new(1, 2), ReadOptions::default()).unwrap();
+    let member = member.log(1, 3..=3, 1);
+    assert_eq!(recover(&[member.name(), "--superseded", "--yes"])["zxid"], "0x100000006");
 }
 
 #[test]
 fn an_interrupted_run_is_completed_with_the_same_choice() {
     // A directory in the place of a file stops the run: while another member is emptied, and at each new file.
     for obstacle in [None, Some("acceptedEpoch"), Some("snapshot.100000004"), Some(FORCE_ELECTION)] {
-        let (damaged, other) = (Made::new(1).log(1, 1..=5, 0), Made::new(1).log(1, 1..=3, 0));
+        let (damaged, other) = (TestMember::new(1).log(1, 1..=5, 0), TestMember::new(1).log(1, 1..=3, 0));
         damaged.flip("log.100000001", 20);
         obstacle.iter().for_each(|name| drop(fs::remove_file(damaged.file(name))));
         let obstacle = obstacle.map_or_else(|| other.file(markers::RECOVERY_JOURNAL), |name| damaged.file(name));
@@ -307,20 +309,20 @@ fn rejoin_warns_of_a_directory_without_an_id() {
 
 #[test]
 fn an_interrupted_run_is_forgotten_once_a_server_has_written() {
-    let made = Made::new(1).log(1, 1..=2, 0);
-    fs::create_dir(made.file(FORCE_ELECTION)).unwrap();
-    assert_refused(&[made.name()], "cannot");
-    fs::remove_dir(made.file(FORCE_ELECTION)).unwrap();
-    assert!(text(&["doctor", made.name()]).1.contains("was interrupted"));
-    let made = made.log(2, 1..=1, 0);
-    assert!(!text(&["doctor", made.name()]).1.contains("was interrupted"));
-    assert_eq!(recover(&[made.name(), "--yes"])["zxid"], "0x200000001");
+    let member = TestMember::new(1).log(1, 1..=2, 0);
+    fs::create_dir(member.file(FORCE_ELECTION)).unwrap();
+    assert_refused(&[member.name()], "cannot");
+    fs::remove_dir(member.file(FORCE_ELECTION)).unwrap();
+    assert!(text(&["doctor", member.name()]).1.contains("was interrupted"));
+    let member = member.log(2, 1..=1, 0);
+    assert!(!text(&["doctor", member.name()]).1.contains("was interrupted"));
+    assert_eq!(recover(&[member.name(), "--yes"])["zxid"], "0x200000001");
 }
 
 #[test]
 fn doubtful_input_changes_nothing() {
-    let (one, foreign) = (Made::new(1).log(1, 1..=3, 0), Made::new(1).log(1, 1..=5, 1));
-    let (later, without_logs) = (Made::new(2).log(2, 1..=1, 1), Made::new(1));
+    let (one, foreign) = (TestMember::new(1).log(1, 1..=3, 0), TestMember::new(1).log(1, 1..=5, 1));
+    let (later, without_logs) = (TestMember::new(2).log(2, 1..=1, 1), TestMember::new(1));
     let before = contents(one.dir.path());
     assert_refused(&[one.name(), foreign.name()], "different histories");
     assert_refused(&[one.name(), later.name()], "different histories");
@@ -334,31 +336,31 @@ fn doubtful_input_changes_nothing() {
 
 #[test]
 fn an_edited_server_list_replaces_a_reconfigured_one() {
-    let mut made = Made::new(1).log(1, 1..=3, 0);
+    let mut member = TestMember::new(1).log(1, 1..=3, 0);
     let lines = ["server.1=127.0.0.1:1:2:participant\n", "server.2=127.0.0.1:3:4:participant\n"];
-    made.tree.set_config(&format!("{}version=100000002", lines.concat()), 0x1_0000_0002, 0);
-    made.snapshot();
-    fs::write(made.dir.path().join("myid"), "1").unwrap();
-    let file = made.dir.path().join("zoo.cfg");
+    member.tree.set_config(&format!("{}version=100000002", lines.concat()), 0x1_0000_0002, 0);
+    member.snapshot();
+    fs::write(member.dir.path().join("myid"), "1").unwrap();
+    let file = member.dir.path().join("zoo.cfg");
     for count in [2, 1] {
         let settings = "clientPort=1\ninitLimit=5\nsyncLimit=5\nstandaloneEnabled=false";
-        fs::write(&file, format!("dataDir={}\n{settings}\n{}", made.name(), lines[..count].concat())).unwrap();
+        fs::write(&file, format!("dataDir={}\n{settings}\n{}", member.name(), lines[..count].concat())).unwrap();
         recover(&[file.to_str().unwrap(), "--yes"]);
-        assert_eq!(made.file("resetMembership").exists(), count == 1);
+        assert_eq!(member.file("resetMembership").exists(), count == 1);
     }
 }
 
 #[test]
 fn other_tools_leave_no_markers_on_other_data() {
-    let (made, backup) = (Made::new(1).log(1, 1..=3, 0), tempfile::tempdir().unwrap());
+    let (member, backup) = (TestMember::new(1).log(1, 1..=3, 0), tempfile::tempdir().unwrap());
     let backup = backup.path().to_str().unwrap();
-    let mark = || MARKERS.iter().for_each(|name| fs::write(made.file(name), "").unwrap());
+    let mark = || MARKERS.iter().for_each(|name| fs::write(member.file(name), "").unwrap());
     let is_marked = |dir: &str| MARKERS.iter().any(|name| Path::new(dir).join("version-2").join(name).exists());
     mark();
-    assert_eq!((text(&["backup", made.name(), backup]).0, is_marked(backup)), (0, false));
-    assert_eq!((text(&["init", "--force", made.name()]).0, is_marked(made.name())), (0, false));
+    assert_eq!((text(&["backup", member.name(), backup]).0, is_marked(backup)), (0, false));
+    assert_eq!((text(&["init", "--force", member.name()]).0, is_marked(member.name())), (0, false));
     mark();
-    assert_eq!((text(&["restore", backup, made.name()]).0, is_marked(made.name())), (0, false));
+    assert_eq!((text(&["restore", backup, member.name()]).0, is_marked(member.name())), (0, false));
 }
 
 #[test]
@@ -371,15 +373,18 @@ fn a_server_starts_on_recovered_golden_directories() {
         let name = data.to_str().unwrap();
         let doctor = |name| serde_json::from_str::<Value>(&text(&["doctor", "--json", name]).1).unwrap_or_default();
         let before = doctor(name);
-        let (code, printed, complaint) = text(&["recover", name, "--log-dir", name, "--yes", "--json"]);
+        let (code, printed, error_text) = text(&["recover", name, "--log-dir", name, "--yes", "--json"]);
         if code != 0 {
-            assert!(before["safeUpTo"].is_null(), "{case}: {complaint}");
+            assert!(before["safeUpTo"].is_null(), "{case}: {error_text}");
             continue;
         }
         let (done, after) = (serde_json::from_str::<Value>(&printed).unwrap(), doctor(name));
         // An older snapshot contradicts these logs, but no server reads it.
-        let is_doubted = after["findings"].to_string().contains("which no log has");
-        assert!(is_doubted || after["exitCode"] != 2 && after["safeUpTo"] == done["zxid"], "{case}: {done} {after}");
+        let is_contradicted = after["findings"].to_string().contains("which no log has");
+        assert!(
+            is_contradicted || after["exitCode"] != 2 && after["safeUpTo"] == done["zxid"],
+            "{case}: {done} {after}"
+        );
         if before["exitCode"] != 2 {
             let state = |report: &Value| ["nodes", "sessions", "digest"].map(|field| report["state"][field].clone());
             assert_eq!((&before["safeUpTo"], state(&before)), (&after["safeUpTo"], state(&after)), "{case}: {done}");
@@ -389,7 +394,7 @@ fn a_server_starts_on_recovered_golden_directories() {
 
 #[test]
 fn a_later_epoch_is_not_chosen_over_committed_transactions() {
-    let (later, complete) = (Made::new(2).log(1, 1..=3, 0), Made::new(1).log(1, 1..=5, 0));
+    let (later, complete) = (TestMember::new(2).log(1, 1..=3, 0), TestMember::new(1).log(1, 1..=5, 0));
     markers::write_member_state(&RealDisk, &complete.dirs, &MemberState::new(1)).unwrap();
     let commit = |counter| {
         let committed = Committed { zxid: Zxid::new(1, counter).0, ..Committed::default() };
@@ -403,9 +408,9 @@ fn a_later_epoch_is_not_chosen_over_committed_transactions() {
 
 #[test]
 fn not_all_voters_can_rejoin_at_once() {
-    let members = [1, 2, 3].map(|id| (id, Made::new(1).log(1, 1..=3, 0)));
-    let files = members.each_ref().map(|(id, made)| {
-        let (dir, servers) = (made.name(), "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6");
+    let members = [1, 2, 3].map(|id| (id, TestMember::new(1).log(1, 1..=3, 0)));
+    let files = members.each_ref().map(|(id, member)| {
+        let (dir, servers) = (member.name(), "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6");
         let file = format!("{dir}/zoo.cfg");
         fs::write(format!("{dir}/myid"), id.to_string()).unwrap();
         fs::write(&file, format!("dataDir={dir}\nclientPort=2181\ninitLimit=10\nsyncLimit=5\n{servers}")).unwrap();

@@ -9,7 +9,7 @@ use std::time::Instant;
 use clap::Args;
 use serde_json::json;
 
-use super::sizes::{SizeTree, Sized};
+use super::sizes::{NodeSize, SizeTree};
 use crate::commands::tools::output::{Failure, Output};
 
 /// Arguments of `compare`.
@@ -40,7 +40,7 @@ pub struct Compare {
 
 impl Compare {
     /// Whether differences below the thresholds are printed too.
-    fn tells_filtered(&self) -> bool {
+    fn prints_filtered(&self) -> bool {
         (self.debug || self.interactive) && !self.json
     }
 }
@@ -88,7 +88,7 @@ fn thresholds(args: &Compare, out: &mut Output) -> Result<(), Failure> {
 /// The longest line that the interactive mode reads.
 const INPUT_BYTES_MAX: u64 = 1 << 20;
 
-const QUESTION: &str = "\
+const PROMPT: &str = "\
 - Press enter to move to print current depth layer;
 - Type a number to jump to and print all nodes at a given depth;
 - Enter an ABSOLUTE path to print the immediate subtree of a node. Path must start with '/'.";
@@ -97,7 +97,7 @@ const QUESTION: &str = "\
 struct Explorer<'a> {
     args: &'a Compare,
     trees: [&'a SizeTree; 2],
-    levels: [Vec<Vec<&'a Sized>>; 2],
+    levels: [Vec<Vec<&'a NodeSize>>; 2],
     /// The depth that an empty input line prints next.
     depth: usize,
 }
@@ -114,7 +114,7 @@ impl<'a> Explorer<'a> {
     /// Prompts for commands until the last level was printed or the input ends.
     fn run(mut self, input: &mut dyn BufRead, out: &mut Output) -> Result<u8, Failure> {
         while self.depth < self.depths() {
-            writeln!(out, "Current depth is {}\n{QUESTION}", self.depth)?;
+            writeln!(out, "Current depth is {}\n{PROMPT}", self.depth)?;
             out.flush()?;
             let mut line = String::new();
             let read = Read::take(&mut *input, INPUT_BYTES_MAX).read_line(&mut line);
@@ -122,13 +122,13 @@ impl<'a> Explorer<'a> {
                 return Ok(0);
             }
             thresholds(self.args, out)?;
-            self.answer(line.trim_end_matches(['\n', '\r']), out)?;
+            self.handle_line(line.trim_end_matches(['\n', '\r']), out)?;
         }
         writeln!(out, "All layers compared.")?;
         Ok(0)
     }
 
-    fn answer(&mut self, line: &str, out: &mut Output) -> Result<(), Failure> {
+    fn handle_line(&mut self, line: &str, out: &mut Output) -> Result<(), Failure> {
         let range = format!("Depth must be in range [0, {}]", self.depths().saturating_sub(1));
         if line.is_empty() {
             self.show_level(self.depth, out)?;
@@ -155,8 +155,8 @@ impl<'a> Explorer<'a> {
 
     fn show_below(&self, path: &str, out: &mut Output) -> Result<(), Failure> {
         writeln!(out, "Analysis for node {path}")?;
-        let wanted = if path == "/" { "" } else { path };
-        match self.trees.map(|tree| tree.children_of(wanted)) {
+        let key = if path == "/" { "" } else { path };
+        match self.trees.map(|tree| tree.children_of(key)) {
             [None, None] => Ok(writeln!(out, "Path {path} is neither found in left tree nor right tree.")?),
             [left, right] => level_by_level(self.args, &left.unwrap_or_default(), &right.unwrap_or_default(), out),
         }
@@ -176,13 +176,13 @@ fn load(file: &Path, quiet: bool, out: &mut Output) -> Result<SizeTree, Failure>
     Ok(tree)
 }
 
-fn level<'a, 'b>(levels: &'a [Vec<&'b Sized>], depth: usize) -> &'a [&'b Sized] {
+fn level<'a, 'b>(levels: &'a [Vec<&'b NodeSize>], depth: usize) -> &'a [&'b NodeSize] {
     levels.get(depth).map_or(&[], Vec::as_slice)
 }
 
 /// Nodes by depth, each level sorted by path.
-fn levels(tree: &SizeTree) -> Vec<Vec<&Sized>> {
-    let mut levels: Vec<Vec<&Sized>> = Vec::new();
+fn levels(tree: &SizeTree) -> Vec<Vec<&NodeSize>> {
+    let mut levels: Vec<Vec<&NodeSize>> = Vec::new();
     for node in &tree.nodes {
         if levels.len() <= node.depth {
             levels.resize(node.depth + 1, Vec::new());
@@ -193,7 +193,7 @@ fn levels(tree: &SizeTree) -> Vec<Vec<&Sized>> {
     levels
 }
 
-fn totals(levels: &[Vec<&Sized>], out: &mut Output) -> Result<(), Failure> {
+fn totals(levels: &[Vec<&NodeSize>], out: &mut Output) -> Result<(), Failure> {
     let count: usize = levels.iter().map(Vec::len).sum();
     let root = levels.first().and_then(|level| level.first());
     writeln!(
@@ -208,7 +208,7 @@ fn totals(levels: &[Vec<&Sized>], out: &mut Output) -> Result<(), Failure> {
     Ok(writeln!(out)?)
 }
 
-fn level_by_level(args: &Compare, left: &[&Sized], right: &[&Sized], out: &mut Output) -> Result<(), Failure> {
+fn level_by_level(args: &Compare, left: &[&NodeSize], right: &[&NodeSize], out: &mut Output) -> Result<(), Failure> {
     let (mut lefts, mut rights) = (left.iter().peekable(), right.iter().peekable());
     loop {
         let order = match (lefts.peek(), rights.peek()) {
@@ -239,7 +239,7 @@ fn level_by_level(args: &Compare, left: &[&Sized], right: &[&Sized], out: &mut O
     }
 }
 
-fn both(args: &Compare, left: &Sized, right: &Sized, out: &mut Output) -> Result<(), Failure> {
+fn both(args: &Compare, left: &NodeSize, right: &NodeSize, out: &mut Output) -> Result<(), Failure> {
     let bytes = right.total as i64 - left.total as i64;
     let nodes = right.descendants as i64 - left.descendants as i64;
     let path = &left.path;
@@ -249,13 +249,13 @@ fn both(args: &Compare, left: &Sized, right: &Sized, out: &mut Output) -> Result
         } else {
             writeln!(out, "Node {path} found in both trees. Delta: {bytes} bytes, {nodes} descendants")?;
         }
-    } else if args.tells_filtered() {
+    } else if args.prints_filtered() {
         writeln!(out, "Filtered node {path} of left size {}, right size {}", left.total, right.total)?;
     }
     Ok(())
 }
 
-fn one(args: &Compare, side: &str, node: &Sized, out: &mut Output) -> Result<(), Failure> {
+fn one(args: &Compare, side: &str, node: &NodeSize, out: &mut Output) -> Result<(), Failure> {
     let (path, bytes, nodes) = (&node.path, node.total, node.descendants);
     if bytes as i64 > args.bytes || nodes as i64 > args.nodes {
         if args.json {
@@ -264,7 +264,7 @@ fn one(args: &Compare, side: &str, node: &Sized, out: &mut Output) -> Result<(),
             let line = format!("Node {path} found only in {side} tree.");
             writeln!(out, "{line} Descendant size: {bytes}. Descendant count: {nodes}")?;
         }
-    } else if args.tells_filtered() {
+    } else if args.prints_filtered() {
         writeln!(out, "Filtered {side} node {path} of size {bytes}")?;
     }
     Ok(())
@@ -279,15 +279,15 @@ mod tests {
 
     /// The expected output was recorded from `SnapshotComparer` with the same input, without its timings.
     #[test]
-    fn the_interactive_mode_answers_as_the_original_does() {
-        let folders = [golden("small"), golden("kinds")];
-        let file = |at: usize, name: &str| folders[at].path().join(name).to_str().unwrap().to_owned();
+    fn the_interactive_mode_matches_snapshot_comparer() {
+        let dirs = [golden("small"), golden("kinds")];
+        let file = |at: usize, name: &str| dirs[at].path().join(name).to_str().unwrap().to_owned();
         let (left, right) = (file(0, "data/version-2/snapshot.4a"), file(1, "data/version-2/snapshot.5f"));
-        let words = ["compare", "-l", &left, "-r", &right, "-b", "5", "-n", "3", "-i"];
+        let arguments = ["compare", "-l", &left, "-r", &right, "-b", "5", "-n", "3", "-i"];
         let command = Compare::augment_args(Command::new("compare"));
-        let args = Compare::from_arg_matches(&command.get_matches_from(words)).unwrap();
+        let args = Compare::from_arg_matches(&command.get_matches_from(arguments)).unwrap();
         let typed = "6\n7\n-1\n/few\n/zookeeper\nabc\n 1\n\n";
-        let said = |typed: &str| {
+        let output_for = |typed: &str| {
             let shown = Shared::default();
             let code = compare(&args, &mut typed.as_bytes(), &mut Output::to(shown.clone())).unwrap();
             let text = shown.text();
@@ -298,9 +298,9 @@ mod tests {
             (code, lines.collect::<Vec<_>>().join("\n"))
         };
         let expected = include_str!("../testdata/compare-interactive.txt").trim_end();
-        assert_eq!(said(typed), (0, expected.to_owned()));
+        assert_eq!(output_for(typed), (0, expected.to_owned()));
         // `SnapshotComparer` ends with a stack trace on this input.
-        let (code, text) = said("/\n");
+        let (code, text) = output_for("/\n");
         assert!(
             code == 0 && text.contains("Node /few found only in left tree.") && !text.contains("All layers"),
             "{text}"

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 
-use super::output::{Failure, Output, Watched, bar};
+use super::output::{Failure, Output, ProgressReader, bar};
 use crate::disk::disk::FileStream;
 use crate::disk::{
     BadSnapshot, Compression, Decompress, Disk, DiskFile, RealDisk, Restore, SnapshotName, SnapshotSummary,
@@ -70,7 +70,7 @@ fn load(path: &Path, restore: &mut impl Restore) -> Result<Result<SnapshotSummar
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let file = RealDisk.open(path).map_err(failed)?;
     let bar = bar("reading", file.len().map_err(failed)?);
-    let source = Watched::new(FileStream::new(Arc::new(file), 0), bar);
+    let source = ProgressReader::new(FileStream::new(Arc::new(file), 0), bar);
     Ok(read_snapshot(Decompress::new(source, Compression::of_name(&name)), zxid_of(path), restore))
 }
 

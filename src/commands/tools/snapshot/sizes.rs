@@ -32,7 +32,7 @@ pub struct Stats {
 
 /// The size of a znode and of its subtree.
 #[derive(Debug, Clone)]
-pub struct Sized {
+pub struct NodeSize {
     /// Whole path; empty for the root.
     pub path: String,
     /// Bytes of its data.
@@ -50,7 +50,7 @@ pub struct Sized {
 /// The znodes in file order: the root is first, and a parent precedes its children.
 #[derive(Debug, Default)]
 pub struct SizeTree {
-    pub nodes: Vec<Sized>,
+    pub nodes: Vec<NodeSize>,
     by_path: HashMap<String, usize>,
 }
 
@@ -68,7 +68,7 @@ impl SizeTree {
     }
 
     /// The children of `path`, sorted by name; `None` if the znode does not exist.
-    pub fn children_of(&self, path: &str) -> Option<Vec<&Sized>> {
+    pub fn children_of(&self, path: &str) -> Option<Vec<&NodeSize>> {
         let node = &self.nodes[*self.by_path.get(path)?];
         Some(node.children.iter().map(|id| &self.nodes[*id]).collect())
     }
@@ -87,7 +87,7 @@ impl SizeTree {
         if self.by_path.insert(path.into(), id).is_some() {
             return Err(NodeRefused(format!("duplicate znode {path}")));
         }
-        self.nodes.push(Sized { path: path.into(), data, children: Vec::new(), depth, descendants: 0, total: data });
+        self.nodes.push(NodeSize { path: path.into(), data, children: Vec::new(), depth, descendants: 0, total: data });
         Ok(())
     }
 
@@ -126,10 +126,10 @@ impl Restore for SizeTree {
 /// Prints the totals of each znode in a subtree that has children.
 pub fn stats(args: &Stats, out: &mut Output) -> Result<u8, Failure> {
     let tree = SizeTree::load(&args.file)?;
-    let wanted = if args.node == "/" { "" } else { &args.node };
+    let key = if args.node == "/" { "" } else { &args.node };
     let start = *tree
         .by_path
-        .get(wanted)
+        .get(key)
         .ok_or_else(|| Failure::new(format!("{}: znode {} does not exist", args.file.display(), args.node)))?;
     let base = tree.nodes[start].depth;
     // Clients control the depth of the tree, so recursion could overflow the stack.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 
-use super::output::{Failure, Output, bar, complain};
+use super::output::{Failure, Output, bar, print_diagnostic};
 use super::parse_zxid;
 use crate::disk::{Dirs, Frame, HeaderFound, LogHeader, LogScan, RealDisk, ScanEnd, folder_of};
 use crate::wire::jute::DecodeError;
@@ -212,7 +212,7 @@ fn range(args: &Range, out: &mut Output) -> Result<u8, Failure> {
         }
     }
     if damaged {
-        complain("the logs are damaged: run oxkeeper txnlog verify");
+        print_diagnostic("the logs are damaged: run oxkeeper txnlog verify");
     }
     Ok(u8::from(damaged))
 }
@@ -227,7 +227,7 @@ fn logs_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let dirs = super::folders(path, None)?;
+    let dirs = super::resolve_dirs(path, None)?;
     let names = dirs.list_logs(&RealDisk)?;
     if names.is_empty() {
         return Err(Failure::new(format!("{}: there are no logs", dirs.logs.display())));

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{bad_length, dirs_around, head_line, line, name, no_mark, open, parse_zxid, unreadable, zxid_of};
 use crate::commands::tools::in_use;
-use crate::commands::tools::output::{Failure, Output, complain};
+use crate::commands::tools::output::{Failure, Output, print_diagnostic};
 use crate::disk::{
     Behind, Frame, LogHeader, LogName, LogScan, ReadOptions, RealDisk, ScanEnd, WATERMARK, lower_watermark,
 };
@@ -52,17 +52,17 @@ pub struct Chop {
 }
 
 /// The output log file. It is removed if it is dropped before it is finished.
-struct Copy {
+struct OutputLog {
     path: PathBuf,
     file: BufWriter<File>,
     done: bool,
 }
 
-impl Copy {
+impl OutputLog {
     fn create(path: PathBuf, what: &str) -> Result<Self, Failure> {
         in_use::refuse_if_held(&dirs_around(&path))?;
         match File::options().write(true).create_new(true).open(&path) {
-            Ok(file) => Ok(Copy { path, file: BufWriter::new(file), done: false }),
+            Ok(file) => Ok(OutputLog { path, file: BufWriter::new(file), done: false }),
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
                 Err(Failure::new(format!("{what} file {} already exists or not writable", path.display())))
             }
@@ -99,7 +99,7 @@ impl Copy {
     }
 }
 
-impl Drop for Copy {
+impl Drop for OutputLog {
     fn drop(&mut self) {
         if !self.done {
             // An unfinished copy would look like a log to a server.
@@ -125,7 +125,7 @@ enum Answer {
     Abort,
 }
 
-fn ask(out: &mut Output, answers: &mut impl BufRead) -> Result<Answer, Failure> {
+fn prompt(out: &mut Output, answers: &mut impl BufRead) -> Result<Answer, Failure> {
     loop {
         write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
         out.flush()?;
@@ -153,7 +153,7 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
     let mut discarded = Output::to(std::io::sink());
     let (out, json) = outputs(args.json, out, &mut discarded);
     let (mut scan, header) = open(&args.file)?;
-    let mut copy = Copy::create(args.output.clone().unwrap_or_else(|| beside(&args.file, ".fixed")), "Recovery")?;
+    let mut copy = OutputLog::create(args.output.clone().unwrap_or_else(|| beside(&args.file, ".fixed")), "Recovery")?;
     writeln!(out, "{}", head_line(header))?;
     copy.header(header)?;
     let (mut count, mut fixed) = (0u64, 0u64);
@@ -164,7 +164,7 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
             Ok(frame) => frame,
             Err(ScanEnd::Length(length)) => break Some(bad_length(&args.file, at, length)),
             Err(ScanEnd::Clean | ScanEnd::Cut) => {
-                left_out = behind(&scan, at)?;
+                left_out = omitted_records_warning(&scan, at)?;
                 break None;
             }
         };
@@ -174,19 +174,19 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
         };
         let mut checksum = frame.checksum;
         if frame.checksum != frame.sum {
-            let mend = if args.yes {
+            let answer = if args.yes {
                 writeln!(out, "CRC FIXED - {text}")?;
                 Answer::Yes
             } else {
                 writeln!(out, "CRC ERROR - {text}")?;
-                ask(out, answers)?
+                prompt(out, answers)?
             };
-            match mend {
+            match answer {
                 Answer::Yes => (checksum, fixed) = (frame.sum, fixed + 1),
                 Answer::No => {}
                 Answer::Abort => {
                     out.flush()?;
-                    complain("Recovery aborted.");
+                    print_diagnostic("Recovery aborted.");
                     return Ok(0);
                 }
             }
@@ -204,7 +204,7 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
     let path = copy.path.clone();
     copy.finish()?;
     if let Some(name) = newest_log(&args.file) {
-        allow_end(&args.file, last.unwrap_or(Zxid(name.zxid.0 - 1)));
+        accept_shorter_log(&args.file, last.unwrap_or(Zxid(name.zxid.0 - 1)));
     }
     let complete = torn.is_none() && left_out.is_none();
     writeln!(
@@ -221,14 +221,14 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
     writeln!(out, "Recovery file {} has been written with {fixed} fixed CRC error(s)", path.display())?;
     out.flush()?;
     if let Some(left_out) = left_out {
-        complain(&format!("{}: {left_out}", args.file.display()));
+        print_diagnostic(&format!("{}: {left_out}", args.file.display()));
     }
     warn_of_name(&path);
     Ok(0)
 }
 
 /// A warning about valid records after the apparent end of the log, which `TxnLogToolkit` omits silently.
-fn behind(scan: &LogScan<RealDisk>, at: u64) -> Result<Option<String>, Failure> {
+fn omitted_records_warning(scan: &LogScan<RealDisk>, at: u64) -> Result<Option<String>, Failure> {
     let behind = scan.records_behind(at + 1, ReadOptions::default().body_max)?;
     Ok(behind.map(|Behind { first, records, .. }| {
         format!(
@@ -244,7 +244,7 @@ pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
     let (out, json) = outputs(args.json, out, &mut discarded);
     let (mut scan, header) = open(&args.file)?;
     let path = args.output.clone().unwrap_or_else(|| beside(&args.file, &format!(".chopped{}", args.zxid.0)));
-    let mut copy = Copy::create(path.clone(), "Chopped")?;
+    let mut copy = OutputLog::create(path.clone(), "Chopped")?;
     writeln!(out, "{}", head_line(header))?;
     copy.header(header)?;
     let mut count = 0u64;
@@ -274,7 +274,7 @@ pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
     writeln!(out, "Chopping at {:x} new log has {count} records", args.zxid.0)?;
     writeln!(json, "{}", json!({"file": path.to_string_lossy(), "records": count, "zxid": args.zxid.to_string()}))?;
     out.flush()?;
-    allow_end(&args.file, args.zxid);
+    accept_shorter_log(&args.file, args.zxid);
     warn_of_name(&path);
     Ok(0)
 }
@@ -286,7 +286,7 @@ fn newest_log(file: &Path) -> Option<LogName> {
 }
 
 /// Lowers the watermark to `zxid`, so that a server does not report data loss when the shorter copy replaces `file`.
-fn allow_end(file: &Path, zxid: Zxid) {
+fn accept_shorter_log(file: &Path, zxid: Zxid) {
     let dirs = dirs_around(file);
     let path = dirs.logs.join(WATERMARK);
     if !path.is_file() {
@@ -295,15 +295,19 @@ fn allow_end(file: &Path, zxid: Zxid) {
     let lowered = in_use::hold(&dirs).and_then(|_lock| Ok(lower_watermark(&RealDisk, &dirs, zxid)?));
     match lowered {
         Ok(false) => {}
-        Ok(true) => complain(&format!("{} was lowered to {zxid}, so that a server accepts the copy", path.display())),
-        Err(_) => complain(&format!("If you replace the log with a shorter copy, also delete {}", path.display())),
+        Ok(true) => {
+            print_diagnostic(&format!("{} was lowered to {zxid}, so that a server accepts the copy", path.display()))
+        }
+        Err(_) => {
+            print_diagnostic(&format!("If you replace the log with a shorter copy, also delete {}", path.display()))
+        }
     }
 }
 
 /// Warns if a server would read the output as a log: it parses only the zxid after the first dot of a name.
 fn warn_of_name(path: &Path) {
     if LogName::parse(&name(path)).is_some() {
-        complain(&format!(
+        print_diagnostic(&format!(
             "Before the next start, rename or remove either {} or its source file: in a data directory, Apache \
              ZooKeeper may read both",
             path.display()
@@ -317,16 +321,16 @@ mod tests {
     use crate::commands::tools::testing::golden;
 
     #[test]
-    fn good_records_behind_a_hole_are_not_left_out_in_silence() {
+    fn valid_records_after_a_gap_cause_a_warning() {
         for (case, expected) in [("log-zero-mid", "9 good records follow"), ("small", "")] {
-            let folder = golden(case);
-            let (mut scan, _) = open(&folder.path().join("data/version-2/log.4c")).unwrap();
+            let root = golden(case);
+            let (mut scan, _) = open(&root.path().join("data/version-2/log.4c")).unwrap();
             let mut at = scan.position();
             while scan.next_frame().unwrap().is_ok() {
                 at = scan.position();
             }
-            let said = behind(&scan, at).unwrap().unwrap_or_default();
-            assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{case}: {said}");
+            let message = omitted_records_warning(&scan, at).unwrap().unwrap_or_default();
+            assert!(message.contains(expected) && message.is_empty() == expected.is_empty(), "{case}: {message}");
         }
     }
 }

@@ -30,15 +30,15 @@ pub fn run(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
     let level = reports.iter().map(log_check::LogReport::level).max().unwrap_or(Level::Fine);
     if args.json {
         let logs: Vec<_> = reports.iter().map(log_check::LogReport::to_json).collect();
-        writeln!(out, "{}", json!({"verdict": level.word(), "logs": logs}))?;
+        writeln!(out, "{}", json!({"verdict": level.label(), "logs": logs}))?;
     } else {
         for report in &reports {
             writeln!(out, "{}", report.summary())?;
             for finding in &report.findings {
-                writeln!(out, "  {}: {}", finding.level.word(), finding.text)?;
+                writeln!(out, "  {}: {}", finding.level.label(), finding.text)?;
             }
         }
-        writeln!(out, "{}", level.word())?;
+        writeln!(out, "{}", level.label())?;
     }
     Ok(level.exit_code())
 }
