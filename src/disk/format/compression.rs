@@ -1,5 +1,5 @@
-//! Compression of snapshots: none, gzip, and snappy in the *xerial* stream framing that the original uses, which is not
-//! snappy's own. Streams in both directions; what is in them is not known here.
+//! Snapshot compression as byte streams: none, gzip and snappy. Snappy uses the *xerial* framing, as Apache ZooKeeper
+//! does, which differs from snappy's own frame format.
 
 use std::io::{self, Read, Write};
 
@@ -14,17 +14,17 @@ const SNAPPY_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const SNAPPY_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 /// Uncompressed bytes of a block.
 const SNAPPY_BLOCK: usize = 32 << 10;
-/// No writer makes blocks of more; what claims to be larger is damage.
+/// No writer produces larger blocks, so a larger length indicates damage.
 const SNAPPY_BLOCK_MAX: usize = 64 << 20;
 
 impl Compression {
-    /// From the first bytes of a file or stream.
+    /// Detects the compression from the first bytes of a file or stream.
     pub fn of_content(head: &[u8]) -> Self {
         let compressed = [Compression::Gz, Compression::Snappy];
         compressed.into_iter().find(|kind| head.starts_with(kind.magic())).unwrap_or(Compression::None)
     }
 
-    /// The first bytes of such a file.
+    /// The magic bytes that begin a file with this compression.
     pub(crate) fn magic(self) -> &'static [u8] {
         match self {
             Compression::None => &[],
@@ -34,9 +34,9 @@ impl Compression {
     }
 }
 
-/// The uncompressed stream of a compressed one.
+/// A reader that decompresses its source.
 pub enum Decompress<R> {
-    /// As it is.
+    /// Passes the bytes through unchanged.
     None(R),
     /// Gzip.
     Gz(Box<MultiGzDecoder<R>>),
@@ -92,14 +92,14 @@ impl<R: Read> SnappyReader<R> {
         let Some(length) = self.block_length()? else { return Ok(false) };
         let length = usize::try_from(length).ok().filter(|length| *length <= SNAPPY_BLOCK_MAX);
         let length = length.ok_or_else(|| bad("unreasonable length of a snappy block"))?;
-        // Grows with what is really there, not with what the length claims.
+        // The buffer grows with the bytes actually read, so a damaged length cannot force a large allocation.
         self.compressed.clear();
         let read = (&mut self.source).take(length as u64).read_to_end(&mut self.compressed)?;
         if read < length {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let plain = snap::raw::decompress_len(&self.compressed).map_err(io::Error::other)?;
-        // The format cannot shrink by more than 64 times the few bytes of a copy, so a larger claim is a lie.
+        // A snappy copy element expands to at most 64 bytes, so a higher ratio indicates damage.
         if plain > SNAPPY_BLOCK_MAX || plain > length.saturating_mul(64) {
             return Err(bad("unreasonable length of an uncompressed snappy block"));
         }
@@ -119,7 +119,7 @@ impl<R: Read> SnappyReader<R> {
             if length != SNAPPY_MAGIC[..4] {
                 return Ok(Some(i32::from_be_bytes(length)));
             }
-            // A second stream behind the first: skip its header.
+            // A concatenated stream begins here: skip its header.
             self.source.read_exact(&mut [0; SNAPPY_HEADER.len() - 4])?;
         }
     }
@@ -143,9 +143,9 @@ fn bad(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// The compressed stream of an uncompressed one.
+/// A writer that compresses its input.
 pub enum Compress<W: Write> {
-    /// As it is.
+    /// Passes the bytes through unchanged.
     None(W),
     /// Gzip.
     Gz(Box<GzEncoder<W>>),
@@ -158,7 +158,8 @@ impl<W: Write> Compress<W> {
     pub fn new(target: W, compression: Compression) -> Self {
         match compression {
             Compression::None => Compress::None(target),
-            // Level 1 takes a third of the time of the usual 6 for a tenth more bytes; the snapshot thread shares its cores.
+            // Level 1 takes a third of the time of the default level 6 and produces a tenth more bytes. The time
+            // matters more, because the snapshot thread competes with request processing for CPU.
             Compression::Gz => Compress::Gz(Box::new(GzEncoder::new(target, flate2::Compression::fast()))),
             Compression::Snappy => Compress::Snappy(Box::new(SnappyWriter::new(target))),
         }
@@ -173,7 +174,7 @@ impl<W: Write> Compress<W> {
         }
     }
 
-    /// Ends the stream and gives back what was written to.
+    /// Ends the stream and returns the underlying writer.
     pub fn finish(self) -> io::Result<W> {
         match self {
             Compress::None(target) => Ok(target),
@@ -249,7 +250,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
         #[test]
-        fn what_is_packed_is_unpacked(bytes in proptest::collection::vec(0u8..4, 0..70_000), step in 1usize..40_000) {
+        fn compression_round_trips(bytes in proptest::collection::vec(0u8..4, 0..70_000), step in 1usize..40_000) {
             for compression in [Compression::None, Compression::Gz, Compression::Snappy] {
                 let packed = compressed(&bytes, compression, step);
                 prop_assert!(packed.starts_with(compression.magic()));

@@ -1,6 +1,5 @@
-//! The two epoch files of a quorum member: decimal text, replaced as a whole. Standalone servers neither read nor write
-//! them. What the numbers mean is Zab's business; here is what a start makes of those it finds
-//! (`org.apache.zookeeper.server.quorum.QuorumPeer.loadDataBase`).
+//! The files `acceptedEpoch` and `currentEpoch` of a quorum member. Each holds one decimal number and is replaced
+//! atomically. Zab decides their values; a standalone server does not need them.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,19 +9,19 @@ use crate::disk::fs::dirs::Dirs;
 use crate::disk::fs::error::{MEMBER_REMEDY, StoreError};
 use crate::disk::fs::{Disk, read_small, replace_small};
 
-/// Longer than any number.
+/// The read limit, which exceeds the length of any valid epoch.
 const LENGTH_MAX: usize = 64;
 
-/// Which of the two.
+/// One of the two epoch files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EpochFile {
-    /// The epoch promised to a leader.
+    /// `acceptedEpoch`: the latest epoch that this server has accepted in Zab's discovery phase.
     Accepted,
-    /// The epoch of the leader whose history this server has.
+    /// `currentEpoch`: the epoch of the last leader with which this server has synchronized.
     Current,
 }
 
-/// Both numbers.
+/// The values of both epoch files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Epochs {
     /// See [`EpochFile::Accepted`].
@@ -40,12 +39,12 @@ impl EpochFile {
     }
 }
 
-/// Reads one; `None` when it is not there.
+/// Reads an epoch file. Returns `None` if it does not exist.
 pub fn read_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile) -> Result<Option<i64>, StoreError> {
     read_number(disk, which.path(dirs))
 }
 
-/// Replaces one, durably.
+/// Replaces an epoch file atomically and durably.
 pub fn write_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile, epoch: i64) -> Result<(), StoreError> {
     let path = which.path(dirs);
     replace_small(disk, &path, epoch.to_string().as_bytes()).map_err(StoreError::io(&path, "write the epoch"))?;

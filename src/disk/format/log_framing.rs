@@ -1,37 +1,37 @@
-//! The framing of log records, and searches in the bytes after the place where a log stops. [`super::torn_tail`] draws the
-//! conclusions.
+//! The framing of log records, and searches for valid records and lost sectors after an invalid record.
+//! [`super::torn_tail`] uses the results to distinguish a torn tail from damage.
 
 use std::io;
 use std::sync::Arc;
 
 use super::log_reader::HEADER;
-use super::read_buffer::Window;
+use super::read_buffer::ReadBuffer;
 use super::sync_mark;
 use crate::disk::fs::{DiskFile, FileStream};
 
-/// The smallest unit that a disk writes whole.
+/// The unit that a disk writes atomically.
 pub(super) const SECTOR: u64 = 512;
-/// Checksum and length in front of the body of a record.
+/// The size of the checksum and the length field, which precede the body of a record.
 pub(crate) const FRAME_HEAD: usize = 12;
-/// The byte behind the body.
+/// The end marker, which follows the body.
 pub(super) const END_OF_RECORD: u8 = b'B';
-/// The header of a transaction, the least a body holds.
+/// The size of a transaction header, and so of the shortest body.
 pub(super) const BODY_MIN: usize = 32;
 
-/// Zeros that a record begins with at most: 4 of its checksum, 3 of a checksum of which only the last byte is set.
-const ZEROS_IN_FRONT: u64 = 7;
+/// The most zero bytes at the start of a record: all but the last byte of its checksum field.
+const LEADING_ZEROS_MAX: u64 = 7;
 
-/// Zeros that every record begins with: the upper half of its checksum.
-pub(super) const ZEROS_ALWAYS: u64 = 4;
+/// The zero bytes at the start of every record: the checksum has 32 bits, but is stored as a long.
+pub(super) const LEADING_ZEROS_MIN: u64 = 4;
 
-/// Whole records behind the place where reading stopped.
+/// The valid records after the offset at which a reader stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Behind {
-    /// Where the first of them starts.
+    /// The offset of the first record.
     pub first: u64,
-    /// How many there are.
+    /// The number of records.
     pub records: u64,
-    /// Where the last of them ends.
+    /// The offset at which the last record ends.
     pub end: u64,
 }
 
@@ -47,41 +47,42 @@ pub(super) fn time_of(body: &[u8]) -> i64 {
     body.get(20..).and_then(<[u8]>::first_chunk).map_or(i64::MIN, |time| i64::from_be_bytes(*time))
 }
 
-/// Looks for valid records from `offset` to the end of the file, at any position. Also returns where the last one starts.
-pub(super) fn scan_behind<F: DiskFile>(
+/// Looks for valid records from `offset` to the end of the file, at any position. Also returns where the last one
+/// starts.
+pub(super) fn find_records_after<F: DiskFile>(
     file: &Arc<F>,
     offset: u64,
     body_max: usize,
 ) -> io::Result<Option<(Behind, u64)>> {
     let Some(data) = file.next_data(offset)? else { return Ok(None) };
-    // A record begins with zeros, and they may be the last ones of a hole.
-    let start = data.saturating_sub(ZEROS_IN_FRONT).max(offset);
-    let mut window = Window::new(FileStream::new(file.clone(), start), start);
+    // The leading zeros of a record may lie in a hole of a sparse file, which `next_data` skips.
+    let start = data.saturating_sub(LEADING_ZEROS_MAX).max(offset);
+    let mut input = ReadBuffer::new(FileStream::new(file.clone(), start), start);
     let mut found = None;
-    while window.ensure(FRAME_HEAD + BODY_MIN + 1)? {
-        let skip = plausible_head(window.bytes(), body_max);
-        window.consume(skip.unwrap_or(window.bytes().len() - (FRAME_HEAD - 1)));
+    while input.ensure(FRAME_HEAD + BODY_MIN + 1)? {
+        let skip = plausible_head(input.bytes(), body_max);
+        input.consume(skip.unwrap_or(input.bytes().len() - (FRAME_HEAD - 1)));
         if skip.is_none() {
             continue;
         }
-        match whole_record(&mut window, body_max)? {
+        match valid_record_length(&mut input, body_max)? {
             Some(length) => {
-                let first = window.position();
-                window.consume(length);
+                let first = input.position();
+                input.consume(length);
                 let (behind, last) = found.get_or_insert((Behind { first, records: 0, end: 0 }, 0));
                 *last = first;
                 behind.records += 1;
-                behind.end = window.position();
+                behind.end = input.position();
             }
-            None => window.consume(1),
+            None => input.consume(1),
         }
     }
     Ok(found)
 }
 
-/// Where in the view a record may start, judged by its checksum and length alone.
+/// The first index of `view` with a plausible checksum field and length field.
 fn plausible_head(view: &[u8], body_max: usize) -> Option<usize> {
-    // A record begins with at most 7 zeros: 4 of the checksum, 3 of a checksum of which only the last byte is set.
+    // Skip the padding in strides, then step back over the zeros with which a record may begin.
     const LEAD: usize = 8;
     const STRIDE: usize = 64;
     let zeros = view.chunks(STRIDE).take_while(|chunk| *chunk == &[0; STRIDE][..chunk.len()]).count() * STRIDE;
@@ -94,21 +95,22 @@ fn plausible_head(view: &[u8], body_max: usize) -> Option<usize> {
     heads.enumerate().find(|(_, head)| plausible(head)).map(|(at, _)| start + at)
 }
 
-/// The length of the whole record at the beginning of the view, whose head is plausible.
-fn whole_record<R: io::Read>(window: &mut Window<R>, body_max: usize) -> io::Result<Option<usize>> {
-    let mut head = crate::wire::jute::Reader::unlimited(window.bytes());
+/// The frame length of the record at the start of the buffer, if it is valid. Its head must have passed
+/// [`plausible_head`].
+fn valid_record_length<R: io::Read>(input: &mut ReadBuffer<R>, body_max: usize) -> io::Result<Option<usize>> {
+    let mut head = crate::wire::jute::Reader::unlimited(input.bytes());
     let (Ok(sum), Ok(length)) = (head.long(), head.int()) else { return Ok(None) };
     let total = FRAME_HEAD + usize::try_from(length).unwrap_or(0).min(body_max) + 1;
-    if !window.ensure(total)? {
+    if !input.ensure(total)? {
         return Ok(None);
     }
-    let view = window.bytes();
+    let view = input.bytes();
     let whole = view[total - 1] == END_OF_RECORD && checksum(&view[FRAME_HEAD..total - 1]) == sum;
     Ok(whole.then_some(total))
 }
 
-/// Whether a sector that overlaps `from..end` reads as padding, from `from` on. A sector that was not written holds padding from
-/// its start, or from the end of the last synced record in it.
+/// Whether a sector that overlaps `from..end` reads as padding, from `from` on. A sector that was not written holds
+/// padding from its start, or from the end of the last synced record in it.
 pub(super) fn lacks_sector<F: DiskFile>(file: &F, mut from: u64, end: u64) -> io::Result<bool> {
     let mut buffer = [0; SECTOR as usize];
     while from < end {
@@ -123,15 +125,17 @@ pub(super) fn lacks_sector<F: DiskFile>(file: &F, mut from: u64, end: u64) -> io
     Ok(false)
 }
 
-/// True when a log file has a good record right behind its header.
-pub(super) fn first_record_is_whole<F: DiskFile>(file: &F) -> io::Result<bool> {
+/// Whether a valid record directly follows the header of a log.
+pub(super) fn first_record_is_valid<F: DiskFile>(file: &F) -> io::Result<bool> {
     let mut head = [0; FRAME_HEAD];
     if file.read_full_at(&mut head, HEADER.len() as u64)? < FRAME_HEAD {
         return Ok(false);
     }
     let length = i32::from_be_bytes([head[8], head[9], head[10], head[11]]);
-    let room = file.len()?.saturating_sub((HEADER.len() + FRAME_HEAD) as u64);
-    let Some(length) = usize::try_from(length).ok().filter(|length| (*length as u64) < room) else { return Ok(false) };
+    let remaining = file.len()?.saturating_sub((HEADER.len() + FRAME_HEAD) as u64);
+    let Some(length) = usize::try_from(length).ok().filter(|length| (*length as u64) < remaining) else {
+        return Ok(false);
+    };
     let mut body = vec![0; length + 1];
     file.read_full_at(&mut body, (HEADER.len() + FRAME_HEAD) as u64)?;
     let whole = body.pop() == Some(END_OF_RECORD) && length >= BODY_MIN;

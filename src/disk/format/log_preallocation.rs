@@ -1,6 +1,8 @@
-//! Keeps a stretch of zeros ahead of the end of a log: a sync of bytes that overwrite zeros on disk takes a half to a
-//! quarter of the time of one that makes the file grow. Works in the background and may fail without harm; the log goes on without.
-//! Never touches a byte that [`super::log_writer`] has written or is about to write.
+//! Preallocates a log by writing zeros after its last record. An fsync that overwrites allocated blocks takes a half to
+//! a quarter of the time of one that extends the file.
+//!
+//! Preallocation runs in the background, and the log continues without it after a failure. It never touches a byte that
+//! [`super::log_writer`] has written or reserved.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -10,24 +12,24 @@ use crate::disk::fs::{self, Disk, DiskFile};
 
 /// Zeros kept ahead of the writer.
 const AHEAD: u64 = 4 << 20;
-/// Written and synced at once. Small, since a sync of the log that comes meanwhile waits for it.
+/// The bytes that are written and fsynced at once. Small, because a concurrent fsync of the log waits for them.
 const CHUNK: u64 = 512 << 10;
-/// Filled stretches end at a page, so that no page is synced as zeros and as records at once.
+/// Preallocated ranges end at a page boundary, so that no page is fsynced as zeros and as records at the same time.
 const PAGE: u64 = fs::PAGE as u64;
-/// Below so much free room no zeros are written: they would take it from the records.
+/// Preallocation stops below this much free space, which is left for records.
 const FREE_MIN: u64 = 64 << 20;
 
-/// Who writes the zeros.
+/// Selects the thread that preallocates the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Filling {
-    /// A thread for each file.
+    /// One background thread for each log file.
     Thread,
     /// The writer itself, after each commit; for simulations, which have one thread.
     Inline,
 }
 
-/// Fills one file.
-pub(super) struct Filler<D: Disk> {
+/// Preallocates one log file.
+pub(super) struct Preallocator<D: Disk> {
     work: Option<Arc<Work<D>>>,
     filling: Filling,
     thread: Option<JoinHandle<()>>,
@@ -36,38 +38,38 @@ pub(super) struct Filler<D: Disk> {
 struct Work<D: Disk> {
     disk: D,
     path: PathBuf,
-    /// How far ahead at most.
+    /// The most bytes to preallocate after `State::reserved`.
     ahead: u64,
     state: Mutex<State>,
-    /// Wakes the filling thread: there is something to fill, or it shall end.
-    wanted: Condvar,
-    /// Wakes the writer: the filling thread is off the file's end.
+    /// Wakes the preallocation thread when it has work or must exit.
+    refill: Condvar,
+    /// Wakes the log writer when the preallocation thread has finished writing a chunk.
     released: Condvar,
 }
 
 struct State {
-    /// The writer's end, or where it will be after the write that is under way.
+    /// The end of the log writer's data, including the write in progress.
     reserved: u64,
     /// The file holds records or zeros up to here.
     filled: u64,
-    /// Up to here they are on the disk, zeros too.
+    /// The records and zeros are durable up to this offset.
     synced: u64,
-    /// The filling thread is writing from `filled` on.
+    /// The preallocation thread is writing at `filled`.
     writing: bool,
-    /// The first commit has come: nothing delays that one.
+    /// The first commit is done. Preallocation starts only then, so that it does not delay that commit.
     begun: bool,
     ended: bool,
-    /// The file cannot be filled; not tried again.
+    /// Preallocation has failed, and is not retried for this file.
     failed: bool,
 }
 
-impl<D: Disk> Filler<D> {
+impl<D: Disk> Preallocator<D> {
     /// Prepares to fill the file at `path`, which ends at `end`, up to `preallocate` bytes ahead.
     pub fn new(disk: &D, path: &Path, end: u64, preallocate: u64, filling: Filling) -> Self {
-        // A quarter of it is whole pages.
+        // Round down so that a quarter of `ahead` is a whole number of pages.
         let ahead = preallocate.min(AHEAD) / (4 * PAGE) * (4 * PAGE);
         if ahead == 0 {
-            return Filler { work: None, filling, thread: None };
+            return Preallocator { work: None, filling, thread: None };
         }
         let state = State {
             reserved: end,
@@ -83,14 +85,14 @@ impl<D: Disk> Filler<D> {
             path: path.to_owned(),
             ahead,
             state: Mutex::new(state),
-            wanted: Condvar::new(),
+            refill: Condvar::new(),
             released: Condvar::new(),
         };
-        Filler { work: Some(Arc::new(work)), filling, thread: None }
+        Preallocator { work: Some(Arc::new(work)), filling, thread: None }
     }
 
-    /// To be called before the writer writes up to `end`: what is reserved is not filled any more. Whether zeros are on the disk up to
-    /// the end of that page.
+    /// Reserves the file up to `end` for the log writer, which must call this before each write. Returns whether the
+    /// preallocation is durable up to the end of that page.
     pub fn reserve(&self, end: u64) -> bool {
         let Some(work) = &self.work else { return false };
         let mut state = work.lock();
@@ -102,7 +104,7 @@ impl<D: Disk> Filler<D> {
         state.synced >= end.next_multiple_of(PAGE)
     }
 
-    /// To be called after a commit: fills what is missing, or has it filled.
+    /// Replenishes the preallocation after a commit, inline or by waking the thread.
     pub fn fill_ahead(&mut self) {
         let Some(work) = self.work.clone() else { return };
         match self.filling {
@@ -111,13 +113,13 @@ impl<D: Disk> Filler<D> {
                 while work.fill_chunk() {}
             }
             Filling::Thread => {
-                let wanted = {
+                let refill = {
                     let mut state = work.lock();
                     state.begun = true;
-                    work.is_wanted(&state)
+                    work.needs_refill(&state)
                 };
-                if wanted {
-                    work.wanted.notify_one();
+                if refill {
+                    work.refill.notify_one();
                 }
                 if self.thread.is_none() {
                     self.start(work);
@@ -137,13 +139,13 @@ impl<D: Disk> Filler<D> {
         }
     }
 
-    /// Ends the filling.
+    /// Stops preallocating, and joins the thread.
     pub fn close(mut self) {
         let Some(work) = self.work.take() else { return };
         work.lock().ended = true;
-        work.wanted.notify_one();
+        work.refill.notify_one();
         if let Some(thread) = self.thread.take() {
-            // A panic over there has been reported by its own hook, and the zeros do not matter.
+            // The panic hook has already reported a panic of that thread, and the log is valid without preallocation.
             let _ = thread.join();
         }
     }
@@ -154,13 +156,13 @@ impl<D: Disk> Work<D> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The filling thread.
+    /// The main loop of the preallocation thread.
     fn run(&self) {
         loop {
             while self.fill_chunk() {}
             let mut state = self.lock();
-            while !state.ended && !self.is_wanted(&state) {
-                state = self.wanted.wait(state).unwrap_or_else(PoisonError::into_inner);
+            while !state.ended && !self.needs_refill(&state) {
+                state = self.refill.wait(state).unwrap_or_else(PoisonError::into_inner);
             }
             if state.ended {
                 return;
@@ -168,8 +170,8 @@ impl<D: Disk> Work<D> {
         }
     }
 
-    /// Not after each commit, only when a quarter is used up.
-    fn is_wanted(&self, state: &State) -> bool {
+    /// Whether a quarter of the preallocation is used up. The threshold avoids a wake-up for each commit.
+    fn needs_refill(&self, state: &State) -> bool {
         state.begun && !state.failed && state.filled - state.reserved <= self.ahead - self.ahead / 4
     }
 
@@ -179,10 +181,12 @@ impl<D: Disk> Work<D> {
             let mut state = self.lock();
             let target = (state.reserved + self.ahead) & !(PAGE - 1);
             let missing = target.saturating_sub(state.filled);
-            // No crumbs: a chunk costs a sync.
+            // Skip small chunks, because each chunk costs an fsync.
             if state.ended || state.failed || !state.begun || missing < CHUNK.min(self.ahead / 4).max(1) {
                 return false;
             }
+            let (filled, reserved) = (state.filled, state.reserved);
+            assert!(filled >= reserved, "DURABLE: zeros at {filled} would overwrite records up to {reserved}");
             state.writing = true;
             let end = target.min((state.filled + CHUNK) & !(PAGE - 1));
             (state.filled, end - state.filled)
@@ -199,8 +203,8 @@ impl<D: Disk> Work<D> {
         }
         drop(state);
         self.released.notify_one();
-        // Synced here, so that the writer's next sync does not have to. Its failure is the writer's to find: each
-        // opening of a file hears of a lost page by itself, which is why this one is not the writer's.
+        // Fsync the zeros now, so that the next commit does not have to. The kernel reports a writeback error once to
+        // each open handle. Using a separate handle here ensures that the log writer still receives the error.
         if let Ok(file) = result {
             let synced = file.sync_data();
             let mut state = self.lock();

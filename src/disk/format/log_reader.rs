@@ -1,14 +1,15 @@
-//! Reads transaction logs: all records from a zxid on, across files, with the original's rules for where a file ends
-//! (`org.apache.zookeeper.server.persistence.FileTxnLog`) and stricter ones against silent loss: good records behind the
-//! end of a file, and transactions missing between files, are refused. Changes nothing on disk; [`crate::disk::procedures::recovery::replay`]
-//! drives it, [`super::log_writer`] writes what is read here.
+//! Reads the transaction logs from a given zxid on, across files. It follows Apache ZooKeeper's rules for the end of a
+//! log (`org.apache.zookeeper.server.persistence.FileTxnLog`), and adds two against silent data loss: it rejects valid
+//! records after the apparent end, unless they are part of a torn tail, and it rejects gaps between zxids.
+//!
+//! Changes nothing on disk. [`super::torn_tail`] classifies invalid records.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::log_framing::{BODY_MIN, FRAME_HEAD, time_of};
-use super::read_buffer::Window;
+use super::read_buffer::ReadBuffer;
 use super::torn_tail::{self, Verdict, Writer};
 use super::watermark::{self, Watermark};
 use crate::disk::fs::dirs::{Dirs, LogName};
@@ -18,7 +19,7 @@ use crate::wire::jute::DecodeError;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnRecord;
 
-/// `ZKLG`.
+/// The first bytes of every log.
 pub(super) const MAGIC: [u8; 4] = *b"ZKLG";
 /// Magic, version 2, dbid 0.
 pub(crate) const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
@@ -28,10 +29,10 @@ pub(crate) const LOG_LENGTH_MIN: u64 = (HEADER.len() + FRAME_HEAD + BODY_MIN + 1
 /// How logs are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadOptions {
-    /// Longest body that is believed without looking (`jute.maxbuffer` + `jute.maxbuffer.extrasize`). A longer one is
-    /// taken when it is wholly there: a closeSession names every ephemeral and has no bound.
+    /// The longest plausible record body (`jute.maxbuffer` + `jute.maxbuffer.extrasize`). A longer one is accepted if
+    /// it is complete and valid, because a closeSession transaction lists all ephemeral znodes and has no size limit.
     pub body_max: usize,
-    /// Read on where transactions are lost, as far as the original would.
+    /// Continues after lost transactions, as far as Apache ZooKeeper would, instead of failing.
     pub accept_damage: bool,
 }
 
@@ -44,35 +45,36 @@ impl Default for ReadOptions {
 /// A record of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogRecord<'a> {
-    /// Its transaction.
+    /// The zxid of the transaction.
     pub zxid: Zxid,
-    /// Where its frame starts in [`LogReader::path`].
+    /// The offset of the record in the file [`LogReader::path`].
     pub offset: u64,
     /// Header, body and digest.
     pub body: &'a [u8],
 }
 
 impl<'a> LogRecord<'a> {
-    /// The transaction.
+    /// Decodes the transaction.
     pub fn decode(&self) -> Result<TxnRecord<'a>, DecodeError> {
         TxnRecord::decode(self.body)
     }
 }
 
-/// A place where records of a log were given up: cut off by a crash, or lost and accepted.
+/// A position at which log records were discarded or are missing: a torn tail, or damage that the operator has
+/// accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEnd {
-    /// File.
+    /// The log file.
     pub path: PathBuf,
-    /// Where the last good record ends.
+    /// The end of the last valid record.
     pub offset: u64,
-    /// What is wrong there.
+    /// A description for the operator.
     pub what: String,
-    /// Good records behind it that are not read.
+    /// The number of valid records after this position, which are not read.
     pub records_behind: u64,
     /// True if an interrupted write explains it, and nothing shows that it had been synced.
     pub unsynced: bool,
-    /// True if Apache ZooKeeper refuses to start on it.
+    /// True if Apache ZooKeeper refuses to start with this log.
     pub blocks_original: bool,
 }
 
@@ -86,12 +88,12 @@ pub struct LogReader<D: Disk> {
     open: Option<OpenLog<D::File>>,
     options: ReadOptions,
     from: Zxid,
-    /// The last transaction before the next one that is handed out; `None` at the very beginning.
+    /// The transaction that the next returned record must follow; `None` at the start of the history.
     previous: Option<Zxid>,
-    /// The last record seen, handed out or skipped.
+    /// The last record that was read, whether returned or skipped.
     seen: Option<Zxid>,
     ends: Vec<LogEnd>,
-    /// Where the good records of the last file that was read end.
+    /// The last file that was read to its end, and the offset at which its valid records end.
     last_end: Option<(PathBuf, u64)>,
     empty_tail: Option<PathBuf>,
     backwards: u64,
@@ -110,12 +112,12 @@ struct OpenLog<F> {
     path: PathBuf,
     writer: Writer,
     file: Arc<F>,
-    window: Window<FileStream<F>>,
-    /// Bytes of the record that was handed out last.
-    handed_out: usize,
+    input: ReadBuffer<FileStream<F>>,
+    /// The frame length of the record that was returned last.
+    returned_bytes: usize,
 }
 
-/// What is known about the first bytes of a file.
+/// The result of checking the header of a log.
 enum Header {
     Good,
     /// No transaction was ever written.
@@ -123,7 +125,8 @@ enum Header {
 }
 
 impl<D: Disk> LogReader<D> {
-    /// Reads everything from `from` on. `previous` is the transaction that the first of them must follow: the snapshot's.
+    /// Prepares to read all records from `from` on. `previous` is the transaction that the first record must follow,
+    /// usually the zxid of the snapshot.
     pub fn open(
         disk: &D,
         dirs: &Dirs,
@@ -161,8 +164,8 @@ impl<D: Disk> LogReader<D> {
     pub fn next_record(&mut self) -> Result<Option<LogRecord<'_>>, StoreError> {
         let Some((zxid, total)) = self.advance()? else { return Ok(None) };
         let open = self.open.as_ref().expect("advance has found a record in the open file");
-        let body = &open.window.bytes()[FRAME_HEAD..total - 1];
-        Ok(Some(LogRecord { zxid, offset: open.window.position(), body }))
+        let body = &open.input.bytes()[FRAME_HEAD..total - 1];
+        Ok(Some(LogRecord { zxid, offset: open.input.position(), body }))
     }
 
     /// The file of the last record.
@@ -170,17 +173,17 @@ impl<D: Disk> LogReader<D> {
         self.open.as_ref().map(|open| open.path.as_path())
     }
 
-    /// Where records were given up so far.
+    /// The torn tails and the accepted damage found so far.
     pub fn ends(&self) -> &[LogEnd] {
         &self.ends
     }
 
-    /// The file that was read to its end last, and where its good records end.
+    /// The last file that was read to its end, and the offset at which its valid records end.
     pub(crate) fn last_end(&self) -> Option<(&Path, u64)> {
         self.last_end.as_ref().map(|(path, end)| (path.as_path(), *end))
     }
 
-    /// The places where the records of a file stop before its end.
+    /// The positions at which recovery must truncate a log.
     pub(crate) fn cuts(&self) -> &[LogEnd] {
         &self.cuts
     }
@@ -195,12 +198,12 @@ impl<D: Disk> LogReader<D> {
         self.empty_tail.as_deref()
     }
 
-    /// Records handed out whose zxid is below the one before.
+    /// The number of returned records whose zxid was not above that of their predecessor.
     pub fn backwards(&self) -> u64 {
         self.backwards
     }
 
-    /// Moves to the next record that counts; its frame is the beginning of the view.
+    /// Moves the buffer to the next record at or after `from`. Returns its zxid and frame length.
     fn advance(&mut self) -> Result<Option<(Zxid, usize)>, StoreError> {
         loop {
             let Some(open) = &mut self.open else {
@@ -210,19 +213,19 @@ impl<D: Disk> LogReader<D> {
                 }
                 continue;
             };
-            open.window.consume(std::mem::take(&mut open.handed_out));
-            let looked = torn_tail::look(&mut open.window, &*open.file, self.options.body_max);
-            match looked.map_err(StoreError::io(&open.path, "read the log"))? {
+            open.input.consume(std::mem::take(&mut open.returned_bytes));
+            let checked = torn_tail::check_frame(&mut open.input, &*open.file, self.options.body_max);
+            match checked.map_err(StoreError::io(&open.path, "read the log"))? {
                 Ok(total) => {
                     let zxid = open.zxid(total)?;
-                    self.time_ms = self.time_ms.max(time_of(&open.window.bytes()[FRAME_HEAD..]));
+                    self.time_ms = self.time_ms.max(time_of(&open.input.bytes()[FRAME_HEAD..]));
                     self.seen = Some(zxid);
                     if zxid < self.from {
-                        open.window.consume(total);
+                        open.input.consume(total);
                         continue;
                     }
-                    let (path, offset) = (open.path.clone(), open.window.position());
-                    open.handed_out = total;
+                    let (path, offset) = (open.path.clone(), open.input.position());
+                    open.returned_bytes = total;
                     self.expect_follows(zxid, path, offset)?;
                     self.previous = Some(zxid);
                     return Ok(Some((zxid, total)));
@@ -230,7 +233,7 @@ impl<D: Disk> LogReader<D> {
                 Err(_) => {
                     let mut open = self.open.take().expect("it was open above");
                     if self.check_end(&mut open)? {
-                        self.last_end = Some((open.path, open.window.position()));
+                        self.last_end = Some((open.path, open.input.position()));
                     } else {
                         self.open = Some(open);
                     }
@@ -249,9 +252,9 @@ impl<D: Disk> LogReader<D> {
         match header(&path, &*file, last)? {
             Header::Good => {
                 let stream = FileStream::new(file.clone(), HEADER.len() as u64);
-                let window = Window::new(stream, HEADER.len() as u64);
+                let input = ReadBuffer::new(stream, HEADER.len() as u64);
                 let writer = self.watermark.writer_of(name.zxid);
-                self.open = Some(OpenLog { path, writer, file, window, handed_out: 0 });
+                self.open = Some(OpenLog { path, writer, file, input, returned_bytes: 0 });
                 Ok(true)
             }
             Header::Blank => {
@@ -261,7 +264,7 @@ impl<D: Disk> LogReader<D> {
         }
     }
 
-    /// Refuses a hole before `zxid`.
+    /// D7: rejects a gap before `zxid`, unless damage is accepted.
     fn expect_follows(&mut self, zxid: Zxid, path: PathBuf, offset: u64) -> Result<(), StoreError> {
         let after = self.previous.unwrap_or(Zxid::ZERO);
         if self.previous.is_some_and(|previous| zxid <= previous) {
@@ -291,7 +294,7 @@ impl<D: Disk> LogReader<D> {
         let Some(durable) = self.watermark.missing_after(last, self.time_ms) else { return Ok(()) };
         let (path, offset) = self.last_end.clone().unwrap_or_else(|| (self.dir.clone(), 0));
         let mut what = format!("the logs end with transaction {last}, but they had been synced up to {durable}");
-        // What looked like a torn tail is damage, then.
+        // The missing records had been fsynced, so an apparent torn tail is damage.
         let flawed = self.cuts.last_mut().filter(|cut| cut.path == path);
         what = match &flawed {
             Some(cut) => format!("{}; {what}", cut.what),
@@ -311,21 +314,22 @@ impl<D: Disk> LogReader<D> {
         Ok(())
     }
 
-    /// Decides whether a file may end where its records do. False if there is a further record by now: a server is writing the file.
+    /// Checks the offset at which the valid records of a file stop, and fails on damage. Returns false if a running
+    /// server has appended a record there meanwhile.
     fn check_end(&mut self, open: &mut OpenLog<D::File>) -> Result<bool, StoreError> {
-        // A server that started after a crash goes on in a new file, right behind the last record that was good: then
-        // the rest of this one was given up before.
+        // After a crash, a server continues in a new file directly after the last valid record. In that case an earlier
+        // recovery has already discarded the rest of this file.
         let good = self.seen.max(self.previous);
         let next = self.files.get(self.next_file).map(|file| file.zxid);
         if next.is_some() && next == good.map(Zxid::next) {
             return Ok(true);
         }
-        let (path, offset) = (open.path.clone(), open.window.position());
+        let (path, offset) = (open.path.clone(), open.input.position());
         let verdict = torn_tail::examine(&open.file, offset, self.options.body_max, open.writer);
         let flaw = match verdict.map_err(StoreError::io(&path, "read the log"))? {
             Verdict::End => return Ok(true),
             Verdict::Record => {
-                open.window = Window::new(FileStream::new(open.file.clone(), offset), offset);
+                open.input = ReadBuffer::new(FileStream::new(open.file.clone(), offset), offset);
                 return Ok(false);
             }
             Verdict::Flawed(flaw) => flaw,
@@ -347,7 +351,7 @@ impl<D: Disk> LogReader<D> {
     }
 }
 
-/// What the operator can do about transactions that are lost.
+/// The advice for an operator whose logs have lost transactions.
 pub(crate) fn remedy_for_loss() -> String {
     format!(
         "{MEMBER_REMEDY}. On a standalone server, restore the files from a backup, or accept the loss by starting once with \
@@ -356,14 +360,14 @@ pub(crate) fn remedy_for_loss() -> String {
 }
 
 impl<F: DiskFile> OpenLog<F> {
-    /// The transaction of the record in view.
+    /// The zxid of the record at the start of the buffer.
     fn zxid(&self, total: usize) -> Result<Zxid, StoreError> {
-        let body = &self.window.bytes()[FRAME_HEAD..total - 1];
+        let body = &self.input.bytes()[FRAME_HEAD..total - 1];
         match body.get(..BODY_MIN).and_then(|header| header[12..].first_chunk::<8>()) {
             Some(zxid) => Ok(Zxid(i64::from_be_bytes(*zxid))),
             None => Err(StoreError::Damaged {
                 path: self.path.clone(),
-                offset: self.window.position(),
+                offset: self.input.position(),
                 what: format!("a record of {} bytes is too short for a transaction header", body.len()),
                 remedy: "Restore the file from a backup or another member".into(),
             }),
@@ -397,7 +401,7 @@ fn header<F: DiskFile>(path: &Path, file: &F, last: bool) -> Result<Header, Stor
     Err(StoreError::Damaged { path: path.to_owned(), offset: 0, what, remedy })
 }
 
-/// True for a file of zeros alone.
+/// Whether the file contains only zeros.
 pub(super) fn is_blank<F: DiskFile>(file: &F) -> io::Result<bool> {
     let mut offset = 0;
     let mut buffer = vec![0; 64 << 10];

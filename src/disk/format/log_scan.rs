@@ -1,13 +1,15 @@
-//! Reads one log file frame by frame and judges nothing: for tools that show what stands in a file, damaged or not.
-//! A server reads through [`super::log_reader`], which knows where a file may end.
+//! Reads one log file frame by frame, including invalid frames, for tools that display or repair logs. A server uses
+//! [`super::log_reader`], which rejects damage.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::log_framing::{Behind, END_OF_RECORD, FRAME_HEAD, ZEROS_ALWAYS, checksum, lacks_sector, scan_behind};
+use super::log_framing::{
+    Behind, END_OF_RECORD, FRAME_HEAD, LEADING_ZEROS_MIN, checksum, find_records_after, lacks_sector,
+};
 use super::log_reader::{HEADER, MAGIC, ReadOptions, is_blank};
-use super::read_buffer::Window;
+use super::read_buffer::ReadBuffer;
 use super::torn_tail::{self, UNSYNCED_MAX, Verdict, Writer};
 use crate::disk::fs::error::StoreError;
 use crate::disk::fs::{Disk, DiskFile, FileStream};
@@ -15,45 +17,45 @@ use crate::disk::fs::{Disk, DiskFile, FileStream};
 /// The first bytes of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogHeader {
-    /// 2 in every log there is.
+    /// The format version. All known logs have version 2.
     pub version: i32,
-    /// 0 in every log there is.
+    /// The database id. All known logs have 0.
     pub dbid: i64,
 }
 
-/// What stands where a header should.
+/// The result of reading the header of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeaderFound {
-    /// A header.
+    /// A header with the magic of a log.
     Log(LogHeader),
-    /// The file ends before a header could be whole, after so many bytes.
+    /// The file is shorter than a header, and has this many bytes.
     Short(u64),
-    /// Something else.
+    /// The file begins with this magic, which is not that of a log.
     Foreign([u8; 4]),
 }
 
-/// A frame as it stands in the file.
+/// A record with its framing, as stored in the file. It may be invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Frame<'a> {
-    /// Where it starts.
+    /// The offset of the frame in the file.
     pub offset: u64,
     /// Header, body and digest of the transaction.
     pub body: &'a [u8],
-    /// The checksum in front of it.
+    /// The stored checksum.
     pub checksum: i64,
-    /// The checksum of the body.
+    /// The checksum computed from the body.
     pub sum: i64,
-    /// The byte behind the body; `None` when the file ends there.
+    /// The byte after the body, normally the end marker; `None` if the file ends first.
     pub mark: Option<u8>,
 }
 
 impl Frame<'_> {
-    /// True for a frame that was written whole and is unchanged.
+    /// Whether the checksum and the end marker are both correct.
     pub fn is_good(&self) -> bool {
         self.checksum == self.sum && self.has_mark()
     }
 
-    /// True when the byte behind the body is the one that a writer puts there last.
+    /// Whether the end marker follows the body.
     pub fn has_mark(&self) -> bool {
         self.mark == Some(END_OF_RECORD)
     }
@@ -63,7 +65,7 @@ impl Frame<'_> {
         (FRAME_HEAD + self.body.len() + 1) as u64
     }
 
-    /// False: a frame has a head.
+    /// Always false, because every frame has a checksum and a length.
     pub fn is_empty(&self) -> bool {
         false
     }
@@ -76,7 +78,7 @@ pub enum ScanEnd {
     Clean,
     /// The file ends inside a frame.
     Cut,
-    /// The length of a frame cannot be.
+    /// The length field has this impossible value.
     Length(i32),
 }
 
@@ -84,13 +86,13 @@ pub enum ScanEnd {
 pub struct LogScan<D: Disk> {
     path: PathBuf,
     file: Arc<D::File>,
-    window: Window<FileStream<D::File>>,
+    input: ReadBuffer<FileStream<D::File>>,
     length: u64,
     used: usize,
 }
 
 impl<D: Disk> LogScan<D> {
-    /// Opens the file, and says what its head is.
+    /// Opens the file and reads its header.
     pub fn open(disk: &D, path: &Path) -> Result<(Self, HeaderFound), StoreError> {
         let read = || StoreError::io(path, "read the log");
         let file = Arc::new(disk.open(path).map_err(read())?);
@@ -106,8 +108,8 @@ impl<D: Disk> LogScan<D> {
                 HeaderFound::Log(LogHeader { version, dbid: rest.long().unwrap_or_default() })
             }
         };
-        let window = Window::new(FileStream::new(file.clone(), HEADER.len() as u64), HEADER.len() as u64);
-        Ok((LogScan { path: path.to_owned(), file, window, length, used: 0 }, found))
+        let input = ReadBuffer::new(FileStream::new(file.clone(), HEADER.len() as u64), HEADER.len() as u64);
+        Ok((LogScan { path: path.to_owned(), file, input, length, used: 0 }, found))
     }
 
     /// Bytes of the file when it was opened.
@@ -117,12 +119,13 @@ impl<D: Disk> LogScan<D> {
 
     /// Where the next frame starts.
     pub fn position(&self) -> u64 {
-        self.window.position() + self.used as u64
+        self.input.position() + self.used as u64
     }
 
-    /// Whole records at any place from `offset` on: what a reader that stops before them would lose.
+    /// Searches for valid records at any position from `offset` on. A reader that stops at `offset` would lose them.
     pub fn records_behind(&self, offset: u64, body_max: usize) -> Result<Option<Behind>, StoreError> {
-        let behind = scan_behind(&self.file, offset, body_max).map_err(StoreError::io(&self.path, "read the log"))?;
+        let behind =
+            find_records_after(&self.file, offset, body_max).map_err(StoreError::io(&self.path, "read the log"))?;
         Ok(behind.map(|(behind, _)| behind))
     }
 
@@ -131,25 +134,28 @@ impl<D: Disk> LogScan<D> {
         is_blank(&*self.file).map_err(StoreError::io(&self.path, "read the log"))
     }
 
-    /// The verdict of recovery on the place where the valid records end. After [`Verdict::Record`] the scan continues there.
+    /// Classifies `offset`, where the valid records end, as recovery would. After [`Verdict::Record`] the scan
+    /// continues there.
     pub(crate) fn examine(&mut self, offset: u64, writer: Writer) -> Result<Verdict, StoreError> {
-        self.window = Window::new(FileStream::new(self.file.clone(), offset), offset);
+        self.input = ReadBuffer::new(FileStream::new(self.file.clone(), offset), offset);
         self.used = 0;
         torn_tail::examine(&self.file, offset, ReadOptions::default().body_max, writer)
             .map_err(StoreError::io(&self.path, "read the log"))
     }
 
-    /// Goes back to `offset`. True when a good frame stands there by now: a server writes to the file, and the scan can go on.
+    /// Rewinds to `offset` and rereads it. Returns true if a running server has written a valid frame there meanwhile,
+    /// so that the scan can continue.
     pub fn look_again(&mut self, offset: u64) -> Result<bool, StoreError> {
-        self.window = Window::new(FileStream::new(self.file.clone(), offset), offset);
+        self.input = ReadBuffer::new(FileStream::new(self.file.clone(), offset), offset);
         self.used = 0;
         let good = matches!(self.next_frame()?, Ok(frame) if frame.is_good());
         self.used = 0;
         Ok(good)
     }
 
-    /// Whether a sector between `offset` and the records after it reads as padding, and these records are close enough to have
-    /// been unsynced. That is necessary for a torn tail, but not sufficient: the data of a record may contain zeros.
+    /// Whether a sector between `offset` and the records after it reads as padding, and these records are close enough
+    /// to have been unsynced. That is necessary for a torn tail, but not sufficient: the data of a record may contain
+    /// zeros.
     pub fn power_cut(&self, offset: u64, behind: &Behind, body_max: usize) -> Result<bool, StoreError> {
         let near = behind.end - offset <= UNSYNCED_MAX + 2 * body_max as u64;
         Ok(near && self.lost_sector(offset, behind.first)?)
@@ -157,12 +163,13 @@ impl<D: Disk> LogScan<D> {
 
     /// Whether a sector of the frame from `offset` to `end` reads as padding, as one that never reached the disk does.
     pub fn lost_sector(&self, offset: u64, end: u64) -> Result<bool, StoreError> {
-        lacks_sector(&*self.file, offset + ZEROS_ALWAYS, end).map_err(StoreError::io(&self.path, "read the log"))
+        lacks_sector(&*self.file, offset + LEADING_ZEROS_MIN, end).map_err(StoreError::io(&self.path, "read the log"))
     }
 
-    /// The next frame, whatever its state, or why there is none. Takes no more memory than the file justifies.
+    /// Returns the next frame, valid or not, or the reason why there is none. Memory use is bounded by the file size,
+    /// whatever a length field claims.
     pub fn next_frame(&mut self) -> Result<Result<Frame<'_>, ScanEnd>, StoreError> {
-        let end = match self.look() {
+        let end = match self.buffer_frame() {
             Ok(end) => end,
             Err(error) => return Err(StoreError::io(&self.path, "read the log")(error)),
         };
@@ -172,10 +179,10 @@ impl<D: Disk> LogScan<D> {
         })
     }
 
-    fn look(&mut self) -> io::Result<Option<ScanEnd>> {
-        self.window.consume(std::mem::take(&mut self.used));
-        if !self.window.ensure(FRAME_HEAD)? {
-            let clean = self.window.bytes().iter().all(|byte| *byte == 0);
+    fn buffer_frame(&mut self) -> io::Result<Option<ScanEnd>> {
+        self.input.consume(std::mem::take(&mut self.used));
+        if !self.input.ensure(FRAME_HEAD)? {
+            let clean = self.input.bytes().iter().all(|byte| *byte == 0);
             return Ok(Some(if clean { ScanEnd::Clean } else { ScanEnd::Cut }));
         }
         let length = self.body_length();
@@ -183,14 +190,15 @@ impl<D: Disk> LogScan<D> {
         if body == 0 {
             return Ok(Some(ScanEnd::Clean));
         }
-        let is_read = self.window.bytes().len() >= FRAME_HEAD + body;
-        if !is_read && (FRAME_HEAD + body) as u64 > self.file.len()?.saturating_sub(self.window.position()) {
-            // Longer than any field of a client, in a file that ends first: the length is wrong, not the end.
+        let is_read = self.input.bytes().len() >= FRAME_HEAD + body;
+        if !is_read && (FRAME_HEAD + body) as u64 > self.file.len()?.saturating_sub(self.input.position()) {
+            // The frame extends past the end of the file. If it also exceeds any client request, its length field is
+            // damaged; otherwise the file is truncated.
             let cut = body <= 2 * crate::wire::proto::JUTE_MAX_BUFFER;
             return Ok(Some(if cut { ScanEnd::Cut } else { ScanEnd::Length(length) }));
         }
-        let whole = self.window.ensure(FRAME_HEAD + body + 1)?;
-        if !whole && self.window.bytes().len() < FRAME_HEAD + body {
+        let whole = self.input.ensure(FRAME_HEAD + body + 1)?;
+        if !whole && self.input.bytes().len() < FRAME_HEAD + body {
             return Ok(Some(ScanEnd::Cut));
         }
         self.used = FRAME_HEAD + body + usize::from(whole);
@@ -198,7 +206,7 @@ impl<D: Disk> LogScan<D> {
     }
 
     fn body_length(&self) -> i32 {
-        self.window
+        self.input
             .bytes()
             .get(8..FRAME_HEAD)
             .and_then(|bytes| bytes.first_chunk())
@@ -206,12 +214,12 @@ impl<D: Disk> LogScan<D> {
     }
 
     fn frame(&self) -> Frame<'_> {
-        let view = &self.window.bytes()[..self.used];
+        let view = &self.input.bytes()[..self.used];
         let end = FRAME_HEAD + self.body_length() as usize;
         let body = &view[FRAME_HEAD..end];
         let checksum_found = view.first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes));
         let mark = view.get(end).copied();
-        Frame { offset: self.window.position(), body, checksum: checksum_found, sum: checksum(body), mark }
+        Frame { offset: self.input.position(), body, checksum: checksum_found, sum: checksum(body), mark }
     }
 }
 
@@ -253,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_that_are_none_are_told() {
+    fn short_and_foreign_headers_are_reported() {
         let disk = SimDisk::new(1);
         for (bytes, expected) in [
             (&b""[..], HeaderFound::Short(0)),

@@ -1,43 +1,45 @@
-//! Writes transaction logs: records are gathered, then written and synced together. A log that failed once is closed
-//! for good; its owner stops the process. Knows bytes and zxids, not what a transaction means. [`super::log_preallocation`]
-//! prepares the room ahead, [`super::log_reader`] reads it all back.
+//! Writes transaction logs with group commit: records are buffered, then written and fsynced together. After one
+//! failure the writer rejects all commits, and its owner stops the process.
+//!
+//! Does not interpret transactions. [`super::log_preallocation`] preallocates the files, and [`super::log_reader`]
+//! reads them.
 
 use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::log_direct_io::Pages;
-use super::log_framing::{END_OF_RECORD, checksum, first_record_is_whole, time_of};
-use super::log_preallocation::{Filler, Filling};
+use super::log_direct_io::PageWriter;
+use super::log_framing::{END_OF_RECORD, checksum, first_record_is_valid, time_of};
+use super::log_preallocation::{Filling, Preallocator};
 use super::log_reader::HEADER;
 use super::sync_mark;
 use super::torn_tail::UNSYNCED_MAX;
 use super::watermark::{self, Durable, OpenWatermark};
 use crate::disk::fs::dirs::Dirs;
 use crate::disk::fs::error::StoreError;
-use crate::disk::fs::set_aside::given_up;
+use crate::disk::fs::set_aside::discarded_log_path;
 use crate::disk::fs::{Disk, DiskFile};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 
-/// At most so many bytes are written without a sync between them. The reader relies on the bound when it judges a tear.
+/// The most bytes that are written between two fsyncs. The recognition of a torn tail relies on this bound.
 pub(crate) const WRITE_MAX: usize = 4 << 20;
 const _: () = assert!(WRITE_MAX as u64 <= UNSYNCED_MAX);
-/// Room that the gathering buffer keeps from batch to batch.
+/// The capacity that the record buffer retains between commits.
 const BUFFER_KEEP: usize = 1 << 20;
 
 /// How logs are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Bytes of zeros to keep ahead at most (`preAllocSize`); 0 for none.
+    /// The most bytes to preallocate after the last record (`preAllocSize`); 0 disables preallocation.
     pub preallocate: u64,
-    /// A file with more bytes than this is left for a new one (`txnLogSizeLimitInKb`).
+    /// The log rolls once its file exceeds this many bytes (`txnLogSizeLimitInKb`).
     pub size_limit: Option<u64>,
     /// Whether a commit waits for the disk (`forceSync`).
     pub force_sync: bool,
-    /// A sync that takes longer is worth a warning (`fsync.warningthresholdms`).
+    /// An fsync that takes longer logs a warning (`fsync.warningthresholdms`).
     pub sync_warning: Duration,
-    /// Who prepares the room ahead.
+    /// Selects the thread that preallocates the log.
     pub filling: Filling,
 }
 
@@ -53,28 +55,28 @@ impl Default for LogOptions {
     }
 }
 
-/// What a log has done since the start.
+/// The cumulative statistics of a [`LogWriter`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogStats {
     /// Records made durable.
     pub records: u64,
     /// Bytes made durable, frames included.
     pub bytes: u64,
-    /// Syncs of log files.
+    /// The number of fsyncs of log files.
     pub syncs: u64,
-    /// Time spent in them.
+    /// The total duration of the fsyncs.
     pub sync_time: Duration,
-    /// The longest of them.
+    /// The duration of the longest fsync.
     pub sync_time_max: Duration,
-    /// The last of them.
+    /// The duration of the latest fsync.
     pub sync_time_last: Duration,
     /// Syncs above the warning threshold.
     pub slow_syncs: u64,
-    /// Files begun.
+    /// The number of log files created.
     pub files: u64,
 }
 
-/// The transaction log of a server that runs. One thread owns it.
+/// The transaction log of a running server. One thread owns it.
 pub struct LogWriter<D: Disk> {
     disk: D,
     dirs: Dirs,
@@ -99,15 +101,15 @@ struct Current<D: Disk> {
     file: D::File,
     /// Bytes written and, with `force_sync`, durable.
     end: u64,
-    filler: Filler<D>,
-    pages: Pages<D>,
+    preallocator: Preallocator<D>,
+    pages: PageWriter<D>,
     watermark: Option<OpenWatermark<D::File>>,
     /// The last transaction that was written.
     last: Option<Durable>,
 }
 
 impl<D: Disk> LogWriter<D> {
-    /// A log that begins a new file with its first record, as the original does after each start.
+    /// Creates a writer whose first record begins a new file, as in Apache ZooKeeper after each start.
     pub fn new(disk: &D, dirs: &Dirs, options: LogOptions) -> Self {
         LogWriter {
             disk: disk.clone(),
@@ -132,7 +134,8 @@ impl<D: Disk> LogWriter<D> {
         writer
     }
 
-    /// Takes a record: header, body and digest as they shall stand in the file. Durable after [`LogWriter::commit`].
+    /// Buffers a record. `body` is the encoded header, transaction and digest. The record is durable after
+    /// [`LogWriter::commit`].
     pub fn append(&mut self, zxid: Zxid, body: &[u8]) {
         if self.last.is_some_and(|last| zxid <= last) {
             tracing::warn!(%zxid, last = %self.last.unwrap_or_default(), "transaction logged out of order");
@@ -150,8 +153,8 @@ impl<D: Disk> LogWriter<D> {
         self.pending_records += 1;
     }
 
-    /// Writes what was appended and waits until it is durable. After an error nothing of the batch may be acknowledged,
-    /// and the log takes no more.
+    /// Writes the appended records and waits until they are durable. After an error none of them may be acknowledged,
+    /// and all later commits fail.
     pub fn commit(&mut self) -> Result<(), StoreError> {
         if let Some(cause) = &self.poisoned {
             return Err(StoreError::Poisoned { path: self.dirs.logs.clone(), cause: cause.clone() });
@@ -173,7 +176,7 @@ impl<D: Disk> LogWriter<D> {
         Ok(())
     }
 
-    /// Commits, and leaves the file: the next record begins a new one.
+    /// Commits and closes the current file. The next record begins a new one.
     pub fn roll(&mut self) -> Result<(), StoreError> {
         self.commit()?;
         self.close_current()
@@ -189,7 +192,7 @@ impl<D: Disk> LogWriter<D> {
         self.pending.len()
     }
 
-    /// Counters.
+    /// The statistics since this writer was created.
     pub fn stats(&self) -> LogStats {
         self.stats
     }
@@ -197,7 +200,7 @@ impl<D: Disk> LogWriter<D> {
     fn write_pending(&mut self) -> Result<(), StoreError> {
         if self.current.is_none() {
             let (started, begun) = (Instant::now(), self.begin_file()?);
-            self.stats.judge(started.elapsed(), self.options.sync_warning, &begun.path);
+            self.stats.warn_if_slow(started.elapsed(), self.options.sync_warning, &begun.path);
             self.current = Some(begun);
             self.stats.files += 1;
         }
@@ -210,7 +213,7 @@ impl<D: Disk> LogWriter<D> {
             let length = WRITE_MAX.min(records - from);
             // The last piece includes the sync mark.
             let piece = if from + length < records { &self.pending[from..][..length] } else { &self.pending[from..] };
-            let over_zeros = current.filler.reserve(current.end + piece.len() as u64);
+            let over_zeros = current.preallocator.reserve(current.end + piece.len() as u64);
             let started = Instant::now();
             if self.options.force_sync {
                 current.write_durably(piece, length, over_zeros)?;
@@ -225,11 +228,12 @@ impl<D: Disk> LogWriter<D> {
         if self.options.force_sync {
             current.raise_watermark(&self.dirs);
         }
-        current.filler.fill_ahead();
+        current.preallocator.fill_ahead();
         Ok(())
     }
 
-    /// Creates the file of the first pending record: its header and its name are durable before any record is in it.
+    /// Creates the file for the first pending record. Its header and directory entry are durable before any record is
+    /// written.
     fn begin_file(&self) -> Result<Current<D>, StoreError> {
         let path = self.dirs.log_path(self.pending_first);
         if self.disk.is_file(&path) {
@@ -245,33 +249,34 @@ impl<D: Disk> LogWriter<D> {
         let begin = || OpenWatermark::begin_log(&self.disk, &self.dirs, self.pending_first, self.options.force_sync);
         let watermark = self.marks.then(begin).flatten();
         let end = HEADER.len() as u64;
-        let filler = Filler::new(&self.disk, &path, end, self.options.preallocate, self.options.filling);
-        let pages = Pages::new(&self.disk, &path, &HEADER);
-        Ok(Current { path, file, end, filler, pages, watermark, last: None })
+        let preallocator = Preallocator::new(&self.disk, &path, end, self.options.preallocate, self.options.filling);
+        let pages = PageWriter::new(&self.disk, &path, &HEADER);
+        Ok(Current { path, file, end, preallocator, pages, watermark, last: None })
     }
 
-    /// Makes room for a name that is taken. Recovery has read the file and found no record in it that counts: it is
-    /// blank, or its records were given up. What has something in it is kept under another name.
+    /// Frees the name of an existing log in which recovery found no usable record. The file is renamed if it holds more
+    /// than a header, and removed otherwise. Fails if its first record is valid.
     fn set_aside(&self, path: &std::path::Path) -> Result<(), StoreError> {
-        let look = || StoreError::io(path, "check the existing log of the same name");
-        let old = self.disk.open(path).map_err(look())?;
-        if first_record_is_whole(&old).map_err(look())? {
+        let failed = || StoreError::io(path, "check the existing log of the same name");
+        let old = self.disk.open(path).map_err(failed())?;
+        if first_record_is_valid(&old).map_err(failed())? {
             let source = io::Error::new(
                 io::ErrorKind::AlreadyExists,
                 "a log of that name has valid records that recovery did not read",
             );
             return Err(StoreError::Io { path: path.to_owned(), doing: "create the log", source });
         }
-        if old.len().map_err(look())? > HEADER.len() as u64 {
-            let aside = given_up(path);
+        if old.len().map_err(failed())? > HEADER.len() as u64 {
+            let aside = discarded_log_path(path);
             tracing::warn!(from = %path.display(), to = %aside.display(), "renaming a transaction log that has no usable records");
-            return self.disk.rename(path, &aside).map_err(look());
+            return self.disk.rename(path, &aside).map_err(failed());
         }
-        // It may belong to another user, so it cannot be reused.
-        self.disk.remove(path).map_err(look())
+        // The file may belong to another user, so it cannot be reused.
+        self.disk.remove(path).map_err(failed())
     }
 
-    /// Closes the current file. Even with `forceSync=no` it is synced, so that a power failure can tear only the newest log.
+    /// Closes the current file. Even with `forceSync=no` it is synced, so that a power failure can tear only the newest
+    /// log.
     fn close_current(&mut self) -> Result<(), StoreError> {
         let Some(current) = &mut self.current else { return Ok(()) };
         if !self.options.force_sync {
@@ -290,9 +295,9 @@ impl<D: Disk> LogWriter<D> {
         Ok(())
     }
 
-    /// Closes the log for good. When the disk is full, what was written of the batch is cut off again with the padding,
-    /// so that there is some room for what must be written on the way out; after any other error nobody knows
-    /// what the file holds, and nothing more is done to it.
+    /// Closes the log permanently. If the disk is full, the partial batch and the padding are truncated, which frees
+    /// space for the writes of the shutdown. After any other error the content of the file is unknown, so it is left
+    /// untouched.
     fn poison(&mut self, error: &StoreError) {
         self.poisoned = Some(error.to_string());
         if let Some(current) = self.current.take() {
@@ -304,7 +309,7 @@ impl<D: Disk> LogWriter<D> {
 impl<D: Disk> Current<D> {
     /// Closes the file; with `trim`, its padding is removed.
     fn close(self, trim: bool) {
-        self.filler.close();
+        self.preallocator.close();
         if trim {
             // Padding is legal, so a failure does no harm.
             let _ = self.file.set_len(self.end);
@@ -318,13 +323,13 @@ impl<D: Disk> Current<D> {
         }
     }
 
-    /// Writes behind the end, and leaves the rest to the system. The first `records` bytes of `piece` are records.
+    /// Appends `piece` without an fsync. Its first `records` bytes are records, and the rest is padding.
     fn write(&mut self, piece: &[u8], records: usize) -> Result<(), StoreError> {
-        let written = self.pages.write_by(&self.file, piece, records, self.end);
+        let written = self.pages.write_buffered(&self.file, piece, records, self.end);
         written.map_err(StoreError::io(&self.path, "write the log"))
     }
 
-    /// Writes behind the end, and waits for the disk. `over_zeros`: these are there already, up to the end of a page.
+    /// Appends `piece` durably. `over_zeros` means that durable zeros cover all its pages, which allows direct I/O.
     fn write_durably(&mut self, piece: &[u8], records: usize, over_zeros: bool) -> Result<(), StoreError> {
         let ignores_errors = mutant::is(Mutant::FailedSyncIgnored);
         if over_zeros && !ignores_errors {
@@ -355,11 +360,11 @@ impl LogStats {
         self.sync_time += took;
         self.sync_time_last = took;
         self.sync_time_max = self.sync_time_max.max(took);
-        self.judge(took, warning, path);
+        self.warn_if_slow(took, warning, path);
     }
 
-    /// Whoever waits for a write that took so long hears why.
-    fn judge(&mut self, took: Duration, warning: Duration, path: &std::path::Path) {
+    /// Counts and logs an fsync that exceeded the threshold, so that the operator can explain slow writes.
+    fn warn_if_slow(&mut self, took: Duration, warning: Duration, path: &std::path::Path) {
         if took > warning {
             self.slow_syncs += 1;
             tracing::warn!(

@@ -1,8 +1,8 @@
 //! The marker files with which a member protects committed transactions, in `version-2` of `dataDir`. Apache ZooKeeper
-//! ignores them. What they mean is decided in `member`; this module must not depend on it.
+//! ignores them. `member` interprets them; this module must not depend on it.
 //!
-//! `memberState` and `committedZxid` are one line of JSON and one with its CRC-32. A file that is missing states
-//! nothing, and the member then behaves as Apache ZooKeeper does.
+//! `memberState` and `committedZxid` consist of one line of JSON and one with its CRC-32. If a file is missing, the
+//! member skips the corresponding checks and behaves as Apache ZooKeeper does.
 
 use super::epoch::{EpochFile, read_epoch, write_epoch};
 use crate::disk::fs::dirs::Dirs;
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 pub const STATE: &str = "memberState";
 const COMMITTED: &str = "committedZxid";
-/// While it exists and the current epoch is 0, the snapshots and logs are not loaded. It holds the reason.
+/// While this file exists and the current epoch is 0, the snapshots and logs are not loaded. It holds the reason.
 pub const DATA_LOST: &str = "dataLost";
 /// Created by `oxkeeper recover`, and removed when the member serves.
 pub const FORCE_ELECTION: &str = "forceElection";
@@ -27,33 +27,35 @@ pub const RECOVERY_JOURNAL: &str = "unfinished-recovery.json";
 pub const RESCUE_STAGING: &str = "rescue.tmp";
 /// Exists in [`RESCUE_STAGING`] while those files replace the data.
 pub const RESCUE_JOURNAL: &str = "journal.json";
-/// All marker files. None of them is true of other data.
+/// All marker files. They describe the data beside them, and become invalid when that data is replaced.
 pub const MARKERS: [&str; 4] = [STATE, COMMITTED, DATA_LOST, FORCE_ELECTION];
 /// [`COMMITTED`] is rewritten in place, so it must fit into one sector.
 const SECTOR: usize = 512;
 const STATE_BYTES_MAX: usize = 16 << 20;
 const REASON_BYTES_MAX: usize = 4096;
 
-/// What a member remembers of its ensemble. It is durable before the member acts on it.
+/// The persistent facts about a member and its ensemble. A change is durable before the member acts on it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberState {
-    /// What `acceptedEpoch` holds before and after the write that follows this one. Any other value shows that Apache
-    /// ZooKeeper or an operator has used the directory since, and both marker files are then out of date.
+    /// The values of `acceptedEpoch` before and after its next update. Any other value shows that Apache ZooKeeper or
+    /// an operator has used the directory since; `memberState` and `committedZxid` are then out of date.
     pub accepted: RangeInclusive<i64>,
     /// The server lists under which a leader may be serving.
     pub server_lists: Vec<String>,
-    /// The voters that have not been heard from since they were first listed.
+    /// The voters with which this member has had no contact since they were first listed.
     pub never_seen: Vec<i64>,
-    /// The member has no data, but its configuration, another voter or the operator has shown that the ensemble had some.
+    /// The member has no data, but its configuration, another voter or the operator has shown that the ensemble had
+    /// some.
     pub had_data: bool,
     /// The last transaction before a standalone server was started on the directory; -1 if it found no database.
     pub standalone_after: Option<i64>,
-    /// The member had no data, and has not finished its first sync. What its files hold may be less than it once acknowledged.
+    /// The member had no data, and has not finished its first sync. Its files may lack transactions that it once
+    /// acknowledged.
     pub is_joining: bool,
 }
 
 impl MemberState {
-    /// Nothing is known of a member whose accepted epoch is this.
+    /// The initial state of a member with this accepted epoch.
     pub fn new(accepted: i64) -> Self {
         MemberState {
             accepted: accepted..=accepted,
@@ -71,7 +73,7 @@ impl MemberState {
     }
 }
 
-/// A transaction that is known to be committed, and what identifies the history up to it.
+/// A transaction that is known to be committed, and a fingerprint of the history up to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Committed {
     pub zxid: i64,
@@ -79,9 +81,9 @@ pub struct Committed {
     pub creations: i32,
     /// The czxid and the ctime of up to [`Committed::NODES_MAX`] top-level znodes.
     pub nodes: Vec<(i64, i64)>,
-    /// Whether there were no others.
+    /// Whether `nodes` lists all top-level znodes.
     pub is_complete: bool,
-    /// A leader of a later epoch has lacked it. The leaders after that one lack it too, although their zxids are higher.
+    /// A leader of a later epoch lacked this transaction. Its successors lack it too, although their zxids are higher.
     pub is_lost_elsewhere: bool,
 }
 
@@ -98,7 +100,7 @@ pub struct Markers {
 }
 
 impl Markers {
-    /// Leaves out what is out of date.
+    /// Reads the marker files, ignoring those that are missing, damaged or out of date.
     pub fn read(disk: &impl Disk, dirs: &Dirs) -> Markers {
         let accepted = read_epoch(disk, dirs, EpochFile::Accepted).ok().flatten();
         let state = read::<MemberState>(disk, dirs, STATE)
@@ -122,13 +124,13 @@ fn verified(bytes: &[u8]) -> Option<&str> {
     (u32::from_str_radix(sum, 16) == Ok(crc32fast::hash(json.as_bytes()))).then_some(json)
 }
 
-/// The path of the state, if its checksum is wrong. The file is replaced atomically, so no crash explains that.
+/// The path of `memberState`, if its checksum is wrong. The file is replaced atomically, so no crash explains that.
 pub fn damaged_state(disk: &impl Disk, dirs: &Dirs) -> Option<PathBuf> {
     let path = dirs.snapshots.join(STATE);
     read_small(disk, &path, STATE_BYTES_MAX).is_ok_and(|bytes| verified(&bytes).is_none()).then_some(path)
 }
 
-/// The path of the last committed transaction, if its checksum is wrong.
+/// The path of `committedZxid`, if its checksum is wrong.
 pub fn damaged_committed(disk: &impl Disk, dirs: &Dirs) -> Option<PathBuf> {
     let path = dirs.snapshots.join(COMMITTED);
     read_small(disk, &path, STATE_BYTES_MAX).is_ok_and(|bytes| verified(&bytes).is_none()).then_some(path)
@@ -152,7 +154,8 @@ pub fn write_member_state(disk: &impl Disk, dirs: &Dirs, state: &MemberState) ->
     replace_small(disk, &path, encode(state).as_bytes()).map_err(StoreError::io(&path, "write the file"))
 }
 
-/// Creates the file before it is needed. That takes two fsyncs, and a member that is killed meanwhile would have recorded nothing.
+/// Creates `committedZxid` in advance. Creation takes two fsyncs, and a member that is killed during them would have
+/// recorded nothing.
 pub fn create_committed(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
     if disk.is_file(&dirs.snapshots.join(COMMITTED)) {
         Ok(())
@@ -161,7 +164,8 @@ pub fn create_committed(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError>
     }
 }
 
-/// Only the first write is synced: an older value is still true.
+/// Overwrites `committedZxid` in place. Only its creation is fsynced, because an older value still names a committed
+/// transaction.
 pub fn write_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed) -> Result<(), StoreError> {
     let (path, text) = (dirs.snapshots.join(COMMITTED), format!("{:SECTOR$}", encode(committed)));
     let written = match disk.open_write(&path) {
@@ -171,7 +175,8 @@ pub fn write_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed) -> 
     written.map_err(StoreError::io(&path, "write the file"))
 }
 
-/// Why the files must not be loaded, if [`mark_data_lost`] was called and no server has synchronized since.
+/// The reason why the files must not be loaded, if [`mark_data_lost`] was called and the directory has not been
+/// synchronized with a leader since.
 pub fn data_loss(disk: &impl Disk, dirs: &Dirs) -> Option<String> {
     let reason = read_small(disk, &dirs.snapshots.join(DATA_LOST), REASON_BYTES_MAX).ok()?;
     let has_synchronized = matches!(read_epoch(disk, dirs, EpochFile::Current), Ok(Some(1..)));
@@ -179,7 +184,7 @@ pub fn data_loss(disk: &impl Disk, dirs: &Dirs) -> Option<String> {
 }
 
 /// Keeps later starts from loading the files, and leaves valid epoch files. With a current epoch of 0, a Java server
-/// that is started on what remains does not win an election against a member that has the data.
+/// that is started on the remaining files does not win an election against a member that has the data.
 pub fn mark_data_lost(disk: &impl Disk, dirs: &Dirs, reason: &str) -> Result<(), StoreError> {
     let path = dirs.snapshots.join(DATA_LOST);
     replace_small(disk, &path, format!("{reason}\n").as_bytes()).map_err(StoreError::io(&path, "write the file"))?;
@@ -190,17 +195,18 @@ pub fn mark_data_lost(disk: &impl Disk, dirs: &Dirs, reason: &str) -> Result<(),
     write_epoch(disk, dirs, EpochFile::Current, 0)
 }
 
-/// A leader's snapshot has replaced the lost data.
+/// Removes [`DATA_LOST`] after a leader's snapshot has replaced the lost data.
 pub fn end_data_loss(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
     remove_durably(disk, dirs, DATA_LOST)
 }
 
-/// The member has served, so the operator's override has done its work.
+/// Removes [`FORCE_ELECTION`] once the member serves and no longer needs the operator's override.
 pub fn end_forced_election(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
     remove_durably(disk, dirs, FORCE_ELECTION)
 }
 
-/// Fails while the directories may hold the files of two histories, which only a start can tell apart.
+/// Fails during an unfinished save from memory. The directories may then hold the files of two histories, which only a
+/// server start can separate.
 pub fn refuse_unfinished_rescue(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
     let path = dirs.snapshots.join(RESCUE_STAGING);
     if !disk.is_file(&path.join(RESCUE_JOURNAL)) {
@@ -251,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn markers_are_void_for_good_once_another_server_has_accepted_an_epoch() {
+    fn markers_stay_invalid_once_another_server_has_accepted_an_epoch() {
         let (disk, dirs) = member();
         write_committed(&disk, &dirs, &Committed { zxid: 7, ..Committed::default() }).unwrap();
         assert_eq!(Markers::read(&disk, &dirs).committed.zxid, 7);

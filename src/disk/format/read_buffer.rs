@@ -1,17 +1,17 @@
-//! A buffer that slides over a stream: parsers look at a stretch of bytes in place and say how much they used, and the
-//! checksum of everything used is kept on the way. Memory grows only with bytes that were really there.
+//! A read buffer for parsing a stream in place. It keeps a running checksum of the consumed bytes. It grows only with
+//! the bytes actually read, so a damaged length field cannot force a large allocation.
 
 use std::io::{self, Read};
 
 use simd_adler32::Adler32;
 
-/// Room of the first read; doubled with each until [`ROOM_MAX`], so that small files take little.
-const ROOM_MIN: usize = 16 << 10;
-/// Room from then on, unless the view needs more.
-const ROOM_MAX: usize = 1 << 20;
+/// The initial buffer size. It doubles up to [`CAPACITY_MAX`], so that small files need little memory.
+const CAPACITY_MIN: usize = 16 << 10;
+/// The buffer grows beyond this size only for an item that needs it.
+const CAPACITY_MAX: usize = 1 << 20;
 
-/// The window.
-pub struct Window<R> {
+/// A stream, and the bytes that were read from it but not consumed yet.
+pub struct ReadBuffer<R> {
     source: R,
     buffer: Vec<u8>,
     start: usize,
@@ -23,26 +23,26 @@ pub struct Window<R> {
     base: u64,
 }
 
-impl<R: Read> Window<R> {
-    /// A window at the beginning of `source`, which is at position `base`.
+impl<R: Read> ReadBuffer<R> {
+    /// Wraps `source`, whose next byte is at position `base` of the stream.
     pub fn new(source: R, base: u64) -> Self {
-        Window { source, buffer: Vec::new(), start: 0, end: 0, summed: 0, checksum: Adler32::new(), base }
+        ReadBuffer { source, buffer: Vec::new(), start: 0, end: 0, summed: 0, checksum: Adler32::new(), base }
     }
 
-    /// What is in view.
+    /// The buffered bytes that have not been consumed.
     pub fn bytes(&self) -> &[u8] {
         &self.buffer[self.start..self.end]
     }
 
-    /// Position of the view in the stream.
+    /// The stream position of the first unconsumed byte.
     pub fn position(&self) -> u64 {
         self.base + self.start as u64
     }
 
-    /// Brings at least `count` bytes into view; false when the stream ends before.
+    /// Buffers at least `count` unconsumed bytes. Returns false if the stream ends first.
     pub fn ensure(&mut self, count: usize) -> io::Result<bool> {
         while self.end - self.start < count {
-            self.make_room();
+            self.make_space();
             match self.source.read(&mut self.buffer[self.end..]) {
                 Ok(0) => return Ok(false),
                 Ok(read) => self.end += read,
@@ -53,7 +53,7 @@ impl<R: Read> Window<R> {
         Ok(true)
     }
 
-    /// The next `N` bytes, used up; `None` at the end of the stream.
+    /// Consumes and returns the next `N` bytes; `None` if the stream ends first.
     pub fn array<const N: usize>(&mut self) -> io::Result<Option<[u8; N]>> {
         if !self.ensure(N)? {
             return Ok(None);
@@ -63,13 +63,13 @@ impl<R: Read> Window<R> {
         Ok(array)
     }
 
-    /// Moves the view forward over bytes that are in it.
+    /// Consumes `count` bytes, which must be buffered.
     pub fn consume(&mut self, count: usize) {
         assert!(count <= self.end - self.start, "consume {count} of {}", self.end - self.start);
         self.start += count;
     }
 
-    /// Adler-32 of everything used so far.
+    /// The Adler-32 of all bytes consumed so far.
     pub fn checksum(&mut self) -> u32 {
         self.sum();
         self.checksum.finish()
@@ -80,16 +80,16 @@ impl<R: Read> Window<R> {
         self.summed = self.start;
     }
 
-    /// Room for at least one byte behind the view, once the buffer is read to its end: the view moves to the front, in
-    /// a buffer of twice the size while that is small, or while the view fills most of it.
-    fn make_room(&mut self) {
+    /// If the buffer is full, frees space by moving the unconsumed bytes to the front. The buffer also doubles if it is
+    /// still small, or if those bytes fill more than half of it.
+    fn make_space(&mut self) {
         if self.end < self.buffer.len() {
             return;
         }
         self.sum();
         let view = self.start..self.end;
-        if self.buffer.len() < ROOM_MAX || view.len() * 2 > self.buffer.len() {
-            let mut larger = vec![0; (self.buffer.len() * 2).max(ROOM_MIN)];
+        if self.buffer.len() < CAPACITY_MAX || view.len() * 2 > self.buffer.len() {
+            let mut larger = vec![0; (self.buffer.len() * 2).max(CAPACITY_MIN)];
             larger[..view.len()].copy_from_slice(&self.buffer[view.clone()]);
             self.buffer = larger;
         } else {
@@ -120,19 +120,19 @@ mod tests {
     #[test]
     fn the_view_and_the_checksum_follow_what_is_used() {
         let bytes: Vec<u8> = (0..3_000_000u32).map(|i| (i * 7 + i / 251) as u8).collect();
-        let mut window = Window::new(Drip(&bytes, 0), 16);
+        let mut input = ReadBuffer::new(Drip(&bytes, 0), 16);
         let mut used = 0;
         for step in [1, 5, 70_000, 3, 1_500_000, 12, 900_000] {
-            assert!(window.ensure(step).unwrap());
-            assert_eq!(&window.bytes()[..step], &bytes[used..used + step]);
-            window.consume(step);
+            assert!(input.ensure(step).unwrap());
+            assert_eq!(&input.bytes()[..step], &bytes[used..used + step]);
+            input.consume(step);
             used += step;
-            assert_eq!(window.position(), 16 + used as u64);
+            assert_eq!(input.position(), 16 + used as u64);
             let mut expected = Adler32::new();
             expected.write(&bytes[..used]);
-            assert_eq!(window.checksum(), expected.finish());
+            assert_eq!(input.checksum(), expected.finish());
         }
-        assert!(!window.ensure(bytes.len()).unwrap());
-        assert_eq!(window.bytes(), &bytes[used..]);
+        assert!(!input.ensure(bytes.len()).unwrap());
+        assert_eq!(input.bytes(), &bytes[used..]);
     }
 }

@@ -1,5 +1,5 @@
-//! The seam between the files and the state they hold: what recovery fills. Knows records, neither files nor trees; the
-//! tree's side of it is in the engine.
+//! The [`Restore`] trait, which receives the decoded content of snapshots and logs. It keeps the file formats
+//! independent of the tree; `state::engine` implements it for the tree.
 
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
@@ -9,44 +9,49 @@ use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 /// A znode as a snapshot holds it, borrowed from the read buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotNode<'a> {
-    /// Path; the root is the empty one.
+    /// The path, which is empty for the root.
     pub path: &'a str,
-    /// Data; null stays null.
+    /// The data; `None` for Java's null.
     pub data: Option<&'a [u8]>,
-    /// Key of the ACL list in the same snapshot; -1 is "open to the world". A key that was not listed is legal: the
-    /// list was made while the snapshot was written, and replay brings it.
+    /// The key into the snapshot's ACL table; -1 means `OPEN_ACL_UNSAFE`. A key that is not in the table is legal: that
+    /// ACL was created while the snapshot was written, and the log replay supplies it.
     pub acl_key: i64,
-    /// Bookkeeping, with the raw cversion and the raw ephemeral owner.
+    /// The persisted stat, with the raw cversion and the raw ephemeral owner.
     pub stat: StatPersisted,
 }
 
-/// Why a node of a snapshot cannot be; the snapshot is bad then, and an older one is tried.
+/// The reason why a node is invalid. Recovery then rejects the snapshot and tries an older one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct NodeRefused(pub String);
 
-/// What recovery fills. Calls come in this order: `clear`, then for a snapshot `session`*, `acl`*, `node`* (parents
-/// before children) and `snapshot_done`; `clear` starts over when that snapshot turns out bad. Then `replay`*.
+/// The receiver of recovered state.
+///
+/// Recovery first calls `clear`. For a snapshot it then calls `session`, `acl` and `node` for each item, parents before
+/// children, and finally `snapshot_done`. If the snapshot is invalid, it starts over with `clear`. Last, it calls
+/// `replay` for each logged transaction.
 pub trait Restore {
-    /// Back to the state of an empty database: the root and the system nodes, no sessions, no ACL lists. The first node
-    /// of a snapshot, its root, takes the place of all these nodes.
+    /// Resets to an empty database: the root and the system nodes, no sessions and no ACLs. The first node of a
+    /// snapshot, its root, replaces all these nodes.
     fn clear(&mut self);
-    /// A session of the snapshot.
+    /// Adds a session of the snapshot.
     fn session(&mut self, id: i64, timeout_ms: i32);
-    /// An ACL list of the snapshot, under the key that its nodes use.
+    /// Adds an ACL of the snapshot, under the key that its nodes use.
     fn acl(&mut self, key: i64, acl: Vec<Acl>);
-    /// A node of the snapshot.
+    /// Adds a node of the snapshot.
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused>;
-    /// Optional, before the first node: promises a call of [`Restore::nodes_done`], so that work on the nodes can be done in bulk.
+    /// May be called before the first node. It announces a call of [`Restore::nodes_done`], so that the nodes can be
+    /// processed in bulk.
     fn nodes_begin(&mut self) {}
-    /// After the last node. It may still refuse one of them.
+    /// Called after the last node. May still reject any of the nodes.
     fn nodes_done(&mut self) -> Result<(), NodeRefused> {
         Ok(())
     }
-    /// The snapshot was whole. `zxid` is the one of its name: everything up to it is in, and replay starts after it.
-    /// `digest` is the tree's digest after a transaction that may be later; `last_zxid` is where the walk ended.
+    /// Called when the whole snapshot has proved valid. `zxid` is from the file name: the snapshot contains all
+    /// transactions up to it, and the replay starts after it. `digest` is the tree's digest after a possibly later
+    /// transaction. `last_zxid` is the last transaction that had been applied when serialization ended.
     fn snapshot_done(&mut self, zxid: Zxid, digest: Option<(Zxid, TxnDigest)>, last_zxid: Option<Zxid>);
-    /// A transaction of the log, in the order of the log. `body` is the record as it stands in the file: header, body
-    /// and digest, which is also what a proposal carries.
+    /// Applies a transaction, in log order. `body` is its encoded header, body and digest, which is also the payload of
+    /// a PROPOSAL.
     fn replay(&mut self, record: &TxnRecord<'_>, body: &[u8]);
 }

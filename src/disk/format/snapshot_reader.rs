@@ -1,10 +1,10 @@
-//! Reads snapshots: header, sessions, ACL lists, nodes, and behind them up to two sections without tags, told apart by
-//! their length. Every stretch ends in a seal, the Adler-32 of all bytes before it. Fills a [`Restore`]; which file to
-//! read is decided in [`crate::disk::procedures::recovery::replay`], the other direction is [`super::snapshot_writer`].
+//! Reads a snapshot into a [`Restore`]. A snapshot has a header, sessions, ACLs and nodes, and then up to two untagged
+//! sections, which are distinguished by their length. The nodes and each section end with a *seal*: the Adler-32 of all
+//! preceding bytes. [`super::snapshot_writer`] writes this format.
 
 use std::io::{self, Read};
 
-use super::read_buffer::Window;
+use super::read_buffer::ReadBuffer;
 use super::restore::{Restore, SnapshotNode};
 use crate::wire::jute::{Decode, DecodeError, Reader, lossy};
 use crate::wire::proto::Zxid;
@@ -12,37 +12,37 @@ use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::StatPersisted;
 use crate::wire::proto::txn::TxnDigest;
 
-/// `ZKSN`.
+/// The first bytes of every uncompressed snapshot.
 pub(super) const MAGIC: [u8; 4] = *b"ZKSN";
 /// Version 2, dbid -1.
 pub(super) const HEADER_REST: [u8; 12] = [0, 0, 0, 2, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
 /// The path that ends the list of nodes, and each seal: the string `/`.
 pub(crate) const END: [u8; 5] = [0, 0, 0, 1, b'/'];
-/// A checksum and [`END`].
+/// The length of a seal: a checksum and [`END`].
 const SEAL: usize = 13;
 const LAST_ZXID_SECTION: usize = 8 + SEAL;
-/// ACL key and stat behind the data of a node.
+/// The length of the ACL key and the stat, which follow the data of a node.
 const NODE_TAIL: usize = 8 + 60;
 
-/// What a snapshot held.
+/// The counts and the trailing sections of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SnapshotSummary {
-    /// Sessions.
+    /// The number of sessions.
     pub sessions: u64,
-    /// ACL lists.
+    /// The number of entries in the ACL table.
     pub acls: u64,
     /// Nodes, the root included.
     pub nodes: u64,
     /// Uncompressed bytes.
     pub bytes: u64,
-    /// Digest of the tree after the transaction it names.
+    /// A zxid, and the digest of the tree after that transaction.
     pub digest: Option<(Zxid, TxnDigest)>,
-    /// Where the walk over the tree ended.
+    /// The last transaction that had been applied when serialization ended.
     pub last_zxid: Option<Zxid>,
 }
 
 impl SnapshotSummary {
-    /// The last transaction of which it may hold parts, if either section says so.
+    /// The last transaction that the fuzzy snapshot may reflect, if either section records it.
     pub fn seen(&self) -> Option<Zxid> {
         self.last_zxid.max(self.digest.map(|(at, _)| at))
     }
@@ -54,7 +54,7 @@ impl SnapshotSummary {
 pub struct BadSnapshot {
     /// Position in the uncompressed stream.
     pub offset: u64,
-    /// What is wrong there.
+    /// A description of the problem.
     pub why: String,
 }
 
@@ -64,43 +64,43 @@ pub fn read_snapshot<R: Read>(
     zxid: Zxid,
     restore: &mut impl Restore,
 ) -> Result<SnapshotSummary, BadSnapshot> {
-    let mut file = SnapshotFile { window: Window::new(source, 0) };
+    let mut file = SnapshotFile { input: ReadBuffer::new(source, 0) };
     let mut summary = SnapshotSummary::default();
     file.header()?;
-    file.lists(&mut summary, restore)?;
+    file.tables(&mut summary, restore)?;
     summary.nodes = file.nodes(restore)?;
     file.seal()?;
     file.sections(&mut summary)?;
-    summary.bytes = file.window.position();
+    summary.bytes = file.input.position();
     restore.snapshot_done(zxid, summary.digest, summary.last_zxid);
     Ok(summary)
 }
 
-/// What ends the copy that a leader sends: the end of the nodes, and a signature.
+/// The end of a SNAP sync's stream: the end marker of the nodes, and the leader's signature.
 pub const STREAM_END: [u8; 19] = *b"\0\0\0\x01/\0\0\0\x0aBenWasHere";
 
-/// Reads the copy that a leader sends, a snapshot without header, seals and sections, into `restore`. Returns what was
-/// read behind its end.
+/// Reads the stream of a SNAP sync, a snapshot without header, seals and sections, into `restore`. Returns the bytes
+/// that were read past its end.
 pub fn read_stream<R: Read>(source: R, zxid: Zxid, restore: &mut impl Restore) -> Result<Vec<u8>, BadSnapshot> {
     restore.clear();
-    let mut file = SnapshotFile { window: Window::new(source, 0) };
-    file.lists(&mut SnapshotSummary::default(), restore)?;
+    let mut file = SnapshotFile { input: ReadBuffer::new(source, 0) };
+    file.tables(&mut SnapshotSummary::default(), restore)?;
     file.nodes(restore)?;
     let signature: [u8; 14] = file.array()?;
     if signature != STREAM_END[5..] {
         return Err(file.bad("the snapshot from the leader does not end with the expected signature"));
     }
     restore.snapshot_done(zxid, None, None);
-    Ok(file.window.bytes().to_vec())
+    Ok(file.input.bytes().to_vec())
 }
 
 struct SnapshotFile<R> {
-    window: Window<R>,
+    input: ReadBuffer<R>,
 }
 
 impl<R: Read> SnapshotFile<R> {
     fn bad(&self, why: impl Into<String>) -> BadSnapshot {
-        BadSnapshot { offset: self.window.position(), why: why.into() }
+        BadSnapshot { offset: self.input.position(), why: why.into() }
     }
 
     fn failed(&self, error: &io::Error) -> BadSnapshot {
@@ -112,7 +112,7 @@ impl<R: Read> SnapshotFile<R> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], BadSnapshot> {
-        match self.window.array() {
+        match self.input.array() {
             Ok(Some(array)) => Ok(array),
             Ok(None) => Err(self.truncated()),
             Err(error) => Err(self.failed(&error)),
@@ -132,13 +132,13 @@ impl<R: Read> SnapshotFile<R> {
         if magic != MAGIC {
             return Err(self.bad(format!("not a snapshot: magic {:#x}", i32::from_be_bytes(magic))));
         }
-        // Version and dbid: the original looks at neither; the first seal covers them.
+        // Skip the version and the dbid, which Apache ZooKeeper ignores too. The first seal covers them.
         self.array::<12>()?;
         Ok(())
     }
 
-    /// Sessions and ACL lists.
-    fn lists(&mut self, summary: &mut SnapshotSummary, restore: &mut impl Restore) -> Result<(), BadSnapshot> {
+    /// Reads the session table and the ACL table.
+    fn tables(&mut self, summary: &mut SnapshotSummary, restore: &mut impl Restore) -> Result<(), BadSnapshot> {
         for _ in 0..self.int()? {
             let (id, timeout_ms) = (self.long()?, self.int()?);
             restore.session(id, timeout_ms);
@@ -153,28 +153,28 @@ impl<R: Read> SnapshotFile<R> {
     }
 
     fn ensure(&mut self, count: usize) -> Result<(), BadSnapshot> {
-        match self.window.ensure(count) {
+        match self.input.ensure(count) {
             Ok(true) => Ok(()),
             Ok(false) => Err(self.truncated()),
             Err(error) => Err(self.failed(&error)),
         }
     }
 
-    /// One ACL list. Its length is not written in front of it, so it is parsed again with twice the view when it
-    /// reaches out of it.
+    /// Reads one ACL. Its size in bytes is not stored, so parsing is retried with twice the buffered bytes until the
+    /// ACL fits.
     fn acl(&mut self) -> Result<Vec<Acl>, BadSnapshot> {
         loop {
-            let view = self.window.bytes().len();
-            let mut reader = Reader::unlimited(self.window.bytes());
+            let view = self.input.bytes().len();
+            let mut reader = Reader::unlimited(self.input.bytes());
             match reader.list::<Acl>() {
                 Ok(list) => {
                     let used = view - reader.rest().len();
-                    self.window.consume(used);
+                    self.input.consume(used);
                     return Ok(list.unwrap_or_default());
                 }
                 Err(DecodeError::Truncated { .. }) => {
-                    let more = self.window.ensure((view * 2).max(4096)).map_err(|error| self.failed(&error))?;
-                    if !more && self.window.bytes().len() == view {
+                    let more = self.input.ensure((view * 2).max(4096)).map_err(|error| self.failed(&error))?;
+                    if !more && self.input.bytes().len() == view {
                         return Err(self.truncated());
                     }
                 }
@@ -183,33 +183,33 @@ impl<R: Read> SnapshotFile<R> {
         }
     }
 
-    /// All nodes up to the end mark; says how many.
+    /// Reads all nodes up to the end marker, and returns their number.
     fn nodes(&mut self, restore: &mut impl Restore) -> Result<u64, BadSnapshot> {
         let mut count = 0;
         restore.nodes_begin();
         loop {
-            match parse_node(self.window.bytes()) {
+            match parse_node(self.input.bytes()) {
                 Step::Node(node, used) => {
                     if let Err(refused) = restore.node(node) {
                         return Err(self.bad(refused.0));
                     }
-                    self.window.consume(used);
+                    self.input.consume(used);
                     count += 1;
                 }
-                Step::Odd(path, data, tail, used) => {
+                Step::NonUtf8(path, data, tail, used) => {
                     let text = lossy(path);
                     let result = node_of(&text, data, tail).map(|node| restore.node(node));
                     match result {
-                        Ok(Ok(())) => self.window.consume(used),
+                        Ok(Ok(())) => self.input.consume(used),
                         Ok(Err(refused)) => return Err(self.bad(refused.0)),
                         Err(error) => return Err(self.bad(error.to_string())),
                     }
                     count += 1;
                 }
-                Step::Want(bytes) => self.ensure(bytes)?,
+                Step::Need(bytes) => self.ensure(bytes)?,
                 Step::End => {
                     restore.nodes_done().map_err(|refused| self.bad(refused.0))?;
-                    self.window.consume(END.len());
+                    self.input.consume(END.len());
                     return Ok(count);
                 }
                 Step::Bad(why) => return Err(self.bad(why)),
@@ -218,7 +218,7 @@ impl<R: Read> SnapshotFile<R> {
     }
 
     fn seal(&mut self) -> Result<(), BadSnapshot> {
-        let checksum = self.window.checksum();
+        let checksum = self.input.checksum();
         let found = self.long()?;
         if found != i64::from(checksum) {
             return Err(self.bad(format!("the stored checksum is {found:#x}, but the computed one is {checksum:#x}")));
@@ -229,8 +229,8 @@ impl<R: Read> SnapshotFile<R> {
         Ok(())
     }
 
-    /// The sections carry no tags; which are there follows from the switches of the writer, and shows only in how many
-    /// bytes are left.
+    /// Reads the optional digest and last-zxid sections. They have no tags and depend on the writer's configuration, so
+    /// only the number of remaining bytes shows which are present.
     fn sections(&mut self, summary: &mut SnapshotSummary) -> Result<(), BadSnapshot> {
         let left = self.left()?;
         if left == 0 {
@@ -248,10 +248,10 @@ impl<R: Read> SnapshotFile<R> {
         Ok(())
     }
 
-    /// Bytes left, as far as sections could reach.
+    /// The number of remaining bytes. It is exact up to 1 KiB, which is more than the sections need.
     fn left(&mut self) -> Result<usize, BadSnapshot> {
-        self.window.ensure(1 << 10).map_err(|error| self.failed(&error))?;
-        Ok(self.window.bytes().len())
+        self.input.ensure(1 << 10).map_err(|error| self.failed(&error))?;
+        Ok(self.input.bytes().len())
     }
 
     fn digest(&mut self) -> Result<Option<(Zxid, TxnDigest)>, BadSnapshot> {
@@ -261,7 +261,7 @@ impl<R: Read> SnapshotFile<R> {
         let digest = if version < 2 {
             let length = usize::try_from(self.int()?).unwrap_or(0);
             self.ensure(length)?;
-            self.window.consume(length);
+            self.input.consume(length);
             None
         } else {
             Some((zxid, TxnDigest { version, tree_digest: self.long()? }))
@@ -272,30 +272,30 @@ impl<R: Read> SnapshotFile<R> {
 }
 
 enum Step<'a> {
-    /// A node, and the bytes it takes.
+    /// A node and its encoded length.
     Node(SnapshotNode<'a>, usize),
-    /// A node whose path is not UTF-8: path, data, the rest, and the bytes it takes.
-    Odd(&'a [u8], Option<&'a [u8]>, &'a [u8], usize),
-    /// More bytes are needed in view.
-    Want(usize),
+    /// A node whose path is not UTF-8: its path, its data, its ACL key and stat, and its encoded length.
+    NonUtf8(&'a [u8], Option<&'a [u8]>, &'a [u8], usize),
+    /// The parser needs at least this many buffered bytes.
+    Need(usize),
     /// The end mark is next.
     End,
-    /// Cannot be.
+    /// The node is invalid, for this reason.
     Bad(String),
 }
 
-/// Looks at the next node in `view`, in place.
+/// Parses the node at the start of `view` without copying it.
 fn parse_node(view: &[u8]) -> Step<'_> {
-    let Some((length, rest)) = view.split_first_chunk::<4>() else { return Step::Want(4) };
+    let Some((length, rest)) = view.split_first_chunk::<4>() else { return Step::Need(4) };
     let Ok(path_len) = usize::try_from(i32::from_be_bytes(*length)) else {
         return Step::Bad(format!("unreasonable length {} of a path", i32::from_be_bytes(*length)));
     };
-    // The end mark has nothing behind it, so it must be seen before more is asked for.
-    let Some((path, rest)) = rest.split_at_checked(path_len) else { return Step::Want(4 + path_len) };
+    // No node fields follow the end marker, so check for it before requesting more bytes.
+    let Some((path, rest)) = rest.split_at_checked(path_len) else { return Step::Need(4 + path_len) };
     if path == b"/" {
         return Step::End;
     }
-    let Some((length, rest)) = rest.split_first_chunk::<4>() else { return Step::Want(8 + path_len) };
+    let Some((length, rest)) = rest.split_first_chunk::<4>() else { return Step::Need(8 + path_len) };
     let length = i32::from_be_bytes(*length);
     let data_len = match usize::try_from(length) {
         Ok(length) => length,
@@ -304,7 +304,7 @@ fn parse_node(view: &[u8]) -> Step<'_> {
     };
     let used = 8 + path_len + data_len + NODE_TAIL;
     if view.len() < used {
-        return Step::Want(used);
+        return Step::Need(used);
     }
     let (data, rest) = rest.split_at(data_len);
     let (data, tail) = ((length >= 0).then_some(data), &rest[..NODE_TAIL]);
@@ -313,7 +313,7 @@ fn parse_node(view: &[u8]) -> Step<'_> {
             Ok(node) => Step::Node(node, used),
             Err(error) => Step::Bad(error.to_string()),
         },
-        Err(_) => Step::Odd(path, data, tail, used),
+        Err(_) => Step::NonUtf8(path, data, tail, used),
     }
 }
 

@@ -1,6 +1,6 @@
-//! Writes snapshots: under a temporary name, synced, then renamed, so that a crash leaves a whole file or none. Takes
-//! what the caller hands over, in the order of the file; the walk over the tree is the caller's. [`super::snapshot_reader`]
-//! reads what is written here.
+//! Writes a snapshot under a temporary name, then fsyncs and renames it, so that a crash leaves a complete snapshot or
+//! none. The caller traverses the tree and supplies the content in file order. [`super::snapshot_reader`] reads this
+//! format.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -20,14 +20,14 @@ use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::StatPersisted;
 use crate::wire::proto::txn::TxnDigest;
 
-/// Encoded bytes that are gathered before they are summed and written.
+/// The bytes that are buffered before they are checksummed and written.
 const BUFFER: usize = 256 << 10;
-/// The file is synced each time so many bytes were written, because a sync of the log may have to wait for all of them.
+/// The bytes between two fsyncs of the snapshot. An fsync of the log may have to wait for all unsynced snapshot data.
 const SYNC_EVERY: u64 = 1 << 20;
-/// What an error says was being done when a snapshot could not be written; what there was of it is gone then.
+/// The `doing` text of the [`StoreError`] for a failed snapshot write. The writer has then discarded its partial file.
 pub const WRITE_SNAPSHOT: &str = "write the snapshot";
 
-/// Appends what stands before the nodes in a copy for another member, as in a snapshot: sessions with their timeouts, and access lists.
+/// Appends the session table and the ACL table, which precede the nodes in a snapshot and in the stream of a SNAP sync.
 pub fn encode_tables<'a>(
     out: &mut Vec<u8>,
     sessions: &[(i64, i32)],
@@ -46,7 +46,7 @@ pub fn encode_tables<'a>(
     }
 }
 
-/// Appends a node as snapshots hold it. Cheap enough to be called while the tree may not change.
+/// Appends a node in snapshot format. Does no I/O, so it may be called under the tree's lock.
 pub fn encode_node(out: &mut Vec<u8>, path: &str, data: Option<&[u8]>, acl_key: i64, stat: &StatPersisted) {
     put_bytes(out, path.as_bytes());
     data.encode(out);
@@ -57,21 +57,21 @@ pub fn encode_node(out: &mut Vec<u8>, path: &str, data: Option<&[u8]>, acl_key: 
 /// A finished snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
-    /// Where it stands.
+    /// The final path of the file.
     pub path: PathBuf,
     /// Bytes on disk.
     pub bytes: u64,
 }
 
-/// A snapshot being written. Dropped before [`SnapshotWriter::finish`], it leaves a temporary file that nobody reads
-/// and the next purge removes.
+/// A snapshot being written. If it is dropped before [`SnapshotWriter::finish`], it leaves a temporary file, which no
+/// server reads and a later purge removes.
 pub struct SnapshotWriter<D: Disk> {
     disk: D,
     dirs: Dirs,
     zxid: Zxid,
     path: PathBuf,
     /// Snapshots of the same transaction, compressed in other ways.
-    twins: Vec<PathBuf>,
+    duplicates: Vec<PathBuf>,
     temporary: PathBuf,
     target: Compress<Appender<D::File>>,
     buffer: Vec<u8>,
@@ -79,8 +79,8 @@ pub struct SnapshotWriter<D: Disk> {
 }
 
 impl<D: Disk> SnapshotWriter<D> {
-    /// Begins the snapshot of `zxid`: everything up to it is in what follows, later changes may be. Sessions and ACL
-    /// lists come first; the nodes name no other list.
+    /// Begins the fuzzy snapshot of `zxid`, which must contain all transactions up to it and may reflect later ones.
+    /// Writes the sessions and the ACL table to which the nodes refer.
     pub fn begin<'a>(
         disk: &D,
         dirs: &Dirs,
@@ -92,7 +92,7 @@ impl<D: Disk> SnapshotWriter<D> {
         let path = dirs.snapshot_path(zxid, compression);
         let others =
             [Compression::None, Compression::Gz, Compression::Snappy].into_iter().filter(|c| *c != compression);
-        let twins = others.map(|other| dirs.snapshot_path(zxid, other)).collect();
+        let duplicates = others.map(|other| dirs.snapshot_path(zxid, other)).collect();
         let temporary = dirs.unfinished_snapshot_path(zxid, compression);
         let file = disk.create(&temporary).map_err(StoreError::io(&temporary, "create the snapshot"))?;
         let target = Compress::new(Appender { file, written: 0, synced: 0 }, compression);
@@ -101,7 +101,7 @@ impl<D: Disk> SnapshotWriter<D> {
             dirs: dirs.clone(),
             zxid,
             path,
-            twins,
+            duplicates,
             temporary,
             target,
             buffer: Vec::with_capacity(BUFFER + (64 << 10)),
@@ -124,7 +124,7 @@ impl<D: Disk> SnapshotWriter<D> {
         Ok(writer)
     }
 
-    /// Appends a node; its parent must have come before.
+    /// Appends a node. Its parent must have been appended already.
     pub fn node(
         &mut self,
         path: &str,
@@ -136,14 +136,14 @@ impl<D: Disk> SnapshotWriter<D> {
         self.flush_full()
     }
 
-    /// Appends nodes that `encode` encodes with [`encode_node`]; only afterwards is something written.
+    /// Lets `encode` append nodes with [`encode_node`]. No I/O happens until `encode` has returned.
     pub fn nodes<R>(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> R) -> Result<R, StoreError> {
         let result = encode(&mut self.buffer);
         self.flush_full()?;
         Ok(result)
     }
 
-    /// Ends the nodes, adds the sections that are switched on, and gives the file its name.
+    /// Ends the nodes, appends the given sections, and makes the file durable under its final name.
     pub fn finish(mut self, digest: Option<(Zxid, TxnDigest)>, last_zxid: Option<Zxid>) -> Result<Written, StoreError> {
         self.buffer.extend_from_slice(&END);
         self.seal()?;
@@ -157,7 +157,7 @@ impl<D: Disk> SnapshotWriter<D> {
             self.seal()?;
         }
         self.flush()?;
-        let Self { disk, dirs, zxid, path, twins, temporary, target, .. } = self;
+        let Self { disk, dirs, zxid, path, duplicates, temporary, target, .. } = self;
         let finish = || -> io::Result<u64> {
             let appender = target.finish()?;
             if !mutant::is(Mutant::SnapshotNotSynced) {
@@ -165,9 +165,9 @@ impl<D: Disk> SnapshotWriter<D> {
             }
             disk.rename(&temporary, &path)?;
             disk.sync_dir(&dirs.snapshots)?;
-            // By their names nobody could tell which is the newer one.
-            for twin in twins.iter().filter(|twin| disk.is_file(twin)) {
-                disk.remove(twin)?;
+            // Remove other snapshots of the same zxid, because the file names would not show which is newer.
+            for duplicate in duplicates.iter().filter(|duplicate| disk.is_file(duplicate)) {
+                disk.remove(duplicate)?;
                 disk.sync_dir(&dirs.snapshots)?;
             }
             watermark::snapshot_completed(&disk, &dirs, zxid);
@@ -175,7 +175,7 @@ impl<D: Disk> SnapshotWriter<D> {
         };
         match finish() {
             Ok(bytes) => Ok(Written { path, bytes }),
-            Err(error) => Err(give_up(&disk, &temporary, error)),
+            Err(error) => Err(discard(&disk, &temporary, error)),
         }
     }
 
@@ -194,13 +194,13 @@ impl<D: Disk> SnapshotWriter<D> {
         self.checksum.write(&self.buffer);
         let result = self.target.write(&self.buffer);
         self.buffer.clear();
-        result.map_err(|error| give_up(&self.disk, &self.temporary, error))
+        result.map_err(|error| discard(&self.disk, &self.temporary, error))
     }
 }
 
-/// Removes the unfinished file, so that a full disk gets its room back.
-fn give_up<D: Disk>(disk: &D, temporary: &Path, error: io::Error) -> StoreError {
-    // Nobody reads the file under this name; when it cannot be removed now, the next purge does it.
+/// Removes the unfinished file to free its space, and wraps the error.
+fn discard<D: Disk>(disk: &D, temporary: &Path, error: io::Error) -> StoreError {
+    // No server reads the temporary file. If this removal fails, a later purge removes it.
     let _ = disk.remove(temporary);
     StoreError::io(temporary, WRITE_SNAPSHOT)(error)
 }

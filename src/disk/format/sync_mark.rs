@@ -1,9 +1,9 @@
-//! The sync mark: 16 bytes in the padding of the current log, which state the offset at which the last fsync group begins.
-//! Everything before that offset was durable when the mark was written, so it cannot be part of a torn tail.
+//! The sync mark: 16 bytes in the padding of the current log, which state the offset at which the last fsync group
+//! begins. Everything before that offset was durable when the mark was written, so it cannot be part of a torn tail.
 //!
-//! The mark is written with its group and costs no system call. The next group overwrites it, and it is truncated when the
-//! log is closed. It occupies the end of a sector and is preceded by at least 12 zero bytes, which Apache ZooKeeper reads as
-//! the end of the log.
+//! The mark is written with its group and costs no system call. The next group overwrites it, and it is truncated when
+//! the log is closed. It occupies the end of a sector and is preceded by at least 12 zero bytes, which Apache ZooKeeper
+//! reads as the end of the log.
 
 use std::io;
 

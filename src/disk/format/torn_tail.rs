@@ -1,28 +1,29 @@
-//! Decides whether the place where the records of a log stop is its end, a torn tail, or damage. Recovery and all tools use this
-//! one verdict.
+//! Recognizes a torn log tail. At the offset where the valid records of a log stop, this module decides between the
+//! regular end, a torn tail and damage. Recovery and all tools share this verdict.
 //!
-//! A crash can only leave a prefix of the last write, or lose whole sectors of it, which then read as padding. A stop counts as
-//! a torn tail only if that explains it and nothing shows that the place had been synced. [`super::watermark`] is the other
-//! source of evidence; [`super::log_reader`] applies it at the end of the last log.
+//! A crash can only leave a prefix of the last write, or lose whole sectors of it, which then read as padding. An
+//! invalid record is a torn tail only if such a crash explains it and nothing shows that it had been fsynced.
+//! [`super::watermark`] is the other source of evidence; [`super::log_reader`] applies it at the end of the last log.
 
 use std::io;
 use std::sync::Arc;
 
 use super::log_framing::{
-    BODY_MIN, Behind, END_OF_RECORD, FRAME_HEAD, SECTOR, ZEROS_ALWAYS, checksum, lacks_sector, scan_behind, time_of,
+    BODY_MIN, Behind, END_OF_RECORD, FRAME_HEAD, LEADING_ZEROS_MIN, SECTOR, checksum, find_records_after, lacks_sector,
+    time_of,
 };
-use super::read_buffer::Window;
+use super::read_buffer::ReadBuffer;
 use super::sync_mark;
 use crate::disk::fs::{DiskFile, FileStream};
 
-/// At most so many bytes are written between two syncs, the last record not counted.
+/// The most bytes that a server writes between two fsyncs, not counting the last record.
 pub(super) const UNSYNCED_MAX: u64 = 8 << 20;
 /// Records whose timestamps are further apart were not in the page cache together: Linux writes dirty pages after 30 s.
 const UNSYNCED_MAX_MS: i64 = 60_000;
 /// The modulus of both halves of an Adler-32.
 const ADLER_BASE: i64 = 65_521;
 
-/// What is known about the server that wrote a log.
+/// The kind of server that wrote a log, which determines how much of the log can have been unsynced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Writer {
     /// Oxkeeper, with an fsync and a sync mark for each commit.
@@ -35,7 +36,7 @@ pub(crate) enum Writer {
 
 /// Why the records of a log stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stop {
+pub(super) enum StopReason {
     /// The file ends.
     EndOfFile,
     /// The length field is zero.
@@ -50,12 +51,12 @@ pub(super) enum Stop {
     Length(i32),
 }
 
-/// A stop that is not a regular end of the log.
+/// A torn tail or damage at the end of the valid records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Flaw {
-    /// What was found, for the operator.
+    /// A description for the operator.
     pub what: String,
-    /// Valid records after it.
+    /// The number of valid records after the invalid one.
     pub records_behind: u64,
     /// True if a crash explains it, false if it is damage.
     pub torn: bool,
@@ -63,47 +64,47 @@ pub(crate) struct Flaw {
     pub blocks_apache: bool,
 }
 
-/// The length of the valid frame at the start of `window`, or why there is none. A body longer than `body_max` is accepted
-/// only if it is completely there.
-pub(super) fn look<F: DiskFile>(
-    window: &mut Window<FileStream<F>>,
+/// Returns the length of the valid frame at the start of `input`, or the reason why there is none. A body longer than
+/// `body_max` is accepted only if the file contains all of it.
+pub(super) fn check_frame<F: DiskFile>(
+    input: &mut ReadBuffer<FileStream<F>>,
     file: &F,
     body_max: usize,
-) -> io::Result<Result<usize, Stop>> {
-    if !window.ensure(FRAME_HEAD)? {
-        let clean = window.bytes().iter().all(|byte| *byte == 0);
-        return Ok(Err(if clean { Stop::EndOfFile } else { Stop::Partial }));
+) -> io::Result<Result<usize, StopReason>> {
+    if !input.ensure(FRAME_HEAD)? {
+        let clean = input.bytes().iter().all(|byte| *byte == 0);
+        return Ok(Err(if clean { StopReason::EndOfFile } else { StopReason::Partial }));
     }
-    let mut head = crate::wire::jute::Reader::unlimited(window.bytes());
-    let (Ok(stored), Ok(length)) = (head.long(), head.int()) else { return Ok(Err(Stop::Partial)) };
+    let mut head = crate::wire::jute::Reader::unlimited(input.bytes());
+    let (Ok(stored), Ok(length)) = (head.long(), head.int()) else { return Ok(Err(StopReason::Partial)) };
     if length == 0 {
-        return Ok(Err(Stop::Padding));
+        return Ok(Err(StopReason::Padding));
     }
-    let Ok(body_len) = usize::try_from(length) else { return Ok(Err(Stop::Length(length))) };
+    let Ok(body_len) = usize::try_from(length) else { return Ok(Err(StopReason::Length(length))) };
     let total = FRAME_HEAD + body_len + 1;
-    let (long, end) = (body_len > body_max, window.position() + total as u64);
+    let (long, end) = (body_len > body_max, input.position() + total as u64);
     if long && end > file.len()? {
-        return Ok(Err(Stop::Length(length)));
+        return Ok(Err(StopReason::Length(length)));
     }
-    if !window.ensure(total)? {
-        return Ok(Err(Stop::Partial));
+    if !input.ensure(total)? {
+        return Ok(Err(StopReason::Partial));
     }
-    let view = window.bytes();
+    let view = input.bytes();
     let (computed, byte) = (checksum(&view[FRAME_HEAD..total - 1]), view[total - 1]);
     Ok(match (byte == END_OF_RECORD, computed == stored) {
         (true, true) => Ok(total),
-        _ if long => Err(Stop::Length(length)),
-        (true, false) => Err(Stop::Checksum { stored, computed, end }),
-        (false, body_is_good) => Err(Stop::NoMark { byte, end, body_is_good }),
+        _ if long => Err(StopReason::Length(length)),
+        (true, false) => Err(StopReason::Checksum { stored, computed, end }),
+        (false, body_is_good) => Err(StopReason::NoMark { byte, end, body_is_good }),
     })
 }
 
-/// What is at an offset of a log where a reader found no valid record.
+/// The classification of an offset at which a reader found no valid record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The regular end of the log.
     End,
-    /// A valid record by now: a server is writing the log.
+    /// A valid record has appeared since: a server is writing the log.
     Record,
     /// A torn tail or damage.
     Flawed(Flaw),
@@ -111,54 +112,66 @@ pub(crate) enum Verdict {
 
 /// Examines the log from `offset`, where its valid records end.
 pub(super) fn examine<F: DiskFile>(file: &Arc<F>, offset: u64, body_max: usize, writer: Writer) -> io::Result<Verdict> {
-    let look_now = || look(&mut Window::new(FileStream::new(file.clone(), offset), offset), &**file, body_max);
-    let stop = match look_now()? {
+    let check_now =
+        || check_frame(&mut ReadBuffer::new(FileStream::new(file.clone(), offset), offset), &**file, body_max);
+    let stop = match check_now()? {
         Ok(_) => return Ok(Verdict::Record),
-        Err(Stop::EndOfFile) => return Ok(Verdict::End),
+        Err(StopReason::EndOfFile) => return Ok(Verdict::End),
         Err(stop) => stop,
     };
-    let site = Site { file: &**file, offset, stop, behind: scan_behind(file, offset + 1, body_max)?, body_max, writer };
+    let evidence = Evidence {
+        file: &**file,
+        offset,
+        stop,
+        later: find_records_after(file, offset + 1, body_max)?,
+        body_max,
+        writer,
+    };
     let was_synced = sync_mark::find(&**file, offset)?.is_some_and(|durable| durable > offset);
-    let is_damage = was_synced || site.has_other_length()? || site.was_closed()?;
-    if stop == Stop::Padding && site.behind.is_none() && !is_damage {
+    let is_damage = was_synced || evidence.has_other_length()? || evidence.was_closed()?;
+    if stop == StopReason::Padding && evidence.later.is_none() && !is_damage {
         return Ok(Verdict::End);
     }
-    let torn = !is_damage && site.looks_torn()? && site.may_be_unsynced()?;
-    if look_now()?.is_ok() {
+    let torn = !is_damage && evidence.looks_torn()? && evidence.may_be_unsynced()?;
+    if check_now()?.is_ok() {
         return Ok(Verdict::Record);
     }
-    let behind = site.behind.map(|(behind, _)| behind);
+    let later = evidence.later.map(|(later, _)| later);
     Ok(Verdict::Flawed(Flaw {
-        what: stop.describe(behind) + if was_synced { "; this part of the log had been synced" } else { "" },
-        records_behind: behind.map_or(0, |behind| behind.records),
+        what: stop.describe(later) + if was_synced { "; this part of the log had been synced" } else { "" },
+        records_behind: later.map_or(0, |later| later.records),
         torn,
-        blocks_apache: matches!(stop, Stop::Checksum { .. } | Stop::Length(_)),
+        blocks_apache: matches!(stop, StopReason::Checksum { .. } | StopReason::Length(_)),
     }))
 }
 
-/// A stop and its surroundings.
-struct Site<'a, F> {
+/// The offset at which the valid records stop, with the evidence for classifying it.
+struct Evidence<'a, F> {
     file: &'a F,
     offset: u64,
-    stop: Stop,
-    /// The valid records after the stop, and where the last of them starts.
-    behind: Option<(Behind, u64)>,
+    stop: StopReason,
+    /// The valid records after `offset`, and where the last of them starts.
+    later: Option<(Behind, u64)>,
     body_max: usize,
     writer: Writer,
 }
 
-impl<F: DiskFile> Site<'_, F> {
+impl<F: DiskFile> Evidence<'_, F> {
     /// Whether an interrupted write can produce these bytes.
     fn looks_torn(&self) -> io::Result<bool> {
-        let head_is_lost = || lacks_sector(self.file, self.offset + ZEROS_ALWAYS, self.body());
+        let head_is_lost = || lacks_sector(self.file, self.offset + LEADING_ZEROS_MIN, self.body());
         Ok(match self.stop {
-            Stop::Length(_) => false,
-            Stop::NoMark { byte: 1.., body_is_good: true, end } => self.sector_is_lost(end - 1)?,
-            Stop::EndOfFile | Stop::Padding | Stop::Partial | Stop::NoMark { .. } if self.behind.is_none() => true,
+            StopReason::Length(_) => false,
+            StopReason::NoMark { byte: 1.., body_is_good: true, end } => self.sector_is_lost(end - 1)?,
+            StopReason::EndOfFile | StopReason::Padding | StopReason::Partial | StopReason::NoMark { .. }
+                if self.later.is_none() =>
+            {
+                true
+            }
             // Zeros in the body are no evidence here: the frame is broken, so a sector of the frame must be missing.
-            Stop::EndOfFile | Stop::Padding | Stop::Partial => head_is_lost()?,
-            Stop::NoMark { end, .. } => head_is_lost()? || self.sector_is_lost(end - 1)?,
-            Stop::Checksum { stored, computed, end } => {
+            StopReason::EndOfFile | StopReason::Padding | StopReason::Partial => head_is_lost()?,
+            StopReason::NoMark { end, .. } => head_is_lost()? || self.sector_is_lost(end - 1)?,
+            StopReason::Checksum { stored, computed, end } => {
                 head_is_lost()?
                     || (lacks_sector(self.file, self.body().next_multiple_of(SECTOR), end)?
                         && !self.one_byte_explains(stored, computed, end)?)
@@ -166,10 +179,10 @@ impl<F: DiskFile> Site<'_, F> {
         })
     }
 
-    /// Whether everything from the stop on can have been unsynced at the same time.
+    /// Whether all bytes from `offset` on can have been unsynced at the same time.
     fn may_be_unsynced(&self) -> io::Result<bool> {
-        let Some((behind, _)) = self.behind else { return Ok(true) };
-        let is_near = behind.end - self.offset <= UNSYNCED_MAX + 2 * self.body_max as u64;
+        let Some((later, _)) = self.later else { return Ok(true) };
+        let is_near = later.end - self.offset <= UNSYNCED_MAX + 2 * self.body_max as u64;
         Ok(match self.writer {
             Writer::Unsynced => true,
             Writer::Synced => is_near,
@@ -177,27 +190,28 @@ impl<F: DiskFile> Site<'_, F> {
         })
     }
 
-    /// Whether the file ends with a record. A log that is being written has padding, which is removed when the log is closed.
+    /// Whether the log was closed cleanly, so that it ends with a record. An open log ends with padding, which closing
+    /// removes.
     fn was_closed(&self) -> io::Result<bool> {
         let length = self.file.len()?;
         if self.writer != Writer::Unknown || length.is_multiple_of(SECTOR) {
             return Ok(false);
         }
         Ok(match self.stop {
-            Stop::Partial => false,
-            Stop::NoMark { end, .. } if end == length => true,
+            StopReason::Partial => false,
+            StopReason::NoMark { end, .. } if end == length => true,
             _ => self.read(length - 1, 1)? == [END_OF_RECORD],
         })
     }
 
-    /// The time between the first and the last valid record after the stop.
+    /// The time between the first and the last valid record after `offset`.
     fn time_span_ms(&self) -> io::Result<i64> {
-        let Some((behind, last)) = self.behind else { return Ok(0) };
+        let Some((later, last)) = self.later else { return Ok(0) };
         let time = |record: u64| self.read(record + FRAME_HEAD as u64, BODY_MIN).map(|header| time_of(&header));
-        Ok(time(last)?.saturating_sub(time(behind.first)?))
+        Ok(time(last)?.saturating_sub(time(later.first)?))
     }
 
-    /// Whether the record is complete under another length than its frame states: only the length field is damaged then.
+    /// Whether the record would be valid with a different length field. If so, only that field is damaged.
     fn has_other_length(&self) -> io::Result<bool> {
         let head = self.read(self.offset, FRAME_HEAD)?;
         let Some(stored) = head.first_chunk().map(|sum| i64::from_be_bytes(*sum)).filter(|sum| *sum != 0) else {
@@ -214,9 +228,10 @@ impl<F: DiskFile> Site<'_, F> {
         Ok(false)
     }
 
-    /// Whether one changed byte outside the sectors of zeros accounts for a checksum mismatch. The low half of an Adler-32 gives the
-    /// size of such a change, and the high half its position. A lost sector rarely produces the same difference; in a log
-    /// that has better evidence, only a change of a single bit is considered.
+    /// Whether one changed byte outside the zeroed sectors accounts for a checksum mismatch. The low half of an
+    /// Adler-32 gives the size of such a change, and the high half its position. A lost sector can produce the same
+    /// difference by coincidence. So if the writer is known, and the watermark provides better evidence, only a single
+    /// flipped bit counts.
     fn one_byte_explains(&self, stored: i64, computed: i64, end: u64) -> io::Result<bool> {
         let is_plausible = |change: u8| change.is_power_of_two() || (change != 0 && self.writer == Writer::Unknown);
         let mut changes = (stored ^ computed).to_be_bytes().into_iter().filter(|change| *change != 0);
@@ -260,20 +275,20 @@ impl<F: DiskFile> Site<'_, F> {
     }
 }
 
-impl Stop {
-    fn describe(self, behind: Option<Behind>) -> String {
+impl StopReason {
+    fn describe(self, later: Option<Behind>) -> String {
         let mut text = match self {
-            Stop::EndOfFile => "the file ends".to_owned(),
-            Stop::Padding => "the records end in zeros".to_owned(),
-            Stop::Partial => "the file ends inside a record".to_owned(),
-            Stop::NoMark { byte, .. } => format!("a record ends in {byte:#04x} instead of its end marker"),
-            Stop::Checksum { stored, computed, .. } => {
+            StopReason::EndOfFile => "the file ends".to_owned(),
+            StopReason::Padding => "the records end in zeros".to_owned(),
+            StopReason::Partial => "the file ends inside a record".to_owned(),
+            StopReason::NoMark { byte, .. } => format!("a record ends in {byte:#04x} instead of its end marker"),
+            StopReason::Checksum { stored, computed, .. } => {
                 format!("a record has checksum {stored:#x}, but the checksum of its content is {computed:#x}")
             }
-            Stop::Length(length) => format!("a record claims the length {length}"),
+            StopReason::Length(length) => format!("a record claims the length {length}"),
         };
-        if let Some(behind) = behind {
-            text += &format!(", and {} good records follow from offset {} on", behind.records, behind.first);
+        if let Some(later) = later {
+            text += &format!(", and {} good records follow from offset {} on", later.records, later.first);
         }
         text
     }

@@ -1,12 +1,13 @@
-//! The file `durableZxid`, beside the transaction logs: how far the log is known to be durable. Recovery uses it to tell
-//! damage from a torn tail, and to notice a log that is missing or was truncated. Apache ZooKeeper ignores the file.
+//! The file `durableZxid`, beside the transaction logs, records how far the log is known to be durable. Recovery uses
+//! it to distinguish damage from a torn tail, and to detect a missing or truncated log. Apache ZooKeeper ignores the
+//! file.
 //!
 //! The file may lag behind the log, but it is never ahead of it: it is raised after an fsync of the log, and lowered
 //! durably before the log is truncated. It is not synced per commit, so after a power failure it is some seconds old;
 //! [`super::sync_mark`] covers that interval.
 //!
-//! Each fact is one line of fixed length with a checksum of its own, so that different threads can update different lines in
-//! place. A line that is missing or invalid states nothing.
+//! Each fact is one line of fixed length with a checksum of its own, so that different threads can update different
+//! lines in place. A missing or invalid line is ignored.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,7 @@ enum Line {
     Epochs,
     Log,
     Snapshot,
-    /// The first of up to [`LINKS_MAX`].
+    /// The first of up to [`LINKS_MAX`] lines that record epoch changes.
     Link,
 }
 
@@ -85,15 +86,16 @@ fn put_hex(digits: &mut [u8], mut value: u64) {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Durable {
     pub zxid: Zxid,
-    /// The latest timestamp of the transactions up to it. A later one in the log shows that the file is out of date.
+    /// The latest timestamp of the transactions up to `zxid`. A later one in the log shows that the file is out of
+    /// date.
     pub time_ms: i64,
 }
 
-/// What the file states.
+/// The decoded content of `durableZxid`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Watermark {
-    /// `None` also if the epoch files have changed without this file: another implementation has then run as a member of the
-    /// ensemble, and may have truncated the log.
+    /// The last durable transaction. `None` also if the epoch files have changed without this file: another
+    /// implementation has then run as a member of the ensemble, and may have truncated the log.
     last: Option<Durable>,
     /// The log that Oxkeeper began last, and whether it syncs each commit there (`forceSync`).
     log: Option<(Zxid, bool)>,
@@ -104,7 +106,7 @@ pub(crate) struct Watermark {
 }
 
 impl Watermark {
-    /// Reads the file. If it is missing or unreadable, nothing is known.
+    /// Reads the file. A missing or unreadable file gives an empty watermark.
     pub(crate) fn read<D: Disk>(disk: &D, dirs: &Dirs) -> Self {
         let max = (Line::Link as usize + LINKS_MAX) * LINE;
         let Ok(bytes) = read_small(disk, &path_in(dirs), max) else { return Watermark::default() };
@@ -119,7 +121,8 @@ impl Watermark {
         }
     }
 
-    /// The transaction that the logs must reach, if they end before it. `time_ms` is the latest timestamp in them.
+    /// The last durable transaction, if the logs end before it, at `last`. `time_ms` is the latest timestamp in the
+    /// logs.
     pub(crate) fn missing_after(&self, last: Zxid, time_ms: i64) -> Option<Zxid> {
         self.last.filter(|durable| last < durable.zxid && time_ms <= durable.time_ms).map(|durable| durable.zxid)
     }
@@ -149,11 +152,11 @@ impl Watermark {
         self.snapshot == Some(snapshot)
     }
 
-    /// Replaces the file durably after recovery, which has made the logs durable up to `last` and has read timestamps up to
-    /// `time_ms`. `replayed` is false if `last` is the zxid of a snapshot, which may be in no log.
+    /// Replaces the file durably after recovery, which has made the logs durable up to `last` and has read timestamps
+    /// up to `time_ms`. `replayed` is false if `last` is the zxid of a snapshot, which may be in no log.
     ///
-    /// If the write fails, the old file stays: it may lag, but nothing else records the epoch changes. One that could not be
-    /// read is removed, because it may be ahead of the log.
+    /// If the write fails, the old file stays: it may lag, but nothing else records the epoch changes. An unreadable
+    /// old file is removed, because it may be ahead of the log.
     pub(crate) fn store_recovered<D: Disk>(
         mut self,
         disk: &D,
@@ -194,8 +197,9 @@ impl Watermark {
     }
 }
 
-/// The file, held open by the log writer for the lifetime of one log. The first error is logged, and the updates go on:
-/// a watermark that lags is still true, but the next epoch would be linked to an earlier transaction than its predecessor.
+/// The file, held open by the log writer for the lifetime of one log. The first error is logged, and the updates
+/// continue. A lagging watermark is safe, but it would link the next epoch to a transaction before its true
+/// predecessor.
 pub(crate) struct OpenWatermark<F> {
     file: F,
     time_ms: i64,
@@ -239,9 +243,10 @@ impl<F: DiskFile> OpenWatermark<F> {
     }
 }
 
-/// To be called before the transactions after `zxid` are removed on purpose. Returns whether the file claimed any of them.
+/// Lowers the watermark durably before the transactions after `zxid` are removed on purpose. Returns whether it was
+/// above `zxid`.
 pub(crate) fn lower_watermark<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<bool, StoreError> {
-    // Read regardless of the epochs: a tool may know the log directory only.
+    // Ignore the epoch files, because a tool may have been given only the log directory.
     let first_line = read_small(disk, &path_in(dirs), LINE).unwrap_or_default();
     let Some((_, time_ms)) = Line::Last.decode(&first_line).filter(|(last, _)| Zxid(*last) > zxid) else {
         return Ok(false);
@@ -309,7 +314,7 @@ pub(super) fn warn(dirs: &Dirs, error: &io::Error) {
     );
 }
 
-/// What the operator can do about logs that end before the watermark at `path`, if nothing is lost by accident.
+/// The advice for an operator whose logs intentionally end before the watermark at `path`.
 pub(super) fn remedy_if_intended(path: &Path) -> String {
     format!(
         "If the logs were shortened or replaced on purpose, or were copied from a running server, delete {}",

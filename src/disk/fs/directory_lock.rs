@@ -1,6 +1,6 @@
-//! Who may write to data folders. A server keeps an exclusive lock on the folders themselves for its lifetime, and a
-//! tool while it changes something; no file is added that Apache's server would wonder at. The system releases the lock
-//! when its holder ends, however it ends. Apache's server knows nothing of it, and is recognized by other signs.
+//! An exclusive `flock` on the data directories. A server holds it for its lifetime, and a tool while it changes files.
+//! Locking the directories themselves adds no file that Apache ZooKeeper could trip over, and the kernel releases the
+//! lock even after a crash. Apache ZooKeeper takes no lock, so [`super::process_scan`] detects it instead.
 
 use std::fs::File;
 use std::io;
@@ -13,42 +13,42 @@ use super::dirs::Dirs;
 use super::error::StoreError;
 use super::process_scan;
 
-/// So long a folder that is in use is tried again: a tool that only looks takes its lock for an instant, and a server that
-/// was told to stop may not have ended.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// How long to retry a directory that is in use. A read-only tool holds the lock for an instant, and a server that is
+/// shutting down may not have exited yet.
+const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The locks of a server's or a tool's folders, until dropped.
+/// Holds the exclusive lock on the data directories until it is dropped.
 #[derive(Debug)]
 pub struct FolderLock {
-    _folders: Vec<File>,
+    _directories: Vec<File>,
 }
 
 impl FolderLock {
-    /// Locks folders that are there. Fails when somebody else holds one of them, or a server of Apache's uses it; on a file system without locks there is
-    /// nothing to hold, and the log says so.
+    /// Locks the directories, which must exist. Fails if another process holds a lock, or if an Apache ZooKeeper server
+    /// uses them. On a file system without locks, it logs a warning and continues unlocked.
     pub fn take(dirs: &Dirs) -> Result<Self, StoreError> {
-        let mut folders = vec![&dirs.snapshots];
+        let mut directories = vec![&dirs.snapshots];
         if dirs.logs != dirs.snapshots {
-            folders.push(&dirs.logs);
+            directories.push(&dirs.logs);
         }
         let mut locked = Vec::new();
-        for dir in folders {
+        for dir in directories {
             locked.extend(take(dir)?);
         }
         let started = Instant::now();
-        while let Some(sign) = process_scan::apache_server(dirs) {
-            if started.elapsed() > PATIENCE {
+        while let Some(evidence) = process_scan::apache_server(dirs) {
+            if started.elapsed() > RETRY_TIMEOUT {
                 let why = format!(
-                    "another server is using this directory: {sign}. Two servers would corrupt the data; stop the other one first"
+                    "another server is using this directory: {evidence}. Two servers would corrupt the data; stop the other one first"
                 );
                 return Err(StoreError::Held { path: dirs.snapshots.clone(), why });
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        Ok(FolderLock { _folders: locked })
+        Ok(FolderLock { _directories: locked })
     }
 
-    /// True when somebody holds the lock of a folder.
+    /// Whether a server or tool holds the lock on `dir`.
     pub fn is_taken(dir: &Path) -> bool {
         let Ok(file) = File::open(dir) else { return false };
         flock(&file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK)
@@ -61,13 +61,13 @@ fn take(dir: &Path) -> Result<Option<File>, StoreError> {
     loop {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(Some(file)),
-            Err(rustix::io::Errno::WOULDBLOCK) if started.elapsed() < PATIENCE => {
+            Err(rustix::io::Errno::WOULDBLOCK) if started.elapsed() < RETRY_TIMEOUT => {
                 std::thread::sleep(Duration::from_millis(20));
             }
             Err(rustix::io::Errno::WOULDBLOCK) => {
                 let why = "another server or tool has locked this directory. Two writers would corrupt the data; stop the other one first";
-                // Not `Held`: a lock may outlive its holder, one that hangs in the kernel or whose machine died, and a service is to
-                // come up once it is gone.
+                // Not `Held`, whose exit code prevents a restart. A lock can outlive a process that hangs in the kernel
+                // or whose machine has died, and the service must start once the lock is released.
                 return Err(StoreError::Folder { path: dir.to_owned(), why: why.into() });
             }
             Err(error) => {
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_holder_at_a_time() {
+    fn the_lock_is_exclusive() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("version-2")).unwrap();
         let dirs = Dirs::new(dir.path(), None);

@@ -1,5 +1,5 @@
-//! The layout of the data folders: which file is called what, and what a name says about its content. Opens no file;
-//! the readers and writers of [`crate::disk::format::log_writer`] and [`crate::disk::format::snapshot_reader`] do.
+//! The layout of the data directories: creates and checks them, and names and lists their files. Does not read the
+//! content of logs or snapshots.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,30 +14,31 @@ use super::{Disk, DiskFile, is_full};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 
-/// The subfolder that holds the files of the format in use.
+/// The subdirectory of `dataDir` and `dataLogDir` that holds the data files.
 const VERSION: &str = "version-2";
 const INITIALIZE: &str = "initialize";
 const LOG_PREFIX: &str = "log";
 const SNAPSHOT_PREFIX: &str = "snapshot";
-/// Before the name of a snapshot that is being written. Apache's servers read it whatever stands behind its name.
+/// The prefix of a snapshot that is being written. A suffix would not be enough: Apache ZooKeeper loads `snapshot.ZXID`
+/// with any suffix.
 const UNFINISHED: &str = "unfinished-";
-/// Stands in a folder while its space is tested.
+/// The temporary file that probes a directory for free space.
 pub(crate) const SPACE_TEST: &str = "space.tmp";
 
 /// How a snapshot is stored (`snapshot.compression.method`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Compression {
-    /// As it is.
+    /// Uncompressed.
     #[default]
     None,
-    /// RFC 1952.
+    /// Gzip (RFC 1952).
     Gz,
-    /// Snappy blocks, each behind its length.
+    /// Length-prefixed snappy blocks.
     Snappy,
 }
 
 impl Compression {
-    /// The compression a file name announces: by its last part, plain when unknown.
+    /// The compression that the extension of a file name indicates. An unknown extension means uncompressed.
     pub fn of_name(name: &str) -> Self {
         match name.rsplit('.').next() {
             Some("gz") => Compression::Gz,
@@ -46,7 +47,7 @@ impl Compression {
         }
     }
 
-    /// What is appended to the file name.
+    /// The file name extension, with its dot. Empty for an uncompressed snapshot.
     pub fn suffix(self) -> &'static str {
         match self {
             Compression::None => "",
@@ -56,45 +57,45 @@ impl Compression {
     }
 }
 
-/// A transaction log by its name.
+/// The parsed file name of a transaction log.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogName {
-    /// Its first transaction.
+    /// The zxid of the log's first transaction.
     pub zxid: Zxid,
     /// File name.
     pub name: String,
 }
 
-/// A snapshot by its name.
+/// The parsed file name of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotName {
-    /// The last transaction that is wholly in it.
+    /// The snapshot contains all transactions up to this zxid.
     pub zxid: Zxid,
     /// File name.
     pub name: String,
-    /// From the suffix.
+    /// The compression that the extension indicates.
     pub compression: Compression,
 }
 
 impl LogName {
-    /// A name that is one of a log.
+    /// Parses `log.ZXID`. Returns `None` for any other file.
     pub fn parse(name: &str) -> Option<Self> {
         Some(LogName { zxid: zxid_of(name, LOG_PREFIX)?, name: name.into() })
     }
 }
 
 impl SnapshotName {
-    /// A name that is one of a snapshot.
+    /// Parses `snapshot.ZXID`, with an optional extension. Returns `None` for any other file.
     pub fn parse(name: &str) -> Option<Self> {
         let zxid = zxid_of(name, SNAPSHOT_PREFIX)?;
         Some(SnapshotName { zxid, compression: Compression::of_name(name), name: name.into() })
     }
 }
 
-/// Free bytes in each folder that a server wants before it starts again after a full disk.
+/// The free bytes that each data directory needs before a server restarts after a full disk.
 pub const SPACE_TO_RESTART: u64 = 16 << 20;
 
-/// The folders of a server.
+/// The data directories of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dirs {
     /// Snapshots and epoch files.
@@ -103,17 +104,17 @@ pub struct Dirs {
     pub logs: PathBuf,
 }
 
-/// Bytes on disk.
+/// The disk usage of the data files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Sizes {
-    /// Snapshots, in the snapshot folder.
+    /// The total size of the snapshots, in bytes.
     pub snapshots: u64,
-    /// Logs, in the log folder.
+    /// The total size of the transaction logs, in bytes.
     pub logs: u64,
 }
 
 impl fmt::Display for Dirs {
-    /// For who has to empty or to copy them: both, where the logs have a folder of their own.
+    /// Names both directories if they differ, for messages that instruct the operator to empty or copy them.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}", self.snapshots.display())?;
         if self.logs == self.snapshots { Ok(()) } else { write!(out, " and {}", self.logs.display()) }
@@ -121,12 +122,12 @@ impl fmt::Display for Dirs {
 }
 
 impl Dirs {
-    /// The folders below `dataDir` and, where it is set, `dataLogDir`.
+    /// The `version-2` directories below `dataDir` and, if it is set, `dataLogDir`.
     pub fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Self {
         Dirs { snapshots: data_dir.join(VERSION), logs: data_log_dir.unwrap_or(data_dir).join(VERSION) }
     }
 
-    /// Makes missing folders where that is allowed; none, if one of them is refused.
+    /// Creates missing directories if `autocreate` is set. Creates nothing if [`Dirs::check`] fails.
     pub fn open<D: Disk>(&self, disk: &D, autocreate: bool) -> Result<(), StoreError> {
         self.check(disk, autocreate)?;
         for dir in [&self.logs, &self.snapshots] {
@@ -137,8 +138,8 @@ impl Dirs {
         Ok(())
     }
 
-    /// Refuses folders that cannot be right, and changes nothing: missing and not to be made, not writable, or with the roles
-    /// swapped (`org.apache.zookeeper.server.persistence.FileTxnSnapLog`).
+    /// Fails if a directory is missing and may not be created, if it is not writable, or if `dataDir` and `dataLogDir`
+    /// are swapped (`org.apache.zookeeper.server.persistence.FileTxnSnapLog`). Changes nothing.
     pub fn check<D: Disk>(&self, disk: &D, autocreate: bool) -> Result<(), StoreError> {
         for dir in [&self.logs, &self.snapshots] {
             if disk.is_dir(dir) {
@@ -154,8 +155,10 @@ impl Dirs {
         if self.logs == self.snapshots { Ok(()) } else { self.refuse_swapped(disk) }
     }
 
-    /// Who has a snapshot has had a folder for the logs, which is made first: its disk comes late, or dataLogDir is another one now. A new
-    /// one takes back what came after the snapshot.
+    /// Returns the error to report if there is a snapshot but no log directory.
+    ///
+    /// The log directory is created first, so it must have existed: either its disk is not mounted yet, or `dataLogDir`
+    /// has changed. Starting with an empty one would lose all transactions after the snapshot.
     pub fn lost_logs<D: Disk>(&self, disk: &D) -> Result<Option<StoreError>, StoreError> {
         if !disk.is_dir(&self.snapshots) || disk.is_dir(&self.logs) {
             return Ok(None);
@@ -183,16 +186,18 @@ impl Dirs {
         Ok(())
     }
 
-    /// The logs that are read, as `Dirs::list_log_files` gives them. Of `log.5` and `log.5.bak`, a copy that somebody has left there,
-    /// the first counts; the original reads either or both.
+    /// The logs to read, oldest first, one for each starting zxid. If an operator has left `log.5.bak` beside `log.5`,
+    /// only `log.5` is listed. Apache ZooKeeper reads either or both.
     pub fn list_logs<D: Disk>(&self, disk: &D) -> Result<Vec<LogName>, StoreError> {
         let mut logs = self.list_log_files(disk)?;
         logs.dedup_by_key(|log| log.zxid);
         Ok(logs)
     }
 
-    /// The logs, oldest first, without a gap even while a server writes there: of the files that are made during a listing
-    /// it may give a later one and not an earlier one. Those up to its newest all stand there when the next one begins.
+    /// All log files, oldest first, without a gap even while a server creates logs.
+    ///
+    /// Of the files that are created during a directory listing, the listing may include a later one and miss an
+    /// earlier one. So the first listing only determines the newest log, and the second finds all logs up to that one.
     pub(crate) fn list_log_files<D: Disk>(&self, disk: &D) -> Result<Vec<LogName>, StoreError> {
         let sorted = || -> Result<Vec<_>, StoreError> {
             let mut logs: Vec<_> = list(disk, &self.logs)?.iter().filter_map(|name| LogName::parse(name)).collect();
@@ -214,8 +219,10 @@ impl Dirs {
         Ok(snapshots)
     }
 
-    /// Where the snapshots behind `after` up to `upto` stand. Logs that pass one without its transaction do not lead up to it:
-    /// they are what was here before a copy, which a server of Apache's leaves where it is.
+    /// The zxids of the snapshots after `after`, up to and including `upto`.
+    ///
+    /// If the logs lack the transaction of such a snapshot, it came from a SNAP sync, and the records before it belong
+    /// to a replaced history. Apache ZooKeeper leaves those records in place.
     pub fn snapshots_within<D: Disk>(&self, disk: &D, after: Zxid, upto: Zxid) -> Result<Vec<Zxid>, StoreError> {
         if mutant::is(Mutant::CopyPassedOver) {
             return Ok(Vec::new());
@@ -224,8 +231,8 @@ impl Dirs {
         Ok(all.filter(|zxid| after < *zxid && *zxid <= upto).collect())
     }
 
-    /// From where on [`Dirs::snapshots_within`] knows of every copy: the oldest snapshot. Before it a purge may have taken one away, and
-    /// where the logs go on to another epoch there, nobody can tell whether transactions are missing.
+    /// The zxid of the oldest snapshot, from which on [`Dirs::snapshots_within`] reveals every SNAP sync. A purge may
+    /// have removed the snapshot of an earlier sync, so an epoch change in older logs may hide missing transactions.
     pub fn copies_known_from<D: Disk>(&self, disk: &D) -> Result<Zxid, StoreError> {
         Ok(self.list_snapshots(disk)?.last().map_or(Zxid::ZERO, |oldest| oldest.zxid))
     }
@@ -237,37 +244,38 @@ impl Dirs {
         Ok(names.filter_map(|name| Some(LogName { zxid: zxid(&name)?, name })).collect())
     }
 
-    /// Where the log that starts with `zxid` stands.
+    /// The path of the log that starts with `zxid`.
     pub fn log_path(&self, zxid: Zxid) -> PathBuf {
         self.logs.join(format!("{LOG_PREFIX}.{:x}", zxid.0))
     }
 
-    /// Where the snapshot of `zxid` stands.
+    /// The path of the snapshot of `zxid`.
     pub fn snapshot_path(&self, zxid: Zxid, compression: Compression) -> PathBuf {
         self.snapshots.join(format!("{SNAPSHOT_PREFIX}.{:x}{}", zxid.0, compression.suffix()))
     }
 
-    /// Where it stands until it is whole.
+    /// The temporary path of a snapshot until it is complete.
     pub(crate) fn unfinished_snapshot_path(&self, zxid: Zxid, compression: Compression) -> PathBuf {
         self.snapshots.join(format!("{UNFINISHED}{SNAPSHOT_PREFIX}.{:x}{}.tmp", zxid.0, compression.suffix()))
     }
 
-    /// The marker that allows an empty folder to become a new database: where zkServer-initialize.sh leaves it, beside the
-    /// snapshots. Where the logs have a folder of their own, the original never finds it there: it looks beside the logs,
-    /// which is the second place, if it is another one (`org.apache.zookeeper.server.persistence.FileTxnSnapLog`).
+    /// The possible paths of the `initialize` marker, which allows an empty directory to become a new database.
+    /// `zkServer-initialize.sh` creates the marker in `dataDir`, but Apache ZooKeeper looks for it in `dataLogDir`
+    /// (`org.apache.zookeeper.server.persistence.FileTxnSnapLog`). Both locations are accepted.
     pub fn initialize_paths(&self) -> impl Iterator<Item = PathBuf> {
-        let beside = |folder: &Path| folder.parent().unwrap_or(folder).join(INITIALIZE);
+        let beside = |directory: &Path| directory.parent().unwrap_or(directory).join(INITIALIZE);
         let (first, second) = (beside(&self.snapshots), beside(&self.logs));
         let other = (second != first).then_some(second);
         std::iter::once(first).chain(other)
     }
 
-    /// Whether there is such a marker.
+    /// Whether the `initialize` marker exists.
     pub fn may_initialize<D: Disk>(&self, disk: &D) -> bool {
         self.initialize_paths().any(|path| disk.is_file(&path))
     }
 
-    /// The newest snapshot and when it was last written, in seconds since the Unix epoch; for who only shows it.
+    /// The zxid of the newest snapshot and its modification time in seconds since the Unix epoch. For display only:
+    /// errors give `None`.
     pub fn newest_snapshot(&self) -> Option<(Zxid, i64)> {
         let newest = self.list_snapshots(&RealDisk).ok()?.into_iter().next()?;
         let written = std::fs::metadata(self.snapshots.join(&newest.name)).and_then(|data| data.modified()).ok()?;
@@ -275,7 +283,7 @@ impl Dirs {
         Some((newest.zxid, seconds))
     }
 
-    /// Whether there is room to go on after a full disk.
+    /// Whether both directories have enough space to restart after a full disk.
     pub fn have_space<D: Disk>(&self, disk: &D) -> bool {
         [&self.snapshots, &self.logs]
             .into_iter()
@@ -285,7 +293,9 @@ impl Dirs {
 
     /// Whether a file of this size fits into each directory.
     pub(crate) fn can_write<D: Disk>(&self, disk: &D, bytes: u64) -> bool {
-        [&self.snapshots, &self.logs].into_iter().all(|dir| !fill(disk, dir, bytes).is_err_and(|error| is_full(&error)))
+        [&self.snapshots, &self.logs]
+            .into_iter()
+            .all(|dir| !probe_space(disk, dir, bytes).is_err_and(|error| is_full(&error)))
     }
 
     /// Makes the paths of the directories durable. A script may have created them without an fsync, and a power cut
@@ -310,14 +320,14 @@ impl Dirs {
         for dir in [&self.snapshots, &self.logs].into_iter().filter_map(|dir| std::path::absolute(dir).ok()) {
             let links = dir.ancestors().filter(|path| path.is_symlink()).filter_map(Path::parent);
             let real = dir.canonicalize().ok().and_then(|real| Some(real.parent()?.to_owned()));
-            for start in links.filter_map(|holder| holder.canonicalize().ok()).chain(real) {
+            for start in links.filter_map(|parent| parent.canonicalize().ok()).chain(real) {
                 parents.extend(start.ancestors().take_while(|path| device(path) == device(&start)).map(Path::to_owned));
             }
         }
         parents
     }
 
-    /// How much the files take, with those that a copy has replaced.
+    /// The disk usage of the logs and snapshots, including superseded ones.
     pub fn sizes<D: Disk>(&self, disk: &D) -> Result<Sizes, StoreError> {
         let mut sizes = Sizes::default();
         for log in self.list_log_files(disk)? {
@@ -334,16 +344,16 @@ impl Dirs {
     }
 }
 
-/// Bytes of all files below a folder, as the original shows them (`ZooKeeperServer.getDirSize`).
-pub fn size_below(folder: &Path) -> u64 {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    // What was removed meanwhile is nothing.
+/// The total size of all files below a directory, as Apache ZooKeeper reports it (`ZooKeeperServer.getDirSize`).
+pub fn size_below(directory: &Path) -> u64 {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    // Skip files that were removed after the listing.
     let files = entries.filter_map(|entry| Some((entry.path(), entry.metadata().ok()?)));
     files.map(|(path, file)| if file.is_dir() { size_below(&path) } else { file.len() }).sum()
 }
 
-/// Writes a test file: free bytes tell nothing of quotas, nor of how many files there may be.
-fn fill<D: Disk>(disk: &D, dir: &Path, size: u64) -> io::Result<()> {
+/// Writes and removes a test file. The free space that a file system reports reflects neither quotas nor inode limits.
+fn probe_space<D: Disk>(disk: &D, dir: &Path, size: u64) -> io::Result<()> {
     let path = dir.join(SPACE_TEST);
     let file = disk.create(&path)?;
     let bytes = vec![0; 1 << 20];
@@ -361,7 +371,7 @@ pub(crate) fn length<D: Disk>(disk: &D, path: &Path) -> Result<u64, StoreError> 
     }
 }
 
-/// Creates `dir` with its parents, each name durable.
+/// Creates `dir` and its missing parents, and fsyncs each new directory entry.
 fn create_durably<D: Disk>(disk: &D, dir: &Path) -> Result<(), StoreError> {
     let parent = match dir.parent() {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
@@ -378,7 +388,8 @@ fn create_durably<D: Disk>(disk: &D, dir: &Path) -> Result<(), StoreError> {
     disk.sync_dir(parent).map_err(refused(parent, "cannot be created"))
 }
 
-/// A folder that cannot be used. To a service nearly everything is read-only (`ProtectSystem=strict`), whoever owns it.
+/// Builds the error for an unusable directory. Under systemd's `ProtectSystem=strict` nearly every path is read-only
+/// regardless of its owner, so that case gets its own advice.
 fn refused(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> StoreError {
     let path = path.to_owned();
     move |error| {
@@ -402,7 +413,8 @@ fn is_temporary(name: &str) -> bool {
     name.ends_with(".tmp")
 }
 
-/// The zxid of a file name. Part 1 counts, further parts are not looked at (`org.apache.zookeeper.server.persistence.Util`).
+/// The zxid that follows the first dot of a file name. Any further extension is ignored
+/// (`org.apache.zookeeper.server.persistence.Util`).
 fn zxid_of(name: &str, prefix: &str) -> Option<Zxid> {
     let mut parts = name.split('.');
     if parts.next() != Some(prefix) {
@@ -418,7 +430,7 @@ mod tests {
     use crate::disk::fs::sim_disk::{Faults, SimDisk};
 
     #[test]
-    fn names_tell_zxid_and_compression() {
+    fn the_zxid_is_parsed_from_the_file_name() {
         assert_eq!(zxid_of("log.1d99", "log"), Some(Zxid(0x1d99)));
         assert_eq!(zxid_of("snapshot.400000007.gz", "snapshot"), Some(Zxid(0x4_0000_0007)));
         for bad in ["log", "log.", "log.zzz", "log.-1", "snapshot.1", "log.ffffffffffffffff", "xlog.1", "log1"] {
@@ -427,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn listings_are_sorted_by_number_and_skip_strangers() {
+    fn listings_are_sorted_by_zxid_and_skip_unrelated_files() {
         let disk = SimDisk::new(1);
         let dirs = Dirs::new(Path::new("/data"), None);
         dirs.open(&disk, true).unwrap();
@@ -445,8 +457,8 @@ mod tests {
 
     #[test]
     fn a_listing_has_no_gap_while_logs_are_made() {
-        let folder = tempfile::tempdir().unwrap();
-        let dirs = Dirs::new(folder.path(), None);
+        let directory = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(directory.path(), None);
         dirs.open(&RealDisk, true).unwrap();
         std::thread::scope(|scope| {
             let server = scope.spawn(|| {
@@ -463,13 +475,13 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_a_folder_is_that_of_everything_in_it() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::create_dir(folder.path().join("kept")).unwrap();
+    fn the_size_of_a_directory_is_that_of_everything_in_it() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join("kept")).unwrap();
         for name in ["log.1", "snapshot.0", "currentEpoch", "kept/log.0"] {
-            std::fs::write(folder.path().join(name), "12").unwrap();
+            std::fs::write(directory.path().join(name), "12").unwrap();
         }
-        assert_eq!((size_below(folder.path()), size_below(Path::new("/nowhere"))), (8, 0));
+        assert_eq!((size_below(directory.path()), size_below(Path::new("/nowhere"))), (8, 0));
     }
 
     #[test]
@@ -488,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_folder_is_refused_without_autocreate() {
+    fn a_missing_directory_is_refused_without_autocreate() {
         let disk = SimDisk::new(1);
         let dirs = Dirs::new(Path::new("/data"), None);
         assert_eq!(dirs.open(&disk, false).unwrap_err().exit_code(), 3);
@@ -497,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn free_bytes_over_a_quota_are_no_space() {
+    fn an_exceeded_quota_counts_as_no_space() {
         let disk = SimDisk::new(1);
         let dirs = Dirs::new(Path::new("/data"), None);
         dirs.open(&disk, true).unwrap();
@@ -507,23 +519,23 @@ mod tests {
         }
     }
 
-    /// Of a service: the operator looked for wrong permissions, and there were none.
+    /// Under systemd the file permissions may be correct, so the message must not blame them.
     #[test]
-    fn a_read_only_file_system_is_no_question_of_permissions() {
+    fn a_read_only_file_system_is_not_reported_as_a_permission_problem() {
         let why = |code| refused(Path::new("/data"), "is not writable")(io::Error::from_raw_os_error(code)).to_string();
         assert!(why(libc::EROFS).contains("ReadWritePaths="), "{}", why(libc::EROFS));
         assert!(why(libc::EACCES).contains("is not writable"), "{}", why(libc::EACCES));
     }
 
-    /// Its disk was mounted late, and the server began anew behind the last snapshot.
+    /// If the log disk is mounted late, the server must not start from its last snapshot alone.
     #[test]
-    fn a_log_folder_that_is_missing_beside_data_is_noticed() {
+    fn a_log_directory_that_is_missing_beside_data_is_noticed() {
         let disk = SimDisk::new(1);
         let dirs = Dirs::new(Path::new("/data"), Some(Path::new("/datalog")));
         assert!(dirs.lost_logs(&disk).unwrap().is_none(), "there is nothing yet");
         Dirs::new(Path::new("/data"), None).open(&disk, true).unwrap();
         assert!(dirs.lost_logs(&disk).unwrap().is_none(), "nothing was ever written");
-        // The only one until the first 50,000 transactions are there.
+        // By default this is the only snapshot until at least 50,000 transactions have been logged.
         disk.create(&dirs.snapshots.join("snapshot.0")).unwrap();
         assert!(dirs.lost_logs(&disk).unwrap().unwrap().to_string().contains("after snapshot.0"));
         create_durably(&disk, &dirs.logs).unwrap();
@@ -531,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn swapped_folders_are_refused() {
+    fn swapped_directories_are_refused() {
         let disk = SimDisk::new(1);
         let dirs = Dirs::new(Path::new("/data"), Some(Path::new("/datalog")));
         dirs.open(&disk, true).unwrap();

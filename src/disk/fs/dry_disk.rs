@@ -1,5 +1,5 @@
 //! A [`Disk`] for dry runs: it reads the real files and keeps every change in memory. A change still fails where the
-//! real one would for lack of permission. No rule of the store lives here.
+//! real one would for lack of permission.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -24,7 +24,7 @@ struct Changes {
     /// `None` hides a real file.
     files: BTreeMap<PathBuf, Option<DryFile>>,
     new_dirs: BTreeSet<PathBuf>,
-    /// The real names in directories that are frozen.
+    /// The listing of each frozen directory at the time of [`DryDisk::freeze`].
     listings: BTreeMap<PathBuf, Vec<String>>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct DryFile(Arc<Mutex<Content>>);
 #[derive(Debug, Default)]
 struct Content {
     real: Option<File>,
-    /// From here on, the real file counts as zeros.
+    /// From this offset on, the real file reads as zeros.
     real_end: u64,
     len: u64,
     /// The pages that were written, by number.
@@ -46,8 +46,8 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl DryDisk {
-    /// Hides what a running server writes from now on, so that its directories look as after a crash. The markers are
-    /// taken first, because they must not be ahead of the log.
+    /// Hides later writes of a running server, so that its directories look as they would after a crash. The marker
+    /// files are copied first, because they must not be ahead of the log.
     pub(crate) fn freeze(&self, dirs: &Dirs) -> io::Result<()> {
         for dir in [&dirs.snapshots, &dirs.logs] {
             for name in RealDisk.list(dir)?.iter().filter(|name| !name.contains('.')) {
@@ -175,7 +175,7 @@ impl Disk for DryDisk {
     }
 
     fn check_writable(&self, dir: &Path) -> io::Result<()> {
-        // With the dot, a file in the place of the directory fails too.
+        // The appended `.` makes the check fail if `dir` is a regular file.
         if locked(&self.0).new_dirs.contains(dir) { Ok(()) } else { RealDisk.check_writable(&dir.join(".")) }
     }
 
@@ -189,7 +189,7 @@ impl Disk for DryDisk {
 }
 
 impl Content {
-    /// Fills `buffer` with what lies under the written pages.
+    /// Fills `buffer` from the real file, ignoring the pages that were written in memory.
     fn read_real(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let wanted = self.real_end.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let count = self.real.as_ref().map_or(Ok(0), |real| real.read_full_at(&mut buffer[..wanted], offset))?;

@@ -1,5 +1,5 @@
-//! What can go wrong with the files, in words for the operator who has to put it right: what, where, what now.
-//! At start the server refuses with it; while it runs, an error of the log ends the process.
+//! The errors of all disk operations. Each message names the file, the problem and the remedy. At startup such an error
+//! prevents the start; in a running server, an error of the transaction log ends the process.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,74 +11,75 @@ use crate::wire::proto::Zxid;
 /// The configuration key with which an operator accepts the loss of damaged transactions.
 pub const ACCEPT_DAMAGE: &str = "txnLog.acceptDamage";
 
-/// How a member is repaired. It must not accept a loss by itself, because it could make the others lose the same data.
+/// The advice for a member with damaged data. A member must not accept a loss by itself, because as leader it would
+/// make the other members lose the same data.
 pub const MEMBER_REMEDY: &str = "A member of an ensemble replaces its data with the leader's when it starts (with selfHealing.enabled=false, run \
      `oxkeeper recover --rejoin` first)";
 
-/// An error of the store.
+/// A failure to read, write or recover the data files.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// A system call failed.
     #[error("{}: cannot {doing}: {source}", path.display())]
     Io {
-        /// File or folder.
+        /// The affected file or directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed, as a verb phrase.
         doing: &'static str,
-        /// The system's word.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// No room is left.
+    /// The disk is full, or a quota is exceeded.
     #[error("{}: the disk is full: cannot {doing} ({source}). No acknowledged write is lost; free some space and start \
          the server again", path.display())]
     DiskFull {
-        /// File or folder.
+        /// The affected file or directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed, as a verb phrase.
         doing: &'static str,
-        /// The system's word.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// A log cannot be used as it is.
+    /// A log or snapshot is damaged.
     #[error("{}: offset {offset}: {what}. {remedy}", path.display())]
     Damaged {
-        /// File.
+        /// The damaged file.
         path: PathBuf,
-        /// Where in the file.
+        /// The byte offset of the damage.
         offset: u64,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
-        /// What the operator can do.
+        /// The advice for the operator.
         remedy: String,
     },
     /// Transactions are missing between the snapshot and the logs, or between two logs.
     #[error("{}: offset {offset}: transaction {found} follows {after}: the transactions in between are missing. {remedy}", path.display())]
     Hole {
-        /// File that starts too late.
+        /// The log that contains the first transaction after the gap.
         path: PathBuf,
-        /// Where in the file.
+        /// The byte offset of that transaction.
         offset: u64,
-        /// The last transaction before the hole.
+        /// The last transaction before the gap.
         after: Zxid,
-        /// The first behind it.
+        /// The first transaction after the gap.
         found: Zxid,
-        /// What the operator can do.
+        /// The advice for the operator.
         remedy: String,
     },
-    /// A data folder is missing, not writable, locked, or swapped with the other.
+    /// A data directory is missing, not writable or locked, or `dataDir` and `dataLogDir` are swapped.
     #[error("{}: {why}", path.display())]
     Folder {
-        /// Folder.
+        /// The affected directory.
         path: PathBuf,
-        /// What is wrong, and what to do.
+        /// The problem and its remedy.
         why: String,
     },
-    /// A server of Apache's uses a data folder.
+    /// A running Apache ZooKeeper server uses a data directory.
     #[error("{}: {why}", path.display())]
     Held {
-        /// Folder.
+        /// The affected directory.
         path: PathBuf,
-        /// Who, and what to do.
+        /// The process that uses the directory, and the remedy.
         why: String,
     },
     /// There are snapshots, and none can be read.
@@ -88,9 +89,9 @@ pub enum StoreError {
         dir.display()
     )]
     NoValidSnapshot {
-        /// Folder.
+        /// The snapshot directory.
         dir: PathBuf,
-        /// Each file, and why it was not taken.
+        /// Each snapshot that was tried, with the reason for rejecting it.
         tried: String,
     },
     /// There are log records and no snapshot at all.
@@ -101,7 +102,7 @@ pub enum StoreError {
         dir.display()
     )]
     LogWithoutSnapshot {
-        /// Folder.
+        /// The log directory.
         dir: PathBuf,
         /// First transaction found.
         first: Zxid,
@@ -109,27 +110,27 @@ pub enum StoreError {
     /// An epoch file contradicts the data or the other epoch file.
     #[error("{}: {why}", path.display())]
     Epoch {
-        /// File.
+        /// The epoch file.
         path: PathBuf,
-        /// What is wrong, and what to do.
+        /// The problem and its remedy.
         why: String,
     },
-    /// The log was asked to go on after a failed write or sync.
+    /// A commit was attempted after a write or fsync of the log had failed.
     #[error("{}: the log is closed after an earlier error: {cause}", path.display())]
     Poisoned {
-        /// Folder of the logs.
+        /// The log directory.
         path: PathBuf,
         /// The earlier error.
         cause: String,
     },
-    /// The data cannot be cut back to a transaction.
+    /// The data cannot be truncated to the requested zxid.
     #[error("{}: cannot truncate the log after {zxid}: {why}", dir.display())]
     CannotTruncate {
-        /// Folder of the logs.
+        /// The log directory.
         dir: PathBuf,
         /// The last transaction to keep.
         zxid: Zxid,
-        /// Why not.
+        /// The reason why truncation is impossible.
         why: String,
     },
 }
@@ -147,7 +148,7 @@ impl StoreError {
         }
     }
 
-    /// A record whose checksum is right, but whose body is no transaction that is known.
+    /// The error for a record whose checksum is valid, but whose body is not a known transaction.
     pub fn undecodable(path: PathBuf, offset: u64, zxid: Zxid, why: DecodeError) -> StoreError {
         let what = format!("the checksum of transaction {zxid} is valid, but its body cannot be read: {why}");
         let remedy = "If a newer version wrote it, start that version; otherwise restore a backup".into();
@@ -174,11 +175,11 @@ impl StoreError {
         message.get(..advice).unwrap_or(&message).trim_end_matches([' ', '.', ';']).to_owned()
     }
 
-    /// The exit code with which the original ends when it meets this at start.
+    /// The exit code for this error at startup. It follows Apache ZooKeeper's exit codes.
     pub fn exit_code(&self) -> i32 {
         match self {
             StoreError::Folder { .. } => 3,
-            // As for a wrong configuration: it does not mend itself.
+            // The code of a configuration error, because a restart would not help.
             StoreError::Held { .. } => 2,
             _ => 1,
         }

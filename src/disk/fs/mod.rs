@@ -1,9 +1,9 @@
-//! What the store asks of a file system, as a trait: the server runs on [`RealDisk`](real_disk::RealDisk), the crash tests
-//! and the simulator on [`SimDisk`](sim_disk::SimDisk), with the same code above. No format is known here.
+//! File system access behind the [`Disk`] trait. The server runs on [`RealDisk`](real_disk::RealDisk), and the crash
+//! tests and the simulator run the same code on [`SimDisk`](sim_disk::SimDisk). Must not depend on any file format.
 //!
-//! Nothing is durable before it was asked for: [`DiskFile::sync_data`] makes the bytes of a file durable, never its name;
-//! [`Disk::sync_dir`] makes names durable. After a failed sync the bytes it was to save may be gone, and a later sync of
-//! the same file says nothing about them.
+//! Durability is explicit: [`DiskFile::sync_data`] makes the content of a file durable, and [`Disk::sync_dir`] its
+//! directory entry. After a failed fsync the unsynced data may be lost, even if a later fsync of the same file
+//! succeeds.
 
 pub(super) mod directory_lock;
 pub(super) mod dirs;
@@ -18,7 +18,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What durable writes begin and end at.
+/// The alignment of direct I/O, in bytes.
 pub(crate) const PAGE: usize = 4096;
 
 /// A file system.
@@ -26,37 +26,37 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// An open file.
     type File: DiskFile;
 
-    /// Creates a file to read and write, or empties the one of that name.
+    /// Creates a file for reading and writing, or truncates an existing one.
     fn create(&self, path: &Path) -> io::Result<Self::File>;
-    /// Creates a file for whoever may read and write `like`, which is there.
+    /// Creates a file with the owner, group and permissions of the existing file `like`, as far as this user may set
+    /// them.
     fn create_like(&self, path: &Path, like: &Path) -> io::Result<Self::File>;
     /// Opens a file to read.
     fn open(&self, path: &Path) -> io::Result<Self::File>;
-    /// Opens a file to read what the device holds, without using or changing the page cache. Reads begin and end at
-    /// pages of 4096 bytes, in the file and in memory.
+    /// Opens a file for reads that bypass the page cache. Offsets, lengths and buffers must be aligned to 4096 bytes.
     fn open_uncached(&self, _path: &Path) -> io::Result<Self::File> {
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// Opens a file that is there to read and write. Sync errors are reported to each opening of a file by itself.
+    /// Opens an existing file for reading and writing. Each open handle receives fsync errors independently.
     fn open_write(&self, path: &Path) -> io::Result<Self::File>;
-    /// Opens a file that is there so that writes are durable when they return. They begin and end at pages of 4096 bytes, in the file
-    /// and in memory. Fails where the file system is not known to keep that promise.
+    /// Opens an existing file for writes that are durable when they return. Offsets, lengths and buffers must be
+    /// aligned to 4096 bytes. Fails unless the file system is known to give that guarantee.
     fn open_durable(&self, path: &Path) -> io::Result<Self::File>;
-    /// Gives a file another name, replacing whoever had it. Durable after [`Disk::sync_dir`].
+    /// Renames a file, replacing any file at `to`. Durable after [`Disk::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file. Durable after [`Disk::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Names of the files of a directory, in no order.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// True for a directory that is there.
+    /// Whether the path exists and is a directory.
     fn is_dir(&self, dir: &Path) -> bool;
-    /// True for a file that is there.
+    /// Whether the path exists and is a regular file.
     fn is_file(&self, path: &Path) -> bool;
-    /// Creates one directory in a parent that is there.
+    /// Creates a directory. Its parent must exist.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Fails when no files can be made in the directory.
+    /// Fails if this user cannot create files in the directory.
     fn check_writable(&self, dir: &Path) -> io::Result<()>;
-    /// Makes the names of a directory durable: creations, renames and removals.
+    /// Makes the entries of a directory durable: creations, renames and removals.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Bytes that can still be written.
     fn free_space(&self, dir: &Path) -> io::Result<u64>;
@@ -66,23 +66,25 @@ pub trait Disk: Clone + Send + Sync + 'static {
 pub trait DiskFile: Send + Sync + 'static {
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Reads at `offset`; fewer bytes than asked for may come, none at the end.
+    /// Reads at `offset` and returns the number of bytes read. The read may be short, and returns 0 at the end of the
+    /// file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Writes at `offset`; fewer bytes than given may be taken.
+    /// Writes at `offset` and returns the number of bytes written. The write may be short.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
-    /// Cuts the file, or extends it by zeros.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
     /// Makes content and length durable.
     fn sync_data(&self) -> io::Result<()>;
-    /// The first position from `offset` on that may hold anything but zeros, or `None` up to the end.
+    /// The first position at or after `offset` that may hold a nonzero byte, as with `SEEK_DATA`. `None` if only zeros
+    /// follow.
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
 
-    /// True for a file without bytes.
+    /// Whether the length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Writes all of `bytes`, however many steps it takes.
+    /// Writes all of `bytes`, continuing after short or interrupted writes.
     fn write_all_at(&self, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
         while !bytes.is_empty() {
             match self.write_at(bytes, offset) {
@@ -98,7 +100,7 @@ pub trait DiskFile: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Fills `buffer` from `offset` on as far as the file reaches, and says how far that was.
+    /// Reads at `offset` until `buffer` is full or the file ends. Returns the number of bytes read.
     fn read_full_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
@@ -113,7 +115,7 @@ pub trait DiskFile: Send + Sync + 'static {
     }
 }
 
-/// A file as a stream from its beginning.
+/// Reads a [`DiskFile`] sequentially through [`io::Read`].
 pub struct FileStream<F> {
     file: Arc<F>,
     offset: u64,
@@ -137,7 +139,7 @@ impl<F: DiskFile> io::Read for FileStream<F> {
 /// Bytes that are copied at a time.
 const PIECE: usize = 1 << 20;
 
-/// Copies what a file holds from `offset` on to another one, without the zeros where a file system need not keep any.
+/// Copies the bytes of `from` that begin at `offset` to position `start` of `to`. Skips the holes of a sparse file.
 pub fn copy_data<F: DiskFile>(from: &F, offset: u64, to: &F, start: u64) -> io::Result<()> {
     let (mut at, mut buffer) = (offset, vec![0; PIECE]);
     while let Some(data) = from.next_data(at)? {
@@ -151,7 +153,7 @@ pub fn copy_data<F: DiskFile>(from: &F, offset: u64, to: &F, start: u64) -> io::
     to.set_len(from.len()?.saturating_sub(offset) + start)
 }
 
-/// A whole file that is known to be small.
+/// Reads a small file into memory, up to `max` bytes.
 pub fn read_small<D: Disk>(disk: &D, path: &Path, max: usize) -> io::Result<Vec<u8>> {
     let file = disk.open(path)?;
     let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(max).min(max)];
@@ -160,13 +162,13 @@ pub fn read_small<D: Disk>(disk: &D, path: &Path, max: usize) -> io::Result<Vec<
     Ok(bytes)
 }
 
-/// Writes a small file so that a crash leaves the old one or the new one: temporary name, sync, rename, sync of the
+/// Replaces a small file atomically and durably: writes and fsyncs a temporary file, renames it, and fsyncs the
 /// directory.
 pub fn replace_small<D: Disk>(disk: &D, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(disk, path, bytes, |temporary| disk.create(temporary))
 }
 
-/// The same, for whoever may read and write `like`: a file with passwords, or a copy of one.
+/// Like [`replace_small`], with the owner and permissions of `like`. For files that may contain passwords.
 pub fn replace_small_like<D: Disk>(disk: &D, path: &Path, bytes: &[u8], like: &Path) -> io::Result<()> {
     replace(disk, path, bytes, |temporary| disk.create_like(temporary, like))
 }
@@ -187,8 +189,8 @@ fn replace<D: Disk>(
     disk.sync_dir(&folder_of(path))
 }
 
-/// The folder that a file or folder is in. `Path::parent` gives an empty one for a bare name, which cannot be opened, and for `.`, which
-/// is in another one.
+/// The directory that contains `path`. `Path::parent` is not enough: for a bare name and for `.` it returns an empty
+/// path, which cannot be opened.
 pub fn folder_of(path: &Path) -> PathBuf {
     match path.parent() {
         _ if path.file_name().is_none() => path.join(".."),
@@ -197,7 +199,7 @@ pub fn folder_of(path: &Path) -> PathBuf {
     }
 }
 
-/// True for the errors that mean "no room", as opposed to a broken disk.
+/// Whether the error means that the disk is full or a quota is exceeded, as opposed to a disk failure.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
@@ -207,8 +209,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bare_name_is_in_a_folder_that_can_be_opened() {
-        for (path, folder) in [
+    fn a_bare_name_is_in_a_directory_that_can_be_opened() {
+        for (path, directory) in [
             ("snapshot.1", "."),
             ("./snapshot.1", "."),
             ("data/version-2", "data"),
@@ -216,7 +218,7 @@ mod tests {
             (".", "./.."),
             ("data/..", "data/../.."),
         ] {
-            assert_eq!(folder_of(Path::new(path)), Path::new(folder), "{path}");
+            assert_eq!(folder_of(Path::new(path)), Path::new(directory), "{path}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Who else writes to data folders: processes of this machine, as far as this user may look at them. Apache's server takes
-//! no lock; its command line, its configuration and its open files tell which folders are its own.
+//! Scans `/proc` for other processes that use the data directories, as far as this user may inspect them. Apache
+//! ZooKeeper takes no lock, so its directories are identified from its command line, configuration and open files.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -9,35 +9,38 @@ use std::path::{Path, PathBuf};
 use super::dirs::Dirs;
 use crate::config::Properties;
 
-/// Longer command lines and configurations are not read.
+/// The most bytes that are read of a command line or configuration file.
 const TEXT_MAX: u64 = 1 << 20;
 
-/// A running server of Apache's whose configuration names one of the folders.
+/// Describes a running Apache ZooKeeper server that is configured for one of the directories, if there is one.
 pub fn apache_server(dirs: &Dirs) -> Option<String> {
-    let held = Held::new(dirs);
-    // The init process of a container, or sudo, has the whole command of this one in its own.
+    let matcher = DirectoryMatcher::new(dirs);
+    // Skip the ancestors: the command line of sudo or of a container's init process contains that of this process.
     let own: Vec<_> = lineage(std::process::id()).collect();
     processes().filter(|pid| !own.contains(pid)).find_map(|pid| {
-        let config = held.configured_for(pid)?;
+        let config = matcher.configured_for(pid)?;
         Some(format!("process {pid} runs Apache's server with {config}, which names it"))
     })
 }
 
-/// A process that has a file of the folders open to write. Reading alone is what tools do, too.
+/// Describes a process that has a file in the directories open for writing, if there is one. Readers, such as tools,
+/// are ignored.
 pub fn writer(dirs: &Dirs) -> Option<String> {
-    let held = Held::new(dirs);
-    processes().find_map(|pid| Some(format!("process {pid} has {} open", held.open_file(pid)?.display())))
+    let matcher = DirectoryMatcher::new(dirs);
+    processes().find_map(|pid| Some(format!("process {pid} has {} open", matcher.open_file(pid)?.display())))
 }
 
-/// Whether a process runs a server, Apache's or this one.
+/// Whether a process runs Apache ZooKeeper or Oxkeeper.
 pub fn is_server(pid: u32) -> bool {
-    command_line(pid).is_some_and(|words| words.iter().any(|word| is_server_class(word) || word.contains("oxkeeper")))
+    command_line(pid).is_some_and(|arguments| {
+        arguments.iter().any(|argument| is_server_class(argument) || argument.contains("oxkeeper"))
+    })
 }
 
 /// The id and the command line of the Apache ZooKeeper server that is configured for these directories.
 pub(crate) fn apache_process(dirs: &Dirs) -> Option<(u32, Vec<String>)> {
-    let (held, own) = (Held::new(dirs), lineage(std::process::id()).collect::<Vec<_>>());
-    command_lines().find(|(pid, _)| !own.contains(pid) && held.configured_for(*pid).is_some())
+    let (matcher, own) = (DirectoryMatcher::new(dirs), lineage(std::process::id()).collect::<Vec<_>>());
+    command_lines().find(|(pid, _)| !own.contains(pid) && matcher.configured_for(*pid).is_some())
 }
 
 /// The id and the command line of every other process.
@@ -45,7 +48,7 @@ pub(crate) fn command_lines() -> impl Iterator<Item = (u32, Vec<String>)> {
     processes().filter_map(|pid| Some((pid, command_line(pid)?)))
 }
 
-/// The process that listens on a TCP port, if this user may look at it.
+/// The process that listens on a TCP port, if this user may inspect it.
 pub(crate) fn listener(port: u16) -> Option<u32> {
     const LISTEN: &str = "0A";
     let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default());
@@ -61,7 +64,7 @@ pub(crate) fn listener(port: u16) -> Option<u32> {
     })
 }
 
-/// All but this one.
+/// The ids of all processes except this one.
 fn processes() -> impl Iterator<Item = u32> {
     let names = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.file_name());
     names.filter_map(|name| name.to_str()?.parse().ok()).filter(|pid| *pid != std::process::id())
@@ -77,25 +80,26 @@ fn lineage(pid: u32) -> impl Iterator<Item = u32> {
     std::iter::successors(Some(pid), parent)
 }
 
-/// A file or folder, whatever it is called where a process lives: in a container, the same path is another folder.
+/// The device and inode of a file or directory. Paths cannot be compared, because in a container the same path may name
+/// another directory.
 fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
 }
 
-struct Held<'a> {
-    folders: [&'a Path; 2],
+struct DirectoryMatcher<'a> {
+    directories: [&'a Path; 2],
 }
 
-impl<'a> Held<'a> {
+impl<'a> DirectoryMatcher<'a> {
     fn new(dirs: &'a Dirs) -> Self {
-        Held { folders: [&dirs.snapshots, &dirs.logs] }
+        DirectoryMatcher { directories: [&dirs.snapshots, &dirs.logs] }
     }
 
     fn open_file(&self, pid: u32) -> Option<PathBuf> {
         for entry in fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten() {
             let Ok(target) = fs::read_link(entry.path()) else { continue };
             let (Some(name), true) = (target.file_name(), target.is_absolute()) else { continue };
-            let ours = self.folders.iter().filter_map(|folder| identity(&folder.join(name)));
+            let ours = self.directories.iter().filter_map(|directory| identity(&directory.join(name)));
             if ours.into_iter().any(|file| Some(file) == identity(&entry.path()))
                 && writes(pid, &entry.file_name().to_string_lossy())
             {
@@ -107,23 +111,23 @@ impl<'a> Held<'a> {
 
     fn configured_for(&self, pid: u32) -> Option<String> {
         let command = command_line(pid)?;
-        let class = command.iter().position(|word| is_server_class(word))?;
+        let class = command.iter().position(|argument| is_server_class(argument))?;
         let arguments = &command[class + 1..];
-        // As the process sees it.
-        let seen = |path: &str| match path.strip_prefix('/') {
+        // Resolves a path against the root and the working directory of that process.
+        let resolve = |path: &str| match path.strip_prefix('/') {
             Some(path) => Path::new(&format!("/proc/{pid}/root")).join(path),
             None => Path::new(&format!("/proc/{pid}/cwd")).join(path),
         };
         let names = |dir: &str| {
-            let named = identity(&seen(dir).join("version-2"));
-            named.is_some() && self.folders.iter().any(|folder| identity(folder) == named)
+            let named = identity(&resolve(dir).join("version-2"));
+            named.is_some() && self.directories.iter().any(|directory| identity(directory) == named)
         };
-        // `port dataDir` is the short form.
+        // `ZooKeeperServerMain` also accepts `port dataDir` instead of a configuration file.
         if let Some(dir) = arguments.get(1).filter(|dir| names(dir)) {
             return Some(format!("the data directory {dir}"));
         }
         let file = arguments.first()?;
-        let config = Properties::parse(&small_file(&seen(file))?).ok()?;
+        let config = Properties::parse(&small_file(&resolve(file))?).ok()?;
         let mut dirs = ["dataDir", "dataLogDir"].into_iter().filter_map(|key| config.get(key));
         dirs.any(|dir| names(&dir.value)).then(|| file.clone())
     }
@@ -133,17 +137,19 @@ fn writes(pid: u32, descriptor: &str) -> bool {
     let info = small_file(Path::new(&format!("/proc/{pid}/fdinfo/{descriptor}"))).unwrap_or_default();
     let info = String::from_utf8_lossy(&info);
     let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
-    // Octal; the lowest two bits are the way of access, 0 for reading. Unknown counts as writing.
+    // The flags are octal. The lowest two bits are the access mode, 0 for read-only. Unreadable flags count as writing.
     flags.and_then(|flags| u32::from_str_radix(flags.trim(), 8).ok()).is_none_or(|flags| flags & 3 != 0)
 }
 
-fn is_server_class(word: &str) -> bool {
-    matches!(word.rsplit('.').next(), Some("QuorumPeerMain" | "ZooKeeperServerMain"))
+fn is_server_class(argument: &str) -> bool {
+    matches!(argument.rsplit('.').next(), Some("QuorumPeerMain" | "ZooKeeperServerMain"))
 }
 
 fn command_line(pid: u32) -> Option<Vec<String>> {
     let text = small_file(Path::new(&format!("/proc/{pid}/cmdline")))?;
-    Some(String::from_utf8_lossy(&text).split('\0').filter(|word| !word.is_empty()).map(str::to_owned).collect())
+    Some(
+        String::from_utf8_lossy(&text).split('\0').filter(|argument| !argument.is_empty()).map(str::to_owned).collect(),
+    )
 }
 
 fn small_file(path: &Path) -> Option<Vec<u8>> {
@@ -159,12 +165,12 @@ mod tests {
     use std::io::BufRead;
     use std::process::{Command, Stdio};
 
-    /// A process that looks like Apache's server, and lives until its input ends.
-    fn pretend(folder: &Path, arguments: &[&str]) -> std::process::Child {
+    /// Starts a process with the command line of an Apache ZooKeeper server. It exits when its stdin closes.
+    fn fake_java_server(directory: &Path, arguments: &[&str]) -> std::process::Child {
         let mut server = Command::new("sh")
             .args(["-c", "echo ready; read -r _", "org.apache.zookeeper.server.quorum.QuorumPeerMain"])
             .args(arguments)
-            .current_dir(folder)
+            .current_dir(directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -173,11 +179,12 @@ mod tests {
         server
     }
 
-    /// `docker run --init IMAGE java … QuorumPeerMain /conf/zoo.cfg` refused itself.
+    /// Under `docker run --init IMAGE … QuorumPeerMain /conf/zoo.cfg`, the server must not mistake its parent for
+    /// another server.
     #[test]
-    fn who_started_this_process_is_known() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut server = pretend(folder.path(), &["zoo.cfg"]);
+    fn the_ancestors_of_a_process_are_listed() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut server = fake_java_server(directory.path(), &["zoo.cfg"]);
         let found: Vec<_> = lineage(server.id()).collect();
         drop(server.stdin.take());
         server.wait().unwrap();
@@ -185,17 +192,17 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_a_server_of_apaches_is_configured_for_is_not_taken() {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("data");
+    fn a_directory_of_a_running_java_server_cannot_be_locked() {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("data");
         fs::create_dir_all(data.join("version-2")).unwrap();
-        fs::create_dir_all(folder.path().join("other/version-2")).unwrap();
+        fs::create_dir_all(directory.path().join("other/version-2")).unwrap();
         let dirs = Dirs::new(&data, None);
-        fs::write(folder.path().join("near.cfg"), "tickTime=2000\ndataDir = ./data\n").unwrap();
-        fs::write(folder.path().join("far.cfg"), format!("dataDir=/x\ndataLogDir={}\n", data.display())).unwrap();
-        fs::write(folder.path().join("other.cfg"), "dataDir=other\n").unwrap();
-        // Where a server was started is no data folder of its own.
-        std::os::unix::fs::symlink(data.join("version-2"), folder.path().join("version-2")).unwrap();
+        fs::write(directory.path().join("near.cfg"), "tickTime=2000\ndataDir = ./data\n").unwrap();
+        fs::write(directory.path().join("far.cfg"), format!("dataDir=/x\ndataLogDir={}\n", data.display())).unwrap();
+        fs::write(directory.path().join("other.cfg"), "dataDir=other\n").unwrap();
+        // The working directory of a server must not count as its data directory.
+        std::os::unix::fs::symlink(data.join("version-2"), directory.path().join("version-2")).unwrap();
         for (arguments, held) in [
             (vec!["near.cfg"], true),
             (vec!["far.cfg"], true),
@@ -205,14 +212,14 @@ mod tests {
             (vec!["data/version-2/zoo.cfg"], false),
             (vec!["missing.cfg"], false),
         ] {
-            let mut server = pretend(folder.path(), &arguments);
+            let mut server = fake_java_server(directory.path(), &arguments);
             let taken = FolderLock::take(&dirs).map_err(|error| error.to_string());
             drop(server.stdin.take());
             server.wait().unwrap();
             let sign = format!("process {} runs Apache's server", server.id());
             match taken {
                 Ok(_) => assert!(!held, "{arguments:?}"),
-                Err(complaint) => assert!(held && complaint.contains(&sign), "{arguments:?}: {complaint}"),
+                Err(error) => assert!(held && error.contains(&sign), "{arguments:?}: {error}"),
             }
         }
         FolderLock::take(&dirs).unwrap();

@@ -1,4 +1,4 @@
-//! The machine's own file system behind [`Disk`]. No rule of the store lives here, only system calls.
+//! The [`Disk`] of a production server: a thin layer over system calls.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -8,7 +8,7 @@ use std::sync::Once;
 
 use super::{Disk, DiskFile};
 
-/// What the kernel calls the file systems whose direct writes were looked at (`statfs(2)`).
+/// The `statfs(2)` types of the file systems whose direct writes are known to be durable.
 #[cfg(target_os = "linux")]
 const EXT4: u64 = 0xEF53;
 #[cfg(target_os = "linux")]
@@ -27,18 +27,19 @@ impl Disk for RealDisk {
 
     fn create_like(&self, path: &Path, like: &Path) -> io::Result<File> {
         let like = fs::metadata(like)?;
-        // One that a crash has left may be open to more, or to nobody.
+        // A file that a crash has left behind may have permissions that are too wide or too narrow.
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
-        // Root may give it to anybody, others to groups of their own. Another group may do what everybody may.
-        let everybody = like.mode() & 0o707;
-        let is_given = fchown(&file, None, Some(like.gid())).is_ok();
-        let mode = if is_given { like.mode() & 0o777 } else { everybody | (everybody & 0o007) << 3 };
+        // Only root may assign any group; other users only their own groups. If the group cannot be set, the file's
+        // actual group gets only the permissions of "other".
+        let without_group = like.mode() & 0o707;
+        let has_group = fchown(&file, None, Some(like.gid())).is_ok();
+        let mode = if has_group { like.mode() & 0o777 } else { without_group | (without_group & 0o007) << 3 };
         let _ = fchown(&file, Some(like.uid()), None);
-        // Where that cannot be, the file stays its owner's alone.
+        // If this fails, the file keeps mode 0600.
         let _ = file.set_permissions(fs::Permissions::from_mode(mode));
         Ok(file)
     }
@@ -61,7 +62,7 @@ impl Disk for RealDisk {
         use rustix::fs::OFlags;
         let flags = OFlags::DIRECT | OFlags::DSYNC;
         let file = OpenOptions::new().write(true).custom_flags(flags.bits() as i32).open(path)?;
-        // Others may take the flags and leave the rest to somebody else.
+        // Other file systems may accept the flags without making the writes durable.
         match rustix::fs::fstatfs(&file)?.f_type as u64 {
             EXT4 | XFS => Ok(file),
             _ => Err(io::ErrorKind::Unsupported.into()),
@@ -85,7 +86,7 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
-            // Names of the store are ASCII; anything else is somebody else's file.
+            // Data files have ASCII names, so a name that is not UTF-8 can be skipped.
             if !entry.file_type()?.is_dir()
                 && let Ok(name) = entry.file_name().into_string()
             {
@@ -113,10 +114,11 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         match File::open(dir)?.sync_all() {
-            // vboxsf and some others sync only files. There is nothing better to be had, and the original never syncs a folder.
+            // vboxsf and some other file systems can fsync only files. There is no alternative, and Apache ZooKeeper
+            // never fsyncs a directory.
             Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
-                static SAID: Once = Once::new();
-                SAID.call_once(|| {
+                static WARNED: Once = Once::new();
+                WARNED.call_once(|| {
                     tracing::warn!(dir = %dir.display(), %error, "this file system cannot fsync directories: a power failure may lose newly created files");
                 });
                 Ok(())
@@ -157,7 +159,7 @@ impl DiskFile for File {
         match rustix::fs::seek(self, rustix::fs::SeekFrom::Data(offset)) {
             Ok(position) => Ok(Some(position)),
             Err(rustix::io::Errno::NXIO) => Ok(None),
-            // A file system that cannot tell holes from data.
+            // The file system does not support `SEEK_DATA`.
             Err(rustix::io::Errno::INVAL | rustix::io::Errno::OPNOTSUPP) => Ok(Some(offset)),
             Err(error) => Err(error.into()),
         }
@@ -173,10 +175,10 @@ impl DiskFile for File {
 mod tests {
     use super::*;
 
-    /// A shared folder of VirtualBox: the server did not start there.
+    /// Like a VirtualBox share, `/proc` cannot fsync a directory. That must not prevent a start.
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_file_system_that_syncs_no_folders_will_do() {
+    fn a_file_system_without_directory_fsync_is_accepted() {
         RealDisk.sync_dir(Path::new("/proc")).unwrap();
     }
 

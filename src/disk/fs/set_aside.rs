@@ -8,28 +8,28 @@ use super::Disk;
 use super::dirs::Dirs;
 use super::error::StoreError;
 
-/// What files are called that another history has replaced.
+/// The name prefix of files that another history has replaced.
 pub const SUPERSEDED: &str = "superseded-";
-/// What files are called that hold what was taken back: nothing but that, and no history by themselves.
+/// The name prefix of files that a TRUNC sync has removed. They hold only the truncated part, not a complete history.
 pub(crate) const CUT: &str = "superseded-cut-";
 
-/// Where a log is kept out of which records were given up. Nobody reads it as a log.
-pub(crate) fn given_up(log: &Path) -> PathBuf {
+/// The path that preserves a log whose records recovery has discarded. No server reads a file of that name.
+pub(crate) fn discarded_log_path(log: &Path) -> PathBuf {
     log.with_file_name(format!("given-up-{}", log.file_name().unwrap_or_default().to_string_lossy()))
 }
 
-/// A file is none of this server's history any more, for good.
+/// Durably renames a file with `prefix`, which removes it from this server's history.
 pub(crate) fn set_aside<D: Disk>(disk: &D, dir: &Path, name: &str, prefix: &str) -> Result<(), StoreError> {
     let path = dir.join(name);
     match disk.rename(&path, &dir.join(format!("{prefix}{name}"))) {
-        // A purge was quicker.
+        // A concurrent purge has removed the file.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         renamed => renamed.map_err(StoreError::io(&path, "rename the file"))?,
     }
     disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
 }
 
-/// What was set aside, and stands there still.
+/// The paths of all `superseded-*` files.
 pub(crate) fn superseded<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>, StoreError> {
     let mut found = Vec::new();
     let both = [&dirs.snapshots, &dirs.logs];
@@ -40,7 +40,7 @@ pub(crate) fn superseded<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>,
     Ok(found)
 }
 
-/// Somebody else's cleaning may have been quicker.
+/// Removes a file. A missing file is not an error, because a concurrent purge may have removed it.
 pub(crate) fn remove<D: Disk>(disk: &D, path: &Path) -> Result<(), StoreError> {
     match disk.remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,6 +1,5 @@
-//! A disk in memory that behaves as badly as real ones may: what was not synced is lost or torn at a power cut, sector
-//! by sector; names that were not synced come and go; syncs fail and take the bytes with them; room runs out; writes
-//! come back short. Everything follows from a seed. The store's crash tests and the simulator run on it.
+//! An in-memory [`Disk`] with seeded faults, for the crash tests and the simulator. A power cut loses unsynced sectors
+//! and directory entries, a failed fsync loses data, the disk fills up, and writes may be short.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,16 +15,16 @@ use super::{Disk, DiskFile, PAGE};
 
 const SECTOR: usize = 512;
 
-/// What may go wrong, as chances between 0 and 1, and the size of the disk.
+/// The fault probabilities, between 0 and 1, and the size limits of the disk.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Faults {
-    /// A sync fails; the bytes it was to save stay readable, and may be gone after the next power cut.
+    /// The probability that an fsync fails. The unsynced data stays readable, but may be lost at the next power cut.
     pub sync_error: f64,
-    /// A write takes only a part of the bytes.
+    /// The probability of a short write.
     pub short_write: f64,
-    /// Bytes the disk has.
+    /// The size of the disk in bytes.
     pub capacity: u64,
-    /// Bytes that may be used of them; the free ones do not tell.
+    /// A limit on the bytes in use that [`Disk::free_space`] does not reveal.
     pub quota: u64,
 }
 
@@ -35,12 +34,12 @@ impl Default for Faults {
     }
 }
 
-/// How often each thing happened.
+/// The number of injected faults of each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FaultCounts {
     /// Syncs that failed.
     pub sync_errors: u64,
-    /// Writes that took a part only.
+    /// Writes that stored only a part of their bytes.
     pub short_writes: u64,
     /// Writes refused because the disk was full.
     pub disk_full: u64,
@@ -48,11 +47,11 @@ pub struct FaultCounts {
     pub power_cuts: u64,
     /// Sectors that a power cut lost.
     pub sectors_lost: u64,
-    /// Names that a power cut took back.
+    /// Creations, renames and removals that a power cut rolled back.
     pub names_lost: u64,
 }
 
-/// The disk; clones are the same disk.
+/// A simulated disk. Clones share the same state.
 #[derive(Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
@@ -64,9 +63,9 @@ pub struct SimFile {
     inode: InodeId,
     boot: u64,
     writable: bool,
-    /// Its writes are durable when they return, and begin and end at pages.
+    /// Writes must be page-aligned, and are durable when they return.
     durable: bool,
-    /// The failed syncs of the file that this opening has heard of.
+    /// The number of the file's fsync failures that this handle has reported or that preceded it.
     errors_seen: Mutex<u64>,
 }
 
@@ -80,11 +79,11 @@ struct State {
     next_inode: InodeId,
     names: Names,
     durable_names: Names,
-    /// Changes of names that are not synced, oldest first.
+    /// The unsynced changes of directory entries, oldest first.
     name_changes: Vec<NameChange>,
-    /// Counts power cuts; files opened before the last are dead.
+    /// Counts power cuts and process exits. Handles from an earlier count are invalid.
     boot: u64,
-    /// Changing calls until the power goes; `None` for never.
+    /// The number of mutating calls until the power fails; `None` if no failure is scheduled.
     fuse: Option<u64>,
     dead: bool,
 }
@@ -120,7 +119,7 @@ impl Names {
     }
 }
 
-/// The same bytes for all spellings of a path.
+/// Normalizes a path, so that all its spellings have the same bytes.
 fn key(path: &Path) -> Cow<'_, OsStr> {
     let bytes = path.as_os_str().as_encoded_bytes();
     match bytes.ends_with(b"/") || bytes.windows(2).any(|pair| matches!(pair, b"//" | b"/.")) {
@@ -131,20 +130,20 @@ fn key(path: &Path) -> Cow<'_, OsStr> {
 
 struct NameChange {
     dir: PathBuf,
-    /// Names and what they stand for afterwards; one rename is two of them, and atomic.
+    /// The affected paths with their new entries. A rename changes two paths atomically.
     after: Vec<(PathBuf, Option<Entry>)>,
 }
 
 #[derive(Clone, Default)]
 struct Inode {
-    /// What a reader sees.
+    /// The content that reads return, including unsynced writes.
     content: Vec<u8>,
-    /// What a power cut leaves for sure.
+    /// The content that is certain to survive a power cut.
     durable: Vec<u8>,
-    /// Which sectors were changed since the last sync.
+    /// For each sector, whether it has changed since the last fsync.
     dirty: Vec<bool>,
     failed_syncs: u64,
-    /// It may be renamed and removed, but not written.
+    /// The file may be renamed and removed, but not written.
     read_only: bool,
 }
 
@@ -169,27 +168,28 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// What goes wrong from now on.
+    /// Sets the faults to inject from now on.
     pub fn set_faults(&self, faults: Faults) {
         self.lock().faults = faults;
     }
 
-    /// What went wrong so far.
+    /// The faults injected so far.
     pub fn counts(&self) -> FaultCounts {
         self.lock().counts
     }
 
-    /// The power goes after so many changing calls, each of which fails from then on until [`SimDisk::power_cut`].
+    /// Schedules a power failure after `calls` more mutating calls. I/O then fails until [`SimDisk::power_cut`].
     pub fn burn_fuse(&self, calls: u64) {
         self.lock().fuse = Some(calls);
     }
 
-    /// True once the fuse has burnt down.
+    /// Whether the failure that [`SimDisk::burn_fuse`] scheduled has occurred.
     pub fn is_dead(&self) -> bool {
         self.lock().dead
     }
 
-    /// The power goes and comes back: what was not synced is lost in part or whole. Files opened before are dead.
+    /// Simulates a power cut and a reboot. Any part of the unsynced changes may be lost, and open handles become
+    /// invalid.
     pub fn power_cut(&self) {
         let mut state = self.lock();
         let state = &mut *state;
@@ -198,7 +198,7 @@ impl SimDisk {
         state.dead = false;
         state.fuse = None;
         state.lose_names();
-        // Some cuts take nothing, some take all, most a part.
+        // A power cut may lose none, all or, most often, some of the unsynced sectors.
         let survives = *[0.0, 0.1, 0.5, 0.9, 1.0].get(state.random.random_range(0..5)).unwrap_or(&0.5);
         let kept: BTreeSet<InodeId> = state.names.files().map(|(_, id)| id).collect();
         state.inodes.retain(|id, _| kept.contains(id));
@@ -207,8 +207,8 @@ impl SimDisk {
         }
     }
 
-    /// The process that had files open is gone: none of them works any more; what was written stays as it is. If the fuse has burnt
-    /// down, it was the process that ended there, and not the power.
+    /// Simulates a killed process: open handles become invalid, but unsynced writes remain. If the failure that
+    /// [`SimDisk::burn_fuse`] scheduled has occurred, it counts as that kill and not as a power cut.
     pub fn orphan_files(&self) {
         let mut state = self.lock();
         state.boot += 1;
@@ -217,7 +217,7 @@ impl SimDisk {
         }
     }
 
-    /// Another disk with the same content, for looking at what would be.
+    /// An independent copy of the disk, without fault injection.
     pub fn fork(&self) -> SimDisk {
         let state = self.lock();
         let named = BTreeSet::from_iter(state.names.files().chain(state.durable_names.files()).map(|(_, id)| id));
@@ -238,7 +238,7 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(fork)) }
     }
 
-    /// Puts a whole file on the disk, durable, with its folders. For tests that start from given data.
+    /// Creates a durable file and its parent directories, for tests that start from given data.
     pub fn install(&self, path: &Path, content: Vec<u8>) {
         let mut state = self.lock();
         let parents: Vec<_> = path.ancestors().skip(1).map(Path::to_owned).collect();
@@ -263,7 +263,7 @@ impl SimDisk {
         self.lock().used()
     }
 
-    /// What a reader sees of a file.
+    /// The content of a file, including unsynced writes.
     pub fn content(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.lock();
         match state.names.get(path) {
@@ -298,7 +298,7 @@ impl State {
         if self.dead { Err(io::Error::other("the power is gone")) } else { Ok(()) }
     }
 
-    /// One changing call: burns the fuse.
+    /// Counts a mutating call towards the scheduled power failure.
     fn change(&mut self) -> io::Result<()> {
         self.alive()?;
         if let Some(calls) = &mut self.fuse {
@@ -330,7 +330,8 @@ impl State {
         synced.into_iter().for_each(|change| apply_names(&mut self.durable_names, change));
     }
 
-    /// Changes of names in a folder reach the disk in order: a power cut keeps the first of them. Another folder may be on another disk.
+    /// Applies a power cut to the directory entries. The changes of one directory reach the disk in order, so a prefix
+    /// of them survives. Directories are independent, because they may be on different disks.
     fn lose_names(&mut self) {
         let (count, mut kept) = (self.name_changes.len(), BTreeMap::new());
         for (at, change) in std::mem::take(&mut self.name_changes).into_iter().enumerate() {
@@ -346,7 +347,7 @@ impl State {
         self.names = self.durable_names.clone();
     }
 
-    /// Bytes of the files that have a name.
+    /// The total size of the files that are linked in a directory.
     fn used(&self) -> u64 {
         self.names.files().filter_map(|(_, id)| self.inodes.get(&id)).map(|inode| inode.content.len() as u64).sum()
     }
@@ -360,7 +361,7 @@ fn parent(path: &Path) -> PathBuf {
     path.parent().unwrap_or(Path::new("/")).to_owned()
 }
 
-/// Appends zeros up to `length`, as a copy of memory also in tests without optimization.
+/// Appends zeros up to `length`. Unlike `Vec::resize`, this is a `memcpy` even in unoptimized builds.
 fn grow(bytes: &mut Vec<u8>, length: usize) {
     bytes.extend_from_slice(&vec![0; length.saturating_sub(bytes.len())]);
 }
@@ -385,13 +386,13 @@ impl Inode {
         self.dirty[from..to].fill(true);
     }
 
-    /// The changed sectors, which are so no longer.
+    /// Returns the dirty sectors and marks them clean.
     fn take_dirty(&mut self) -> Vec<usize> {
         let dirty = std::mem::take(&mut self.dirty);
         dirty.iter().enumerate().filter(|(_, dirty)| **dirty).map(|(sector, _)| sector).collect()
     }
 
-    /// Copies the sector to what is durable, as far as that reaches.
+    /// Copies a sector to the durable content, without extending that content.
     fn save_sector(&mut self, sector: usize) {
         let from = sector * SECTOR;
         let to = (from + SECTOR).min(self.content.len()).min(self.durable.len());
@@ -408,7 +409,7 @@ impl Inode {
         }
     }
 
-    /// Makes a stretch durable, and neither the rest nor a length that is new.
+    /// Makes a range durable, but neither the other sectors nor a changed file length.
     fn save(&mut self, from: usize, to: usize) {
         for sector in from / SECTOR..to.div_ceil(SECTOR) {
             self.dirty[sector] = false;
@@ -416,7 +417,7 @@ impl Inode {
         }
     }
 
-    /// The sync fails: a part reached the disk, and no later sync tries again.
+    /// Simulates a failed fsync: only some dirty sectors reach the disk, and no later fsync retries the others.
     fn fail_sync(&mut self, random: &mut StdRng) {
         self.failed_syncs += 1;
         for sector in self.take_dirty() {
@@ -426,7 +427,8 @@ impl Inode {
         }
     }
 
-    /// Back to what is durable, with some of the rest; says how many sectors were lost.
+    /// Reverts to the durable content, except that each dirty sector is kept with probability `survives`. Returns the
+    /// number of lost sectors.
     fn power_cut(&mut self, random: &mut StdRng, survives: f64) -> u64 {
         if self.durable.len() != self.content.len() {
             let (low, high) = (self.durable.len().min(self.content.len()), self.durable.len().max(self.content.len()));
@@ -620,14 +622,16 @@ impl DiskFile for SimFile {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         self.refuse_reader()?;
-        let is_whole = |value: usize| value.is_multiple_of(PAGE);
-        if self.durable && !(is_whole(offset as usize) && is_whole(bytes.len()) && is_whole(bytes.as_ptr().addr())) {
+        let is_aligned = |value: usize| value.is_multiple_of(PAGE);
+        if self.durable
+            && !(is_aligned(offset as usize) && is_aligned(bytes.len()) && is_aligned(bytes.as_ptr().addr()))
+        {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let count = self.with(|state, inode| {
             state.change()?;
             let mut count = bytes.len();
-            // Files take whole sectors; a write ends early only at the end of one.
+            // A short write always ends at a sector boundary.
             let first_end = SECTOR - offset as usize % SECTOR;
             if count > first_end && state.faults.short_write > 0.0 && state.random.random_bool(state.faults.short_write)
             {
@@ -636,13 +640,13 @@ impl DiskFile for SimFile {
             }
             let capacity = state.faults.capacity.min(state.faults.quota);
             if capacity != u64::MAX {
-                // The inode itself is out of the map just now.
-                let room = capacity.saturating_sub(state.used());
-                let room = room / SECTOR as u64 * SECTOR as u64;
-                let room = room.max(inode.content.len() as u64).saturating_sub(offset) as usize;
-                if room < count {
+                // `with` has removed this inode from the map, so `used` does not count it.
+                let available = capacity.saturating_sub(state.used());
+                let available = available / SECTOR as u64 * SECTOR as u64;
+                let available = available.max(inode.content.len() as u64).saturating_sub(offset) as usize;
+                if available < count {
                     state.counts.disk_full += 1;
-                    count = room;
+                    count = available;
                 }
                 if count == 0 && !bytes.is_empty() {
                     return Err(io::ErrorKind::StorageFull.into());

@@ -6,11 +6,12 @@ use crate::disk::{Dirs, Disk, LogReader, LogRecord, ReadOptions};
 use crate::wire::proto::Zxid;
 use std::io;
 
-/// Passes `each` transaction after `peer` up to `until`. Fails if one is missing, or may be.
+/// Calls `each` for every transaction after `peer`, the learner's last zxid, up to and including `until`. Fails if a
+/// transaction is missing or may be missing.
 ///
 /// A snapshot whose transaction is in no log came from a SNAP sync, and the logs before it belong to another history.
-/// Zxids do not show a gap between two epochs, so a log that begins an epoch counts only if `durableZxid` links it to the
-/// previous one.
+/// Zxids do not show a gap between two epochs, so a log that begins an epoch counts only if `durableZxid` links it to
+/// the previous one.
 pub fn between<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -31,7 +32,8 @@ pub fn between<D: Disk>(
     let mut last = None;
     while let Some(record) = reader.next_record().map_err(io::Error::other)? {
         match last {
-            // It must be the learner's last: otherwise that never became history here.
+            // The first record must be the learner's last transaction. Otherwise the learner's history has diverged
+            // from this log.
             None if record.zxid == peer => {}
             // The start of an epoch is not a transaction.
             None if peer.counter() == 0 && record.zxid == peer.next() => each(record.zxid, record.body)?,

@@ -30,7 +30,7 @@ struct Expected {
     /// Set while the server writes to it. An open descriptor keeps the inode number from changing or being reused.
     open: Option<Arc<File>>,
     bytes_min: u64,
-    /// The last transaction that it holds.
+    /// The last transaction in the file.
     last: Zxid,
 }
 
@@ -69,7 +69,7 @@ struct State {
     open_log: Option<Expected>,
     /// How many files the log writer has begun.
     logs_begun: u64,
-    /// The first [`Loss::Active`]. It is final, even if the path comes back.
+    /// The first [`Loss::Active`]. It is final, even if the path reappears.
     lost: Option<PathBuf>,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct LiveFiles {
 }
 
 impl LiveFiles {
-    /// Expects nothing yet.
+    /// Creates a tracker that expects no files yet.
     pub(crate) fn new(dirs: Dirs) -> Self {
         LiveFiles { dirs, state: Mutex::default() }
     }
@@ -131,15 +131,16 @@ impl LiveFiles {
         Ok(())
     }
 
-    /// The server itself is about to remove or truncate files. [`LiveFiles::expect_files`] follows.
+    /// Stops tracking files before the server itself removes or truncates them. The caller then calls
+    /// [`LiveFiles::expect_files`].
     pub(crate) fn forget_files(&self) {
         self.log_closed();
         let mut state = self.state();
         (state.snapshot, state.closed_logs) = (None, Vec::new());
     }
 
-    /// The log writer has committed `first..=last`. It has begun `logs_begun` files, and its open one has
-    /// `open_bytes`: 0 if the commit closed it.
+    /// Records a commit of `first..=last`. `logs_begun` counts the files that the log writer has created. `open_bytes`
+    /// is the size of the open log, or 0 if the commit closed it.
     pub(crate) fn logged(&self, (first, last): (Zxid, Zxid), logs_begun: u64, open_bytes: u64) {
         let mut state = self.state();
         if state.logs_begun != logs_begun {
@@ -158,10 +159,10 @@ impl LiveFiles {
         }
     }
 
-    /// The log writer has closed its file.
+    /// Records that the log writer has closed its file.
     pub(crate) fn log_closed(&self) {
         let Some(log) = self.state().open_log.take() else { return };
-        // The last chance to compare inodes.
+        // Compare the inodes now, because the descriptor is about to be closed.
         let is_lost = log.is_lost();
         let mut state = self.state();
         if is_lost {
@@ -176,7 +177,7 @@ impl LiveFiles {
         self.state().closed_logs.iter().map(|log| log.last).max()
     }
 
-    /// A snapshot holds everything up to `zxid`: older files are no longer needed.
+    /// Records a snapshot that covers all transactions up to `zxid`. Older files are no longer needed.
     pub(crate) fn snapshot_written(&self, path: PathBuf, bytes: u64, zxid: Zxid) {
         let mut state = self.state();
         state.snapshot = Some(Expected::closed(path, bytes, zxid));

@@ -10,12 +10,12 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
-/// Limits of what is synced and acknowledged at once: a slow disk that makes progress must not look as if it hung.
+/// The limits of one group commit. They keep a slow disk that makes progress from looking hung.
 const GROUP_BYTES_MAX: usize = 4 << 20;
 const GROUP_ENTRIES_MAX: usize = 10_000;
 
-/// The default of `snapCount`. Unless it is set, it grows by one for each [`SNAPSHOT_BYTES_PER_TRANSACTION`] of the newest
-/// snapshot, so that the disk writes for each transaction do not grow with the tree.
+/// The default of `snapCount`. Unless it is set, it grows by one for each [`SNAPSHOT_BYTES_PER_TRANSACTION`] of the
+/// newest snapshot, so that the disk writes for each transaction do not grow with the tree.
 const SNAP_COUNT: u64 = 100_000;
 const SNAPSHOT_BYTES_PER_TRANSACTION: u64 = 500;
 /// Bounds the replay at a start.
@@ -33,7 +33,7 @@ pub(crate) struct LogEntry {
 /// Entries that have become durable together.
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
-    /// At least one.
+    /// Never empty.
     pub(crate) entries: &'a [LogEntry],
     /// The log is durable up to here.
     pub(crate) last: Zxid,
@@ -54,7 +54,7 @@ pub(crate) struct TxnLog<D: Disk> {
     random: StdRng,
     /// Transactions since the last snapshot began.
     transactions: u64,
-    /// [`LogStats::bytes`] when it began.
+    /// [`LogStats::bytes`] when the last snapshot began.
     bytes_at_snapshot: u64,
 }
 
@@ -108,8 +108,9 @@ impl<D: Disk> TxnLog<D> {
         self.write_groups(entries, LogWriter::commit, durable)
     }
 
-    /// Ends a role, or the process: writes all entries that are still `queued` and closes the file. They are never
-    /// dropped or left for later, because the vote must describe the disk, and the next role may truncate the log.
+    /// Writes all `queued` entries and closes the file, at the end of a role or of the process. Entries are never
+    /// dropped or deferred, because the member votes with its last durable zxid (D9), and the next role may truncate
+    /// the log.
     pub(crate) fn flush(&mut self, queued: &[LogEntry], durable: impl FnMut(&Group<'_>)) -> Result<(), StoreError> {
         if mutant::is(Mutant::StaleLogWriter) && !queued.is_empty() {
             self.writer.roll()?;

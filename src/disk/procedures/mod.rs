@@ -1,9 +1,8 @@
-//! The file procedures of a server: start-up, TRUNC and SNAP sync, snapshots, DIFF from the log files, purging, epochs
-//! and the transaction log. They are generic over [`Disk`], so the simulator runs the same code as the server.
+//! The file procedures of a server: recovery, DIFF, TRUNC and SNAP sync, snapshots, group commit, scrubbing and
+//! purging. They are generic over [`Disk`], so the simulator runs the same code as the server.
 //!
-//! This layer must not depend on `server`, `simulation` or `member`. It has no socket or clock of its own, and no
-//! thread that outlives a procedure: the driver decides when one runs. [`crate::disk`] has the file formats and the
-//! single steps.
+//! This module must not depend on `server`, `simulation` or `member`. It has no socket, no timer and no thread that
+//! outlives a procedure: the driver decides when one runs. [`super::format`] has the file formats.
 
 pub(super) mod diff;
 pub(super) mod live_files;

@@ -1,5 +1,6 @@
-//! Removes snapshots and logs that no recovery will need (`org.apache.zookeeper.server.PurgeTxnLog`). When to do it is
-//! the caller's; which files recovery would pick is [`super::recovery`]'s, and both ask the same check.
+//! Removes the snapshots and logs that no recovery will need (`org.apache.zookeeper.server.PurgeTxnLog`), at once or in
+//! steps. It selects valid snapshots with the same check as recovery. Must not sleep or lock: the driver does that
+//! between steps.
 
 use super::Storage;
 use super::recovery::replay::looks_whole;
@@ -11,10 +12,10 @@ use crate::wire::proto::Zxid;
 /// Bounds the work, because each step checks all snapshots that it keeps. The first step removes any excess.
 const STEPS_MAX: usize = 1_000;
 
-/// Fewer snapshots are never kept.
+/// The minimum number of snapshots that a purge retains.
 pub const RETAIN_MIN: usize = 3;
 
-/// What was removed.
+/// The files that a purge has removed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Purged {
     /// Names of snapshots.
@@ -23,8 +24,9 @@ pub struct Purged {
     pub logs: Vec<String>,
 }
 
-/// Keeps the `retain` newest snapshots that look whole, and every log that may hold a transaction after the oldest of
-/// them. Removes nothing when there is no such snapshot. What a leader's copy has replaced goes once so many snapshots are newer.
+/// Retains the `retain` newest snapshots that pass [`looks_whole`], and every log that may hold a transaction after the
+/// oldest of them. Removes nothing if there is no such snapshot. Superseded files are removed once [`RETAIN_MIN`]
+/// snapshots are newer.
 pub fn purge<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<Purged, StoreError> {
     markers::refuse_unfinished_rescue(disk, dirs)?;
     let mut purged = Purged::default();
@@ -37,16 +39,16 @@ pub fn purge<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<Purged, St
     }
     let (Some(newest), Some(oldest)) = (kept.first().copied(), kept.last().copied()) else { return Ok(purged) };
     purged.snapshots.extend(snapshots.into_iter().filter(|old| old.zxid < oldest).map(|old| old.name));
-    // Oldest first. The snapshot of a Java server's SNAP sync is the only sign that the logs before it end in a gap, and
-    // a DIFF sync trusts the logs from the oldest snapshot on (`Dirs::copies_known_from`).
+    // Oldest first. The snapshot of a Java server's SNAP sync is the only sign that the logs before it end in a gap,
+    // and a DIFF sync trusts the logs from the oldest snapshot on (`Dirs::copies_known_from`).
     purged.snapshots.iter().rev().try_for_each(|name| remove(disk, &dirs.snapshots.join(name)))?;
-    // One that is being written is newer than any that is finished.
+    // A snapshot in progress is newer than every finished one, so older unfinished files are abandoned.
     for unfinished in dirs.list_unfinished_snapshots(disk)?.into_iter().filter(|file| file.zxid < newest) {
         remove(disk, &dirs.snapshots.join(&unfinished.name))?;
         purged.snapshots.push(unfinished.name);
     }
     let logs = dirs.list_log_files(disk)?;
-    // The newest log that starts at the snapshot or before may hold what comes after it.
+    // The newest log that starts at or before the oldest retained snapshot may hold later transactions.
     let needed = logs.iter().map(|log| log.zxid).filter(|zxid| *zxid <= oldest).max().unwrap_or(Zxid::ZERO);
     for log in logs.into_iter().filter(|log| log.zxid < needed) {
         remove(disk, &dirs.logs.join(&log.name))?;
@@ -72,7 +74,7 @@ impl<D: Disk> Storage<D> {
         job.purged != Purged::default()
     }
 
-    /// Touches no file. The caller checks that autopurge is on.
+    /// Prepares a purge without touching any file. The caller checks that autopurge is on.
     pub(crate) fn begin_purge(&self) -> PurgeJob<D> {
         let retain = usize::try_from(self.config.autopurge_snap_retain_count).unwrap_or(RETAIN_MIN);
         PurgeJob { storage: self.clone(), retain, keep: retain + STEPS_MAX, purged: Purged::default() }
@@ -89,7 +91,7 @@ pub(crate) struct PurgeJob<D> {
 }
 
 impl<D: Disk> PurgeJob<D> {
-    /// Keeps one snapshot fewer than the step before if it `has_time`, and otherwise removes all that is left to remove.
+    /// With `has_time`, retains one snapshot fewer than the previous step; otherwise finishes the purge at once.
     /// Returns whether another step is needed. The last step logs the result.
     pub(crate) fn step(&mut self, has_time: bool) -> bool {
         let Storage { disk, dirs, .. } = &self.storage;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 const JOURNAL_BYTES_MAX: usize = 64 << 20;
 
-/// What a server saves beside its tree.
+/// The state that a server saves in addition to its tree.
 #[derive(Default)]
 pub(crate) struct RescueState {
     /// Set if the file `myid` is missing or wrong.
@@ -27,7 +27,7 @@ pub(crate) struct RescueState {
     pub(crate) membership: [Option<Vec<u8>>; STATE_FILES.len()],
 }
 
-/// An installation whose files are all durable.
+/// The plan for installing the staged files. It is written once they are all durable.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Journal {
     /// The wall clock, which names the subdirectory for the files that are replaced.
@@ -86,7 +86,7 @@ impl<D: Disk> Storage<D> {
         for (name, content) in STATE_FILES.iter().zip(&state.membership) {
             content.iter().try_for_each(|content| write(name, content))?;
         }
-        // Not staged: a member needs it to reach the point at which it reads the journal.
+        // `myid` is written in place, because a starting member reads it before it reads the journal.
         if let Some(id) = state.my_id {
             let path = disk::folder_of(&self.dirs.snapshots).join("myid");
             let written = disk::replace_small(disk, &path, format!("{id}\n").as_bytes());
@@ -97,14 +97,15 @@ impl<D: Disk> Storage<D> {
         Ok((self.dirs.snapshots.join(snapshot.path.file_name().unwrap_or_default()), journal))
     }
 
-    /// Moves the staged files into the snapshot directory, and all other files into a subdirectory, where no server reads
-    /// or purges them: they may have a gap, or belong to another history. Returns those subdirectories.
+    /// Moves the staged files into the snapshot directory, and all other files into a subdirectory, where no server
+    /// reads or purges them: they may have a gap, or belong to another history. Returns those subdirectories.
     pub(crate) fn install_rescue(&self, journal: &Journal) -> Result<BTreeSet<PathBuf>, StoreError> {
         let (Storage { disk, dirs, .. }, staging) = (self, self.rescue_staging());
         let time = jiff::Timestamp::from_millisecond(journal.time_ms).unwrap_or_default();
         let aside = |dir: &Path| dir.join(format!("displaced-{}", time.strftime("%Y%m%dT%H%M%S%.3fZ")));
         let waiting = &self.names_in(&staging)? & &journal.staged;
-        // The new files come first, so that a Java server never takes the directory for a new one.
+        // Install the new files before moving the remaining old ones, so that a Java server never finds an empty
+        // directory and creates a new database.
         self.move_files(&(&self.names_in(&dirs.snapshots)? & &waiting), &dirs.snapshots, &aside(&dirs.snapshots))?;
         self.move_files(&waiting, &staging, &dirs.snapshots)?;
         for dir in [&dirs.snapshots, &dirs.logs] {
@@ -147,7 +148,7 @@ impl<D: Disk> Storage<D> {
         Ok(())
     }
 
-    /// Also makes the moves of an earlier process durable.
+    /// Moves files durably. The fsyncs also cover the moves of an earlier, interrupted process.
     fn move_files(&self, names: &BTreeSet<String>, from: &Path, to: &Path) -> Result<(), StoreError> {
         if !self.disk.is_dir(to) {
             if names.is_empty() {

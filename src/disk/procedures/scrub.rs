@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 const STEP_BYTES: usize = 128 << 10;
 /// Uncached reads begin and end at multiples of this, in the file and in memory.
 const ALIGNMENT: usize = 4096;
-/// What ends a snapshot: the Adler-32 of all bytes before it as a long, and the string `/`.
+/// The length of the seal that ends a snapshot: the Adler-32 of all bytes before it as a long, and the string `/`.
 const SEAL_BYTES: usize = 13;
-/// Session, cxid and zxid: the beginning of each transaction.
+/// The length of the session id, cxid and zxid that begin each transaction.
 const ZXID_END: usize = 20;
 /// The size of the sync mark that a killed server leaves in the padding of its log.
 const SYNC_MARK_BYTES: usize = 16;
@@ -29,7 +29,7 @@ pub(crate) struct Damage {
     pub(crate) what: String,
 }
 
-/// What a pass has found: at most one damaged snapshot, and the first damage in the logs.
+/// The result of a pass: at most one damaged snapshot, and the first damage in the logs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Findings {
     pub(crate) snapshot: Option<Damage>,
@@ -40,7 +40,7 @@ pub(crate) struct Findings {
 pub(crate) struct Scrub<D: Disk> {
     storage: Storage<D>,
     watermark: Watermark,
-    /// The files that have not been opened; the next log is the last.
+    /// This snapshot and `logs` have not been opened yet. The logs are in reverse order.
     snapshot: Option<SnapshotName>,
     logs: Vec<LogName>,
     open: Option<(PathBuf, Check<D::File>)>,
@@ -60,7 +60,7 @@ enum Check<F> {
 }
 
 impl<D: Disk> Storage<D> {
-    /// Lists the files of a pass. The logs must hold every transaction up to `durable`; later ones are not looked at.
+    /// Lists the files of a pass. The logs must hold every transaction up to `durable`; later ones are not checked.
     pub(crate) fn begin_scrub(&self, durable: Zxid) -> Result<Scrub<D>, StoreError> {
         let snapshot = self.dirs.list_snapshots(&self.disk)?.into_iter().next();
         let covered = snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
@@ -83,7 +83,7 @@ impl<D: Disk> Storage<D> {
         })
     }
 
-    /// The epoch files that do not say `epoch`, as both must while a member serves in it.
+    /// The epoch files that do not contain `epoch`. Both must contain it while a member serves in that epoch.
     pub(crate) fn scrub_epochs(&self, epoch: i64) -> Vec<(EpochFile, Damage)> {
         let check = |(which, name): (EpochFile, &str)| {
             let (path, mut bytes) = (self.dirs.snapshots.join(name), Vec::new());
@@ -100,11 +100,11 @@ impl<D: Disk> Storage<D> {
         files.into_iter().filter_map(check).collect()
     }
 
-    /// Renames to `superseded-*` what a restart must not read any more, now that the snapshot `fresh` is durable. It
-    /// must cover all logs that begin at `closed` or before.
+    /// Renames the damaged files to `superseded-*`. The snapshot `fresh` must be durable, and must cover all logs that
+    /// begin at or before `closed`.
     ///
-    /// A start reads the log in front of a snapshot too, so a damaged log cannot stay. The older files go with it: a
-    /// gap in the logs could reach a learner in a DIFF.
+    /// Recovery also reads the last log that begins before the snapshot, so a damaged log cannot stay. All older files
+    /// are renamed too, because a gap in the logs could reach a learner in a DIFF.
     pub(crate) fn retire_damaged(&self, findings: &Findings, fresh: &Path, closed: Zxid) -> Result<(), StoreError> {
         let Storage { disk, dirs, .. } = self;
         let is_damaged = |path: &PathBuf| findings.snapshot.as_ref().is_some_and(|damage| damage.path == *path);
@@ -115,7 +115,7 @@ impl<D: Disk> Storage<D> {
             let logs = dirs.list_logs(disk)?.into_iter().filter(|log| log.zxid <= closed);
             files.extend(logs.map(|log| dirs.logs.join(log.name)));
         }
-        // The oldest first, each durably before the next: what is left never has a gap.
+        // Rename the oldest first, each durably before the next, so that a crash leaves no gap.
         for path in files {
             let name = format!("{SUPERSEDED}{}", path.file_name().unwrap_or_default().display());
             let renamed = disk.rename(&path, &path.with_file_name(name));
@@ -200,7 +200,7 @@ impl<D: Disk> Scrub<D> {
             }
             (self.covered, self.last_read) = (self.covered.max(zxid), Some(zxid));
             if zxid >= self.durable {
-                // What follows may be in the middle of a write.
+                // The server may still be writing the later records.
                 return Ok(None);
             }
         }
@@ -239,7 +239,7 @@ fn read_record<F: DiskFile>(file: &mut Blocks<F>) -> io::Result<Option<Zxid>> {
     Ok(start.last_chunk().map(|zxid| Zxid(i64::from_be_bytes(*zxid))))
 }
 
-/// A zeroed sector looks like the end of a log, except that records follow it.
+/// Verifies the next part of the padding. A zeroed sector looks like the end of a log, except that records follow it.
 fn padding<F: DiskFile>(mut file: Blocks<F>, stray: usize, bytes: &mut u64) -> io::Result<Option<Check<F>>> {
     let piece = file.take_up_to(STEP_BYTES)?;
     *bytes = piece.len() as u64;
@@ -254,7 +254,7 @@ fn padding<F: DiskFile>(mut file: Blocks<F>, stray: usize, bytes: &mut u64) -> i
 struct Seal<F> {
     source: Decompress<Blocks<F>>,
     checksum: Adler32,
-    /// Read, but not summed: it may be the seal.
+    /// The last bytes read. They are not in the checksum yet, because they may be the seal.
     pending: Vec<u8>,
 }
 
@@ -277,11 +277,11 @@ impl<F: DiskFile> Seal<F> {
     }
 }
 
-/// A file as a stream that is read in aligned blocks, past the page cache where the file system allows it.
+/// Reads a file in aligned blocks, bypassing the page cache where the file system allows it.
 struct Blocks<F> {
     file: F,
     buffer: Vec<u8>,
-    /// The part of `buffer` that has not been taken.
+    /// The part of `buffer` that has not been consumed.
     unread: std::ops::Range<usize>,
     /// Bytes that were read from the file.
     offset: u64,
@@ -343,7 +343,7 @@ fn invalid(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// Whether the bytes were read, and are wrong.
+/// Whether the error reports invalid content, as opposed to a failed read.
 fn is_content(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }

@@ -1,5 +1,5 @@
-//! Fuzzy snapshots as step machines, to a file or to a learner. Each step reads a bounded number of nodes, and
-//! transactions may be applied between steps. No step writes while it has the tree. Must not depend on a lock.
+//! Writes fuzzy snapshots in steps, to a file or to a learner. Each step reads a bounded number of nodes, and
+//! transactions may be applied between steps. No step does I/O while it borrows the tree. Must not depend on a lock.
 
 use super::Storage;
 use super::snapshot_pacing::Pace;
@@ -12,13 +12,13 @@ use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Nodes that the server encodes in one step. A transaction waits that long to be applied.
+/// The nodes that the server encodes in one step. Applying a transaction waits for at most one step.
 pub(crate) const NODES_PER_STEP: usize = 32;
 
 /// The pause of a snapshot that waits for the log.
 const LOG_WAIT: Duration = Duration::from_millis(5);
 
-/// Lends the tree for a short read: the server's lock, or the tree itself.
+/// Short read access to the tree, either through the server's lock or directly.
 pub(crate) trait ReadTree {
     fn read<R>(&self, visit: impl FnOnce(&Tree) -> R) -> R;
 }
@@ -32,7 +32,7 @@ impl ReadTree for Tree {
 /// A snapshot that is durable under its final name.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
-    /// It contains every transaction up to this one, and perhaps parts of later ones.
+    /// The snapshot contains every transaction up to this one, and perhaps parts of later ones.
     pub(crate) zxid: Zxid,
     pub(crate) path: PathBuf,
     pub(crate) bytes: u64,
@@ -121,8 +121,8 @@ impl<D: Disk> Storage<D> {
         }
     }
 
-    /// Writes a snapshot beside the clients' load, and calls `pause` for the pauses that [`Pace`] asks for. Returns
-    /// `None` as soon as it `is_cancelled`.
+    /// Writes a snapshot while clients are served, and calls `pause` for the pauses that [`Pace`] schedules. Returns
+    /// `None` as soon as `is_cancelled` returns true.
     pub(crate) fn write_paced_snapshot(
         &self,
         tree: &impl ReadTree,
@@ -176,7 +176,8 @@ impl<D: Disk> SnapshotJob<D> {
             attempt.nodes += nodes;
             attempt.end = (!more).then(|| tree.read(|tree| (tree.last_transaction(), tree.digest() as i64)));
         }
-        // A start completes a fuzzy snapshot from the log, so the log must have every transaction of which it shows a part.
+        // D1: recovery completes a fuzzy snapshot from the log, so every transaction that the snapshot reflects must be
+        // logged first.
         let waits = self.waits_for_log && !mutant::is(Mutant::SnapshotAheadOfLog);
         let Some(end) = attempt.end.filter(|(last, _)| !waits || tree.read(|tree| tree.is_logged(*last))) else {
             self.attempt = Some(attempt);
@@ -193,8 +194,8 @@ impl<D: Disk> SnapshotJob<D> {
         Ok(Some(snapshot))
     }
 
-    /// The name is that of a transaction, not of an epoch that has just begun: a snapshot named after the start of an
-    /// epoch means that a SNAP sync installed it, and that older logs do not lead up to it (`disk::between`).
+    /// Creates the file, named after the last transaction and never after an epoch that has just begun. A snapshot
+    /// whose zxid is in no log signals a SNAP sync, and a DIFF does not use the logs before it ([`super::diff`]).
     fn begin(&self, tree: &impl ReadTree) -> Result<Attempt<D>, StoreError> {
         let Storage { disk, dirs, now_us, .. } = &self.storage;
         let started_us = now_us();
@@ -208,7 +209,8 @@ impl<D: Disk> SnapshotJob<D> {
         let Storage { disk, dirs, config, now_us } = &self.storage;
         let Attempt { writer, zxid, nodes, started_us, .. } = attempt;
         let digest = TxnDigest { version: DIGEST_VERSION, tree_digest: if last == Zxid::ZERO { 0 } else { digest } };
-        // Without a digest section, a reader would take the last zxid for one, so a partial snapshot has neither.
+        // A partial snapshot omits the last zxid too, because a Java server would parse that section as the missing
+        // digest.
         let written = writer.finish(
             (config.digest_enabled && !self.is_partial).then_some((last, digest)),
             (config.serialize_last_processed_zxid_enabled && !self.is_partial).then_some(last),

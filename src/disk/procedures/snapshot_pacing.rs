@@ -1,10 +1,10 @@
-//! When a background snapshot pauses, so that it leaves the disk, a core and the tree's lock to the clients most of the time.
-//! Must not read a clock or sleep.
+//! Decides when a background snapshot pauses, so that client requests get most of the disk time, the CPU time and the
+//! tree's lock. Must not read a clock or sleep.
 
 use crate::wire::proto::Zxid;
 use std::time::Duration;
 
-/// The least work between two pauses.
+/// The minimum working time between two pauses.
 const SLICE_US: i64 = 1_000;
 /// A pause is this many times as long as the work before it, up to [`PAUSE_MAX_US`].
 const PAUSE_FACTOR: i64 = 3;
@@ -22,12 +22,13 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// For a tree with this many nodes, whose last transaction is `zxid`.
+    /// Starts pacing a snapshot of `nodes` nodes that begins at transaction `zxid`.
     pub fn new(zxid: Zxid, nodes: u64, snap_count: u64, now_us: i64) -> Pace {
         Pace { first: zxid, nodes, transactions_max: snap_count / 4, slice_began_us: now_us, last: zxid }
     }
 
-    /// The pause that is due after `written` nodes. There is none if nobody writes, or if the snapshot is behind its schedule.
+    /// The pause that is due after `written` nodes. There is none if no transaction was applied during the last slice,
+    /// or if the snapshot is behind schedule.
     pub fn pause(&mut self, written: u64, now_us: i64, zxid: impl FnOnce() -> Zxid) -> Option<Duration> {
         let worked_us = now_us - self.slice_began_us;
         if worked_us < SLICE_US {
@@ -42,7 +43,7 @@ impl Pace {
         (has_writes && is_ahead).then(|| Duration::from_micros(pause_us.unsigned_abs()))
     }
 
-    /// The pause is over.
+    /// Starts the next slice after a pause.
     pub fn resume(&mut self, now_us: i64) {
         self.slice_began_us = now_us;
     }
@@ -60,7 +61,7 @@ mod tests {
         assert_eq!(pause(500, 2_000, 49), Some(Duration::from_millis(6)));
         assert_eq!(pause(500, 9_000_000, 49), Some(Duration::from_millis(50)));
         assert_eq!(pause(500, 999, 49), None, "the slice is not over");
-        assert_eq!(pause(500, 2_000, 0), None, "nobody writes");
+        assert_eq!(pause(500, 2_000, 0), None, "no client writes");
         assert_eq!(pause(500, 2_000, 50), None, "half of the transactions have passed");
         assert_eq!(pause(500, 2_000, 1 << 32), None, "a new epoch has begun");
     }

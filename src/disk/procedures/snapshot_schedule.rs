@@ -1,7 +1,8 @@
-//! When a snapshot is due: by transactions or by bytes of log since the last, each with a random part so that the
-//! members of an ensemble do not all write at once. Numbers only; chance is handed in.
+//! Decides when a snapshot is due, from the transactions and log bytes since the last one. Both thresholds are
+//! randomized, so that the members of an ensemble do not all take snapshots at once. The caller supplies the random
+//! numbers.
 
-/// Counts towards the next snapshot (`org.apache.zookeeper.server.SyncRequestProcessor`).
+/// The thresholds for the next snapshot (`org.apache.zookeeper.server.SyncRequestProcessor`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotPolicy {
     count_half: u64,
@@ -11,11 +12,11 @@ pub struct SnapshotPolicy {
 }
 
 impl SnapshotPolicy {
-    /// A policy of `snapCount` transactions or `snapSizeLimitInKb`; a limit of bytes that is not positive is off.
+    /// Creates a policy from `snapCount` and `snapSizeLimitInKb`. A size limit of 0 or less is disabled.
     pub fn new(snap_count: u64, size_limit_kb: i64, random: (u64, u64)) -> Self {
         let bytes_half = u64::try_from(size_limit_kb).ok().filter(|kb| *kb > 0).map(|kb| kb.saturating_mul(1024) / 2);
         let mut policy = SnapshotPolicy {
-            // The original raises what is below 2.
+            // Apache ZooKeeper also raises `snapCount` to at least 2.
             count_half: snap_count.max(2) / 2,
             bytes_half,
             count_limit: 0,
@@ -25,13 +26,13 @@ impl SnapshotPolicy {
         policy
     }
 
-    /// A snapshot was begun: draws the next limits from two random numbers.
+    /// Draws the next thresholds from two random numbers. To be called when a snapshot begins.
     pub fn taken(&mut self, random: (u64, u64)) {
         self.count_limit = self.count_half + random.0 % self.count_half;
         self.bytes_limit = self.bytes_half.map(|half| half + random.1 % half.max(1));
     }
 
-    /// True when so many transactions, or so many bytes of log, since the last snapshot are enough.
+    /// Whether the transactions or the log bytes since the last snapshot exceed their threshold.
     pub fn is_due(&self, transactions: u64, log_bytes: u64) -> bool {
         transactions > self.count_limit || self.bytes_limit.is_some_and(|limit| log_bytes > limit)
     }
@@ -42,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_lies_between_a_half_and_the_whole() {
+    fn the_threshold_is_between_half_and_all_of_snap_count() {
         for random in [0, 1, 49_999, 50_000, u64::MAX] {
             let policy = SnapshotPolicy::new(100_000, -1, (random, 0));
             assert!(!policy.is_due(50_000, u64::MAX));

@@ -1,8 +1,10 @@
-//! After a copy of everything has come from another server: what stood here before is another history, and gets names that no
-//! server reads. Left in place, its logs would seem to lead up to the copy: the first transaction of the next epoch fits behind
-//! any last one, so a later reader, or a learner that is brought up to date from these files, would be given transactions that
-//! never were (ZOOKEEPER-2846 and its kin). It stays on disk for a while all the same: where others have lost their data, and
-//! lead, it is all there is.
+//! Replaces a member's history during a SNAP sync: renames its old logs and snapshots to `superseded-*`, which no
+//! server reads. Two marker files make this safe against a crash at any point.
+//!
+//! Left in place, the old logs would appear to continue into the new history, because the first transaction of an epoch
+//! may follow any zxid. Recovery or a DIFF sync could then deliver transactions that were never committed
+//! (ZOOKEEPER-2846 and related bugs). The renamed files are kept for a while: if the leader has lost its data, they may
+//! be the only remaining copy.
 
 use super::purge::RETAIN_MIN;
 use crate::disk::format::log_reader::HEADER;
@@ -17,23 +19,25 @@ use crate::wire::proto::Zxid;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Sets aside every log and every snapshot but that of `zxid`, which is whole and durable. The log is closed. A power cut on the
-/// way leaves either that snapshot or what stood here before, in each case with the first of what came behind it; the
-/// next start does the rest (`complete`).
+/// Supersedes all logs and all snapshots except that of `zxid`, which must be complete and durable. The log must be
+/// closed.
+///
+/// After a power cut during this call, recovery finds either that snapshot or an old one, followed by a gapless prefix
+/// of the later logs, and finishes the renaming.
 pub fn supersede<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
     watermark::forget(disk, dirs)?;
     if !mutant::is(Mutant::LogsBeforeCopyStay) {
-        put_away_all_but(disk, dirs, zxid)?;
+        supersede_all_but(disk, dirs, zxid)?;
     }
     remove(disk, &dirs.snapshots.join(BEGUN))
 }
 
-fn put_away_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
-    // The newest first, each for good before the next: what is left never has a hole.
+fn supersede_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+    // Process the newest first, each durably before the next, so that a crash leaves no gap.
     let logs = dirs.list_log_files(disk)?.into_iter().rev().map(|log| (&dirs.logs, log.name));
     let snapshots = dirs.list_snapshots(disk)?.into_iter().filter(|snapshot| snapshot.zxid != zxid);
     let files: Vec<_> = logs.chain(snapshots.map(|snapshot| (&dirs.snapshots, snapshot.name))).collect();
-    let here =
+    let current_bytes =
         files.iter().try_fold(0, |sum, (dir, name)| Ok::<_, StoreError>(sum + length(disk, &dir.join(name))?))?;
     let mut aside = Vec::new();
     for path in superseded(disk, dirs)? {
@@ -41,17 +45,19 @@ fn put_away_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), St
             aside.push((zxid_of(&path), length(disk, &path)?, path));
         }
     }
-    // Of several copies in a row, what was there before the first counts, not what little each has left.
-    if here < aside.iter().map(|(_, size, _)| *size).max().unwrap_or(0) / 2 {
-        return files.iter().try_for_each(|(dir, name)| remove_for_good(disk, dir, name));
+    // After several SNAP syncs in a row, the data from before the first is the one worth keeping. Much smaller data is
+    // deleted, so that it does not displace those files.
+    if current_bytes < aside.iter().map(|(_, size, _)| *size).max().unwrap_or(0) / 2 {
+        return files.iter().try_for_each(|(dir, name)| remove_durably(disk, dir, name));
     }
     aside.sort();
     let mut kept: u64 = aside.iter().map(|(_, size, _)| size).sum();
     let is_snapshot = |path: &Path| path.file_name().is_some_and(|name| name.to_string_lossy().contains("snapshot."));
     let newest = aside.iter().rev().find(|(.., path)| is_snapshot(path)).map(|(zxid, ..)| *zxid);
     for (zxid, size, path) in aside {
-        // There is no room for all that ever was, but for the last of it.
-        if kept > 2 * here && newest.is_none_or(|newest| zxid < newest) {
+        // Bound the disk usage by removing the oldest superseded files, but keep the newest snapshot and the files
+        // after it.
+        if kept > 2 * current_bytes && newest.is_none_or(|newest| zxid < newest) {
             remove(disk, &path)?;
             kept -= size;
         }
@@ -59,10 +65,14 @@ fn put_away_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), St
     files.iter().try_for_each(|(dir, name)| set_aside(disk, dir, name, SUPERSEDED))
 }
 
-/// Logs go first, so a crash may leave the snapshot `base` without those that were written meanwhile: it holds parts of transactions behind
-/// the `last` one that is there. It is set aside then, and the start has to read again. That takes a snapshot whose name is beyond the copy:
-/// Apache's server names one by the beginning of its epoch, of which nothing may have been committed. Others are beyond it only where
-/// the leader has lost data, and their logs do not fit behind the copy.
+/// Renames the fuzzy snapshot `base` if an interrupted [`supersede`] has left it without the logs that complete it.
+/// Logs are renamed first, so `base` may reflect transactions after `last`, the last one recovered. Returns true if
+/// recovery must start over.
+///
+/// Recovery picks such a snapshot only if its zxid is above that of the leader's snapshot. Apache ZooKeeper produces
+/// this case by naming a snapshot after the start of an epoch in which nothing may have been committed. Any other
+/// snapshot is ahead only if the leader has lost data. It stays, because its logs do not continue the leader's
+/// snapshot.
 pub(super) fn set_aside_stranded<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -70,26 +80,28 @@ pub(super) fn set_aside_stranded<D: Disk>(
     summary: &SnapshotSummary,
     last: Zxid,
 ) -> Result<bool, StoreError> {
-    // The beginning of an epoch is in no log.
+    // The start of an epoch is not a transaction, so no log contains it.
     let lacks_logs = summary.seen().is_some_and(|seen| seen > last && seen.counter() > 0);
     let is_stranded =
-        lacks_logs && base.zxid.counter() == 0 && cut_off_copy(disk, dirs)?.is_some_and(|copy| copy < base.zxid);
+        lacks_logs && base.zxid.counter() == 0 && interrupted_install(disk, dirs)?.is_some_and(|copy| copy < base.zxid);
     if is_stranded {
         set_aside(disk, &dirs.snapshots, &base.name, SUPERSEDED)?;
     }
     Ok(is_stranded)
 }
 
-/// The copy that was begun and written, while files of another history may still stand beside it.
-fn cut_off_copy<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, StoreError> {
-    let Some(copy) = named_in(disk, dirs, BEGUN)?.pop().flatten() else { return Ok(None) };
+/// The zxid of a leader's snapshot that is durable, but beside which files of the old history may remain.
+fn interrupted_install<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, StoreError> {
+    let Some(copy) = read_marker(disk, dirs, BEGUN)?.pop().flatten() else { return Ok(None) };
     Ok(dirs.list_snapshots(disk)?.iter().any(|snapshot| snapshot.zxid == copy).then_some(copy))
 }
 
-/// Ends what a crash has left of [`supersede`], whichever history has won: sets aside what is before the snapshot `base` that a start
-/// has read, and before the log of the `first` transaction that it has replayed. None of that may lead up to `base`, and yet the logs of
-/// the next epoch would fit behind it. What the start has read stays, whoever wrote it. Returns the names.
-pub(super) fn complete<D: Disk>(
+/// Finishes an interrupted [`supersede`], whichever history recovery has loaded. Renames the snapshots before `base`,
+/// which was loaded, and the logs before the one with `first`, the first replayed transaction. Returns their names.
+///
+/// Those files may belong to another history, which the logs of the next epoch would appear to continue. The files that
+/// recovery has used stay, even if Apache ZooKeeper wrote them.
+pub(super) fn finish_interrupted<D: Disk>(
     disk: &D,
     dirs: &Dirs,
     base: &SnapshotName,
@@ -99,9 +111,9 @@ pub(super) fn complete<D: Disk>(
         return Ok(Vec::new());
     }
     let mut files = Vec::new();
-    if let Some(copy) = cut_off_copy(disk, dirs)?.filter(|_| !mutant::is(Mutant::CutOffCopyStays)) {
+    if let Some(copy) = interrupted_install(disk, dirs)?.filter(|_| !mutant::is(Mutant::CutOffCopyStays)) {
         files = files_before(disk, dirs, base, first)?;
-        // The copy last: as long as it stands there, the next start goes on with this.
+        // Rename the leader's snapshot last: as long as it exists, the next start resumes this procedure.
         files.sort_by_key(|(_, name)| SnapshotName::parse(name).is_some_and(|snapshot| snapshot.zxid == copy));
     }
     files.iter().try_for_each(|(dir, name)| set_aside(disk, dir, name, SUPERSEDED))?;
@@ -109,7 +121,8 @@ pub(super) fn complete<D: Disk>(
     Ok(files.into_iter().map(|(_, name)| name).collect())
 }
 
-/// Folders and names of the logs before that of `first`, or of all, and of the snapshots before `base`.
+/// The directories and names of the snapshots before `base`, and of the logs before the one that contains `first`.
+/// Without `first`, all logs are included.
 fn files_before<'a, D: Disk>(
     disk: &D,
     dirs: &'a Dirs,
@@ -134,12 +147,13 @@ fn zxid_of(path: &Path) -> Option<Zxid> {
     LogName::parse(name).map(|log| log.zxid).or_else(|| SnapshotName::parse(name).map(|snapshot| snapshot.zxid))
 }
 
-fn remove_for_good<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<(), StoreError> {
+fn remove_durably<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<(), StoreError> {
     remove(disk, &dir.join(name))?;
     disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
 }
 
-/// Keeps what a log holds from this transaction and offset on as a log of its own, before it is cut off. Only with room for it.
+/// Before a truncation, copies the records from `offset` on, which begin with `zxid`, to a log of their own. A failure,
+/// such as a full disk, only logs a warning.
 pub(super) fn set_tail_aside<D: Disk>(disk: &D, log: &Path, zxid: Zxid, offset: u64) {
     let aside = log.with_file_name(format!("{CUT}log.{:x}", zxid.0));
     let copy = || {
@@ -157,14 +171,15 @@ pub(super) fn set_tail_aside<D: Disk>(disk: &D, log: &Path, zxid: Zxid, offset: 
     }
 }
 
-/// Removes what was set aside; returns the files.
+/// Removes all `superseded-*` files, and returns their paths.
 pub fn forget_superseded<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>, StoreError> {
     let found = superseded(disk, dirs)?;
     found.iter().try_for_each(|path| remove(disk, path))?;
     Ok(found)
 }
 
-/// As [`forget_superseded`], once as many snapshots are newer as are always kept: the ensemble has gone on from there.
+/// Like [`forget_superseded`], but only once [`RETAIN_MIN`] snapshots are newer than those files. The ensemble has then
+/// progressed far enough not to need them.
 pub fn forget_outdated<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>, StoreError> {
     let found = superseded(disk, dirs)?;
     let newest = found.iter().filter_map(|path| zxid_of(path)).max().unwrap_or(Zxid::ZERO);
@@ -172,47 +187,56 @@ pub fn forget_outdated<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>, S
     if newer < RETAIN_MIN { Ok(Vec::new()) } else { forget_superseded(disk, dirs) }
 }
 
-/// Says of which snapshots, one to a line: they are copies, and hold parts of transactions that had not come when they were written.
+/// The marker that lists, one zxid a line, the snapshots from SNAP syncs that may hold parts of transactions which are
+/// not in the log yet.
 pub(crate) const INCOMPLETE: &str = "incomplete-copy";
-/// Says of which snapshot: it is a copy that is being written, and once it is there, files of two histories stand side by side.
+/// The marker with the zxid of a leader's snapshot that is being installed. Once that snapshot exists, the directories
+/// hold files of two histories.
 const BEGUN: &str = "begun-copy";
 
-/// To be called before a leader's snapshot is written under this zxid. `durableZxid` stays until [`supersede`] removes the
-/// logs: after a crash, a start reads them, and must still notice what they have lost.
+/// Marks the start of a SNAP sync, before the leader's snapshot is written under this zxid. `durableZxid` stays until
+/// [`supersede`] removes the logs: after a crash, recovery reads those logs and must still detect lost transactions.
 pub fn begin_copy<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
-    // Should the power go, the copy before may be what a start finds.
+    // Keep the snapshot of the previous SNAP sync marked, because recovery may load it after a power failure.
     let before = incomplete(disk, dirs)?.filter(|before| *before != zxid && !mutant::is(Mutant::CopyBeforeForgotten));
-    name_in(disk, dirs, INCOMPLETE, before.into_iter().chain([zxid]))?;
-    name_in(disk, dirs, BEGUN, [zxid].into_iter())
+    write_marker(disk, dirs, INCOMPLETE, before.into_iter().chain([zxid]))?;
+    write_marker(disk, dirs, BEGUN, [zxid].into_iter())
 }
 
-/// What the copy lacked has come. Should the power go first, it is taken to lack it, and that does no harm.
+/// Records that the log has all transactions that complete the snapshot of a SNAP sync. This needs no fsync: after a
+/// power failure the snapshot may count as incomplete again, which is safe.
 pub fn end_copy<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
     remove(disk, &dirs.snapshots.join(INCOMPLETE))
 }
 
-/// Whether the newest snapshot is a copy whose rest has never come.
+/// Whether the newest snapshot is from a SNAP sync that ended before the transactions that complete it were logged.
 pub fn is_incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<bool, StoreError> {
     Ok(incomplete(disk, dirs)?.is_some())
 }
 
-/// The zxid of the newest snapshot, if it is from an interrupted SNAP sync. A damaged marker may have named it.
+/// The zxid of the newest snapshot, if it is from an interrupted SNAP sync. A damaged marker line counts as naming that
+/// snapshot.
 fn incomplete<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, StoreError> {
-    let named = named_in(disk, dirs, INCOMPLETE)?;
+    let named = read_marker(disk, dirs, INCOMPLETE)?;
     let is_named = |newest: &Zxid| named.iter().any(|line| line.is_none_or(|zxid| zxid == *newest));
     Ok(dirs.list_snapshots(disk)?.first().map(|newest| newest.zxid).filter(is_named))
 }
 
-/// Replaces one of the two marks, durably.
-fn name_in<D: Disk>(disk: &D, dirs: &Dirs, mark: &str, zxids: impl Iterator<Item = Zxid>) -> Result<(), StoreError> {
-    let path = dirs.snapshots.join(mark);
+/// Replaces [`INCOMPLETE`] or [`BEGUN`] durably.
+fn write_marker<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    marker: &str,
+    zxids: impl Iterator<Item = Zxid>,
+) -> Result<(), StoreError> {
+    let path = dirs.snapshots.join(marker);
     let text: String = zxids.map(|zxid| format!("{:x}\n", zxid.0)).collect();
     replace_small(disk, &path, text.as_bytes()).map_err(StoreError::io(&path, "write the file"))
 }
 
 /// The zxid in each line of one of the two markers; `None` for a damaged line.
-fn named_in<D: Disk>(disk: &D, dirs: &Dirs, mark: &str) -> Result<Vec<Option<Zxid>>, StoreError> {
-    let path = dirs.snapshots.join(mark);
+fn read_marker<D: Disk>(disk: &D, dirs: &Dirs, marker: &str) -> Result<Vec<Option<Zxid>>, StoreError> {
+    let path = dirs.snapshots.join(marker);
     let text = match read_small(disk, &path, 64) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         read => read.map_err(StoreError::io(&path, "read the file"))?,
@@ -220,8 +244,7 @@ fn named_in<D: Disk>(disk: &D, dirs: &Dirs, mark: &str) -> Result<Vec<Option<Zxi
     Ok(String::from_utf8_lossy(&text).lines().map(|line| i64::from_str_radix(line, 16).ok().map(Zxid)).collect())
 }
 
-/// Removes snapshots that were never finished, while nobody writes one: they take space. With them goes what a test for space has
-/// left.
+/// Removes unfinished snapshots and leftover space probes. No snapshot may be in progress.
 pub fn remove_unfinished<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
     let mut tests = [&dirs.snapshots, &dirs.logs].into_iter().map(|dir| dir.join(SPACE_TEST));
     tests.try_for_each(|path| remove(disk, &path))?;
@@ -237,55 +260,56 @@ mod tests {
     };
 
     fn snapshot(disk: &SimDisk, dirs: &Dirs, zxid: Zxid) {
-        let mut writer =
-            SnapshotWriter::begin(disk, dirs, zxid, Compression::None, &[], [].into_iter()).expect("room for it");
-        writer.node("", None, -1, &Default::default()).expect("room for it");
-        writer.finish(None, Some(zxid)).expect("room for it");
+        let mut writer = SnapshotWriter::begin(disk, dirs, zxid, Compression::None, &[], [].into_iter())
+            .expect("the disk has space");
+        writer.node("", None, -1, &Default::default()).expect("the disk has space");
+        writer.finish(None, Some(zxid)).expect("the disk has space");
     }
 
     fn large_snapshot(disk: &SimDisk, dirs: &Dirs, zxid: Zxid) {
         let sessions = vec![(1, 1); 100];
-        let mut writer =
-            SnapshotWriter::begin(disk, dirs, zxid, Compression::None, &sessions, [].into_iter()).expect("room for it");
-        writer.node("", None, -1, &Default::default()).expect("room for it");
-        writer.finish(None, Some(zxid)).expect("room for it");
+        let mut writer = SnapshotWriter::begin(disk, dirs, zxid, Compression::None, &sessions, [].into_iter())
+            .expect("the disk has space");
+        writer.node("", None, -1, &Default::default()).expect("the disk has space");
+        writer.finish(None, Some(zxid)).expect("the disk has space");
     }
 
     fn log(disk: &SimDisk, dirs: &Dirs, zxids: &[Zxid]) {
         let mut log = LogWriter::new(disk, dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
         zxids.iter().for_each(|zxid| log.append(*zxid, &record(zxid.0, None)));
-        log.commit().expect("room for it");
+        log.commit().expect("the disk has space");
     }
 
     #[test]
-    fn another_history_does_not_lead_up_to_a_copy() {
+    fn the_old_history_is_not_replayed_after_a_snap_sync() {
         for seed in 0..200 {
             let (disk, dirs) = (SimDisk::new(seed), Dirs::new(Path::new("/data"), None));
             dirs.open(&disk, true).expect("an empty disk");
             snapshot(&disk, &dirs, Zxid::ZERO);
-            // The last of these never became history.
+            // The last of these was never committed.
             log(&disk, &dirs, &[Zxid::new(4, 1), Zxid::new(4, 2)]);
-            let copied = Zxid::new(5, 0);
-            snapshot(&disk, &dirs, copied);
+            let installed = Zxid::new(5, 0);
+            snapshot(&disk, &dirs, installed);
             disk.burn_fuse(seed % 6);
-            let done = supersede(&disk, &dirs, copied).is_ok();
+            let done = supersede(&disk, &dirs, installed).is_ok();
             disk.power_cut();
             let mut found = Collect::default();
-            let recovered = recover(&disk, &dirs, &RecoverOptions::default(), &mut found).expect("the copy is whole");
-            assert_eq!((recovered.last_zxid, recovered.replayed), (copied, 0), "seed {seed}");
+            let recovered =
+                recover(&disk, &dirs, &RecoverOptions::default(), &mut found).expect("the snapshot is intact");
+            assert_eq!((recovered.last_zxid, recovered.replayed), (installed, 0), "seed {seed}");
             if done {
-                assert!(dirs.list_logs(&disk).expect("it is there").is_empty(), "seed {seed}");
-                assert_eq!(dirs.list_snapshots(&disk).expect("it is there").len(), 1, "seed {seed}");
-                let mut aside = forget_superseded(&disk, &dirs).expect("they are there");
+                assert!(dirs.list_logs(&disk).expect("the path exists").is_empty(), "seed {seed}");
+                assert_eq!(dirs.list_snapshots(&disk).expect("the path exists").len(), 1, "seed {seed}");
+                let mut aside = forget_superseded(&disk, &dirs).expect("the files exist");
                 aside.sort();
                 let expected = ["superseded-log.400000001", "superseded-snapshot.0"].map(|name| dirs.logs.join(name));
                 assert_eq!(aside, expected, "seed {seed}");
-                assert_eq!(disk.list(&dirs.logs).expect("it is there"), ["snapshot.500000000"], "seed {seed}");
+                assert_eq!(disk.list(&dirs.logs).expect("the path exists"), ["snapshot.500000000"], "seed {seed}");
             }
         }
     }
 
-    /// A server with a history up to 0x400000005, whose snapshots are the start and 0x400000003.
+    /// A server with a history up to 0x400000005, and snapshots at 0 and 0x400000003.
     fn with_history(seed: u64) -> (SimDisk, Dirs) {
         let (disk, dirs) = (SimDisk::new(seed), Dirs::new(Path::new("/data"), Some(Path::new("/datalog"))));
         dirs.open(&disk, true).expect("an empty disk");
@@ -309,53 +333,54 @@ mod tests {
         recover(disk, dirs, &RecoverOptions::default(), &mut Collect::default())
     }
 
-    /// Seed 12001042 of the simulator. The logs of the next epoch fit behind each of them, so none may end earlier.
+    /// Simulator seed 12001042. The logs of the next epoch may follow any zxid, so the replay from an older snapshot
+    /// must not end earlier.
     #[test]
-    fn after_a_copy_that_was_cut_off_every_snapshot_leads_to_the_same_transaction() {
+    fn after_an_interrupted_snap_sync_every_snapshot_recovers_to_the_same_zxid() {
         let (mut cut_off, mut whole) = (0, 0);
         for seed in 0..4 * 32 * 12 {
             let (disk, dirs) = with_history(seed);
-            let copied = [Zxid::new(4, 1), Zxid::new(4, 3), Zxid::new(4, 9), Zxid::new(5, 0)][seed as usize % 4];
+            let installed = [Zxid::new(4, 1), Zxid::new(4, 3), Zxid::new(4, 9), Zxid::new(5, 0)][seed as usize % 4];
             disk.burn_fuse(seed / 4 % 32);
-            *(if install(&disk, &dirs, copied).is_ok() { &mut whole } else { &mut cut_off }) += 1;
+            *(if install(&disk, &dirs, installed).is_ok() { &mut whole } else { &mut cut_off }) += 1;
             disk.power_cut();
             let before = examine(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default());
-            // So is the next start.
+            // Interrupt the next start too.
             disk.burn_fuse(seed / 128);
             let _ = start(&disk, &dirs);
             disk.power_cut();
-            let last = start(&disk, &dirs).expect("one of both").last_zxid;
-            assert_eq!(last, before.expect("one of both").last_zxid, "seed {seed}");
-            for snapshot in dirs.list_snapshots(&disk).expect("they are there") {
+            let last = start(&disk, &dirs).expect("either history loads").last_zxid;
+            assert_eq!(last, before.expect("either history loads").last_zxid, "seed {seed}");
+            for snapshot in dirs.list_snapshots(&disk).expect("the files exist") {
                 assert_eq!(start(&disk, &dirs).expect("a whole history").last_zxid, last, "seed {seed}, {snapshot:?}");
-                remove(&disk, &dirs.snapshots.join(snapshot.name)).expect("it is there");
+                remove(&disk, &dirs.snapshots.join(snapshot.name)).expect("the path exists");
             }
         }
         assert!(cut_off > 500 && whole > 50, "{cut_off} {whole}");
     }
 
-    /// Seed 15015982 of the simulator: it led with parts of transactions that never were.
+    /// Simulator seed 15015982: a member must not become leader with parts of uncommitted transactions in its tree.
     #[test]
-    fn a_copy_that_was_cut_off_leaves_no_snapshot_without_the_logs_of_what_it_has_seen() {
+    fn an_interrupted_snap_sync_leaves_no_fuzzy_snapshot_without_its_logs() {
         let (mut old, mut copies) = (0, 0);
         for seed in 0..30 * 8 {
             let (disk, dirs) = with_history(seed);
             let (begun, seen) = (Zxid::new(6, 0), Zxid::new(6, 2));
             let mut fuzzy = SnapshotWriter::begin(&disk, &dirs, begun, Compression::None, &[], [].into_iter())
-                .expect("room for it");
-            fuzzy.node("", None, -1, &Default::default()).expect("room for it");
+                .expect("the disk has space");
+            fuzzy.node("", None, -1, &Default::default()).expect("the disk has space");
             let digest = crate::wire::proto::txn::TxnDigest { version: 2, tree_digest: 1 };
-            fuzzy.finish(Some((seen, digest)), Some(seen)).expect("room for it");
+            fuzzy.finish(Some((seen, digest)), Some(seen)).expect("the disk has space");
             log(&disk, &dirs, &[Zxid::new(6, 1)]);
             log(&disk, &dirs, &[seen]);
             disk.burn_fuse(seed % 30);
             let _ = install(&disk, &dirs, Zxid::new(4, 5));
             disk.power_cut();
-            // So is the next start.
+            // Interrupt the next start too.
             disk.burn_fuse(seed / 30);
             let _ = start(&disk, &dirs);
             disk.power_cut();
-            let found = start(&disk, &dirs).expect("one of both");
+            let found = start(&disk, &dirs).expect("either history loads");
             let is_old = found.snapshot.is_some_and(|(base, _)| base.zxid == begun);
             assert!(!is_old || found.last_zxid == seen, "seed {seed}: {}", found.last_zxid);
             *(if is_old { &mut old } else { &mut copies }) += 1;
@@ -363,37 +388,39 @@ mod tests {
         assert!(old > 20 && copies > 20, "{old} {copies}");
     }
 
-    /// Killed between a rename and the sync of its folder, it had acted on names that the next power cut took back.
+    /// The server is killed between a rename and the directory's fsync. Its next start must not rely on entries that a
+    /// power cut can roll back.
     #[test]
-    fn what_a_start_has_read_stays_when_the_power_goes() {
+    fn the_recovered_state_survives_a_power_cut() {
         for seed in 0..2 * 30 * 16 {
             let (disk, dirs) = with_history(seed);
             disk.burn_fuse(seed / 2 % 30);
             let _ = install(&disk, &dirs, [Zxid::new(4, 4), Zxid::new(4, 9)][seed as usize % 2]);
             disk.orphan_files();
             let read = examine(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default());
-            let read = read.expect("one of both").last_zxid;
+            let read = read.expect("either history loads").last_zxid;
             disk.burn_fuse(seed / 60);
             let started = start(&disk, &dirs).is_ok();
             disk.power_cut();
-            let last = start(&disk, &dirs).expect("one of both").last_zxid;
+            let last = start(&disk, &dirs).expect("either history loads").last_zxid;
             assert!(last == read || !started && last == Zxid::new(4, 5), "seed {seed}: {read}, then {last}");
         }
     }
 
-    /// It was stopped before it served, and a server of Apache's has run there for a year.
+    /// The member stops after the installation but before it serves, and Apache ZooKeeper then runs on its directory.
     #[test]
-    fn a_copy_that_was_not_cut_off_takes_nothing_away_later() {
+    fn a_finished_installation_supersedes_nothing_at_a_later_start() {
         let (disk, dirs) = with_history(1);
-        install(&disk, &dirs, Zxid::new(4, 9)).expect("room for it");
+        install(&disk, &dirs, Zxid::new(4, 9)).expect("the disk has space");
         log(&disk, &dirs, &[Zxid::new(6, 1), Zxid::new(6, 2)]);
         snapshot(&disk, &dirs, Zxid::new(6, 2));
-        assert!(start(&disk, &dirs).expect("it is whole").superseded.is_empty());
+        assert!(start(&disk, &dirs).expect("the data is intact").superseded.is_empty());
     }
 
-    /// A server of Apache's writes on in its log behind a copy, and a purge takes the only sign of that away.
+    /// Apache ZooKeeper appends to the same log after a SNAP sync, and a purge removes the snapshot, the only evidence
+    /// of the gap.
     #[test]
-    fn no_learner_is_given_a_change_of_epochs_from_before_the_oldest_snapshot() {
+    fn no_diff_crosses_an_epoch_change_before_the_oldest_snapshot() {
         for (oldest, peer, given) in [((6, 2), (4, 1), false), ((6, 2), (6, 1), true), ((4, 2), (4, 1), true)] {
             let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
             dirs.open(&disk, true).expect("an empty disk");
@@ -406,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn no_diff_goes_on_to_the_log_of_a_new_epoch_unless_nothing_can_be_missing_before_it() {
+    fn a_diff_enters_the_log_of_a_new_epoch_only_if_the_watermark_links_it() {
         for (loses_log, loses_watermark) in [(false, false), (true, false), (true, true)] {
             let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
             dirs.open(&disk, true).expect("an empty disk");
@@ -420,108 +447,110 @@ mod tests {
         }
     }
 
-    /// A server of Apache's has run there meanwhile, which knows nothing of the mark.
+    /// Apache ZooKeeper, which ignores the marker, has run on the directory since the sync was interrupted.
     #[test]
-    fn what_was_logged_behind_a_copy_stays() {
+    fn logs_written_after_an_interrupted_snap_sync_stay() {
         let (disk, dirs) = with_history(1);
-        begin_copy(&disk, &dirs, Zxid::new(4, 9)).expect("room for it");
+        begin_copy(&disk, &dirs, Zxid::new(4, 9)).expect("the disk has space");
         snapshot(&disk, &dirs, Zxid::new(4, 9));
         log(&disk, &dirs, &[Zxid::new(6, 1), Zxid::new(6, 2)]);
         log(&disk, &dirs, &[Zxid::new(6, 3)]);
         let aside = ["log.400000001", "log.400000003", "log.400000005", "snapshot.400000003", "snapshot.0"];
-        assert_eq!(start(&disk, &dirs).expect("it is whole").superseded, aside);
-        let again = start(&disk, &dirs).expect("it is whole");
+        assert_eq!(start(&disk, &dirs).expect("the data is intact").superseded, aside);
+        let again = start(&disk, &dirs).expect("the data is intact");
         assert_eq!((again.last_zxid, again.replayed, again.superseded.len()), (Zxid::new(6, 3), 3, 0));
     }
 
     #[test]
-    fn a_copy_that_was_never_written_takes_nothing_away() {
+    fn a_snap_sync_that_wrote_no_snapshot_supersedes_nothing() {
         let (disk, dirs) = with_history(1);
-        begin_copy(&disk, &dirs, Zxid::new(4, 9)).expect("room for it");
-        assert!(start(&disk, &dirs).expect("it is whole").superseded.is_empty());
+        begin_copy(&disk, &dirs, Zxid::new(4, 9)).expect("the disk has space");
+        assert!(start(&disk, &dirs).expect("the data is intact").superseded.is_empty());
     }
 
-    /// It passed for whole, and read-only clients were served parts of transactions.
+    /// If the snapshot counted as complete, read-only clients would see parts of transactions.
     #[test]
-    fn a_copy_stays_incomplete_when_the_next_one_is_cut_off() {
+    fn a_snapshot_stays_incomplete_when_the_next_snap_sync_is_interrupted() {
         for seed in 0..2 * 30 * 3 {
             let (disk, dirs) = with_history(seed);
-            install(&disk, &dirs, Zxid::new(4, 7)).expect("room for it");
+            install(&disk, &dirs, Zxid::new(4, 7)).expect("the disk has space");
             disk.burn_fuse(seed / 2 % 30);
             let _ = install(&disk, &dirs, [Zxid::new(4, 6), Zxid::new(4, 8)][seed as usize % 2]);
             disk.power_cut();
-            start(&disk, &dirs).expect("one of both");
-            assert!(is_incomplete(&disk, &dirs).expect("it is there"), "seed {seed}");
+            start(&disk, &dirs).expect("either history loads");
+            assert!(is_incomplete(&disk, &dirs).expect("the path exists"), "seed {seed}");
         }
     }
 
-    /// The server was stopped meanwhile.
+    /// The server was stopped while it probed for free space.
     #[test]
-    fn what_a_test_for_space_has_left_goes_with_unfinished_snapshots() {
+    fn space_probes_are_removed_with_unfinished_snapshots() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), Some(Path::new("/datalog"))));
         dirs.open(&disk, true).expect("an empty disk");
         for path in
             [dirs.snapshots.join("snapshot.5.tmp"), dirs.snapshots.join("space.tmp"), dirs.logs.join("space.tmp")]
         {
-            disk.create(&path).expect("room for it");
+            disk.create(&path).expect("the disk has space");
         }
-        remove_unfinished(&disk, &dirs).expect("they are there");
-        assert!([&dirs.snapshots, &dirs.logs].iter().all(|dir| disk.list(dir).expect("it is there").is_empty()));
+        remove_unfinished(&disk, &dirs).expect("the files exist");
+        assert!([&dirs.snapshots, &dirs.logs].iter().all(|dir| disk.list(dir).expect("the path exists").is_empty()));
     }
 
     #[test]
-    fn a_copy_is_incomplete_until_its_rest_has_come_or_a_newer_snapshot_is_there() {
+    fn a_snapshot_is_incomplete_until_the_sync_ends_or_a_newer_one_exists() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
         dirs.open(&disk, true).expect("an empty disk");
-        end_copy(&disk, &dirs).expect("there is none");
+        end_copy(&disk, &dirs).expect("the marker is optional");
         for (zxid, ends, expected) in [(5, false, true), (5, true, false), (6, false, true)] {
-            begin_copy(&disk, &dirs, Zxid(zxid)).expect("room for it");
+            begin_copy(&disk, &dirs, Zxid(zxid)).expect("the disk has space");
             snapshot(&disk, &dirs, Zxid(zxid));
             if ends {
-                end_copy(&disk, &dirs).expect("it is there");
+                end_copy(&disk, &dirs).expect("the path exists");
             }
-            assert_eq!(is_incomplete(&disk, &dirs).expect("it is there"), expected, "{zxid}");
+            assert_eq!(is_incomplete(&disk, &dirs).expect("the path exists"), expected, "{zxid}");
         }
         snapshot(&disk, &dirs, Zxid(7));
-        assert!(!is_incomplete(&disk, &dirs).expect("it is there"));
+        assert!(!is_incomplete(&disk, &dirs).expect("the path exists"));
     }
 
     #[test]
     fn a_damaged_marker_stands_for_the_newest_snapshot() {
         let (disk, dirs) = with_history(1);
-        install(&disk, &dirs, Zxid::new(4, 7)).expect("room for it");
+        install(&disk, &dirs, Zxid::new(4, 7)).expect("the disk has space");
         for damaged in [&b"4000p0007\n"[..], b"400000007*", &[0; 10]] {
             disk.install(&dirs.snapshots.join(INCOMPLETE), damaged.to_vec());
-            assert!(is_incomplete(&disk, &dirs).expect("it is there"), "{damaged:?}");
+            assert!(is_incomplete(&disk, &dirs).expect("the path exists"), "{damaged:?}");
         }
     }
 
-    /// The others have lost their data, and lead; their second copy must not take what the first one has left.
+    /// The leader has lost its data. A second SNAP sync from it must not delete the files that the first one
+    /// superseded.
     #[test]
-    fn what_was_set_aside_stays_until_the_ensemble_has_gone_on_from_there() {
+    fn superseded_files_stay_until_three_snapshots_are_newer() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
         dirs.open(&disk, true).expect("an empty disk");
         large_snapshot(&disk, &dirs, Zxid::new(3, 9));
-        for (copied, forgotten) in [(Zxid::new(4, 0), 0), (Zxid::new(5, 0), 0), (Zxid::new(5, 7), 0)] {
-            assert_eq!(forget_outdated(&disk, &dirs).expect("they are there").len(), forgotten, "{copied}");
-            snapshot(&disk, &dirs, copied);
-            supersede(&disk, &dirs, copied).expect("room for it");
+        for (installed, forgotten) in [(Zxid::new(4, 0), 0), (Zxid::new(5, 0), 0), (Zxid::new(5, 7), 0)] {
+            assert_eq!(forget_outdated(&disk, &dirs).expect("the files exist").len(), forgotten, "{installed}");
+            snapshot(&disk, &dirs, installed);
+            supersede(&disk, &dirs, installed).expect("the disk has space");
             let stays = disk.is_file(&dirs.snapshots.join("superseded-snapshot.300000009"));
-            assert!(stays && disk.list(&dirs.snapshots).expect("it is there").len() == 2, "{copied}");
+            assert!(stays && disk.list(&dirs.snapshots).expect("the path exists").len() == 2, "{installed}");
         }
         (8..=9).for_each(|counter| snapshot(&disk, &dirs, Zxid::new(5, counter)));
-        assert_eq!(forget_outdated(&disk, &dirs).expect("they are there").len(), 1);
+        assert_eq!(forget_outdated(&disk, &dirs).expect("the files exist").len(), 1);
     }
 
-    /// It was copied to once, has written since, and then others lose their data, and lead: it is the last that has any.
+    /// A member has had one SNAP sync and has written since. Then a leader that has lost its data syncs it again, while
+    /// it has the only good data.
     #[test]
-    fn good_data_is_set_aside_also_beside_many_files_of_before() {
+    fn current_data_is_kept_even_beside_many_superseded_files() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
         dirs.open(&disk, true).expect("an empty disk");
         (1..=6).for_each(|counter| large_snapshot(&disk, &dirs, Zxid::new(1, counter)));
-        for (copied, counter) in [(Zxid::new(2, 0), 1), (Zxid::new(3, 0), 0)] {
-            large_snapshot(&disk, &dirs, copied);
-            supersede(&disk, &dirs, copied).expect("room for it");
+        for (installed, counter) in [(Zxid::new(2, 0), 1), (Zxid::new(3, 0), 0)] {
+            large_snapshot(&disk, &dirs, installed);
+            supersede(&disk, &dirs, installed).expect("the disk has space");
             if counter > 0 {
                 large_snapshot(&disk, &dirs, Zxid::new(2, counter));
             }
@@ -529,7 +558,7 @@ mod tests {
         assert!(disk.is_file(&dirs.snapshots.join("superseded-snapshot.200000001")));
     }
 
-    /// A log without the snapshot that it goes on from is nothing.
+    /// A log is useless without the snapshot that precedes it.
     #[test]
     fn the_last_history_that_was_set_aside_stays_whole() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
@@ -537,56 +566,61 @@ mod tests {
         large_snapshot(&disk, &dirs, Zxid::new(1, 1));
         log(&disk, &dirs, &(2..12).map(|counter| Zxid::new(1, counter)).collect::<Vec<_>>());
         snapshot(&disk, &dirs, Zxid::new(2, 0));
-        supersede(&disk, &dirs, Zxid::new(2, 0)).expect("room for it");
-        // What came next is more than half of one of them, and less than half of both.
-        let size = |name: &str| length(&disk, &dirs.snapshots.join(name)).expect("it is there");
+        supersede(&disk, &dirs, Zxid::new(2, 0)).expect("the disk has space");
+        // Make the current data larger than half of the superseded snapshot, and smaller than half of both superseded
+        // files.
+        let size = |name: &str| length(&disk, &dirs.snapshots.join(name)).expect("the path exists");
         let (one, both) = (
             size("superseded-snapshot.100000001"),
             size("superseded-snapshot.100000001") + size("superseded-log.100000002"),
         );
-        disk.create(&dirs.log_path(Zxid::new(2, 1))).and_then(|file| file.set_len(one / 2 + 1)).expect("room for it");
+        disk.create(&dirs.log_path(Zxid::new(2, 1)))
+            .and_then(|file| file.set_len(one / 2 + 1))
+            .expect("the disk has space");
         assert!(both > 2 * (one / 2 + 1 + size("snapshot.200000000")), "{one} {both}");
         snapshot(&disk, &dirs, Zxid::new(3, 0));
-        supersede(&disk, &dirs, Zxid::new(3, 0)).expect("room for it");
+        supersede(&disk, &dirs, Zxid::new(3, 0)).expect("the disk has space");
         assert!(disk.is_file(&dirs.snapshots.join("superseded-snapshot.100000001")));
     }
 
-    /// Something little may have been set aside long ago. However often copies of the same size come, not all of them stay.
+    /// A small superseded file must not prevent keeping larger data, and repeated syncs of equal size must not
+    /// accumulate files.
     #[test]
-    fn what_is_more_than_what_was_set_aside_is_set_aside_too() {
+    fn larger_data_is_kept_and_superseded_files_stay_bounded() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
         dirs.open(&disk, true).expect("an empty disk");
-        // Zeros of a log's end are not worth a history.
+        // The padding of a truncated log tail must not count as a large history.
         disk.create(&dirs.logs.join("superseded-cut-log.1"))
             .and_then(|file| file.set_len(1 << 20))
-            .expect("room for it");
+            .expect("the disk has space");
         snapshot(&disk, &dirs, Zxid::new(1, 1));
         let mut aside = Vec::new();
         for counter in 2..9 {
             large_snapshot(&disk, &dirs, Zxid::new(1, counter));
-            supersede(&disk, &dirs, Zxid::new(1, counter)).expect("room for it");
-            aside.push(superseded(&disk, &dirs).expect("they are there").len());
+            supersede(&disk, &dirs, Zxid::new(1, counter)).expect("the disk has space");
+            aside.push(superseded(&disk, &dirs).expect("the files exist").len());
         }
         assert_eq!(aside, [2, 3, 4, 4, 4, 4, 4]);
     }
 
     #[test]
-    fn what_was_longer_than_a_copy_goes_too_and_whoever_is_stopped_has_one_of_both() {
+    fn a_history_ahead_of_the_leader_is_superseded_safely_under_power_cuts() {
         for seed in 0..400 {
             let (disk, dirs) = (SimDisk::new(seed), Dirs::new(Path::new("/data"), None));
             dirs.open(&disk, true).expect("an empty disk");
-            let copied = Zxid::new(4, 1);
+            let installed = Zxid::new(4, 1);
             snapshot(&disk, &dirs, Zxid::ZERO);
             log(&disk, &dirs, &[Zxid::new(4, 1), Zxid::new(4, 2)]);
             snapshot(&disk, &dirs, Zxid::new(4, 3));
             log(&disk, &dirs, &[Zxid::new(4, 3), Zxid::new(4, 4)]);
-            snapshot(&disk, &dirs, copied);
+            snapshot(&disk, &dirs, installed);
             disk.burn_fuse(seed % 12);
-            let done = supersede(&disk, &dirs, copied).is_ok();
+            let done = supersede(&disk, &dirs, installed).is_ok();
             disk.power_cut();
             let mut found = Collect::default();
-            let recovered = recover(&disk, &dirs, &RecoverOptions::default(), &mut found).expect("one of both");
-            assert!(recovered.last_zxid == copied || !done && recovered.last_zxid > copied, "seed {seed}");
+            let recovered =
+                recover(&disk, &dirs, &RecoverOptions::default(), &mut found).expect("either history loads");
+            assert!(recovered.last_zxid == installed || !done && recovered.last_zxid > installed, "seed {seed}");
         }
     }
 }

@@ -24,9 +24,9 @@ pub(crate) enum Receive {
 impl<D: Disk> Storage<D> {
     /// TRUNC sync: makes `zxid` the last transaction on disk and loads the files again. The log must be flushed.
     ///
-    /// `swap_tree` puts an empty tree in the place of the current one and returns that, because two may not fit in
-    /// memory. After [`StoreError::CannotTruncate`] files and tree are unchanged, and the learner needs a SNAP sync.
-    /// After any other error the member must stop. `has_served` is that of `Job::Truncate`.
+    /// `swap_tree` replaces the current tree with an empty one and returns the old tree, because two may not fit in
+    /// memory. After [`StoreError::CannotTruncate`] the files and the tree are unchanged, and the learner needs a SNAP
+    /// sync. After any other error the member must stop. For `has_served`, see [`disk::truncate_served`].
     pub(crate) fn truncate(
         &self,
         zxid: Zxid,
@@ -34,7 +34,8 @@ impl<D: Disk> Storage<D> {
         swap_tree: impl FnOnce(Tree) -> Tree,
     ) -> Result<Loaded, StoreError> {
         tracing::warn!(%zxid, "TRUNC sync: truncating the transaction log to this zxid; later transactions were never committed");
-        // Otherwise this server may have written a snapshot without its last transaction since.
+        // With that setting off, even a snapshot written after the server last served may not record its last
+        // transaction.
         let has_served = has_served && self.config.serialize_last_processed_zxid_enabled;
         disk::truncate_served(&self.disk, &self.dirs, zxid, self.sync_read_options(), has_served)?;
         let kept = mutant::is(Mutant::UncommittedTreeKept).then_some(swap_tree(self.empty_tree()));
@@ -80,16 +81,16 @@ impl<D: Disk> Storage<D> {
         Ok(Receive::Done { tree, unread })
     }
 
-    /// The second half: makes the received tree this server's only history. The ensemble configuration that the tree
-    /// contains must have been saved. After an error the member must stop.
+    /// The second half of a SNAP sync: makes the received tree this server's only history. The ensemble configuration
+    /// that the tree contains must have been saved. After an error the member must stop.
     pub(crate) fn install_snapshot(&self, zxid: Zxid, tree: &impl ReadTree) -> Result<Snapshot, StoreError> {
-        // What a much earlier sync has superseded.
+        // Remove the files that a much earlier sync has superseded.
         disk::forget_outdated(&self.disk, &self.dirs)?;
         disk::begin_copy(&self.disk, &self.dirs, zxid)?;
         let snapshot = self.write_snapshot(tree, true)?;
         // The Java server refuses to start on data that is newer than its epoch, and NEWLEADER may come much later.
         self.epochs(zxid)?;
-        // What the leader's history does not contain was never committed.
+        // Transactions that the leader's history lacks were never committed, so the old files are not needed.
         disk::supersede(&self.disk, &self.dirs, zxid)?;
         disk::markers::end_data_loss(&self.disk, &self.dirs)?;
         Ok(snapshot)
@@ -112,10 +113,12 @@ impl<D: Disk> Storage<D> {
         }
     }
 
-    /// DIFF sync: passes `head` and the transactions after `from` up to `to` to `send`, as encoded packets for `member`.
+    /// DIFF sync: passes `head` and the transactions after `from` up to `to` to `send`, as encoded packets for
+    /// `member`.
     ///
-    /// With a `head` the learner can still get a snapshot instead: returns false, having sent nothing, if the log files
-    /// lack a transaction or are too large (`snapshotSizeFactor`). After an error the connection must end.
+    /// If `head` is given, the sync has not begun and can still fall back to SNAP. The function then returns false,
+    /// having sent nothing, if the log files lack a transaction or are too large (`snapshotSizeFactor`). After an error
+    /// the connection must end.
     pub(crate) fn send_diff(
         &self,
         member: ServerId,
@@ -136,7 +139,8 @@ impl<D: Disk> Storage<D> {
         Ok(true)
     }
 
-    /// Whether the logs after `from` are within `snapshotSizeFactor`. As in the Java server, the first does not count.
+    /// Whether the logs after `from` are within `snapshotSizeFactor`. As in the Java server, the log that contains
+    /// `from` does not count.
     fn is_diff_small(&self, from: Zxid) -> bool {
         let factor = self.config.snapshot_size_factor;
         if factor <= 0.0 {

@@ -164,12 +164,16 @@ fn a_truncation_that_is_refused_keeps_the_tree() {
     assert_eq!((tree.zxid(), tree.sessions().len()), (OLD[0], 1));
 }
 
-/// dataLogDir was new in zoo.cfg, and the logs were still in dataDir. Apache's server did not start there any more.
+/// `dataLogDir` is new in zoo.cfg, and the logs are still in `dataDir`. If the refused start lowered the epoch, Apache
+/// ZooKeeper could no longer start on this data.
 #[test]
 fn a_member_that_is_refused_keeps_its_epoch() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut config =
-        Config { data_dir: folder.path().join("data"), data_log_dir: folder.path().join("logs"), ..Config::default() };
+    let directory = tempfile::tempdir().unwrap();
+    let mut config = Config {
+        data_dir: directory.path().join("data"),
+        data_log_dir: directory.path().join("logs"),
+        ..Config::default()
+    };
     config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
     let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
     Dirs::new(&config.data_dir, None).open(&RealDisk, true).unwrap();
@@ -226,11 +230,11 @@ fn logs_that_end_inside_the_snapshot_are_refused_until_that_is_accepted() {
     loads(Config { force_sync: false, ..Config::default() }).unwrap();
 }
 
-/// It won the next election, and the others took its data.
+/// A member that accepted the loss could win the next election and spread the loss to the other members.
 #[test]
-fn a_member_gives_up_nothing_that_its_log_has_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    let dirs = Dirs::new(folder.path(), None);
+fn only_a_standalone_server_may_accept_a_gap_in_its_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let dirs = Dirs::new(directory.path(), None);
     dirs.open(&RealDisk, true).unwrap();
     let mut log = LogWriter::new(&RealDisk, &dirs, LogOptions::default());
     for zxid in [1, 5] {
@@ -242,7 +246,7 @@ fn a_member_gives_up_nothing_that_its_log_has_lost() {
     log.commit().unwrap();
     let mut config = Config { snapshot_trust_empty: true, accept_damage: true, ..Config::default() };
     let loads = |config: &Config| storage_of(config, &dirs).load().is_ok_and(|loaded| loaded.loss.is_none());
-    assert!(loads(&config), "alone");
+    assert!(loads(&config), "standalone");
     config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
     assert!(config.is_quorum() && !loads(&config));
 }

@@ -1,5 +1,6 @@
-//! Loads a large snapshot on two threads. The caller's reads, decompresses, verifies and decodes it; the other builds the tree.
-//! The nodes keep their order, so the tree does not depend on timing. Must not depend on where the snapshot comes from.
+//! Loads a large snapshot on two threads. The calling thread reads, decompresses, verifies and decodes it, and a worker
+//! builds the tree. The nodes keep their order, so the tree does not depend on timing. Must not depend on the source of
+//! the snapshot.
 
 use crate::disk::{NodeRefused, Restore, SnapshotNode};
 use crate::state::engine::Replay;
@@ -12,9 +13,10 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Scope, ScopedJoinHandle};
 
-/// The size of a batch, without the data that the tree takes over. A snapshot that fills no batch needs no thread.
+/// The size of a batch, not counting znode data, which moves into the tree. A snapshot smaller than one batch needs no
+/// worker.
 const BATCH_BYTES: usize = 256 << 10;
-/// Batches that may wait for the thread.
+/// The capacity of the worker's queue. When it is full, the reading thread blocks.
 const BATCHES_MAX: usize = 4;
 
 /// Calls `read` with a [`Restore`] that fills `replay`.
@@ -24,7 +26,7 @@ pub(super) fn build<R>(replay: &mut Replay, read: impl FnOnce(&mut Builder<'_, '
 }
 
 struct DecodedNode {
-    /// In [`Batch::paths`].
+    /// A range of [`Batch::paths`].
     path: Range<usize>,
     data: Option<Box<[u8]>>,
     acl_key: i64,
@@ -52,7 +54,8 @@ struct Worker<'scope> {
     thread: ScopedJoinHandle<'scope, Result<(), NodeRefused>>,
 }
 
-/// Reports a refused node some nodes late, at the latest in [`Restore::nodes_done`].
+/// Passes nodes to the worker in batches. An invalid node is therefore reported by a later call, at the latest by
+/// [`Restore::nodes_done`].
 pub(super) struct Builder<'scope, 'env, 'replay> {
     scope: &'scope Scope<'scope, 'env>,
     replay: &'env Mutex<&'replay mut Replay>,
@@ -96,7 +99,7 @@ fn lock<T>(replay: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Restore for Builder<'_, '_, '_> {
     fn clear(&mut self) {
-        // That snapshot has been given up already.
+        // An error would concern the previous snapshot, which is being discarded.
         let _ = self.join();
         self.batch = Batch::default();
         lock(self.replay).clear();
@@ -144,7 +147,7 @@ mod tests {
     use crate::disk::{STREAM_END, encode_node, encode_tables, read_stream};
     use crate::state::tree::{OwnerRules, Tree};
 
-    /// More than the queue holds.
+    /// More nodes than the worker's queue holds.
     const NODES: usize = 20_000;
 
     fn empty() -> Replay {

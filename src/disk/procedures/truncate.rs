@@ -1,9 +1,9 @@
-//! Takes back transactions that never became history: cuts the logs behind one, and sets aside every snapshot that has seen
-//! a later one. Only files are changed; the caller has closed the log before and recovers anew afterwards. Zab decides
-//! when and where to cut.
+//! The file side of a TRUNC sync: truncates the logs after a zxid, and renames every snapshot that reflects a later
+//! transaction (D10). Zab chooses the zxid. The caller closes the log first and runs recovery afterwards.
 //!
-//! Stricter than `FileTxnLog.truncate` of the original, which leaves newer snapshots in place, so that the next start brings
-//! the transactions back (ZOOKEEPER-4837), and which cuts behind a later record when the wanted one is missing.
+//! This is stricter than Apache ZooKeeper's `FileTxnLog.truncate`. That method leaves newer snapshots in place, so that
+//! the next start restores the truncated transactions (ZOOKEEPER-4837), and it truncates after a later record if the
+//! requested one is missing.
 
 use std::path::{Path, PathBuf};
 
@@ -22,25 +22,27 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 
-/// What was taken back.
+/// The files that a truncation has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Truncated {
-    /// Snapshots set aside.
+    /// The snapshots that were renamed to `superseded-cut-*`.
     pub snapshots: Vec<String>,
-    /// Logs set aside.
+    /// The logs that were renamed to `superseded-cut-*`.
     pub logs: Vec<String>,
-    /// The log that was cut, and its length now.
+    /// The log that was truncated, and its new length.
     pub cut: Option<(PathBuf, u64)>,
 }
 
-/// Makes `zxid` the last transaction on disk, or changes nothing and says why that cannot be: then the data must come
-/// from another server as a whole. A power cut on the way leaves a history that ends somewhere between.
+/// Makes `zxid` the last transaction on disk. If that is impossible, it changes nothing and returns
+/// [`StoreError::CannotTruncate`], and the server needs a SNAP sync. A power cut during the call leaves a history that
+/// ends between `zxid` and its old end.
 pub fn truncate<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, options: ReadOptions) -> Result<Truncated, StoreError> {
     truncate_served(disk, dirs, zxid, options, false)
 }
 
-/// The same. `has_served`: every snapshot that does not record its last transaction was written before the server last
-/// served clients, at `zxid` or earlier, and so holds nothing later. The snapshot of a SNAP sync is such a one.
+/// Like [`truncate`]. With `has_served`, the caller guarantees that every snapshot that does not record its last
+/// transaction, such as that of a SNAP sync, was written before the server last served clients, at `zxid` or earlier.
+/// Such a snapshot therefore holds nothing after `zxid`.
 pub(crate) fn truncate_served<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -57,9 +59,10 @@ pub(crate) fn truncate_served<D: Disk>(
         return Err(cannot(format!("the logs after {} do not lead up to it", base.name)));
     }
 
+    assert!(base.zxid <= zxid, "D10: the base snapshot {} is after the truncation point {zxid}", base.zxid);
     lower_watermark(disk, dirs, zxid)?;
     let mut truncated = Truncated::default();
-    // The newest first, each for good before the next: what is left never has a hole.
+    // Rename the newest first, each durably before the next, so that a crash leaves no gap.
     let kept = mutant::is(Mutant::TruncKeepsSnapshots);
     for snapshot in snapshots.into_iter().take_while(|snapshot| *snapshot != base && !kept) {
         set_aside(disk, &dirs.snapshots, &snapshot.name, CUT)?;
@@ -69,7 +72,7 @@ pub(crate) fn truncate_served<D: Disk>(
         set_aside(disk, &dirs.logs, &log.name, CUT)?;
         truncated.logs.push(log.name);
     }
-    // A file that starts behind the cut is gone already.
+    // A log that starts after `zxid` has already been renamed.
     if let Some(Cut { path, length, next }) = end.filter(|cut| disk.is_file(&cut.path)) {
         if let Some(next) = next {
             set_tail_aside(disk, &path, next, length);
@@ -80,8 +83,8 @@ pub(crate) fn truncate_served<D: Disk>(
     Ok(truncated)
 }
 
-/// The newest snapshot that has seen nothing after `zxid`. Its name alone does not tell: it may hold changes from the
-/// time while it was written. One that cannot be read is no reason to do without the others. The error says why there is none.
+/// The newest snapshot that reflects no transaction after `zxid`, or the reason why there is none. Snapshots are fuzzy,
+/// so the name is not enough and each candidate is read. Unreadable ones are skipped.
 pub fn base_snapshot<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -105,7 +108,8 @@ fn newest_before<D: Disk>(
         }
         let mut latest = Latest(name.zxid);
         let Ok(Ok(summary)) = load(disk, dirs, name, &mut latest) else { continue };
-        // Neither section says where the walk over the tree ended: access lists and sessions may be from any time.
+        // If neither section records when serialization ended, the ACLs and sessions, which carry no zxid, may be from
+        // any later time.
         let Some(ended) = summary.seen().or(has_served.then_some(zxid)) else {
             why = "the snapshots that may be old enough do not record their last transaction (they come from a SNAP sync, \
                  or from Apache ZooKeeper before 3.6): such data can only be restored completely";
@@ -118,17 +122,19 @@ fn newest_before<D: Disk>(
     Err(why)
 }
 
-/// Where a log is cut.
+/// The position at which a log is truncated.
 struct Cut {
     path: PathBuf,
     length: u64,
-    /// The first transaction behind, if there is one that can be read.
+    /// The first transaction after that position in the same file, if it is readable.
     next: Option<Zxid>,
 }
 
-/// Where in the logs to cut, when they lead from `base` to `zxid` without a gap: behind the record of `zxid`. `None`
-/// when that is not there; for the base itself, which needs no record, then before the one that follows. Where a snapshot stands
-/// without its transaction, a copy was installed, and what is before it belongs to another history.
+/// Finds the position after the record of `zxid`. If `zxid` is `base`, which needs no record, the position before the
+/// next record also serves.
+///
+/// Returns `None` if the logs do not reach `zxid` from `base`. That includes logs that lack the transaction of a
+/// snapshot in between: such a snapshot came from a SNAP sync, and the records before it belong to another history.
 fn end_of<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -155,7 +161,7 @@ fn end_of<D: Disk>(
     Ok(None)
 }
 
-/// Remembers the latest transaction that any node has seen.
+/// Finds the highest zxid in the stats of a snapshot's nodes.
 struct Latest(Zxid);
 
 impl Restore for Latest {
@@ -164,7 +170,7 @@ impl Restore for Latest {
     fn acl(&mut self, _: i64, _: Vec<Acl>) {}
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
         let stat = &node.stat;
-        // The ensemble's configuration carries its own version as mzxid, which is no transaction of this log.
+        // The mzxid of the config node is the configuration's version, which need not be a transaction of this log.
         if node.path != crate::wire::proto::path::CONFIG {
             self.0 = self.0.max(Zxid(stat.czxid.max(stat.mzxid).max(stat.pzxid)));
         }
@@ -189,8 +195,9 @@ mod tests {
     const LAST_KEPT: Zxid = Zxid(0x1_0000_001d);
 
     #[test]
-    fn golden_transactions_that_were_taken_back_stay_away() {
-        // In the second folder a snapshot newer than the cut lies about, with which the original brings them back.
+    fn golden_truncated_transactions_do_not_reappear() {
+        // The second case has a snapshot after the truncation point, from which Apache ZooKeeper restores the truncated
+        // transactions.
         for name in ["trunc-before", "trunc-dirty-before"] {
             let (disk, dirs, options, _) = case(name);
             let truncated = truncate(&disk, &dirs, LAST_KEPT, options.read).unwrap();
@@ -204,8 +211,8 @@ mod tests {
 
     const SNAPSHOTS: [(i64, i64); 4] = [(0, 0), (3, 5), (7, 7), (9, 12)];
 
-    /// Transactions 1 to 15 in three files, and snapshots whose walks ended when the table says.
-    fn folder(seed: u64) -> (SimDisk, Dirs, Records) {
+    /// Transactions 1 to 15 in three logs, and a snapshot for each pair of first and last zxid in [`SNAPSHOTS`].
+    fn directory(seed: u64) -> (SimDisk, Dirs, Records) {
         let (disk, dirs) = (SimDisk::new(seed), Dirs::new(Path::new("/data"), None));
         dirs.open(&disk, true).unwrap();
         let mut log = LogWriter::new(&disk, &dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
@@ -227,7 +234,7 @@ mod tests {
 
     #[test]
     fn the_snapshot_of_a_snap_sync_is_a_base_once_the_server_has_served() {
-        let (disk, dirs, _) = folder(1);
+        let (disk, dirs, _) = directory(1);
         dirs.list_snapshots(&disk)
             .unwrap()
             .iter()
@@ -243,7 +250,7 @@ mod tests {
     #[test]
     fn every_cut_leaves_the_transactions_up_to_it_and_no_later_snapshot() {
         for zxid in 0..=15 {
-            let (disk, dirs, records) = folder(1);
+            let (disk, dirs, records) = directory(1);
             truncate(&disk, &dirs, Zxid(zxid), ReadOptions::default()).unwrap();
             let mut found = Collect::default();
             let recovered = recover(&disk, &dirs, &RecoverOptions::default(), &mut found).unwrap();
@@ -251,7 +258,7 @@ mod tests {
             assert_eq!(recovered.snapshot.unwrap().0.zxid, Zxid(base), "{zxid}");
             assert_eq!(found.records, records[base as usize..zxid as usize], "{zxid}");
             assert_eq!(recovered.last_zxid, Zxid(zxid));
-            // What was taken back is data again without its prefix.
+            // Removing the prefix from the file names restores the truncated transactions.
             let all = disk.fork();
             for name in all.list(&dirs.logs).unwrap().iter().filter_map(|name| name.strip_prefix(CUT)) {
                 all.rename(&dirs.logs.join(format!("{CUT}{name}")), &dirs.logs.join(name)).unwrap();
@@ -259,7 +266,7 @@ mod tests {
             let mut found = Collect::default();
             assert_eq!(recover(&all, &dirs, &RecoverOptions::default(), &mut found).unwrap().last_zxid, Zxid(15));
             assert!(found.records.iter().eq(&records[15 - found.records.len()..]), "{zxid}");
-            // And the log goes on from the cut.
+            // The log accepts new records after the truncation point.
             let mut log = LogWriter::new(&disk, &dirs, LogOptions::default());
             log.append(Zxid(zxid + 1), &record(zxid + 1, None));
             log.commit().unwrap();
@@ -267,8 +274,8 @@ mod tests {
     }
 
     #[test]
-    fn without_an_unbroken_way_nothing_is_changed() {
-        let (disk, dirs, _) = folder(1);
+    fn a_gap_in_the_logs_fails_the_truncation_and_changes_nothing() {
+        let (disk, dirs, _) = directory(1);
         disk.remove(&dirs.logs.join("log.1")).unwrap();
         disk.remove(&dirs.snapshots.join("snapshot.7")).unwrap();
         let before = (disk.list(&dirs.logs).unwrap(), disk.used());
@@ -281,9 +288,10 @@ mod tests {
         assert_eq!((disk.list(&dirs.logs).unwrap(), disk.used()), before);
     }
 
-    /// The power went before what the copy replaces was set aside: a new epoch fits behind any last transaction.
+    /// The power failed before a SNAP sync had renamed the old files. The zxids show no gap, because a new epoch may
+    /// follow any transaction.
     #[test]
-    fn logs_from_before_a_copy_do_not_lead_past_it() {
+    fn logs_from_before_a_snap_sync_are_not_joined_to_later_ones() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
         dirs.open(&disk, true).unwrap();
         let snapshot = |zxid, seen| {
@@ -301,16 +309,16 @@ mod tests {
         }
         let error = truncate(&disk, &dirs, Zxid::new(6, 1), ReadOptions::default()).unwrap_err();
         assert!(matches!(error, StoreError::CannotTruncate { .. }), "{error}");
-        // Nor does a start go back behind a copy that has become unreadable.
+        // Recovery must not fall back to the old files either, if the leader's snapshot becomes unreadable.
         let copy = disk.open_write(&dirs.snapshot_path(Zxid::new(4, 9), Compression::None)).unwrap();
         copy.write_all_at(&[0], 0).unwrap();
         let error = recover(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default()).unwrap_err();
         assert!(error.to_string().contains("do not lead up to it"), "{error}");
     }
 
-    /// Those of 3.5 and before end with their nodes.
+    /// The snapshots of ZooKeeper 3.5 and earlier have no sections after the nodes.
     #[test]
-    fn a_snapshot_that_does_not_say_what_it_has_seen_is_not_called_too_new() {
+    fn a_snapshot_without_a_last_zxid_is_not_reported_as_too_new() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
         dirs.open(&disk, true).unwrap();
         let mut writer = SnapshotWriter::begin(&disk, &dirs, Zxid(3), Compression::None, &[], [].into_iter()).unwrap();
@@ -321,10 +329,10 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_on_the_way_leaves_a_history_without_a_hole() {
+    fn an_interrupted_truncation_leaves_a_history_without_a_gap() {
         let mut unfinished = 0;
         for seed in 0..400 {
-            let (disk, dirs, records) = folder(seed);
+            let (disk, dirs, records) = directory(seed);
             let zxid = Zxid((seed % 15) as i64);
             disk.burn_fuse(seed / 15 % 12);
             let done = truncate(&disk, &dirs, zxid, ReadOptions::default()).is_ok();

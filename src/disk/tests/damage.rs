@@ -1,5 +1,5 @@
-//! Damage must never pass for a torn tail, and a torn tail must never stop a server: bit flips, zeroed sectors, truncated and
-//! missing files, with and without the watermark.
+//! Recovery must never mistake damage for a torn tail, and a torn tail must never prevent a start. These tests cover
+//! bit flips, zeroed sectors, and truncated and missing files, with and without the watermark.
 
 use std::path::{Path, PathBuf};
 
@@ -114,8 +114,8 @@ fn history(disk: &SimDisk, random: &mut StdRng, ending: Ending) -> (i64, i64) {
     (last, before_group)
 }
 
-/// DURABLE: after any damage to one file, a start has every acknowledged transaction or refuses. The only exception is the last
-/// fsync group before a power failure, and damage that also erases that group's sync mark.
+/// DURABLE: after any damage to one file, recovery either finds every acknowledged transaction or fails. The only
+/// exception is the last fsync group before a power failure, and damage that also erases that group's sync mark.
 #[test]
 fn durable_damage_anywhere_gives_all_acknowledged_data_or_a_refusal() {
     let (mut refused, mut complete) = (0, 0);
@@ -179,11 +179,11 @@ fn foreign_log(data: &[u8], records: i64) -> (SimDisk, PathBuf, usize) {
 }
 
 #[test]
-fn zeros_in_the_data_of_a_foreign_log_excuse_no_changed_byte() {
+fn a_changed_byte_in_a_java_log_is_damage_even_if_its_data_is_zeros() {
     let (intact, path, used) = foreign_log(&zeros(), 2);
     let bytes = intact.content(&path).unwrap();
     for (at, byte) in bytes.iter().enumerate().take(used).skip(16) {
-        // Frames and headers entirely, the zeros here and there.
+        // Change every byte of the framing and the headers, but only a sample of the zeros.
         let in_record = (at - 16) % ((used - 16) / 2);
         for change in [0x01, 0x40, 0xff].into_iter().filter(|_| !(80..2100).contains(&in_record) || at % 97 == 0) {
             let disk = intact.fork();
@@ -263,7 +263,7 @@ fn member(next_epoch: bool) -> SimDisk {
 }
 
 #[test]
-fn the_last_log_of_an_epoch_is_missed() {
+fn the_loss_of_the_last_log_of_an_epoch_is_detected() {
     for next_epoch in [false, true] {
         let disk = member(next_epoch);
         disk.remove(&dirs().log_path(Zxid::new(1, 4))).unwrap();
@@ -350,7 +350,7 @@ fn the_watermark_does_not_outlive_what_it_describes() {
     assert_eq!(start(&disk).unwrap(), 0);
 }
 
-/// A restore through the admin server leaves a snapshot that no log leads up to.
+/// A restore through the admin server leaves a snapshot that cannot be rebuilt from the logs.
 #[test]
 fn a_snapshot_that_was_complete_is_not_taken_for_an_unfinished_one() {
     let disk = new_disk(1);

@@ -1,5 +1,6 @@
-//! Every golden data folder, written or damaged by real servers of 3.4 to 3.9, is recovered and compared with what the
-//! original makes of it, node by node; where recovery differs, the table below says why.
+//! Recovers the golden data directories, which Apache ZooKeeper 3.4 to 3.9 wrote and of which some are damaged.
+//! Compares each result, node by node, with the state that Apache ZooKeeper loads. [`BY_DESIGN`] lists the intended
+//! differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -17,13 +18,13 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::StatPersisted;
 
-/// Cases in which recovery does not what the original does.
+/// The cases in which recovery intentionally differs from Apache ZooKeeper, with the outcome and the reason.
 const BY_DESIGN: &[(&str, Instead, &str)] = &[
     (
         "kinds-digest-off-default-reader",
         Instead::Loads,
-        "the original reads the sections behind the nodes by its own switches and refuses a snapshot written with others; \
-         here the number of bytes left tells which sections there are",
+        "Apache ZooKeeper reads the sections after the nodes by its own settings and refuses a snapshot written with others; \
+         here the number of bytes left shows which sections there are",
     ),
     (
         "log-trunc-header8",
@@ -33,7 +34,7 @@ const BY_DESIGN: &[(&str, Instead, &str)] = &[
     (
         "log-torn-mid",
         Instead::Refuses("good records follow"),
-        "the original ends the file at the torn record and loses the ten good ones behind it without a word",
+        "Apache ZooKeeper ends the file at the torn record and silently loses the ten valid ones after it",
     ),
     (
         "log-zero-mid",
@@ -43,17 +44,17 @@ const BY_DESIGN: &[(&str, Instead, &str)] = &[
     (
         "log-flip-len-small",
         Instead::Refuses("good records follow"),
-        "the same for a wrong length, behind which no end mark is found",
+        "the same for a wrong length, after which no end marker is found",
     ),
     (
         "log-prefix-lost",
         Instead::Refuses("in between are missing"),
-        "the original goes on over transactions that are missing behind the snapshot and only logs that digests differ",
+        "Apache ZooKeeper ignores transactions that are missing after the snapshot and only logs that digests differ",
     ),
     (
         "kinds-digest-off",
         Instead::LoadsButDigest,
-        "the digest in the expectation is 0, because the feature was off in the server that was asked",
+        "the digest in the expectation is 0, because the feature was off in the server that produced it",
     ),
 ];
 
@@ -82,7 +83,7 @@ fn cases() -> Vec<String> {
     cases
 }
 
-/// The folder of a case on a disk of its own, and what is expected of it.
+/// Unpacks a case onto a new simulated disk, and returns it with its options and expected result.
 pub(crate) fn case(name: &str) -> (SimDisk, Dirs, RecoverOptions, Value) {
     let disk = SimDisk::new(0);
     let mut archive = tar::Archive::new(std::io::Cursor::new(unzip(&golden_dir().join(format!("{name}.tar.gz")))));
@@ -113,30 +114,30 @@ fn hex(number: i64) -> String {
     format!("{number:#x}")
 }
 
-/// A znode as the expectations see it.
+/// A znode, with the fields that the expected results contain.
 pub(crate) struct DumpNode {
     pub data: Option<Vec<u8>>,
-    /// `None` where the list is not known.
+    /// `None` if the ACL is unknown.
     pub acl: Option<Vec<Acl>>,
     pub stat: StatPersisted,
     pub children: i32,
 }
 
-/// Whatever was restored, in the terms of the expectations.
+/// A restored state in a form that is independent of the tree implementation.
 pub(crate) struct Dump {
-    /// By path; the root is the empty one.
+    /// The nodes by path. The root has the empty path.
     pub nodes: BTreeMap<String, DumpNode>,
     pub sessions: BTreeMap<i64, i32>,
     pub ephemerals: BTreeMap<i64, BTreeSet<String>>,
     pub containers: BTreeSet<String>,
     pub ttls: BTreeSet<String>,
     pub digest: u64,
-    /// Digests of the files that did not agree, where they were compared.
+    /// The number of digest mismatches. `None` unless every digest was compared.
     pub mismatches: Option<u64>,
 }
 
 impl Dump {
-    /// In the words of the expectations.
+    /// The state in the JSON format of the expected results.
     pub(crate) fn describe(&self) -> Value {
         let nodes = self.nodes.iter().map(|(path, node)| {
             let data = match &node.data {
@@ -172,7 +173,7 @@ impl Dump {
     }
 }
 
-/// The model, in these terms.
+/// Dumps the reference model.
 pub(crate) fn dump_naive(tree: &NaiveTree) -> Dump {
     let node = |(path, node): (&String, &naive_tree::Node)| {
         let children = tree.children[path].len() as i32;
@@ -192,7 +193,7 @@ pub(crate) fn dump_naive(tree: &NaiveTree) -> Dump {
     }
 }
 
-/// The differences, in words.
+/// Describes each difference between the expected and the recovered state.
 fn differences(expected: &Value, dump: &Dump, recovered: &Recovered) -> Vec<String> {
     let found = dump.describe();
     let mut out = Vec::new();
@@ -215,7 +216,7 @@ fn differences(expected: &Value, dump: &Dump, recovered: &Recovered) -> Vec<Stri
         compare(what, &expected[what], &found[what]);
     }
     compare("last zxid", &expected["lastProcessedZxid"], &json!(hex(recovered.last_zxid.0)));
-    // In a new database the original counts the snapshot that it writes at once.
+    // For a new database, Apache ZooKeeper reports the snapshot that it writes at startup.
     let used = match (&recovered.snapshot, recovered.fresh) {
         (Some((name, _)), _) => Some(name.zxid),
         (None, Fresh::Initialize) => Some(Zxid::ZERO),
@@ -228,8 +229,8 @@ fn differences(expected: &Value, dump: &Dump, recovered: &Recovered) -> Vec<Stri
     out
 }
 
-/// Recovers every folder into a state that `empty` makes (told whether the case is a large one), and compares what
-/// `dump` sees of it. Panics with the first differences of each case.
+/// Recovers every case into a state from `empty`, whose argument is true for a large case, and compares its `dump` with
+/// the expected result. Panics with the first differences of each case.
 pub(crate) fn check_all<R: Restore>(
     empty: impl Fn(bool) -> R,
     dump: impl Fn(R) -> Dump,
@@ -247,14 +248,14 @@ pub(crate) fn check_all<R: Restore>(
         let result = recover(&disk, &dirs, &options, &mut state);
         match (&result, by_design) {
             (Err(error), Some(Instead::Refuses(why))) => {
-                assert_eq!(expected["loads"], true, "{name} is no difference any more");
+                assert_eq!(expected["loads"], true, "{name} no longer differs");
                 assert!(error.to_string().contains(why), "{name}: {error}");
             }
             (Err(_), None) if expected["loads"] == false => {}
             (Err(error), _) => wrong.push(format!("{name}: refused: {error}")),
             (Ok(_), Some(Instead::Loads)) => assert_eq!(expected["loads"], false),
             (Ok(_), _) if expected["loads"] == false => {
-                wrong.push(format!("{name}: loaded, but the original refuses: {}", expected["refusal"]));
+                wrong.push(format!("{name}: loaded, but Apache ZooKeeper refuses: {}", expected["refusal"]));
             }
             (Ok(recovered), _) => {
                 let mut found = differences(&expected, &dump(state), recovered);
@@ -269,17 +270,17 @@ pub(crate) fn check_all<R: Restore>(
 }
 
 #[test]
-fn golden_folders_load_as_the_original_loads_them() {
+fn golden_directories_load_as_in_apache_zookeeper() {
     check_all(|large| NaiveTree::new(if large { 200 } else { 1 }), |tree| dump_naive(&tree), |_, _| {});
 }
 
 #[test]
-fn refusals_name_the_file_and_the_way_out() {
+fn errors_name_the_file_and_the_remedy() {
     let refusal = |name: &str| {
         let (disk, dirs, options, _) = case(name);
         recover(&disk, &dirs, &options, &mut NaiveTree::new(1)).unwrap_err()
     };
-    for (name, code, words) in [
+    for (name, code, phrases) in [
         ("swapped-datalogdir", 3, ["/datalog/version-2", "swapped"]),
         ("log-flip-body-mid", 1, ["log.4c: offset 1130", "checksum"]),
         ("log-len-minus1", 1, ["log.4c: offset 1130", "length -1"]),
@@ -292,26 +293,26 @@ fn refusals_name_the_file_and_the_way_out() {
     ] {
         let error = refusal(name);
         assert_eq!(error.exit_code(), code, "{name}");
-        for word in words {
-            assert!(error.to_string().contains(word), "{name}: {error} lacks {word:?}");
+        for phrase in phrases {
+            assert!(error.to_string().contains(phrase), "{name}: {error} lacks {phrase:?}");
         }
     }
 }
 
 #[test]
-fn accepted_damage_loads_what_the_original_loads() {
+fn accepted_damage_loads_as_in_apache_zookeeper() {
     for name in ["log-torn-mid", "log-zero-mid", "log-flip-len-small", "log-prefix-lost"] {
         let (disk, dirs, mut options, expected) = case(name);
         options.read.accept_damage = true;
         let mut tree = NaiveTree::new(1);
         let recovered = recover(&disk, &dirs, &options, &mut tree).unwrap();
         assert_eq!(differences(&expected, &dump_naive(&tree), &recovered), Vec::<String>::new(), "{name}");
-        assert_eq!(recovered.ends.len(), 1, "{name}: what was lost is told");
+        assert_eq!(recovered.ends.len(), 1, "{name}: the loss is reported");
         assert!(!recovered.ends[0].unsynced, "{name}");
     }
 }
 
-/// The original refuses to read such a file to its end, also when another one goes on behind it.
+/// Apache ZooKeeper fails on such a log even if a later log follows it, so the damage must be removed.
 #[test]
 fn accepted_damage_is_cut_off_and_kept_aside() {
     for name in ["log-flip-body-mid", "log-flip-body-last", "log-flip-crc", "log-flip-len-huge", "log-len-minus1"] {

@@ -1,5 +1,5 @@
-//! The log against power cuts, full disks, failing syncs and damage: what was acknowledged is read back, and nothing is
-//! lost without a word. Hundreds of histories, each from a seed that a failure names.
+//! Tests the transaction log under power cuts, full disks, failed fsyncs and damage: acknowledged records are
+//! recovered, and no loss is silent. A failure prints the seed of its random history.
 
 use std::path::Path;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(crate) fn record(zxid: i64, data: Buffer<'_>) -> Vec<u8> {
 /// Transactions by zxid.
 pub(crate) type Records = Vec<(i64, Vec<u8>)>;
 
-/// Keeps what recovery hands over.
+/// A [`Restore`] that records its input.
 #[derive(Default)]
 pub(crate) struct Collect {
     pub records: Records,
@@ -63,8 +63,8 @@ fn dirs() -> Dirs {
     Dirs::new(Path::new("/data"), None)
 }
 
-/// Logs alone are enough for these tests.
-const LOGS_ALONE: RecoverOptions = RecoverOptions {
+/// Options that allow recovery from logs without a snapshot.
+const LOGS_ONLY: RecoverOptions = RecoverOptions {
     autocreate_dirs: true,
     autocreate_db: true,
     trust_empty: true,
@@ -81,7 +81,7 @@ fn options(random: &mut StdRng) -> LogOptions {
     }
 }
 
-/// Whoever reads a log that a server writes has read zeros where records stand a moment later.
+/// A reader of a live log may have buffered padding that the server then overwrites with records.
 #[test]
 fn a_log_that_grows_while_it_is_read_is_no_damage() {
     let (disk, dirs) = (SimDisk::new(1), dirs());
@@ -93,7 +93,7 @@ fn a_log_that_grows_while_it_is_read_is_no_damage() {
         writer.commit().unwrap();
     };
     write(1..=2);
-    let mut reader = LogReader::open(&disk, &dirs, Zxid(1), None, LOGS_ALONE.read).unwrap();
+    let mut reader = LogReader::open(&disk, &dirs, Zxid(1), None, LOGS_ONLY.read).unwrap();
     let (mut scan, _) = LogScan::open(&disk, &dirs.log_path(Zxid(1))).unwrap();
     assert!(reader.next_record().unwrap().is_some() && scan.next_frame().unwrap().unwrap().is_good());
     write(3..=5);
@@ -104,18 +104,18 @@ fn a_log_that_grows_while_it_is_read_is_no_damage() {
     }
     assert_eq!((read, reader.ends().len()), (5, 0));
     assert!(scan.next_frame().unwrap().unwrap().is_good());
-    assert_eq!(scan.next_frame().unwrap(), Err(ScanEnd::Clean), "as it was read");
+    assert_eq!(scan.next_frame().unwrap(), Err(ScanEnd::Clean), "the scan has buffered the padding");
     assert!(scan.look_again(scan.position()).unwrap() && scan.next_frame().unwrap().unwrap().is_good());
 }
 
-/// One server after the other on the same disk, each ended by a power cut, a full disk, a failing sync or kill -9.
+/// Successive server runs on one disk, each ended by a power cut, a full disk, a failed fsync or `kill -9`.
 struct History {
     seed: u64,
     disk: SimDisk,
     random: StdRng,
-    /// Every record that must be there, from zxid 1 on.
+    /// The records that recovery must find, from zxid 1 on.
     acknowledged: Vec<Vec<u8>>,
-    /// Records that may be there behind them.
+    /// Later, unacknowledged records, which recovery may find.
     in_doubt: Vec<Vec<u8>>,
 }
 
@@ -125,10 +125,10 @@ impl History {
         History { seed, disk: SimDisk::new(seed), random, acknowledged: Vec::new(), in_doubt: Vec::new() }
     }
 
-    /// Recovers and compares; false when the power went meanwhile.
+    /// Recovers and checks the records. Returns false if an injected fault interrupted the recovery.
     fn recover(&mut self) -> bool {
         let mut found = Collect::default();
-        if let Err(error) = recover(&self.disk, &dirs(), &LOGS_ALONE, &mut found) {
+        if let Err(error) = recover(&self.disk, &dirs(), &LOGS_ONLY, &mut found) {
             assert!(self.disk.is_dead() || self.sync_errors_are_on(), "seed {}: {error}", self.seed);
             return false;
         }
@@ -146,7 +146,7 @@ impl History {
         let all: Vec<_> = self.acknowledged.iter().chain(&self.in_doubt).cloned().collect();
         assert!(found.len() <= all.len(), "seed {seed}: more than was ever written");
         assert!(found == all[..found.len()], "seed {seed}: other bytes than were written");
-        // What a server has read at start, it stands for.
+        // A server serves the records that it has recovered, so they must survive from now on.
         self.acknowledged = found;
         self.in_doubt.clear();
         true
@@ -202,7 +202,7 @@ fn run(seed: u64, faults: Faults) -> History {
     for _ in 0..4 {
         history.disk.set_faults(Faults::default());
         if history.random.random_bool(0.3) {
-            // The power may go again while the server starts.
+            // The power may fail again during recovery.
             history.disk.burn_fuse(history.random.random_range(0..12));
         }
         if !history.recover() {
@@ -221,7 +221,7 @@ fn run(seed: u64, faults: Faults) -> History {
         }
         let batches = history.random.random_range(0..25);
         history.serve(batches);
-        // A process may end alone; the machine goes on, with what was not synced still readable.
+        // Without a power cut only the process ends, and its unsynced writes stay readable in the page cache.
         if history.disk.is_dead() || history.random.random_bool(0.5) {
             history.power_cut();
         }
@@ -232,7 +232,7 @@ fn run(seed: u64, faults: Faults) -> History {
     history
 }
 
-/// DURABLE: what commit acknowledged is read back after a power cut at any point.
+/// DURABLE: committed records are recovered after a power cut at any point.
 #[test]
 fn durable_acknowledged_records_survive_power_cuts() {
     let mut lost = 0;
@@ -242,8 +242,8 @@ fn durable_acknowledged_records_survive_power_cuts() {
     assert!(lost > 1000, "the cuts hit nothing: {lost}");
 }
 
-/// DURABLE: a failed sync ends the log; what it was to save is not acknowledged, and what a later server reads and
-/// builds on does not vanish either.
+/// DURABLE: a failed fsync closes the log, and its records are not acknowledged. If a later recovery finds those
+/// records, it makes them durable.
 #[test]
 fn durable_a_failed_sync_is_never_trusted() {
     let mut failed = 0;
@@ -253,7 +253,7 @@ fn durable_a_failed_sync_is_never_trusted() {
     assert!(failed > 100, "too few failed: {failed}");
 }
 
-/// DURABLE: a full disk loses nothing that was acknowledged, and the server starts again once there is room.
+/// DURABLE: a full disk loses no acknowledged record, and the server restarts once there is space.
 #[test]
 fn durable_a_full_disk_loses_nothing() {
     let mut full = 0;
@@ -283,7 +283,7 @@ fn three_files(data: &[u8]) -> (SimDisk, Records) {
 
 fn read_back(disk: &SimDisk) -> Result<(Records, Vec<LogEnd>), StoreError> {
     let mut found = Collect::default();
-    let recovered = recover(disk, &dirs(), &LOGS_ALONE, &mut found)?;
+    let recovered = recover(disk, &dirs(), &LOGS_ONLY, &mut found)?;
     Ok((found.records, recovered.ends))
 }
 
@@ -296,7 +296,7 @@ fn a_copy_beside_a_log_is_not_read_in_its_place() {
 }
 
 #[test]
-fn the_files_are_those_of_the_original() {
+fn logs_have_the_format_of_apache_zookeeper() {
     let (disk, records) = three_files(b"x");
     let names: Vec<_> = dirs().list_logs(&disk).unwrap().into_iter().map(|log| log.name).collect();
     assert_eq!(names, ["log.1", "log.6", "log.b"]);
@@ -349,9 +349,9 @@ fn a_flipped_bit_is_refused_or_harmless() {
     }
 }
 
-/// Where a record begins at the end of a sector, what stands there is zero in any case and shows no lost sector.
+/// Every record begins with zeros. If they are the last bytes of a sector, they must not count as a lost sector.
 #[test]
-fn a_flipped_bit_is_no_power_cut_wherever_its_record_begins() {
+fn a_flipped_bit_is_not_a_torn_tail_at_any_record_offset() {
     let path = dirs().log_path(Zxid(1));
     let frame = |body: &[u8]| 13 + body.len();
     for start in 500..=512 {
@@ -364,7 +364,7 @@ fn a_flipped_bit_is_no_power_cut_wherever_its_record_begins() {
         let mut log = LogWriter::new(&disk, &dirs(), LogOptions { preallocate: 0, ..LogOptions::default() });
         records.iter().for_each(|(zxid, body)| log.append(Zxid(*zxid), body));
         log.roll().unwrap();
-        // As another server leaves it after a crash: padded, and without a watermark.
+        // Imitate the log of a crashed Java server: padded, and without a watermark.
         disk.remove(&dirs().logs.join(WATERMARK)).unwrap();
         let mut whole = disk.content(&path).unwrap();
         whole.resize(4096, 0);
@@ -373,7 +373,7 @@ fn a_flipped_bit_is_no_power_cut_wherever_its_record_begins() {
         let mut flipped = whole.clone();
         flipped[start + 300] ^= 1;
         disk.install(&path, flipped);
-        let refused = read_back(&disk).expect_err("acknowledged records are behind it").to_string();
+        let refused = read_back(&disk).expect_err("acknowledged records follow it").to_string();
         assert!(refused.contains("2 good records follow"), "{start}: {refused}");
 
         let mut lost = whole.clone();
@@ -382,7 +382,7 @@ fn a_flipped_bit_is_no_power_cut_wherever_its_record_begins() {
         let (found, ends) = read_back(&disk).unwrap();
         assert_eq!(found, records[..1], "{start}");
         assert!(ends[0].unsynced, "{start}");
-        // Data of zeros looks the same: nothing good is lost for good.
+        // Zeros in znode data look like a lost sector, so the discarded records must be preserved.
         let kept = [path.clone(), dirs().logs.join("given-up-log.1")]
             .iter()
             .any(|path| disk.content(path).as_ref() == Some(&lost));
@@ -402,7 +402,7 @@ fn a_missing_file_is_a_hole() {
     let (disk, _) = three_files(b"x");
     disk.remove(&dirs().logs.join("log.b")).unwrap();
     assert!(read_back(&disk).unwrap_err().to_string().contains("synced up to 0xf"));
-    // Without the watermark, a missing newest log cannot be told from one that never existed.
+    // Without the watermark, a missing newest log is indistinguishable from one that never existed.
     disk.remove(&dirs().logs.join(WATERMARK)).unwrap();
     assert_eq!(read_back(&disk).unwrap().0, records[..10]);
 }
@@ -422,7 +422,7 @@ fn a_record_above_the_limit_is_read_when_it_is_whole() {
 }
 
 #[test]
-fn a_name_that_is_taken_by_good_records_is_never_overwritten() {
+fn a_log_with_valid_records_is_never_overwritten() {
     let (disk, _) = three_files(b"x");
     let mut log = LogWriter::new(&disk, &dirs(), LogOptions::default());
     log.append(Zxid(6), &record(6, None));
@@ -431,7 +431,7 @@ fn a_name_that_is_taken_by_good_records_is_never_overwritten() {
 }
 
 #[test]
-fn the_padding_is_cut_when_a_file_is_left() {
+fn a_roll_truncates_the_padding() {
     let disk = SimDisk::new(1);
     dirs().open(&disk, true).unwrap();
     let mut log = LogWriter::new(&disk, &dirs(), LogOptions { filling: Filling::Inline, ..LogOptions::default() });
@@ -465,7 +465,7 @@ fn a_thread_fills_ahead_without_touching_records() {
         log.roll().unwrap();
     }
     let mut found = Collect::default();
-    recover(&RealDisk, &dirs, &LOGS_ALONE, &mut found).unwrap();
+    recover(&RealDisk, &dirs, &LOGS_ONLY, &mut found).unwrap();
     assert!(found.records == expected);
 }
 

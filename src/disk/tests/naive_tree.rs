@@ -1,5 +1,5 @@
-//! The replay rules written as plainly as can be: a map of paths, everything recomputed from scratch. Too slow for a
-//! server, which is the point: it is the model that recovery and the real tree are compared with in tests.
+//! A reference model of transaction replay: a map of paths, with digests recomputed from scratch. It favors simplicity
+//! over speed. Tests compare recovery and the real tree with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,26 +14,24 @@ const CONTAINER: i64 = i64::MIN;
 const TTL: i64 = 0xffu64.cast_signed() << 56;
 const QUOTA: &str = "/zookeeper/quota";
 
-/// A znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Node {
     pub data: Option<Vec<u8>>,
-    /// `None` while the list is not known.
+    /// `None` if the ACL is unknown.
     pub acl: Option<Vec<Acl>>,
     pub stat: StatPersisted,
 }
 
-/// The model.
 #[derive(Default)]
 pub(crate) struct NaiveTree {
-    /// By path; the root is the empty one.
+    /// The nodes by path. The root has the empty path.
     pub nodes: BTreeMap<String, Node>,
-    /// Children that were ever recorded and not removed, by parent: a delete of a missing node takes its name out too.
+    /// The child names by parent path. A delete removes the name even if the node is missing.
     pub children: BTreeMap<String, BTreeSet<String>>,
     pub sessions: BTreeMap<i64, i32>,
-    /// Digests that did not agree.
+    /// The number of digest mismatches.
     pub mismatches: u64,
-    /// Compare digests only each so many transactions.
+    /// Digests are compared only for zxids that are a multiple of this.
     pub compare_every: i64,
     /// A TTL mark in the owner means a TTL node (`extendedTypesEnabled`).
     pub extended_types: bool,
@@ -48,7 +46,7 @@ fn parent_and_name(path: &str) -> (String, String) {
     (parent.to_owned(), name.to_owned())
 }
 
-/// The tree calls its root by the empty path, clients and transactions by `/`.
+/// Maps the root path `/` of transactions to the empty path, under which the tree stores the root.
 fn key(path: &str) -> &str {
     if path == "/" { "" } else { path }
 }
@@ -173,7 +171,7 @@ impl NaiveTree {
         self.count(path, -1, -length(node.data.as_deref()));
     }
 
-    /// The quota that covers a path: the longest.
+    /// The longest prefix of `path` that has a quota.
     fn quota_of(&self, path: &str) -> Option<String> {
         let covers = |quota: &&String| path == quota.as_str() || path.starts_with(&format!("{quota}/"));
         self.quotas.iter().filter(covers).max_by_key(|quota| quota.len()).cloned()
@@ -301,7 +299,7 @@ impl Restore for NaiveTree {
             .collect();
         quotas.iter().for_each(|of| self.recount(of));
         self.quotas.extend(quotas);
-        // The section of an epoch's first snapshot names a zxid before the one of the file.
+        // In the first snapshot of an epoch, the digest's zxid is lower than the one in the file name.
         self.pending = digest.filter(|(at, _)| at.0 > 0 && *at >= zxid);
         if let Some((at, digest)) = self.pending
             && at == zxid
@@ -314,7 +312,7 @@ impl Restore for NaiveTree {
     fn replay(&mut self, record: &TxnRecord<'_>, body: &[u8]) {
         let mut again = Vec::new();
         record.encode(&mut again);
-        assert_eq!(again.len(), body.len(), "what is handed over is the record itself");
+        assert_eq!(again.len(), body.len(), "the body is the encoded record");
         self.apply(&record.header, OpCode(record.header.op), &record.txn);
         if let Some((at, digest)) = self.pending {
             if record.header.zxid() != at {

@@ -1,5 +1,5 @@
-//! Snapshots: what is written is read back, in every compression; what is damaged is refused as a whole and never
-//! loaded as something else; a power cut leaves the old ones or the new one.
+//! Snapshot tests: each compression round-trips, a damaged snapshot is rejected and never loads as different data, and
+//! a power cut leaves either the old snapshots or the new one.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ fn stat(number: i64) -> StatPersisted {
     StatPersisted { czxid: number, mzxid: number + 1, version: 3, pzxid: number * 2, ..StatPersisted::default() }
 }
 
-/// Some state to keep.
+/// A state with two sessions, two ACLs and this many nodes.
 fn sample(nodes: usize) -> Collect {
     let mut state = Collect {
         sessions: vec![(0x100_0000_0000_0001, 30_000), (-1, 4_000)],
@@ -58,7 +58,7 @@ fn write(
 
 fn read(disk: &SimDisk) -> Result<(Collect, Recovered), StoreError> {
     let mut found = Collect::default();
-    // No logs lead from one snapshot to the next here.
+    // These tests write no logs, so falling back to an older snapshot counts as damage.
     let read = ReadOptions { accept_damage: true, ..ReadOptions::default() };
     let recovered = recover(disk, &dirs(), &RecoverOptions { read, ..RecoverOptions::default() }, &mut found)?;
     Ok((found, recovered))
@@ -69,7 +69,7 @@ fn same(one: &Collect, other: &Collect) -> bool {
 }
 
 #[test]
-fn what_is_written_is_read_back() {
+fn snapshots_round_trip() {
     for compression in [Compression::None, Compression::Gz, Compression::Snappy] {
         for sections in [(None, None), (BOTH.0, None), (None, BOTH.1), BOTH] {
             let disk = SimDisk::new(1);
@@ -87,9 +87,10 @@ fn what_is_written_is_read_back() {
     }
 }
 
-/// A server of Apache's writes in place, and may be killed meanwhile; what it wrote need not be in the logs.
+/// Apache ZooKeeper writes snapshots in place and may be killed meanwhile. The zxid of such a snapshot need not be in
+/// the logs.
 #[test]
-fn a_compressed_snapshot_that_is_cut_short_keeps_nobody_from_starting() {
+fn a_truncated_compressed_snapshot_does_not_prevent_a_start() {
     for compression in [Compression::Gz, Compression::Snappy] {
         let disk = SimDisk::new(1);
         dirs().open(&disk, true).unwrap();
@@ -103,12 +104,12 @@ fn a_compressed_snapshot_that_is_cut_short_keeps_nobody_from_starting() {
         let mut damaged = whole.clone();
         damaged[whole.len() / 2] ^= 1;
         disk.install(&path, damaged);
-        assert!(start().is_err(), "{compression:?}: what it held may be nowhere else");
+        assert!(start().is_err(), "{compression:?}: it may be the only copy of its data");
     }
 }
 
 #[test]
-fn a_fresh_snapshot_has_the_bytes_of_the_original() {
+fn a_fresh_snapshot_has_the_format_of_apache_zookeeper() {
     let disk = SimDisk::new(1);
     dirs().open(&disk, true).unwrap();
     let state =
@@ -155,7 +156,7 @@ fn truncation_at_every_byte_falls_back_or_is_a_valid_older_layout() {
             assert!(same(&found, &new) && zxid == Zxid(5), "cut at a seal: {length}");
         } else {
             assert!(same(&found, &old) && zxid == Zxid(4), "{length}");
-            assert_eq!(recovered.skipped.len(), 1, "{length}: told");
+            assert_eq!(recovered.skipped.len(), 1, "{length}: the skip is reported");
         }
     }
 }
@@ -213,9 +214,10 @@ fn a_full_disk_leaves_no_half_snapshot() {
     assert_eq!(disk.list(&dirs().snapshots).unwrap(), ["snapshot.4"]);
 }
 
-/// Apache's servers read whatever is called `snapshot.ZXID`, with anything behind it. A copy of a later epoch kept them from starting.
+/// Apache ZooKeeper loads `snapshot.ZXID` with any suffix. An unfinished SNAP sync from a later epoch would keep it
+/// from starting.
 #[test]
-fn what_a_crash_leaves_of_a_snapshot_is_none_by_its_name_and_is_removed() {
+fn an_unfinished_snapshot_has_another_prefix_and_is_removed() {
     let disk = SimDisk::new(1);
     dirs().open(&disk, true).unwrap();
     drop(SnapshotWriter::begin(&disk, &dirs(), Zxid(5), Compression::Gz, &[], [].into_iter()).unwrap());
@@ -237,7 +239,7 @@ fn purge_keeps_what_recovery_needs() {
     }
     disk.install(&dirs().snapshots.join("snapshot.a.tmp"), vec![1]);
     disk.install(&dirs().snapshots.join("snapshot.40.tmp"), vec![1]);
-    // Not whole: it counts for nothing.
+    // An invalid snapshot does not count as retained.
     disk.install(&dirs().snapshots.join("snapshot.1e"), vec![1; 40]);
     let purged = purge(&disk, &dirs(), 1).unwrap();
     // snapshot.1e is broken, so 14, a and 5 are the three that stay, with the log that holds 6 and all after it.
@@ -289,7 +291,8 @@ fn no_snapshot_means_new_only_where_that_is_allowed() {
     }
 }
 
-/// With the epoch of its data it would win elections for an empty tree, and the others would copy that.
+/// With its old epoch the server could win an election with an empty tree, and the other members would synchronize to
+/// that tree.
 #[test]
 fn a_server_whose_only_snapshot_is_broken_is_not_new() {
     for (name, is_new) in [("snapshot.0", true), ("snapshot.600000001", false)] {
@@ -304,7 +307,7 @@ fn a_server_whose_only_snapshot_is_broken_is_not_new() {
     }
 }
 
-/// zkServer-initialize.sh leaves the marker in dataDir; the original's server looks in dataLogDir, and never finds it.
+/// `zkServer-initialize.sh` creates the marker in `dataDir`, but Apache ZooKeeper looks for it in `dataLogDir`.
 #[test]
 fn the_marker_counts_beside_the_snapshots_and_beside_the_logs() {
     let apart = Dirs::new(Path::new("/data"), Some(Path::new("/logs")));

@@ -12,11 +12,12 @@ use crate::wire::proto::Zxid;
 /// Left by some 3.4 releases between a snapshot and the update of the epoch.
 const UPDATING: &str = "updatingEpoch";
 
-/// Brings both files in line with the data at the start of a quorum member, or refuses.
+/// Creates or updates the epoch files to match data that ends at `last_zxid`. Fails if they contradict the data or each
+/// other.
 pub fn settle_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result<Epochs, StoreError> {
     let epochs = examine_epochs(disk, dirs, last_zxid)?;
     let before = read_epoch(disk, dirs, EpochFile::Current)?;
-    // The promise first: a current epoch above it would be refused.
+    // Write `acceptedEpoch` first: after a crash, a start would reject a `currentEpoch` above it.
     if read_epoch(disk, dirs, EpochFile::Accepted)?.is_none() {
         write_epoch(disk, dirs, EpochFile::Accepted, epochs.accepted)?;
     }
@@ -30,8 +31,10 @@ pub fn settle_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result<
     Ok(epochs)
 }
 
-/// To be called before a member whose logs are lost has new ones. It goes back to its newest snapshot, and has an epoch's history no
-/// further than that: by its old epoch it would win elections against members that have more. The snapshot is incomplete like a copy.
+/// Resets a member that has lost its logs to its newest snapshot. Must be called before the member creates new logs.
+///
+/// `currentEpoch` is lowered to the snapshot's epoch, because with the old value the member could win an election
+/// against members that have more transactions. The fuzzy snapshot is marked incomplete, as during a SNAP sync.
 pub fn forget_logs<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
     let Some(newest) = dirs.list_snapshots(disk)?.into_iter().next() else { return Ok(()) };
     watermark::forget(disk, dirs)?;
@@ -39,17 +42,18 @@ pub fn forget_logs<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
     write_epoch(disk, dirs, EpochFile::Current, i64::from(newest.zxid.epoch()))
 }
 
-/// What [`settle_epochs`] would make of the files, with nothing changed on disk: for tools.
+/// Returns the result that [`settle_epochs`] would have, without changing any file.
 pub fn examine_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result<Epochs, StoreError> {
-    // A member without any data, not even a beginning, has zxid -1 and epoch -1, as in the original.
+    // A member without a database has zxid -1 and epoch -1, as in Apache ZooKeeper.
     let of_data = last_zxid.0 >> 32;
     let mut current = read_epoch(disk, dirs, EpochFile::Current)?.unwrap_or(of_data);
     let accepted = read_epoch(disk, dirs, EpochFile::Accepted)?;
     if of_data > current {
         let path = EpochFile::Current.path(dirs);
         current = if accepted.is_some_and(|accepted| accepted >= of_data) {
-            // It stopped while it got in step with the leader of an epoch that it had accepted: it has the beginning of that
-            // leader's history, as a follower of its last transaction's epoch has. The leader's own epoch would claim more.
+            // The member stopped while it synchronized with a leader whose epoch it had accepted. It has a prefix of
+            // that leader's history, like a follower in the epoch of its last transaction. Taking the leader's epoch
+            // would claim the whole history.
             of_data
         } else if let Ok(Some(epoch)) = read_number(disk, path.with_extension("tmp")) {
             epoch
@@ -77,7 +81,7 @@ mod tests {
     use crate::disk::SimDisk;
     use std::path::Path;
 
-    fn folder(files: &[(&str, &str)]) -> (SimDisk, Dirs) {
+    fn directory(files: &[(&str, &str)]) -> (SimDisk, Dirs) {
         let disk = SimDisk::new(3);
         let dirs = Dirs::new(Path::new("/data"), None);
         dirs.open(&disk, true).unwrap();
@@ -88,7 +92,7 @@ mod tests {
     }
 
     fn settle(files: &[(&str, &str)], zxid: Zxid) -> Result<(i64, i64), StoreError> {
-        let (disk, dirs) = folder(files);
+        let (disk, dirs) = directory(files);
         let epochs = settle_epochs(&disk, &dirs, zxid)?;
         assert_eq!(read_epoch(&disk, &dirs, EpochFile::Current).unwrap(), Some(epochs.current));
         assert_eq!(read_epoch(&disk, &dirs, EpochFile::Accepted).unwrap(), Some(epochs.accepted));
@@ -102,7 +106,7 @@ mod tests {
         assert_eq!(settle(&[("acceptedEpoch", "6")], Zxid::new(4, 7)).unwrap(), (6, 4));
     }
 
-    /// It lost its disk, and `db.autocreate=false`: whatever a leader's epoch, it must be above this one's.
+    /// A member that has lost its disk and has `db.autocreate=false` must rank below every leader's epoch.
     #[test]
     fn a_member_without_any_data_is_behind_every_epoch() {
         assert_eq!(settle(&[], Zxid(-1)).unwrap(), (-1, -1));
@@ -120,15 +124,15 @@ mod tests {
     }
 
     #[test]
-    fn who_stops_while_getting_in_step_has_the_epoch_of_its_data() {
+    fn a_member_stopped_during_a_sync_takes_the_epoch_of_its_data() {
         let files = [("currentEpoch", "1"), ("acceptedEpoch", "4"), ("currentEpoch.tmp", "")];
         assert_eq!(settle(&files, Zxid::new(2, 1)).unwrap(), (4, 2));
     }
 
-    /// By its old epoch it would be elected before members that have more.
+    /// With its old epoch, the member would win an election against members that have more transactions.
     #[test]
-    fn who_has_lost_its_logs_has_the_epoch_of_its_snapshot() {
-        let (disk, dirs) = folder(&[("currentEpoch", "5"), ("acceptedEpoch", "6"), ("snapshot.400000007", "")]);
+    fn a_member_without_its_logs_takes_the_epoch_of_its_snapshot() {
+        let (disk, dirs) = directory(&[("currentEpoch", "5"), ("acceptedEpoch", "6"), ("snapshot.400000007", "")]);
         forget_logs(&disk, &dirs).unwrap();
         let epochs = settle_epochs(&disk, &dirs, Zxid::new(4, 7)).unwrap();
         assert_eq!((epochs.accepted, epochs.current), (6, 4));
@@ -136,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_refused() {
+    fn an_epoch_that_is_not_a_number_is_refused() {
         for text in ["", "x", "1 2", "99999999999999999999"] {
             let error = settle(&[("currentEpoch", text)], Zxid::ZERO).unwrap_err().to_string();
             assert!(error.contains(MEMBER_REMEDY), "{text:?}: {error}");

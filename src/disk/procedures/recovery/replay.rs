@@ -1,6 +1,8 @@
-//! Brings a server's state back: chooses the snapshot, reads it, replays the logs behind it, and refuses what would be a
-//! silent loss. Fills a [`Restore`] and knows nothing of what that makes of it. The rules are those of
-//! `org.apache.zookeeper.server.persistence.FileTxnSnapLog`; where they are stricter, [`crate::disk::format::log_reader`] says why.
+//! Chooses a snapshot, loads it into a [`Restore`], replays the logs after it, and truncates a torn tail. Fails rather
+//! than lose transactions silently. Must not depend on the tree.
+//!
+//! The rules are those of `org.apache.zookeeper.server.persistence.FileTxnSnapLog`; [`crate::disk::format::log_reader`]
+//! explains the stricter ones.
 
 use std::fmt::Write as _;
 use std::io;
@@ -16,23 +18,23 @@ use crate::disk::format::snapshot_reader::{BadSnapshot, END, SnapshotSummary, re
 use crate::disk::format::watermark::{self, Watermark};
 use crate::disk::fs::dirs::{Compression, Dirs, SnapshotName};
 use crate::disk::fs::error::{ACCEPT_DAMAGE, MEMBER_REMEDY, StoreError};
-use crate::disk::fs::set_aside::given_up;
+use crate::disk::fs::set_aside::discarded_log_path;
 use crate::disk::fs::{Disk, DiskFile, FileStream, copy_data, folder_of};
 use crate::disk::procedures::supersede;
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 
-/// More snapshots are not tried.
+/// The most snapshots that recovery tries to load.
 const CANDIDATES_MAX: usize = 100;
-/// Shorter files are no snapshots.
+/// A shorter file cannot be a snapshot.
 const LENGTH_MIN: u64 = 10;
 
-/// How a start goes about it.
+/// The settings of [`recover`] and [`examine`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecoverOptions {
-    /// Missing folders are made (`datadir.autocreate`).
+    /// Creates missing directories (`datadir.autocreate`).
     pub autocreate_dirs: bool,
-    /// An empty folder becomes a new database also without the file `initialize` (`db.autocreate`).
+    /// An empty directory becomes a new database even without the file `initialize` (`db.autocreate`).
     pub autocreate_db: bool,
     /// Logs without any snapshot are replayed on an empty tree (`snapshot.trust.empty`).
     pub trust_empty: bool,
@@ -46,46 +48,47 @@ impl Default for RecoverOptions {
     }
 }
 
-/// Whether the folder was empty.
+/// Whether the data directories were empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fresh {
     /// There was data.
     No,
-    /// It is a new database: the caller writes `snapshot.0`, then calls [`initialize_done`].
+    /// The directories become a new database: the caller writes `snapshot.0`, then calls [`initialize_done`].
     Initialize,
-    /// It must not become one (`db.autocreate` is off and there is no file `initialize`): the last zxid is -1.
+    /// No database may be created, because `db.autocreate` is off and there is no file `initialize`. The last zxid is
+    /// -1.
     Uninitialized,
 }
 
-/// What recovery found.
+/// The result of recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovered {
     /// The snapshot that was used.
     pub snapshot: Option<(SnapshotName, SnapshotSummary)>,
     /// Newer snapshots that could not be used, and why.
     pub skipped: Vec<(String, String)>,
-    /// Files that a copy of everything which was cut off had left, and that are set aside now.
+    /// The files that an interrupted SNAP sync had left, and that recovery has renamed to `superseded-*`.
     pub superseded: Vec<String>,
     /// The first transaction that was replayed.
     pub first_zxid: Option<Zxid>,
     /// The last transaction; -1 for [`Fresh::Uninitialized`].
     pub last_zxid: Zxid,
-    /// Whether the folder was empty.
+    /// Whether the data directories were empty.
     pub fresh: Fresh,
     /// Transactions replayed.
     pub replayed: u64,
-    /// Of these, transactions whose zxid is below the one before.
+    /// The replayed transactions whose zxid was not above that of their predecessor.
     pub backwards: u64,
-    /// Places where records were given up. To be logged, each.
+    /// The torn tails and the accepted damage. The caller should log each of them.
     pub ends: Vec<LogEnd>,
-    /// Time for the snapshot.
+    /// The time taken to load the snapshot.
     pub snapshot_time: Duration,
-    /// Time for the logs.
+    /// The time taken to replay the logs.
     pub replay_time: Duration,
 }
 
 impl Recovered {
-    /// No file was read.
+    /// The result if no file was read.
     pub(crate) fn nothing() -> Self {
         Recovered {
             snapshot: None,
@@ -103,7 +106,7 @@ impl Recovered {
     }
 }
 
-/// Opens the folders and fills `restore` from them.
+/// Loads the data directories into `restore`, repairs the effects of a crash, and makes the loaded state durable.
 pub fn recover<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -111,7 +114,8 @@ pub fn recover<D: Disk>(
     restore: &mut impl Restore,
 ) -> Result<Recovered, StoreError> {
     dirs.open(disk, options.autocreate_dirs)?;
-    // The server before may have been killed between a rename and its sync: what is read here must not be taken back later.
+    // The previous process may have been killed between a rename and the directory's fsync. A later power failure must
+    // not roll back the state that is loaded here.
     for dir in [&dirs.snapshots, &dirs.logs].into_iter().filter(|_| !mutant::is(Mutant::StartTrustsNames)) {
         disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))?;
     }
@@ -124,9 +128,9 @@ pub fn recover<D: Disk>(
         (recovered, tail) = read_all(disk, dirs, options, restore)?;
     }
     if let Some((path, end)) = &tail.last_end {
-        save_tail(disk, path, *end)?;
+        make_tail_durable(disk, path, *end)?;
     }
-    tidy(disk, &tail.cuts, tail.empty)?;
+    repair_log_ends(disk, &tail.cuts, tail.empty)?;
     let has_replayed = recovered.replayed > 0;
     if recovered.snapshot.is_some() || has_replayed {
         Watermark::read(disk, dirs).store_recovered(disk, dirs, recovered.last_zxid, tail.time_ms, has_replayed)?;
@@ -134,7 +138,8 @@ pub fn recover<D: Disk>(
         watermark::forget(disk, dirs)?;
     }
     if let Some((base, _)) = &recovered.snapshot {
-        recovered.superseded = [stranded, supersede::complete(disk, dirs, base, recovered.first_zxid)?].concat();
+        recovered.superseded =
+            [stranded, supersede::finish_interrupted(disk, dirs, base, recovered.first_zxid)?].concat();
     }
     if recovered.snapshot.is_none() && recovered.replayed == 0 {
         settle_fresh(disk, dirs, options.autocreate_db, &mut recovered);
@@ -142,7 +147,8 @@ pub fn recover<D: Disk>(
     Ok(recovered)
 }
 
-/// What [`recover`] would find, with nothing changed on disk: for tools, and for folders that somebody else may own.
+/// Loads the data like [`recover`], but changes nothing on disk. For tools, and for directories that another process
+/// may be using.
 pub fn examine<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -156,9 +162,9 @@ pub fn examine<D: Disk>(
     Ok(recovered)
 }
 
-/// What recovery puts in order behind the last record.
+/// The state of the end of the logs, which [`recover`] repairs.
 struct Tail {
-    /// The file that was read to its end last, and where its good records end.
+    /// The last file that was read to its end, and the offset at which its valid records end.
     last_end: Option<(PathBuf, u64)>,
     /// A last file in which nothing was ever written.
     empty: Option<PathBuf>,
@@ -185,7 +191,7 @@ fn read_all<D: Disk>(
     let last_zxid = zxid.unwrap_or(Zxid::ZERO);
     let mut recovered =
         Recovered { snapshot, skipped, last_zxid, fresh: Fresh::No, snapshot_time, ..Recovered::nothing() };
-    let mut unseen = passed_over(disk, dirs, &recovered);
+    let mut unseen = snapshots_to_reach(disk, dirs, &recovered);
     replay(&mut reader, dirs, options.trust_empty, restore, &mut recovered, &mut unseen)?;
     if let Some((name, why)) = unseen.pop().filter(|_| !options.read.accept_damage) {
         return Err(StoreError::Damaged {
@@ -206,17 +212,19 @@ fn read_all<D: Disk>(
     Ok((recovered, tail))
 }
 
-/// The snapshots that were newer and could not be used, and why. The logs must hold the transaction of each: otherwise it was a copy,
-/// and what is before it is another history, or transactions are lost. Those that are cut short do not count: a server of Apache's
-/// stopped while it wrote them. The last one that Oxkeeper completed always counts.
-fn passed_over<D: Disk>(disk: &D, dirs: &Dirs, recovered: &Recovered) -> Vec<(SnapshotName, String)> {
+/// The skipped snapshots that the replay must reach, each with the reason for skipping it.
+///
+/// If the logs lack the transaction of such a snapshot, either transactions are lost, or it came from a SNAP sync and
+/// the older files belong to another history. A truncated snapshot is exempt, because Apache ZooKeeper leaves one when
+/// it stops while writing. The last snapshot that Oxkeeper completed is never exempt.
+fn snapshots_to_reach<D: Disk>(disk: &D, dirs: &Dirs, recovered: &Recovered) -> Vec<(SnapshotName, String)> {
     let named = recovered.skipped.iter().filter_map(|(name, why)| Some((SnapshotName::parse(name)?, why.clone())));
     let newer = named.filter(|(name, _)| name.zxid > recovered.last_zxid);
     let watermark = Watermark::read(disk, dirs);
-    newer.filter(|(name, _)| watermark.completed(name.zxid) || !is_cut_short(disk, dirs, name)).collect()
+    newer.filter(|(name, _)| watermark.completed(name.zxid) || !is_truncated(disk, dirs, name)).collect()
 }
 
-fn is_cut_short<D: Disk>(disk: &D, dirs: &Dirs, name: &SnapshotName) -> bool {
+fn is_truncated<D: Disk>(disk: &D, dirs: &Dirs, name: &SnapshotName) -> bool {
     if name.compression == Compression::None {
         return matches!(looks_whole(disk, dirs, name), Ok(false));
     }
@@ -245,8 +253,10 @@ fn settle_fresh<D: Disk>(disk: &D, dirs: &Dirs, autocreate: bool, recovered: &mu
     }
 }
 
-/// Reads the newest snapshot that is whole. `None` when there is not even a candidate: but who has had data, and lost it to a broken
-/// file, is no new server, whose epoch would win elections for an empty tree.
+/// Loads the newest valid snapshot. Returns `None` if there is no candidate.
+///
+/// Fails if the file names show that the server had data, but no snapshot is usable. Starting as a new server would let
+/// it win an election with its old epoch and an empty tree.
 fn load_snapshot<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -261,8 +271,8 @@ fn load_snapshot<D: Disk>(
         if tried == CANDIDATES_MAX {
             break;
         }
-        // A bad sector in one file is no reason to do without the others.
-        let flaw = match looks_whole(disk, dirs, &name) {
+        // A read error in one snapshot must not prevent trying the older ones.
+        let problem = match looks_whole(disk, dirs, &name) {
             Ok(true) => None,
             Ok(false) => Some("it is truncated or is not a snapshot".into()),
             Err(error) => {
@@ -270,8 +280,8 @@ fn load_snapshot<D: Disk>(
                 Some(error.to_string())
             }
         };
-        if let Some(flaw) = flaw {
-            skipped.push((name.name, flaw));
+        if let Some(problem) = problem {
+            skipped.push((name.name, problem));
             continue;
         }
         tried += 1;
@@ -294,7 +304,8 @@ fn load_snapshot<D: Disk>(
     Err(StoreError::NoValidSnapshot { dir: dirs.snapshots.clone(), tried: text })
 }
 
-/// Reads one snapshot; the inner error is the file's fault.
+/// Loads one snapshot. The outer error means that the file cannot be opened, and the inner one that its content is
+/// unusable.
 pub(crate) fn load<D: Disk>(
     disk: &D,
     dirs: &Dirs,
@@ -307,8 +318,8 @@ pub(crate) fn load<D: Disk>(
     Ok(read_snapshot(source, name.zxid, restore))
 }
 
-/// The cheap check (`org.apache.zookeeper.server.persistence.SnapStream.isValidSnapshot`): the magic of compressed
-/// files, the end mark of plain ones.
+/// A quick validity check of a snapshot: the magic of a compressed file, or the end marker of an uncompressed one
+/// (`org.apache.zookeeper.server.persistence.SnapStream.isValidSnapshot`).
 pub fn looks_whole<D: Disk>(disk: &D, dirs: &Dirs, name: &SnapshotName) -> Result<bool, StoreError> {
     let path = dirs.snapshots.join(&name.name);
     let read = || StoreError::io(&path, "read the snapshot");
@@ -358,13 +369,14 @@ fn replay<D: Disk>(
     }
 }
 
-/// Makes durable what was read last. The server before this one may have ended before its sync, or because its sync
-/// failed: then the bytes are in memory alone, and syncing would say so no more. So the stretch that can be
-/// concerned is written once more.
-fn save_tail<D: Disk>(disk: &D, path: &Path, end: u64) -> Result<(), StoreError> {
+/// Makes the end of the last log durable. The previous process may have ended before its fsync, or because the fsync
+/// failed. After such a failure the records may exist only in the page cache, and another fsync would succeed without
+/// writing them. So the range that can be affected is rewritten first.
+fn make_tail_durable<D: Disk>(disk: &D, path: &Path, end: u64) -> Result<(), StoreError> {
     let save = || StoreError::io(path, "sync the end of the log");
     let file = match disk.open_write(path) {
-        // It belongs to another user, or was made read-only. No server appends to an old log, so a sync is enough.
+        // The log belongs to another user, or was made read-only. No server appends to an old log, so an fsync is
+        // enough.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             return disk.open(path).and_then(|file| file.sync_data()).map_err(save());
         }
@@ -392,11 +404,11 @@ pub(crate) fn truncate_log<D: Disk>(disk: &D, path: &Path, length: u64) -> io::R
     disk.sync_dir(&folder_of(path))
 }
 
-/// Leaves the logs so that the next reader, this one or the original, finds nothing to wonder at: a tail that a power
-/// cut tore, or whose loss was accepted, is cut off, and a file in which nothing was ever written is removed.
-fn tidy<D: Disk>(disk: &D, cuts: &[LogEnd], empty_tail: Option<PathBuf>) -> Result<(), StoreError> {
+/// Truncates torn tails and accepted damage, and removes an empty last log, so that both Oxkeeper and Apache ZooKeeper
+/// can read the logs at the next start.
+fn repair_log_ends<D: Disk>(disk: &D, cuts: &[LogEnd], empty_tail: Option<PathBuf>) -> Result<(), StoreError> {
     for end in cuts {
-        // What may have been acknowledged is not destroyed.
+        // Preserve records that may have been acknowledged.
         if !end.unsynced || end.records_behind > 0 {
             keep_copy(disk, &end.path)
                 .map_err(StoreError::io(&end.path, "keep a copy of the log before truncating it"))?;
@@ -409,9 +421,9 @@ fn tidy<D: Disk>(disk: &D, cuts: &[LogEnd], empty_tail: Option<PathBuf>) -> Resu
     }
 }
 
-/// Copies a log as it is, durably.
+/// Copies a log durably to `given-up-*`.
 fn keep_copy<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
-    let aside = given_up(path);
+    let aside = discarded_log_path(path);
     tracing::warn!(from = %path.display(), to = %aside.display(), "keeping a copy of the transaction log before truncating it");
     let copy = || {
         let (log, copy) = (disk.open(path)?, disk.create(&aside)?);
@@ -420,13 +432,13 @@ fn keep_copy<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
         disk.sync_dir(path.parent().unwrap_or(path))
     };
     copy().inspect_err(|_| {
-        // Half a copy would only take the room that is missing; the log is as it was.
+        // A partial copy would only waste space on a disk that may be full. The log itself is unchanged.
         let _ = disk.remove(&aside);
     })
 }
 
 impl StoreError {
-    /// From the transaction `zxid` on, the tree does not have the digests that were logged.
+    /// The error for a tree whose digests differ from the logged ones from transaction `zxid` on.
     pub(crate) fn diverged<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> StoreError {
         let locate = || {
             let mut reader = LogReader::open(disk, dirs, zxid, Some(Zxid(zxid.0 - 1)), ReadOptions::default()).ok()?;

@@ -24,7 +24,7 @@ impl<D: Disk> Storage<D> {
         if self.heals() {
             let membership = damaged_membership(disk, dirs).filter(|_| !disk.is_file(&dirs.snapshots.join(RESET_FILE)));
             for path in membership.into_iter().chain(markers::damaged_state(disk, dirs)) {
-                give_up_for(disk, dirs, &path)?;
+                mark_lost_for_damaged_file(disk, dirs, &path)?;
             }
         }
         let mut loss = match markers::data_loss(disk, dirs) {
@@ -46,7 +46,8 @@ impl<D: Disk> Storage<D> {
                 loaded => return loaded,
             },
         };
-        // The member must be able to read its epochs, and new epoch files would hide the loss. Other files stay as they are.
+        // The member needs valid epoch files, but recreating them would hide the loss from the next start, so the loss
+        // is recorded. Other files stay as they are.
         if self.check_epochs(Zxid(-1)).is_err() {
             markers::mark_data_lost(disk, dirs, &loss)?;
         }
@@ -71,7 +72,7 @@ impl<D: Disk> Storage<D> {
         } else if last.0.max(0) < committed.zxid && self.config.force_sync {
             format!("the data ends at {last}, but this member had transaction {}", Zxid(committed.zxid))
         } else {
-            // Apache ZooKeeper may have ended the loss.
+            // Remove a stale `dataLost` marker: Apache ZooKeeper may have synchronized this directory with a leader.
             return markers::end_data_loss(disk, dirs).map(|()| loaded);
         };
         Err(StoreError::Damaged { path: dirs.logs.clone(), offset: 0, what, remedy: String::new() })
@@ -90,7 +91,7 @@ impl<D: Disk> Storage<D> {
         Ok(epochs)
     }
 
-    /// What the member has recorded.
+    /// Reads the member's marker files.
     pub(crate) fn markers(&self) -> Markers {
         Markers::read(&self.disk, &self.dirs)
     }
@@ -118,20 +119,20 @@ impl<D: Disk> Storage<D> {
         if state == before { Ok(()) } else { self.save_member_state(&state) }
     }
 
-    /// After an error the member must stop.
+    /// Replaces `memberState` durably. After an error the member must stop.
     pub(crate) fn save_member_state(&self, state: &MemberState) -> Result<(), StoreError> {
         markers::write_member_state(&self.disk, &self.dirs, state)
     }
 
-    /// A failure leaves an older value, which is still true.
+    /// Updates `committedZxid`. A failure is harmless, because the older value still names a committed transaction.
     pub(crate) fn save_committed(&self, committed: &Committed) {
         if let Err(error) = markers::write_committed(&self.disk, &self.dirs, committed) {
             tracing::debug!(%error, "cannot record the last committed transaction");
         }
     }
 
-    /// Before a snapshot is installed in place of data that is damaged or has diverged. Nothing of that data may be
-    /// replayed on top of the snapshot, whenever the power fails. After an error the member must stop.
+    /// Renames damaged or diverged data before a leader's snapshot is installed. None of that data may be replayed on
+    /// top of the snapshot, whenever the power fails. After an error the member must stop.
     pub(crate) fn set_data_aside(&self, reason: &str) -> Result<(), StoreError> {
         markers::mark_data_lost(&self.disk, &self.dirs, reason)?;
         let files = set_data_aside(&self.disk, &self.dirs)?;
@@ -144,8 +145,9 @@ impl<D: Disk> Storage<D> {
     }
 }
 
-/// Gives up the data for a damaged file that only the leader can replace, and sets that file aside.
-fn give_up_for(disk: &impl Disk, dirs: &Dirs, path: &Path) -> Result<(), StoreError> {
+/// Marks the data as lost because of a damaged file that only a sync with the leader can replace, and renames that
+/// file.
+fn mark_lost_for_damaged_file(disk: &impl Disk, dirs: &Dirs, path: &Path) -> Result<(), StoreError> {
     markers::mark_data_lost(disk, dirs, &format!("{}: the checksum is wrong", path.display()))?;
     set_aside(disk, &dirs.snapshots, &path.file_name().unwrap_or_default().to_string_lossy(), SUPERSEDED)
 }

@@ -1,5 +1,5 @@
-//! Start-up: opens the data directories, loads the tree, refuses data that has lost transactions, and tells the
-//! operator what it found. The recovery rules are in [`crate::disk`]. Must not depend on the role of the server.
+//! Server startup: opens the data directories, loads the tree, rejects data that has lost transactions, and logs the
+//! findings. The recovery rules are in [`super::replay`]. Must not depend on the role of the server.
 
 use crate::disk::procedures::tree_builder::build;
 use crate::disk::procedures::{Snapshot, Storage};
@@ -9,16 +9,17 @@ use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use std::time::Duration;
 
-/// What the files hold.
+/// The state that was loaded from the files.
 #[derive(Debug)]
 pub(crate) struct Loaded {
-    /// At the end of the log; its zxid is -1 if the database is not initialized. The caller updates the config node.
+    /// The tree after the last logged transaction. Its zxid is -1 if the database is not initialized. The caller
+    /// updates the config node.
     pub(crate) tree: Tree,
     /// The tree comes from an interrupted SNAP sync. It must not be served before the member has synchronized again.
     pub(crate) is_partial: bool,
     /// Why the files cannot be used. The tree is then empty, with zxid -1.
     pub(crate) loss: Option<String>,
-    /// Which files were read.
+    /// The files that recovery has read, skipped or truncated.
     pub(crate) recovered: Recovered,
     pub(crate) times: LoadTimes,
 }
@@ -40,17 +41,18 @@ pub(crate) struct Started {
     pub(crate) snapshot: Option<Snapshot>,
     /// The caller begins a snapshot in the background, so that the next start has no log to replay.
     pub(crate) wants_snapshot: bool,
-    /// For [`Storage::open_log`]. Without it, a member that restarts often would never write a snapshot.
+    /// The replayed transactions that count towards the next snapshot in [`Storage::open_log`]. Otherwise a member that
+    /// restarts often would never write one.
     pub(crate) unsaved: u64,
 }
 
 impl<D: Disk> Storage<D> {
-    /// The first step of a start: creates missing directories, takes them with `lock`, finishes an interrupted save
-    /// from memory, and removes unfinished snapshots. Directories that are refused stay unchanged.
+    /// The first step of a start: creates missing directories, locks them with `lock`, finishes an interrupted save
+    /// from memory, and removes unfinished snapshots. Directories that fail the checks stay unchanged.
     pub(crate) fn open<L>(&self, lock: impl Fn(&Dirs) -> Result<L, StoreError>) -> Result<L, StoreError> {
         let Storage { disk, dirs, config, .. } = self;
         if let Some(lost) = dirs.lost_logs(disk)? {
-            // A member gets what came after its snapshot from the leader.
+            // Only a member can get the transactions after its snapshot back, from the leader.
             if !config.is_quorum() {
                 return Err(lost);
             }
@@ -87,7 +89,7 @@ impl<D: Disk> Storage<D> {
         }
         let mut tree = replay.tree;
         finish_tree(&mut tree);
-        // An uninitialized database has seen less than any client, so it refuses them all.
+        // Zxid -1 is below every client's last zxid, so an uninitialized server refuses all connections.
         let is_uninitialized = recovered.fresh == Fresh::Uninitialized;
         tree.set_zxid(if is_uninitialized { Zxid(-1) } else { recovered.last_zxid.max(tree.zxid()) });
         let ms = |time: Duration| time.as_millis() as i64;
@@ -121,16 +123,17 @@ impl<D: Disk> Storage<D> {
             );
             tree.drop_ephemerals(*session);
         }
-        // A Java server does not trust logs without a snapshot. And the next start must not find the orphaned nodes in
-        // the place of what clients create from now on.
+        // A Java server rejects logs without a snapshot. The deletion of orphaned nodes is not logged, so without a
+        // snapshot the next start would restore them in place of nodes that clients create from now on.
         let needs_snapshot = *fresh == Fresh::Initialize || !orphaned.is_empty();
         let snapshot = needs_snapshot.then(|| self.write_snapshot(tree, false)).transpose()?;
         if *fresh != Fresh::Uninitialized {
-            // A marker that stayed would let a directory that is lost later pass for a new one.
+            // If the `initialize` marker stayed, a later loss of the data would look like a new database.
             disk::initialize_done(&self.disk, &self.dirs)?;
         }
-        // The end of a member's log may never be committed, and the Java server truncates only the log (`ZKDatabase`).
-        // But logs without any snapshot are read by this one start only (`snapshot.trust.empty`).
+        // A member takes no snapshot here: the end of its log may never be committed, and on TRUNC the Java server
+        // truncates only the log (`ZKDatabase`). The exception is a directory without any snapshot, because
+        // `snapshot.trust.empty` is meant for one start only.
         let wants_snapshot =
             !needs_snapshot && *replayed > 0 && (!is_member || self.dirs.list_snapshots(&self.disk)?.is_empty());
         Ok(Started { snapshot, wants_snapshot, unsaved: if is_member { *replayed } else { 0 } })
@@ -161,7 +164,8 @@ impl<D: Disk> Storage<D> {
         }
     }
 
-    /// Refuses logs that end before the last transaction that the snapshot has seen: the tree has parts of the missing ones.
+    /// Rejects logs that end before the last transaction reflected in the fuzzy snapshot. The tree would contain parts
+    /// of the missing transactions.
     fn check_fuzzy_range(&self, recovered: &Recovered) -> Result<(), StoreError> {
         let seen = recovered.snapshot.as_ref().and_then(|(_, summary)| Some(summary.digest?.0));
         // The start of an epoch is not a transaction.
@@ -188,8 +192,8 @@ impl<D: Disk> Storage<D> {
         })
     }
 
-    /// Refuses a tree that is not the one that the log was written for. A member may accept it too: all members can have the same
-    /// mismatch, and then none is left to synchronize with.
+    /// Rejects a tree whose digests differ from the logged ones. `txnLog.acceptDamage` overrides this on a member too,
+    /// because all members can have the same mismatch, and then none is left to synchronize with.
     fn check_digests(&self, replay: &Replay) -> Result<(), StoreError> {
         match (replay.diverged_at(), replay.first_mismatch) {
             (Some(zxid), _) if !self.config.accept_damage => {
@@ -212,8 +216,8 @@ impl<D: Disk> Storage<D> {
         Ok(())
     }
 
-    /// The Java server also starts standalone on a member's data, and the operator may have given up the ensemble. More
-    /// often the zoo.cfg is the wrong one.
+    /// Warns if a standalone server starts on a member's data, which usually means a wrong zoo.cfg. It is not an error:
+    /// the Java server allows it, and the operator may have dissolved the ensemble.
     fn warn_of_ensemble(&self) {
         if let Ok(Some(epoch @ 1..)) = disk::read_epoch(&self.disk, &self.dirs, EpochFile::Current)
             && !self.config.is_quorum()
@@ -266,7 +270,7 @@ fn report_recovery(recovered: &Recovered) {
     }
 }
 
-/// Ends the replay, and logs the nodes that will not behave as they did.
+/// Ends the replay, and logs errors for nodes whose ACL is missing or whose TTL will be ignored.
 fn finish_tree(tree: &mut Tree) {
     for path in tree.restore_done() {
         tracing::error!(

@@ -118,7 +118,7 @@ fn a_damaged_snapshot_leaves_the_older_files_in_place() {
 }
 
 #[test]
-fn what_a_restart_accepts_is_no_damage() {
+fn files_that_recovery_accepts_are_not_reported() {
     let (storage, _) = server(SnapshotCompression::None);
     write_log(&storage, 2, 3..=6000);
     // A torn tail before the next log, padding, an old snapshot, and a write in progress.
