@@ -1,12 +1,18 @@
-//! Connect strings: `host:port,host:port`, as every ZooKeeper tool takes them. Resolves names; opens nothing.
+//! Parses and resolves ZooKeeper connect strings of the form `host:port,host:port`.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 
-/// The port of an address that names none.
+/// The port that is used if an address has none.
 pub const DEFAULT_PORT: u16 = 2181;
 
-/// The addresses of a connect string, in its order, every address of a name included. A chroot is not understood here.
+/// Resolves a connect string, such as `zk1:2181,zk2`, to all addresses of its hosts, in order.
+///
+/// Name resolution blocks the calling thread. A chroot suffix is not supported.
+///
+/// # Errors
+///
+/// Fails if the string is empty or malformed, or if any host does not resolve.
 pub fn addresses(connect: &str) -> io::Result<Vec<SocketAddr>> {
     let mut found = Vec::new();
     for server in connect.split(',').map(str::trim).filter(|server| !server.is_empty()) {
@@ -27,7 +33,8 @@ pub fn addresses(connect: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(found)
 }
 
-/// Host and port of one server. IPv6 addresses with a port stand in brackets.
+/// Splits `host[:port]` into the host and the port, which defaults to [`DEFAULT_PORT`]. An IPv6 address with a port
+/// must be in brackets.
 pub fn split(server: &str) -> io::Result<(&str, u16)> {
     let bad = || io::Error::new(io::ErrorKind::InvalidInput, format!("{server}: expected host:port"));
     if let Some(rest) = server.strip_prefix('[') {
@@ -64,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn malformed_addresses_are_rejected() {
         assert!(addresses("").is_err());
         assert!(addresses("127.0.0.1:port").is_err());
         assert!(addresses("[::1").is_err());

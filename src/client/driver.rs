@@ -1,5 +1,5 @@
-//! The task that owns the socket: gathers requests, keeps the order of replies, pings when idle, hands out events.
-//! Knows frames and headers, not what the requests mean.
+//! The task that owns the socket. It batches requests, matches replies to them, pings when idle and delivers watch
+//! events. It handles frames and headers, and does not interpret request bodies.
 
 use super::{Error, Event, Options, Reply, Session, connect_request, session_of};
 use crate::wire::jute::{Decode, Reader};
@@ -17,11 +17,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::client::TlsStream;
 
-/// Requests taken from the queue in one go.
+/// The maximum number of requests in one write batch.
 const BATCH_MAX: usize = 256;
-/// The longest answer that is believed; the server's own limit is on requests, a listing may be far longer.
+/// The maximum size of a reply. `jute.maxbuffer` limits only requests, and a list of children can be far larger.
 const FRAME_MAX: usize = 1 << 30;
-/// Free space asked for before each read.
+/// The buffer space that is reserved before each read.
 const READ_BYTES: usize = 64 * 1024;
 
 const XID_NOTIFICATION: i32 = -1;
@@ -29,7 +29,7 @@ const XID_PING: i32 = -2;
 const XID_AUTH: i32 = -4;
 const XID_SET_WATCHES: i32 = -8;
 
-/// A request on its way to the socket.
+/// A request that is queued for sending.
 #[derive(Debug)]
 pub struct Request {
     pub op: OpCode,
@@ -47,28 +47,28 @@ pub struct Opened {
 
 enum Stream {
     Plain(TcpStream),
-    Locked(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// Connects and shakes hands.
+/// Connects and performs the TLS handshake, if any, and the session handshake.
 pub async fn open(address: SocketAddr, options: &Options) -> Result<Opened, Error> {
     let mut socket = TcpStream::connect(address).await?;
     socket.set_nodelay(true)?;
     let (stream, (session, read_only)) = match &options.tls {
         None => {
-            let greeted = greet(&mut socket, options).await?;
-            (Stream::Plain(socket), greeted)
+            let granted = handshake(&mut socket, options).await?;
+            (Stream::Plain(socket), granted)
         }
         Some(tls) => {
-            let mut locked = Box::new(tls.lock(socket).await?);
-            let greeted = greet(&mut locked, options).await?;
-            (Stream::Locked(locked), greeted)
+            let mut encrypted = Box::new(tls.lock(socket).await?);
+            let granted = handshake(&mut encrypted, options).await?;
+            (Stream::Tls(encrypted), granted)
         }
     };
     Ok(Opened { stream, session, read_only, address })
 }
 
-async fn greet(
+async fn handshake(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     options: &Options,
 ) -> Result<(Session, bool), Error> {
@@ -83,7 +83,7 @@ async fn greet(
     session_of(&body)
 }
 
-/// Serves the connection until it ends; whoever still waits then gets an error.
+/// Serves the connection until it ends, and then fails all outstanding requests.
 pub async fn run(
     opened: Opened,
     mut inbox: mpsc::Receiver<Request>,
@@ -97,8 +97,8 @@ pub async fn run(
             let (reader, writer) = socket.split();
             serve(reader, writer, &mut link, &mut inbox, ping_after).await
         }
-        Stream::Locked(locked) => {
-            let (reader, writer) = tokio::io::split(locked);
+        Stream::Tls(encrypted) => {
+            let (reader, writer) = tokio::io::split(encrypted);
             serve(reader, writer, &mut link, &mut inbox, ping_after).await
         }
     };
@@ -106,7 +106,7 @@ pub async fn run(
         Ok(()) => Error::Closed,
         Err(error) => error,
     };
-    // The first in line learns the reason, the others that it is over.
+    // The error cannot be cloned, so the oldest request gets it and the others get `Closed`.
     let mut reason = Some(error);
     for (_, reply) in link.waiting.drain(..) {
         let _ = reply.send(Err(reason.take().unwrap_or(Error::Closed)));
@@ -128,18 +128,18 @@ async fn serve(
     let mut batch = Vec::new();
     let (mut written, mut unflushed) = (0, false);
     let mut ping_at = Instant::now() + ping_after;
-    // Two pings without an answer: the server is gone, though nobody said so.
-    let silence_max = 2 * ping_after;
-    let mut silent_until = Instant::now() + silence_max;
+    // After two ping intervals without input, the server is presumed dead even if the socket is still open.
+    let read_timeout = 2 * ping_after;
+    let mut read_deadline = Instant::now() + read_timeout;
     let mut open = true;
     loop {
         tokio::select! {
             count = inbox.recv_many(&mut batch, BATCH_MAX), if open && link.out.is_empty() => {
-                // Every handle is gone: what is under way is still answered, then the connection ends.
+                // Zero means that every `Client` was dropped. Wait for the outstanding replies, then close.
                 open = count > 0;
-                batch.drain(..).for_each(|request| link.put(request));
+                batch.drain(..).for_each(|request| link.enqueue(request));
             }
-            count = push(&mut writer, &link.out[written..]), if unflushed || !link.out.is_empty() => {
+            count = write_or_flush(&mut writer, &link.out[written..]), if unflushed || !link.out.is_empty() => {
                 written += count?;
                 unflushed = !link.out.is_empty();
                 if written == link.out.len() {
@@ -152,12 +152,12 @@ async fn serve(
                 if count? == 0 {
                     return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
                 }
-                link.take(&mut input)?;
+                link.handle_input(&mut input)?;
                 input.reserve(READ_BYTES);
-                silent_until = Instant::now() + silence_max;
+                read_deadline = Instant::now() + read_timeout;
             }
-            () = sleep_until(silent_until) => {
-                let text = format!("no response from the server for {silence_max:?}");
+            () = sleep_until(read_deadline) => {
+                let text = format!("no response from the server for {read_timeout:?}");
                 return Err(io::Error::new(io::ErrorKind::TimedOut, text).into());
             }
             () = sleep_until(ping_at), if link.out.is_empty() => link.ping(),
@@ -168,8 +168,8 @@ async fn serve(
     }
 }
 
-/// Writes some of this, or the rest of what a lock has kept since the socket did not take it at once.
-async fn push(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<usize> {
+/// Writes a prefix of `bytes`. If `bytes` is empty, flushes the data that the TLS layer has buffered.
+async fn write_or_flush(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<usize> {
     match bytes.is_empty() {
         true => writer.flush().await.map(|()| 0),
         false => writer.write(bytes).await,
@@ -185,7 +185,7 @@ struct Link {
 }
 
 impl Link {
-    fn put(&mut self, request: Request) {
+    fn enqueue(&mut self, request: Request) {
         let xid = match request.op {
             OpCode::AUTH => XID_AUTH,
             OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => XID_SET_WATCHES,
@@ -209,8 +209,8 @@ impl Link {
         self.out.extend_from_slice(body);
     }
 
-    /// Works off the whole frames of `input` and leaves the rest.
-    fn take(&mut self, input: &mut Vec<u8>) -> Result<(), Error> {
+    /// Handles and removes the complete frames in `input`. A partial frame stays.
+    fn handle_input(&mut self, input: &mut Vec<u8>) -> Result<(), Error> {
         let mut done = 0;
         while let Some((head, rest)) = input[done..].split_first_chunk::<4>() {
             let length = u32::from_be_bytes(*head) as usize;
@@ -222,14 +222,14 @@ impl Link {
                 .into());
             }
             let Some(frame) = rest.get(..length) else { break };
-            self.answer(frame)?;
+            self.handle_frame(frame)?;
             done += 4 + length;
         }
         input.drain(..done);
         Ok(())
     }
 
-    fn answer(&mut self, frame: &[u8]) -> Result<(), Error> {
+    fn handle_frame(&mut self, frame: &[u8]) -> Result<(), Error> {
         let mut reader = Reader::unlimited(frame);
         let header = ReplyHeader::decode(&mut reader)?;
         match header.xid {
@@ -241,7 +241,7 @@ impl Link {
                     Err(mpsc::error::TrySendError::Full(_)) => {
                         Err(io::Error::other("the watch event queue is full").into())
                     }
-                    // Whoever dropped the stream does not want events.
+                    // A caller that has dropped the receiver does not want events.
                     _ => Ok(()),
                 };
             }
@@ -250,7 +250,7 @@ impl Link {
         if header.zxid > 0 {
             self.last_zxid.store(header.zxid, Ordering::Release);
         }
-        // Auth replies may overtake; all others come in the order of their requests.
+        // An auth reply can overtake earlier requests. All other replies arrive in request order.
         let position = self.waiting.iter().position(|(xid, _)| *xid == header.xid);
         let Some((_, reply)) = position.and_then(|at| self.waiting.remove(at)) else {
             let text = format!("unexpected response with xid {}", header.xid);

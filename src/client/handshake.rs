@@ -1,23 +1,23 @@
-//! The first frame each way: ConnectRequest and its response, as bytes. Knows no sockets, so the asynchronous client
-//! and the load generator's own event loop share it.
+//! Encodes the ConnectRequest and decodes the ConnectResponse. Does no I/O, so that the asynchronous client and the
+//! load generator's event loop can share it.
 
 use super::{Error, Options};
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::records::{ConnectRequest, ConnectResponse};
 use crate::wire::proto::session::PASSWORD_LEN;
 
-/// A session of the client, enough to resume it.
+/// The credentials and timeout of a session. Pass them in [`Options::resume`] to resume it on a new connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Session {
-    /// Its id.
+    /// The session id that the server assigned.
     pub id: i64,
-    /// Its password.
+    /// The password that is required to resume the session.
     pub password: [u8; PASSWORD_LEN],
-    /// The negotiated timeout, ms.
+    /// The negotiated session timeout in milliseconds.
     pub timeout_ms: i32,
 }
 
-/// The whole first frame, length included.
+/// Encodes the ConnectRequest frame for `options`, including its length prefix.
 pub fn connect_request(options: &Options) -> Vec<u8> {
     let (session_id, password) = match &options.resume {
         Some(session) => (session.id, session.password),
@@ -38,7 +38,11 @@ pub fn connect_request(options: &Options) -> Vec<u8> {
     frame
 }
 
-/// The session that the first frame from the server (without its length) grants, and whether the server is read-only.
+/// Decodes a ConnectResponse without its length prefix. Returns the session, and whether the server is read-only.
+///
+/// # Errors
+///
+/// Returns [`Error::SessionRefused`] if the response grants no session, and [`Error::Malformed`] if it is invalid.
 pub fn session_of(body: &[u8]) -> Result<(Session, bool), Error> {
     let mut reader = Reader::unlimited(body);
     let response = ConnectResponse::decode(&mut reader)?;

@@ -1,5 +1,5 @@
-//! The SASL login of a client, configured as for Java's (`ZooKeeperSaslClient`): by the section `Client` of the JAAS file and by
-//! system properties. Produces and checks tokens; the caller sends them. Must not depend on the connection.
+//! The SASL login of a client, configured as for Java's (`ZooKeeperSaslClient`): by the section `Client` of the JAAS
+//! file and by system properties. Produces and checks tokens; the caller sends them. Must not depend on the connection.
 
 use crate::config::{Config, LoginModule, SystemProperties};
 use crate::security::auth::digest_md5::{self, CLIENTS};
@@ -25,7 +25,7 @@ pub(super) fn rejected(why: impl ToString) -> io::Error {
 #[derive(Clone)]
 pub(crate) struct Login {
     credentials: Arc<Credentials>,
-    /// The server as the user has named it.
+    /// The server's host, as the user wrote it.
     host: Option<String>,
 }
 
@@ -34,7 +34,7 @@ enum Credentials {
     Kerberos(Box<Kerberos>),
 }
 
-/// Shows no password.
+/// Omits the credentials.
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Login").field("host", &self.host).finish_non_exhaustive()
@@ -62,8 +62,8 @@ impl Login {
         Ok(Some(Login { credentials: Arc::new(credentials), host: None }))
     }
 
-    /// As Java's client does, warns about credentials that cannot be loaded and goes on without them. Servers and clients
-    /// often share one JAAS file through JVMFLAGS.
+    /// As Java's client does, warns about credentials that cannot be loaded and goes on without them. Servers and
+    /// clients often share one JAAS file through JVMFLAGS.
     pub fn or_warn(loaded: Result<Option<Login>, String>) -> Option<Login> {
         loaded.unwrap_or_else(|why| {
             let _ = writeln!(io::stderr(), "Warning: connecting without SASL authentication: {why}");
@@ -71,7 +71,7 @@ impl Login {
         })
     }
 
-    /// For connections to this host.
+    /// Returns a login with the same credentials for connections to `host`.
     pub fn to(&self, host: &str) -> Login {
         Login { credentials: self.credentials.clone(), host: Some(host.to_owned()) }
     }
@@ -93,21 +93,21 @@ impl Login {
     }
 }
 
-/// What an exchange expects from the server next.
+/// The state of a SASL exchange, named after the message that the server sends next.
 pub(crate) enum Exchange {
-    /// DIGEST-MD5, with the user and the password.
+    /// The DIGEST-MD5 challenge. Holds the user name and the password.
     Challenge(String, String),
     /// The server's proof that it knows the password.
     Proof(String),
-    /// Kerberos, with the principal of the server.
+    /// The GSSAPI offer of security layers. Holds the server's principal for error messages.
     Offer(Initiator, String),
     /// An empty reply, which accepts the login.
     End,
 }
 
 impl Exchange {
-    /// Takes the server's reply: its token, or `Err` if it has rejected the login. Returns the next token; `None` when the
-    /// client is logged in.
+    /// Takes the server's reply: its token, or `Err` if it has rejected the login. Returns the next token; `None` when
+    /// the client is logged in.
     pub fn next(&mut self, reply: Result<Option<&[u8]>, ()>) -> io::Result<Option<Vec<u8>>> {
         const NO_SASL: &str = "-Dzookeeper.sasl.client=false connects without SASL";
         match (std::mem::replace(self, Exchange::End), reply) {
@@ -132,7 +132,7 @@ impl Exchange {
     }
 }
 
-/// Where the ticket-granting ticket comes from.
+/// The source of the ticket-granting ticket.
 enum Source {
     Cache(TicketCache),
     Keytab(Keytab),
@@ -143,7 +143,7 @@ struct Kerberos {
     conf: Krb5Conf,
     principal: String,
     source: Source,
-    /// With the tickets that they have granted, by service.
+    /// The KDCs, and a cache of tickets by service principal.
     kdcs: Mutex<(Kdcs, HashMap<String, Ticket>)>,
 }
 
@@ -214,7 +214,7 @@ fn resolve(host: &str, port: u16) -> Vec<SocketAddr> {
     (host, port).to_socket_addrs().into_iter().flatten().collect()
 }
 
-/// The name of an address, if that name has the address (`InetAddress.getCanonicalHostName`).
+/// Returns the reverse DNS name of `address`, if a forward lookup confirms it (`InetAddress.getCanonicalHostName`).
 fn canonical_name(address: IpAddr) -> Option<String> {
     dns_lookup::lookup_addr(&address).ok().filter(|name| resolve(name, 0).iter().any(|found| found.ip() == address))
 }

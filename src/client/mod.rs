@@ -1,8 +1,12 @@
-//! A small asynchronous ZooKeeper client: one session on one connection, pipelined requests, and watch events as a
-//! stream. It does not reconnect: after a lost connection, every call returns an error.
+//! A small asynchronous ZooKeeper client for Tokio: one session on one connection, with pipelined requests and a stream
+//! of watch events. Start with [`Client::connect`].
 //!
-//! `handshake` encodes the session handshake, `login` produces SASL tokens, and `driver` is the task that owns the socket.
-//! Must not depend on the server's modules.
+//! The client does not reconnect. After the connection is lost, every call returns an error. To continue the session,
+//! connect again with [`Options::resume`] and [`Options::last_zxid`], then repeat any [`Client::add_auth`] and restore
+//! the watches with [`Client::set_watches`].
+
+// `handshake` encodes the session handshake, `login` produces SASL tokens, and `driver` is the task that owns the
+// socket. Must not depend on the server's modules.
 
 mod address;
 mod driver;
@@ -26,9 +30,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// Requests that may wait between the callers and the socket; beyond it, `send` waits.
+/// The capacity of the request queue. When the queue is full, `send` waits.
 const REQUESTS_MAX: usize = 1024;
-/// Events that may wait for their reader; beyond it the connection ends, since a dropped event would be a lie.
+/// The capacity of the event queue. When the queue is full, the connection closes, because dropping an event would
+/// break the watch guarantees.
 const EVENTS_MAX: usize = 1 << 20;
 
 /// Why a client call failed.
@@ -37,22 +42,22 @@ pub enum Error {
     /// The server answered with an error code.
     #[error("{0}")]
     Server(ErrorCode),
-    /// The server does not know the session that was to be resumed, or the password is wrong.
+    /// The session cannot be resumed: it is unknown or has expired, or the password is wrong.
     #[error("the server refused the session: it is unknown or has expired")]
     SessionRefused,
-    /// The connection could not be made or was lost.
+    /// The connection could not be established or was lost. An outstanding write may or may not have been applied.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The server's bytes are not what the protocol says.
+    /// A response from the server could not be decoded.
     #[error("malformed response from the server: {0}")]
     Malformed(#[from] DecodeError),
-    /// The client was closed, or its connection was lost earlier.
+    /// The connection is closed. If the request had already been sent, it may or may not have been applied.
     #[error("the connection is closed")]
     Closed,
 }
 
 impl Error {
-    /// The server's code, where there is one.
+    /// Returns the error code of an [`Error::Server`], and `None` for other errors.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Error::Server(code) => Some(*code),
@@ -66,20 +71,21 @@ impl Error {
     }
 }
 
-/// What a new client wants of its session.
+/// Options for [`Client::connect`].
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Session timeout to ask for; the server may clamp it.
+    /// The requested session timeout, which the server clamps to its configured range. Defaults to 30 seconds.
     pub session_timeout: Duration,
-    /// How long connecting and the handshake may take.
+    /// The time limit for connecting to each address, including the handshakes. Defaults to 10 seconds.
     pub connect_timeout: Duration,
-    /// A session to resume.
+    /// A session to resume, from [`Client::session`]. By default, a new session is created.
     pub resume: Option<Session>,
-    /// Highest zxid seen before, for a resumed session.
+    /// The last zxid seen on an earlier connection, from [`Client::last_zxid`]. It prevents a session on a server with
+    /// older data. Defaults to 0.
     pub last_zxid: i64,
-    /// Whether a read-only server will do.
+    /// Whether to accept a server that is in read-only mode. Defaults to false.
     pub read_only: bool,
-    /// What locks the connection, if anything does.
+    /// The TLS configuration. By default, the connection is plaintext.
     pub tls: Option<Dialler>,
 }
 
@@ -96,17 +102,17 @@ impl Default for Options {
     }
 }
 
-/// A reply whose error code is 0.
+/// A successful reply, with its body still encoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// The last transaction the server had applied.
+    /// The zxid of the last transaction that the server had applied.
     pub zxid: i64,
-    /// The record after the header.
+    /// The jute record that follows the reply header.
     pub body: Vec<u8>,
 }
 
 impl Reply {
-    /// Reads the body as a record.
+    /// Decodes the body as a record of type `T`.
     pub fn decode<'a, T: Decode<'a>>(&'a self) -> Result<T, Error> {
         Ok(T::decode(&mut Reader::unlimited(&self.body))?)
     }
@@ -115,18 +121,26 @@ impl Reply {
 /// A watch event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// 1 created, 2 deleted, 3 data changed, 4 children changed.
+    /// The event type: 1 is `NodeCreated`, 2 `NodeDeleted`, 3 `NodeDataChanged` and 4 `NodeChildrenChanged`.
     pub kind: i32,
-    /// The transaction that fired it; -1 for one replayed by setWatches.
+    /// The zxid of the transaction that triggered the watch, or -1 if the server sent none, as for events that
+    /// setWatches triggers.
     pub zxid: i64,
-    /// The znode.
+    /// The path of the znode that changed.
     pub path: String,
 }
 
-/// The stream of a client's watch events; ends with the connection.
+/// The stream of a client's watch events. It ends when the connection closes.
+///
+/// Drop it if you need no events. If about a million events remain unread, the client closes the connection.
 pub type Events = mpsc::Receiver<Event>;
 
-/// One session. Clones share it.
+/// A handle to a ZooKeeper session. Clones share the session and its connection.
+///
+/// Dropping the last clone closes the connection, but the session and its ephemeral znodes remain until the session
+/// expires. [`Client::close`] ends the session immediately.
+///
+/// A request that the server rejects returns [`Error::Server`] with ZooKeeper's error code.
 #[derive(Debug, Clone)]
 pub struct Client {
     requests: mpsc::Sender<driver::Request>,
@@ -138,7 +152,7 @@ pub struct Client {
     last_zxid: Arc<AtomicI64>,
 }
 
-/// A request that is under way.
+/// An outstanding request. Dropping it discards the reply and does not cancel the request.
 #[derive(Debug)]
 pub struct Pending(oneshot::Receiver<Result<Reply, Error>>);
 
@@ -150,7 +164,13 @@ impl Pending {
 }
 
 impl Client {
-    /// Connects to the first address that answers and opens, or resumes, a session.
+    /// Tries the addresses in order, and creates or resumes a session on the first server that accepts it. Returns the
+    /// client and its watch events. Must be called within a Tokio runtime.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::SessionRefused`] as soon as a server refuses to resume the session. If all addresses fail
+    /// otherwise, returns the error of the last one.
     pub async fn connect(addresses: &[SocketAddr], options: &Options) -> Result<(Client, Events), Error> {
         let mut last = Error::Io(io::Error::new(io::ErrorKind::InvalidInput, "no server address was given"));
         for &address in addresses {
@@ -183,7 +203,7 @@ impl Client {
             Ok(()) => Ok((Client { login: Some(login), ..client }, events)),
             Err(error) => {
                 if options.resume.is_none() {
-                    // The reason matters more than whether the session could be closed.
+                    // Report the login error, even if closing the session fails too.
                     let _ = tokio::time::timeout(options.connect_timeout, client.close()).await;
                 }
                 Err(error)
@@ -217,34 +237,38 @@ impl Client {
         (Client { requests, session, read_only, address, tls, login: None, last_zxid }, stream)
     }
 
-    /// The session, with which it can be resumed.
+    /// Returns the session's id, password and negotiated timeout.
     pub fn session(&self) -> &Session {
         &self.session
     }
 
-    /// Whether the server serves reads only.
+    /// Returns true if the server accepted the connection in read-only mode.
     pub fn read_only(&self) -> bool {
         self.read_only
     }
 
-    /// The server.
+    /// Returns the address of the connected server.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// A session of its own on the same server.
+    /// Creates a separate session on the same server, with the same TLS configuration and otherwise default
+    /// [`Options`]. Credentials from [`Client::add_auth`] are not copied.
     pub async fn another(&self) -> Result<(Client, Events), Error> {
         let options = Options { tls: self.tls.clone(), ..Options::default() };
         Self::connect_as(&[self.address], &options, self.login.clone()).await
     }
 
-    /// The highest zxid that a reply of this connection carried, 0 before the first: with it a session is resumed.
+    /// Returns the zxid of the latest reply on this connection, or 0 before the first. Pass it in
+    /// [`Options::last_zxid`] to resume the session.
     pub fn last_zxid(&self) -> i64 {
-        // A number on its own: who resumes has seen the connection end, and with it the driver's last store.
+        // Pairs with the driver's store, and guards no other data. A caller that resumes has seen the connection end,
+        // which happens after the last store.
         self.last_zxid.load(Ordering::Acquire)
     }
 
-    /// Hands a request to the connection and returns before its reply: the way to pipeline.
+    /// Queues a request with a jute-encoded `body`, and returns without waiting for the reply. Use it to pipeline
+    /// requests, which are sent in the order they were queued. Waits if the queue is full.
     pub async fn send(&self, op: OpCode, body: Vec<u8>) -> Result<Pending, Error> {
         let (reply, pending) = oneshot::channel();
         self.requests.send(driver::Request { op, body, reply }).await.map_err(|_| Error::Closed)?;
@@ -256,7 +280,7 @@ impl Client {
         self.send(op, request.to_bytes()).await?.reply().await
     }
 
-    /// Closes the session: its ephemeral nodes go with it.
+    /// Closes the session for all clones of this client. The server deletes the session's ephemeral znodes.
     pub async fn close(self) -> Result<(), Error> {
         self.send(OpCode::CLOSE_SESSION, Vec::new()).await?.reply().await.map(drop)
     }

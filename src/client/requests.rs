@@ -1,4 +1,4 @@
-//! The operations as methods: a request record out, the part of the reply that people want back.
+//! The typed operations of [`Client`]. Each method encodes a request record and decodes the reply.
 
 use super::{Client, Error, Pending, Reply};
 use crate::wire::jute::{Decode, DecodeError, Encode, List, Reader, Text};
@@ -7,27 +7,28 @@ use crate::wire::proto::records::*;
 use crate::wire::proto::{ErrorCode, OpCode};
 use std::borrow::Cow;
 
-/// How a node is created.
+/// The lifetime of a new znode, and whether the server appends a sequence number to its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CreateMode {
-    /// Until deleted.
+    /// The znode exists until a client deletes it.
     Persistent,
-    /// Until the session ends.
+    /// The server deletes the znode when the session that created it ends.
     Ephemeral,
-    /// Until deleted, with a number appended to its name.
+    /// Like [`Persistent`](Self::Persistent), with a sequence number appended to the name.
     PersistentSequential,
-    /// Until the session ends, with a number appended to its name.
+    /// Like [`Ephemeral`](Self::Ephemeral), with a sequence number appended to the name.
     EphemeralSequential,
-    /// Until its last child is gone.
+    /// The server deletes the znode some time after its last child was deleted.
     Container,
-    /// Until so many ms have passed without change.
+    /// The server deletes the znode if it has no children and was not modified for this many milliseconds. Requires
+    /// `extendedTypesEnabled` on the server.
     PersistentTtl(i64),
-    /// The same, with a number appended to its name.
+    /// Like [`PersistentTtl`](Self::PersistentTtl), with a sequence number appended to the name.
     PersistentSequentialTtl(i64),
 }
 
 impl CreateMode {
-    /// The number on the wire.
+    /// Returns the value of the `flags` field in a create request.
     pub fn flags(self) -> i32 {
         match self {
             CreateMode::Persistent => 0,
@@ -41,79 +42,80 @@ impl CreateMode {
     }
 }
 
-/// Which watch addWatch leaves.
+/// The scope of a watch that [`Client::add_watch`] sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatchMode {
-    /// On the node and its list of children, until removed.
+    /// Watches the znode and its list of children.
     Persistent,
-    /// On the node and everything below it, until removed.
+    /// Watches the znode and all its descendants.
     PersistentRecursive,
 }
 
-/// One part of a multi.
+/// An operation in a [`Client::multi`].
 #[derive(Debug, Clone)]
 pub enum Op<'a> {
     /// Creates a node.
     Create {
-        /// Path.
+        /// The path to create. A sequential mode appends a sequence number to it.
         path: &'a str,
-        /// Data; none is null.
+        /// The initial data. `None` stores null, which is distinct from empty data.
         data: Option<&'a [u8]>,
-        /// Access.
+        /// The ACL of the new znode.
         acl: &'a [Acl],
-        /// Kind; not one with a lifetime.
+        /// The create mode. The TTL modes are not supported here.
         mode: CreateMode,
     },
     /// Deletes a node.
     Delete {
-        /// Path.
+        /// The absolute path of the znode.
         path: &'a str,
         /// Expected version, -1 for any.
         version: i32,
     },
     /// Sets a node's data.
     Set {
-        /// Path.
+        /// The absolute path of the znode.
         path: &'a str,
-        /// Data.
+        /// The data that replaces the current data.
         data: &'a [u8],
         /// Expected version, -1 for any.
         version: i32,
     },
     /// Checks a node's version.
     Check {
-        /// Path.
+        /// The absolute path of the znode.
         path: &'a str,
-        /// Expected version, -1 for existence alone.
+        /// Expected version, or -1 to check only that the znode exists.
         version: i32,
     },
 }
 
-/// What became of one part of a multi.
+/// The result of one operation in a [`Client::multi`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpResult {
-    /// The path that was created.
+    /// A znode was created at this path.
     Created(String),
-    /// A node was deleted, or checked.
+    /// A delete or a check succeeded.
     Done,
-    /// The bookkeeping of a node that was set.
+    /// The data was set. Holds the znode's new metadata.
     Set(Stat),
-    /// The part failed, or its neighbours did (RuntimeInconsistency; Ok for those before the failure).
+    /// The multi failed. The operation that caused the failure has its own error code. Earlier operations have
+    /// [`ErrorCode::OK`], and later ones have [`ErrorCode::RUNTIME_INCONSISTENCY`].
     Failed(ErrorCode),
 }
 
-/// Paths with watches, by kind.
+/// The watches that [`Client::set_watches`] restores.
 #[derive(Debug, Clone, Default)]
 pub struct Watches<'a> {
-    /// getData, and exists on a node that was there.
+    /// Paths watched with getData, or with exists while the znode existed.
     pub data: Vec<&'a str>,
-    /// exists on a node that was not there.
+    /// Paths watched with exists while the znode did not exist.
     pub exist: Vec<&'a str>,
-    /// getChildren.
+    /// Paths watched with getChildren.
     pub child: Vec<&'a str>,
-    /// addWatch, persistent.
+    /// Paths watched with addWatch in the persistent mode.
     pub persistent: Vec<&'a str>,
-    /// addWatch, persistent recursive.
+    /// Paths watched with addWatch in the persistent recursive mode.
     pub persistent_recursive: Vec<&'a str>,
 }
 
@@ -157,7 +159,7 @@ impl Op<'_> {
     }
 }
 
-/// What became of each part of a multi, from the reply to it.
+/// Decodes the reply to [`Client::send_multi`] into one result for each operation.
 pub fn multi_results(reply: &Reply) -> Result<Vec<OpResult>, Error> {
     let mut reader = Reader::unlimited(&reply.body);
     let mut results = Vec::new();
@@ -181,7 +183,11 @@ pub fn multi_results(reply: &Reply) -> Result<Vec<OpResult>, Error> {
 }
 
 impl Client {
-    /// Creates a node and returns the path it got. Without data the node's data is null.
+    /// Creates a znode. Returns its path, including any sequence number, and its metadata. If `data` is `None`, the
+    /// znode's data is null.
+    ///
+    /// Fails with [`ErrorCode::NODE_EXISTS`] if the znode exists, and with [`ErrorCode::NO_NODE`] if its parent does
+    /// not.
     pub async fn create(
         &self,
         path: &str,
@@ -194,7 +200,7 @@ impl Client {
         Ok((response.path.unwrap_or_default().into_owned(), response.stat))
     }
 
-    /// Hands the creation of a node to the connection and returns before its reply.
+    /// Like [`Client::create`], but does not wait for the reply, whose body is a [`Create2Response`].
     pub async fn send_create(
         &self,
         path: &str,
@@ -213,12 +219,17 @@ impl Client {
         self.send(op, body).await
     }
 
-    /// Deletes a node.
+    /// Deletes a znode.
+    ///
+    /// Fails with [`ErrorCode::BAD_VERSION`] unless `version` is -1 or the znode's version, and with
+    /// [`ErrorCode::NOT_EMPTY`] if the znode has children.
     pub async fn delete(&self, path: &str, version: i32) -> Result<(), Error> {
         self.call(OpCode::DELETE, &PathVersionRequest { path: text(path), version }).await.map(drop)
     }
 
-    /// The node's bookkeeping, or `None` when there is no such node.
+    /// Returns the metadata of a znode, or `None` if the znode does not exist.
+    ///
+    /// If `watch` is true, sets a one-time watch for its creation, its deletion or a change of its data.
     pub async fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, Error> {
         match self.call(OpCode::EXISTS, &PathWatchRequest { path: text(path), watch }).await {
             Ok(reply) => Ok(Some(reply.decode()?)),
@@ -227,71 +238,86 @@ impl Client {
         }
     }
 
-    /// A node's data, which may be null, and its bookkeeping.
+    /// Returns the data of a znode, which is `None` if it is null, and the metadata.
+    ///
+    /// If `watch` is true and the call succeeds, sets a one-time watch for the znode's deletion or a change of its
+    /// data.
     pub async fn get_data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Error> {
         let reply = self.call(OpCode::GET_DATA, &PathWatchRequest { path: text(path), watch }).await?;
         let response: GetDataResponse = reply.decode()?;
         Ok((response.data.map(<[u8]>::to_vec), response.stat))
     }
 
-    /// Sets a node's data.
+    /// Replaces the data of a znode and returns the new metadata.
+    ///
+    /// Fails with [`ErrorCode::BAD_VERSION`] unless `version` is -1 or the znode's version.
     pub async fn set_data(&self, path: &str, data: &[u8], version: i32) -> Result<Stat, Error> {
         self.send_set_data(path, Some(data), version).await?.reply().await?.decode()
     }
 
-    /// Hands new data of a node to the connection and returns before its reply.
+    /// Like [`Client::set_data`], but does not wait for the reply, whose body is a [`Stat`]. `None` stores null.
     pub async fn send_set_data(&self, path: &str, data: Option<&[u8]>, version: i32) -> Result<Pending, Error> {
         self.send(OpCode::SET_DATA, SetDataRequest { path: text(path), data, version }.to_bytes()).await
     }
 
-    /// The names of a node's children, in the server's order, and its bookkeeping.
+    /// Returns the names of a znode's children, in no particular order, and the znode's metadata.
+    ///
+    /// If `watch` is true and the call succeeds, sets a one-time watch for the znode's deletion or a change of its list
+    /// of children.
     pub async fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Error> {
         let reply = self.call(OpCode::GET_CHILDREN2, &PathWatchRequest { path: text(path), watch }).await?;
         let mut reader = Reader::unlimited(&reply.body);
         Ok((names(reader.list()?), Stat::decode(&mut reader)?))
     }
 
-    /// The number of nodes below a node.
+    /// Returns the number of descendants of a znode, at any depth.
     pub async fn all_children_number(&self, path: &str) -> Result<i32, Error> {
         self.call(OpCode::GET_ALL_CHILDREN_NUMBER, &PathRequest { path: text(path) }).await?.decode()
     }
 
-    /// What the owner field of a node holds, also of containers and TTL nodes. Oxkeeper's own operation: a server of the
-    /// original closes the session of who asks it.
+    /// Returns the raw `ephemeralOwner` of a znode, including the container and TTL markers that [`Stat`] hides. See
+    /// [`owner`](crate::proto::owner) for the encoding.
+    ///
+    /// This is an Oxkeeper extension. An Apache ZooKeeper server closes the session of a client that calls it.
     pub async fn owner(&self, path: &str) -> Result<i64, Error> {
         self.call(OpCode::GET_OWNER, &PathRequest { path: text(path) }).await?.decode()
     }
 
-    /// The session's ephemeral nodes whose paths begin with `prefix`.
+    /// Returns the paths of this session's ephemeral znodes that begin with `prefix`.
     pub async fn ephemerals(&self, prefix: &str) -> Result<Vec<String>, Error> {
         let reply = self.call(OpCode::GET_EPHEMERALS, &PathRequest { path: text(prefix) }).await?;
         Ok(names(reply.decode::<List<Text>>()?))
     }
 
-    /// A node's access list.
+    /// Returns the ACL and the metadata of a znode.
     pub async fn acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), Error> {
         let reply = self.call(OpCode::GET_ACL, &PathRequest { path: text(path) }).await?;
         let response: GetAclResponse = reply.decode()?;
         Ok((response.acl.unwrap_or_default(), response.stat))
     }
 
-    /// Sets a node's access list.
+    /// Replaces the ACL of a znode and returns the new metadata.
+    ///
+    /// Fails with [`ErrorCode::BAD_VERSION`] unless `version` is -1 or the znode's [`aversion`](Stat::aversion).
     pub async fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Result<Stat, Error> {
         let request = SetAclRequest { path: text(path), acl: entries(acl), version };
         self.call(OpCode::SET_ACL, &request).await?.decode()
     }
 
-    /// Waits until this server has everything that was committed before.
+    /// Waits until the connected server has applied the transactions that were committed before this call.
     pub async fn sync(&self, path: &str) -> Result<(), Error> {
         self.call(OpCode::SYNC, &PathRequest { path: text(path) }).await.map(drop)
     }
 
-    /// All parts or none. The outer result is the server's; the parts say what became of each.
+    /// Applies `ops` atomically and returns one result for each operation.
+    ///
+    /// A failed operation does not make this method return `Err`. Instead, nothing is applied and every result is
+    /// [`OpResult::Failed`].
     pub async fn multi(&self, ops: &[Op<'_>]) -> Result<Vec<OpResult>, Error> {
         multi_results(&self.send_multi(ops).await?.reply().await?)
     }
 
-    /// Hands a multi to the connection and returns before its reply, which [`multi_results`] reads.
+    /// Like [`Client::multi`], but does not wait for the reply. Decode the reply with [`multi_results`].
     pub async fn send_multi(&self, ops: &[Op<'_>]) -> Result<Pending, Error> {
         let mut body = Vec::new();
         ops.iter().for_each(|op| op.encode(&mut body));
@@ -299,18 +325,19 @@ impl Client {
         self.send(OpCode::MULTI, body).await
     }
 
-    /// Hands an identity to the connection and returns before the server has judged it.
+    /// Like [`Client::add_auth`], but does not wait for the server to check the credentials.
     pub async fn send_auth(&self, scheme: &str, auth: Option<&[u8]>) -> Result<Pending, Error> {
         let packet = AuthPacket { kind: 0, scheme: text(scheme), auth };
         self.send(OpCode::AUTH, packet.to_bytes()).await
     }
 
-    /// Adds an identity to the connection.
+    /// Adds credentials to the connection, such as `user:password` for the scheme `digest`.
     pub async fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), Error> {
         self.send_auth(scheme, Some(auth)).await?.reply().await.map(drop)
     }
 
-    /// Leaves the watches of an earlier connection anew; what changed after `relative_zxid` is told as events at once.
+    /// Restores the watches of an earlier connection. Changes after `relative_zxid`, which is normally that
+    /// connection's [`Client::last_zxid`], trigger them immediately.
     pub async fn set_watches(&self, relative_zxid: i64, watches: &Watches<'_>) -> Result<(), Error> {
         fn list<'a>(paths: &[&'a str]) -> List<Text<'a>> {
             Some(paths.iter().map(|path| text(path)).collect())
@@ -330,7 +357,7 @@ impl Client {
         self.send(OpCode::SET_WATCHES2, body).await?.reply().await.map(drop)
     }
 
-    /// The identities of the connection: scheme and user.
+    /// Returns the identities of the connection, as pairs of scheme and user name.
     pub async fn who_am_i(&self) -> Result<Vec<(String, String)>, Error> {
         let reply = self.send(OpCode::WHO_AM_I, Vec::new()).await?.reply().await?;
         let infos = reply.decode::<List<ClientInfo>>()?.unwrap_or_default();
@@ -338,18 +365,23 @@ impl Client {
         Ok(infos.into_iter().map(|info| (owned(info.auth_scheme), owned(info.user))).collect())
     }
 
-    /// Leaves a watch that stays.
+    /// Sets a persistent watch, which stays registered after it triggers. [`Client::remove_watches`] removes it.
     pub async fn add_watch(&self, path: &str, mode: WatchMode) -> Result<(), Error> {
         let mode = i32::from(mode == WatchMode::PersistentRecursive);
         self.call(OpCode::ADD_WATCH, &PathModeRequest { path: text(path), mode }).await.map(drop)
     }
 
-    /// Removes watches; `kind` is ZooKeeper's: 1 children, 2 data, 3 any, 4 persistent, 5 persistent recursive.
+    /// Removes this connection's watches on `path`. `kind` is Java's `WatcherType`: 1 children, 2 data, 3 any, 4
+    /// persistent or 5 persistent recursive.
     pub async fn remove_watches(&self, path: &str, kind: i32) -> Result<(), Error> {
         self.call(OpCode::REMOVE_WATCHES, &PathModeRequest { path: text(path), mode: kind }).await.map(drop)
     }
 
-    /// Changes the membership of the ensemble and returns the new configuration.
+    /// Changes the membership of the ensemble. Returns the new data and metadata of `/zookeeper/config`.
+    ///
+    /// For an incremental change, pass `server.N=...` entries in `joining` and server ids in `leaving`. To replace the
+    /// membership, pass only `members`. All lists are comma-separated. `version` is the expected version of the
+    /// configuration, or -1 for any.
     pub async fn reconfig(
         &self,
         joining: Option<&str>,

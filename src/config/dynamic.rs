@@ -1,10 +1,9 @@
-//! What a server writes when its membership changes: the dynamic file, and zoo.cfg without the members' lines. Texts in,
-//! texts out; which files they go to is `consensus::membership`'s business (QuorumPeerConfig.writeDynamicConfig,
-//! editStaticConfig).
+//! Formats the files that a server writes after a reconfiguration: the dynamic file, and zoo.cfg without the membership
+//! lines (`QuorumPeerConfig.writeDynamicConfig` and `editStaticConfig`). `consensus::membership` does the I/O.
 //!
-//! The original rewrites zoo.cfg from a hash map, so comments vanish and lines change places; here too, in the same order,
-//! so that both servers leave the same file. Different on purpose: what needs an escape keeps it, where the original
-//! writes a value that means something else when it is read again; and clientPortListenBacklog stays.
+//! The Java server rewrites zoo.cfg from a hash map, which drops comments and reorders lines. This module uses the same
+//! order, so that both servers write the same file. There are two intended differences. Special characters are escaped,
+//! whereas Java writes values that parse differently afterwards. And `clientPortListenBacklog` is kept.
 
 use super::families::{GROUP, SERVER, WEIGHT};
 use super::properties::Properties;
@@ -13,15 +12,16 @@ use super::table::name;
 use super::{ConfigError, Property};
 use std::path::Path;
 
-/// Ending of the file that holds a configuration that is proposed and not yet active.
+/// The suffix of the file that holds a proposed configuration that is not yet active.
 pub const NEXT: &str = ".dynamic.next";
 
-/// The ending of the dynamic file of a version.
+/// Returns the suffix of the dynamic file for a configuration version.
 pub fn dynamic_ending(version: i64) -> String {
     format!(".dynamic.{version:x}")
 }
 
-/// The text of a dynamic file: sorted lines, no end of line at the end. Only the proposed one names its version within.
+/// Returns the text of a dynamic file: sorted lines without a final newline. Set `with_version` only for the [`NEXT`]
+/// file, whose name has no version.
 pub fn dynamic_text(ensemble: &Ensemble, with_version: bool) -> String {
     let text = ensemble.to_string();
     let mut lines: Vec<&str> = text.lines().filter(|line| with_version || !line.starts_with("version")).collect();
@@ -29,8 +29,8 @@ pub fn dynamic_text(ensemble: &Ensemble, with_version: bool) -> String {
     lines.join("\n")
 }
 
-/// The text of zoo.cfg once the members are in a dynamic file. `erase_client` when their lines say the client address of
-/// this server.
+/// Rewrites the zoo.cfg in `before` to refer to the file `dynamic` instead of listing the members. `erase_client` also
+/// removes `clientPort` and `clientPortAddress`; set it if this server's `server.N` line has a client address.
 pub fn static_text(before: &[u8], dynamic: &Path, erase_client: bool) -> Result<String, ConfigError> {
     rewritten(before, dynamic, erase_client, false)
 }
@@ -71,7 +71,7 @@ pub(crate) fn put_line(key: &str, value: &str, out: &mut String) {
     out.push('\n');
 }
 
-/// Writes a key or a value so that it reads back as it is, to this server (UTF-8) and to the original (ISO-8859-1).
+/// Escapes a key or value so that it parses to the same text as UTF-8 (Oxkeeper) and as ISO-8859-1 (Java).
 fn escape(text: &str, is_key: bool, out: &mut String) {
     for c in text.chars() {
         match c {
@@ -89,8 +89,8 @@ fn escape(text: &str, is_key: bool, out: &mut String) {
     }
 }
 
-/// The order in which the original's table of properties (`java.util.Properties` over a `ConcurrentHashMap`) lists what was
-/// put into it in this order.
+/// Reorders `entries` from insertion order to the iteration order of `java.util.Properties`, which is a
+/// `ConcurrentHashMap`.
 fn table_order(entries: Vec<Property>) -> Vec<Property> {
     const BINS_FIRST: usize = 16;
     let mut bins: Vec<Vec<(u32, Property)>> = (0..BINS_FIRST).map(|_| Vec::new()).collect();
@@ -98,17 +98,17 @@ fn table_order(entries: Vec<Property>) -> Vec<Property> {
         let hash = hash_of(&entry.key);
         let at = hash as usize & (bins.len() - 1);
         bins[at].push((hash, entry));
-        // Three quarters full: twice as many bins.
+        // The table doubles at a load factor of 0.75.
         if count >= bins.len() - bins.len() / 4 {
-            bins = twice(bins);
+            bins = resize(bins);
         }
     }
     bins.into_iter().flatten().map(|(_, entry)| entry).collect()
 }
 
-/// A bin becomes two. The longest end of its list whose entries all stay together keeps its order; what stands before it
-/// is put in front, one by one.
-fn twice(bins: Vec<Vec<(u32, Property)>>) -> Vec<Vec<(u32, Property)>> {
+/// Splits each bin in two, as `ConcurrentHashMap.transfer` does. The longest tail whose entries all map to the same new
+/// bin keeps its order. The earlier entries are prepended one by one.
+fn resize(bins: Vec<Vec<(u32, Property)>>) -> Vec<Vec<(u32, Property)>> {
     let bit = bins.len() as u32;
     let (mut low, mut high) = (Vec::new(), Vec::new());
     for mut bin in bins {
@@ -128,7 +128,7 @@ fn twice(bins: Vec<Vec<(u32, Property)>>) -> Vec<Vec<(u32, Property)>> {
     low
 }
 
-/// `String.hashCode`, spread as the table spreads it.
+/// `String.hashCode`, followed by `ConcurrentHashMap.spread`.
 fn hash_of(key: &str) -> u32 {
     let hash = key.encode_utf16().fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(u32::from(unit)));
     (hash ^ (hash >> 16)) & 0x7fff_ffff
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn rewritten_values_round_trip() {
         let before = "dataDir=C:\\\\zk\nodd\\ key\\:=a b\\nc\nname=Z\u{fc}rich\nserver.1=h:1:2\nclientPort=1\n\
                       clientPortListenBacklog=9\n";
         let text = static_text(before.as_bytes(), Path::new("/etc/zoo.cfg.dynamic.0"), true).unwrap();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_rewrite_changes_the_name_of_the_dynamic_file_alone() {
+    fn a_second_rewrite_changes_only_the_dynamic_file_name() {
         let keys: String = (0..60).map(|at| format!("some.key.{at}=x\n")).collect();
         let once = static_text(keys.as_bytes(), Path::new("/a.dynamic.1"), false).unwrap();
         let again = static_text(once.as_bytes(), Path::new("/a.dynamic.2"), false).unwrap();

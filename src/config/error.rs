@@ -1,65 +1,64 @@
-//! What an operator is told when a configuration is refused or deserves a remark.
-//! Knows nothing of keys or files beyond their names; who finds a fault fills it in, the caller prints it once.
-//! Next room: `load.rs`.
+//! Errors for an invalid configuration, and notes about an accepted one. The code that detects a problem adds the key
+//! and location, and the top-level caller prints the message once.
 
 use std::fmt;
 use std::path::PathBuf;
 
-/// The exit code of the original for a refusal.
+/// The exit code for a configuration error. The values are those of Apache ZooKeeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ExitCode {
-    /// The original dies of an exception that nobody expected.
+    /// An error that the Java server reports as an unexpected exception, or one that a restart may resolve.
     Unexpected = 1,
     /// Bad arguments or configuration.
     Config = 2,
 }
 
-/// Why a configuration is refused: where, which key, why, and what to do.
+/// An invalid configuration, with the location and the cause of the error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
-    /// The file, if the fault is in one.
+    /// The file that contains the error, if any.
     pub file: Option<PathBuf>,
     /// The line in that file, counted from 1.
     pub line: Option<usize>,
-    /// The key as the operator wrote it, if one key is to blame.
+    /// The key as the operator wrote it, if the error concerns a single key.
     pub key: Option<String>,
-    /// What is wrong and what to do, in words.
+    /// A description of the problem and how to fix it.
     pub why: String,
-    /// What the process should exit with.
+    /// The code that the process should exit with.
     pub exit: ExitCode,
 }
 
 impl ConfigError {
-    /// A refusal with exit code 2 that names no place yet.
+    /// Creates an error with [`ExitCode::Config`] and no location.
     pub fn new(why: impl Into<String>) -> Self {
         Self { file: None, line: None, key: None, why: why.into(), exit: ExitCode::Config }
     }
 
-    /// The same, for one key.
+    /// Creates an error about `key`, with [`ExitCode::Config`].
     pub fn key(key: impl Into<String>, why: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..Self::new(why) }
     }
 
-    /// Says which line of the file it is about.
+    /// Sets the line number, unless the error already has one.
     pub fn at_line(mut self, line: Option<usize>) -> Self {
         self.line = self.line.or(line);
         self
     }
 
-    /// Says which file it is about, unless that is known already.
+    /// Sets the file, unless the error already has one.
     pub fn in_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.file.get_or_insert_with(|| file.into());
         self
     }
 
-    /// Says that the original ends with another exit code than 2.
+    /// Replaces the exit code.
     pub fn exit_with(mut self, exit: ExitCode) -> Self {
         self.exit = exit;
         self
     }
 
-    /// The number to end the process with.
+    /// Returns the exit code as a number.
     pub fn exit_code(&self) -> u8 {
         self.exit as u8
     }
@@ -82,12 +81,12 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// How loud a remark is.
+/// The log level of a [`Note`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loudness {
-    /// Of interest when looking for a fault.
+    /// A detail for troubleshooting.
     Debug,
-    /// Good to know.
+    /// Information that requires no action.
     Info,
     /// Probably not what the operator meant.
     Warn,
@@ -95,31 +94,31 @@ pub enum Loudness {
     Error,
 }
 
-/// A remark about a configuration that is accepted.
+/// A diagnostic message that does not prevent the server from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// How loud to say it.
+    /// The level at which the note is logged.
     pub loudness: Loudness,
-    /// The line of the configuration file it is about.
+    /// The line of the configuration file that the note refers to, counted from 1.
     pub line: Option<usize>,
     /// The key as the operator wrote it.
     pub key: Option<String>,
-    /// The remark.
+    /// The message, without the key and the line.
     pub text: String,
 }
 
 impl Note {
-    /// A remark about a key on a line.
+    /// Creates a note about one key.
     pub fn new(loudness: Loudness, key: &str, line: Option<usize>, text: impl Into<String>) -> Self {
         Self { loudness, line, key: Some(key.to_owned()), text: text.into() }
     }
 
-    /// A remark about the whole.
+    /// Creates a note about the configuration as a whole.
     pub fn general(loudness: Loudness, text: impl Into<String>) -> Self {
         Self { loudness, line: None, key: None, text: text.into() }
     }
 
-    /// Says it through the process's log.
+    /// Logs the note through `tracing`.
     pub fn log(&self) {
         match self.loudness {
             Loudness::Debug => tracing::debug!("{self}"),

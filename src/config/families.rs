@@ -52,5 +52,5 @@ pub(super) const WEIGHT: Family = Family {
     doc: "Weight of a member's vote in its group; 1 by default.",
 };
 
-/// Every family.
+/// All key families that the server recognizes.
 pub static FAMILIES: &[Family] = &[AUTH_PROVIDER, METRICS, SUPER_USER, SERVER, GROUP, WEIGHT];

@@ -1,5 +1,5 @@
-//! The syntax of JAAS files, in which the original keeps the logins of SASL: sections, each with login modules and their options.
-//! Knows no module; what is said about them stands in `server`.
+//! A parser for JAAS files, which hold SASL credentials. A file has sections, each with login modules and their
+//! options. `security::jaas` interprets the modules.
 
 use nom::branch::alt;
 use nom::bytes::complete::{escaped_transform, tag, take_till, take_until, take_while_m_n, take_while1};
@@ -10,19 +10,19 @@ use nom::sequence::{delimited, pair, preceded, separated_pair, terminated};
 use nom::{IResult, Parser};
 use std::collections::BTreeMap;
 
-/// One of the modules of a section.
+/// A login module in a section of a JAAS file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginModule {
-    /// The Java class.
+    /// The name of the module's Java class.
     pub class: String,
-    /// `name="value"`.
+    /// The module's `name="value"` options.
     pub options: BTreeMap<String, String>,
 }
 
 /// The sections of a file by their names.
 pub type Sections = BTreeMap<String, Vec<LoginModule>>;
 
-/// Reads a file. An error is the line on which it stops to make sense.
+/// Parses the text of a JAAS file. On a syntax error, returns the line at which the invalid section begins.
 pub fn parse(text: &str) -> Result<Sections, usize> {
     let mut rest = text;
     let mut sections = Sections::new();
@@ -34,14 +34,18 @@ pub fn parse(text: &str) -> Result<Sections, usize> {
         let Ok((after, (name, modules))) = section(rest) else {
             return Err(text[..text.len() - rest.len()].matches('\n').count() + 1);
         };
-        // Of two with one name the original takes the later one.
+        // If two sections have the same name, the later one wins, as in Java.
         sections.insert(name, modules);
         rest = after;
     }
 }
 
-/// The value of an option with the system properties that it names as `${name}` (`sun.security.util.PropertyExpander`); `${{...}}`
-/// stays as it is. An error is what stands for nothing.
+/// Replaces each `${name}` in an option value with that system property (`sun.security.util.PropertyExpander`).
+/// `${{...}}` is left unchanged.
+///
+/// # Errors
+///
+/// Returns the first reference to an undefined property, or all of a nonempty `text` that expands to nothing.
 pub fn expand<'a>(text: &str, property: impl Fn(&str) -> Option<&'a str>) -> Result<String, String> {
     let (mut expanded, mut rest) = (String::new(), text);
     while let Some((before, behind)) = rest.split_once("${") {
@@ -76,7 +80,7 @@ fn sign<'a>(sign: char) -> impl Parser<&'a str, Output = char, Error = nom::erro
     preceded(blank, char(sign))
 }
 
-/// What stands behind a backslash (`java.io.StreamTokenizer`): a character by its octal code, a control character, or itself.
+/// Parses the text after a backslash (`java.io.StreamTokenizer`): an octal code, a control character or a literal.
 fn escape(text: &str) -> Parsed<'_, char> {
     let octal = |least, most| take_while_m_n(least, most, |digit| matches!(digit, '0'..='7'));
     let code = alt((recognize(pair(one_of("0123"), octal(2, 2))), octal(1, 2)));
@@ -98,7 +102,7 @@ fn quoted<'a>(quote: char) -> impl Parser<&'a str, Output = String, Error = nom:
     delimited(char(quote), alt((content, map(tag(""), String::from))), char(quote))
 }
 
-/// Java's blanks, those that come with text from a web page, and the byte order mark of an appended file.
+/// Matches Java's whitespace, Unicode spaces pasted from web pages, and the byte order mark of a concatenated file.
 fn is_blank(letter: char) -> bool {
     letter <= ' ' || letter.is_whitespace() || letter == '\u{feff}'
 }
@@ -122,7 +126,7 @@ fn option_value(text: &str) -> Parsed<'_, String> {
 
 fn module(text: &str) -> Parsed<'_, LoginModule> {
     let option = separated_pair(word, sign('='), option_value);
-    // The second word says what becomes of the others when this one fails; here there is one.
+    // The control flag, such as `required`, combines the results of several modules. It is ignored.
     let (rest, (class, _flag, options)) = terminated((word, word, many0(option)), sign(';')).parse(text)?;
     Ok((rest, LoginModule { class, options: options.into_iter().collect() }))
 }
@@ -136,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sections_modules_and_options_are_found_between_remarks() {
+    fn sections_modules_and_options_are_parsed_between_comments() {
         let text = r#"
             // logins
             Server { /* digest */
@@ -158,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_blanks_may_stand_anywhere() {
+    fn comments_and_whitespace_are_allowed_anywhere() {
         let expected = parse("A { b required x=\"1\" y=\"/k\"; };").unwrap();
         for text in [
             "/ remark\rA { b required// remark\n x=1/* remark */y=/k// remark\n; };",
@@ -177,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn system_properties_are_put_in_and_must_be_there() {
+    fn system_properties_are_expanded_and_must_be_defined() {
         let property =
             |name: &str| [("pw", "hush"), ("none", "")].into_iter().find(|row| row.0 == name).map(|row| row.1);
         let expand = |text| expand(text, property);
@@ -196,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_named_by_its_line() {
+    fn a_syntax_error_reports_the_line_of_its_section() {
         assert_eq!(parse("Server {\n a.B required;\n};\nOther {\n a.B required\n}"), Err(4));
         assert_eq!(parse("Server"), Err(1));
         assert_eq!(parse("Server { a.B required x=\"open; };"), Err(1));

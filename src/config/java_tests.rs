@@ -1,5 +1,5 @@
-//! Tests: what the original makes of configurations, written down in `testdata`, against what is made of them here.
-//! Each difference that is meant stands in a list with its reason.
+//! Compares the parser with Apache ZooKeeper's results, which are recorded in `testdata`. Each intended difference is
+//! listed with its reason.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -8,20 +8,20 @@ use std::path::Path;
 
 use super::*;
 
-/// Cases in which a difference is meant, and why.
+/// The cases with an intended difference, each with its reason.
 const DIFFERENT: &[(&str, &str)] = &[
-    ("multiok", "multiAddress.enabled in zoo.cfg counts here; there only the system property does"),
-    ("myidbad", "a server that is alone needs no id: its myid may hold anything here"),
+    ("multiok", "multiAddress.enabled takes effect in zoo.cfg; Java honours only the system property"),
+    ("myidbad", "a standalone server needs no id, so an invalid myid is ignored"),
     ("myidspace", "the same"),
     ("myid empty", "the same"),
-    ("dataquestion", "an empty dataLogDir is the default here; there it ends in an exception"),
+    ("dataquestion", "an empty dataLogDir selects the default; Java throws an exception"),
 ];
 
 const DIFFERENT_LINES: &[(&str, &str)] = &[
-    ("[::1]2888:3888", "a missing colon is refused here; there a digit of the port is lost"),
-    ("h:5:1|h:1:5", "addresses keep their pairs of ports here; there both kinds of ports are sorted apart"),
+    ("[::1]2888:3888", "a missing colon is rejected; Java drops a digit of the port"),
+    ("h:5:1|h:1:5", "addresses keep their pairs of ports; Java sorts quorum and election ports separately"),
     ("h:10:1|h:9:2", "the same"),
-    ("h:10:1|h:9:1", "the same: there, two equal ports of a kind are one"),
+    ("h:10:1|h:9:1", "the same, and Java also merges equal ports of one kind"),
     ("127.0.0.1:2888:3888;1.2.3.4:2181;5", "the third part is a secure client address, as in ZooKeeper 3.10"),
     ("h:1:2;;3", "the same"),
 ];
@@ -42,23 +42,23 @@ fn cases() -> Vec<Case<'static>> {
     .collect()
 }
 
-fn load(case: &Case, folder: &Path) -> Result<Config, ConfigError> {
-    let data = folder.join("data");
+fn load(case: &Case, dir: &Path) -> Result<Config, ConfigError> {
+    let data = dir.join("data");
     std::fs::create_dir_all(data.join("version-2")).unwrap();
-    let at = folder.to_str().unwrap();
+    let at = dir.to_str().unwrap();
     let (mut lines, mut system) = (String::new(), Vec::new());
     for line in case.text.lines() {
         if let Some(text) = line.strip_prefix("@myid ") {
             std::fs::write(data.join("myid"), text.replace("\\n", "\n") + "\n").unwrap();
         } else if let Some(text) = line.strip_prefix("@dyn ") {
-            std::fs::write(folder.join("dyn"), text.replace("\\n", "\n")).unwrap();
+            std::fs::write(dir.join("dyn"), text.replace("\\n", "\n")).unwrap();
         } else if let Some(text) = line.strip_prefix("@D ") {
             system.extend(text.split_once('='));
         } else {
             writeln!(lines, "{}", line.replace("$D", at)).unwrap();
         }
     }
-    let file = folder.join("zoo.cfg");
+    let file = dir.join("zoo.cfg");
     std::fs::write(&file, lines).unwrap();
     Config::load(&file, &SystemProperties::of(system))
 }
@@ -71,7 +71,7 @@ fn listener(address: Option<IpAddr>, port: Option<u16>) -> String {
     }
 }
 
-fn summary(config: &Config, folder: &Path) -> String {
+fn summary(config: &Config, dir: &Path) -> String {
     let peer = match config.peer_type {
         PeerType::Participant => "participant",
         PeerType::Observer => "observer",
@@ -99,10 +99,10 @@ fn summary(config: &Config, folder: &Path) -> String {
         config.is_quorum(),
         config.more.ensemble.to_string().replace('\n', " "),
     );
-    text.replace(folder.to_str().unwrap(), "$D")
+    text.replace(dir.to_str().unwrap(), "$D")
 }
 
-/// The system properties that the original makes of keys it does not know, without those that are known here.
+/// Returns the system properties that Java derived from zoo.cfg keys, except for the keys that Oxkeeper recognizes.
 fn unknown(answer: &str) -> BTreeMap<String, String> {
     let all = answer.lines().find_map(|line| line.strip_prefix("properties={")).unwrap().trim_end_matches('}');
     let all = all.strip_prefix("zookeeper.").unwrap_or_default().split(", zookeeper.");
@@ -113,48 +113,48 @@ fn unknown(answer: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn zoo_cfg_is_understood_as_the_original_does() {
-    let mut surprises = String::new();
+fn zoo_cfg_parsing_matches_java() {
+    let mut mismatches = String::new();
     for case in cases() {
-        let folder = tempfile::tempdir().unwrap();
-        let found = load(&case, folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let found = load(&case, dir.path());
         let (expected, got) = match &found {
             Err(error) => (case.answer.to_owned(), format!("refused: {error}")),
             Ok(_) if case.answer == "refused" => (case.answer.to_owned(), "accepted".into()),
             Ok(config) => {
-                let summary = summary(config, folder.path());
+                let summary = summary(config, dir.path());
                 let expected = case.answer.split_once("properties=").unwrap().0.to_owned();
                 let extra: BTreeMap<_, _> = config
                     .more
                     .unknown
                     .iter()
-                    .map(|(key, value)| (key.clone(), value.replace(folder.path().to_str().unwrap(), "$D")))
+                    .map(|(key, value)| (key.clone(), value.replace(dir.path().to_str().unwrap(), "$D")))
                     .collect();
                 (format!("{expected}{:?}", unknown(case.answer)), format!("{summary}{extra:?}"))
             }
         };
         let same = expected == got || expected == "refused" && got.starts_with("refused: ");
-        let meant = DIFFERENT.iter().any(|(name, _)| *name == case.name);
-        if same == meant {
-            writeln!(surprises, "=== {}\n{}--- expected\n{expected}\n--- got\n{got}", case.name, case.text).unwrap();
+        let intended = DIFFERENT.iter().any(|(name, _)| *name == case.name);
+        if same == intended {
+            writeln!(mismatches, "=== {}\n{}--- expected\n{expected}\n--- got\n{got}", case.name, case.text).unwrap();
         }
         if let Err(error) = found {
             assert_eq!(error.exit_code(), 2, "{}: {error}", case.name);
         }
     }
-    assert!(surprises.is_empty(), "\n{surprises}");
+    assert!(mismatches.is_empty(), "\n{mismatches}");
 }
 
 #[test]
-fn server_lines_are_understood_as_the_original_does() {
-    let mut surprises = String::new();
+fn server_line_parsing_matches_java() {
+    let mut mismatches = String::new();
     let lines = include_str!("testdata/server-lines.txt").lines().filter(|line| !line.starts_with('#'));
     for (line, expected) in lines.map(|line| line.split_once(" => ").unwrap()) {
         let got = Member::parse(1, line).map_or("refused".into(), |member| member.to_string());
-        let meant = DIFFERENT_LINES.iter().any(|(different, _)| *different == line);
-        if (got == expected) == meant {
-            writeln!(surprises, "{line}: expected {expected}, got {got}").unwrap();
+        let intended = DIFFERENT_LINES.iter().any(|(different, _)| *different == line);
+        if (got == expected) == intended {
+            writeln!(mismatches, "{line}: expected {expected}, got {got}").unwrap();
         }
     }
-    assert!(surprises.is_empty(), "\n{surprises}");
+    assert!(mismatches.is_empty(), "\n{mismatches}");
 }

@@ -1,33 +1,34 @@
-//! What is known of each key: name, reading, default, unit, bound, where it applies, one line for the operator.
-//! Holds the macro that makes the typed `Config` from the one table; the rows themselves are in `table.rs`.
-//! Must not know files or the order of loading: that is `load.rs`.
+//! The metadata of a key (name, syntax, default, unit, bound, effect and description), and the macro that generates
+//! `Config` from the rows in `table.rs`. Must not depend on files or on the order of loading, which belong to
+//! `load.rs`.
 
 use std::borrow::Cow;
 
 use super::table::Config;
 use super::value::{Field, Reading, Secret, Value};
 
-/// Where a key may be said.
+/// Where a key can be set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// Only in zoo.cfg, under its name.
     ZooCfg,
-    /// As `-Dzookeeper.<name>`, or in zoo.cfg under its name, which wins.
+    /// As `-Dzookeeper.<name>`, or in zoo.cfg, which takes precedence.
     Property,
-    /// The same, but read from zoo.cfg as strictly as the keys that only zoo.cfg knows.
+    /// Like [`Property`](Self::Property), but a value in zoo.cfg is validated as strictly as for
+    /// [`ZooCfg`](Self::ZooCfg).
     Both,
-    /// Only as `-D<name>`: the original gives zoo.cfg no way to say it.
+    /// Only as `-D<name>`, because Apache ZooKeeper does not read it from zoo.cfg.
     SystemOnly,
 }
 
-/// Which part of the server a key belongs to.
+/// Whether a key has an effect in Oxkeeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applies {
-    /// The server obeys it.
+    /// The key takes effect.
     Now,
-    /// Accepted, never has an effect: what it would change is always the same here, as its line says.
+    /// Accepted without effect, because the behaviour is fixed in Oxkeeper. The key's description has the details.
     Fixed,
-    /// Parts of TLS, Kerberos, HTTPS: accepted, no effect yet.
+    /// Accepted without effect, because this TLS, Kerberos or HTTPS feature is not implemented.
     Security,
     /// Tunes the Java implementation; accepted, never has an effect here.
     JvmOnly,
@@ -36,7 +37,7 @@ pub enum Applies {
 }
 
 impl Applies {
-    /// Why a key of this kind does nothing here, or `None` if it does something.
+    /// Returns the reason why such a key has no effect, or `None` if it has one.
     pub fn no_effect(self) -> Option<&'static str> {
         match self {
             Self::Now => None,
@@ -51,7 +52,7 @@ impl Applies {
 /// The unit of a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// A plain number, or no number.
+    /// The value has no unit, or is not a number.
     None,
     /// Milliseconds.
     Milliseconds,
@@ -70,7 +71,7 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// The unit in words, or nothing.
+    /// Returns the plural name of the unit, or the empty string for [`Unit::None`].
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "",
@@ -85,43 +86,43 @@ impl Unit {
     }
 }
 
-/// What happens to a number that is too small or too large.
+/// The constraint on a numeric value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
-    /// Every number of the field's type is fine.
+    /// Any value of the field's type is accepted.
     None,
-    /// Below it, the server refuses to start.
+    /// A smaller value is an error.
     AtLeast(i64),
-    /// Below it, it is used instead, with a warning.
+    /// A smaller value is raised to this one, with a warning.
     RaisedTo(i64),
-    /// Any other number refuses to start.
+    /// Any other value is an error.
     Only(i64),
 }
 
-/// Everything known of one key.
+/// The metadata of a configuration key.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
     /// The name in zoo.cfg; for [`Source::SystemOnly`] the name of the system property.
     pub name: &'static str,
-    /// Where it may be said.
+    /// Where a key can be set.
     pub source: Source,
-    /// A second system property that says the same, weaker than the first.
+    /// An alternative name for the system property. The primary name takes precedence.
     pub alias: Option<&'static str>,
-    /// How its text is read.
+    /// How the value is parsed.
     pub reading: Reading,
     /// The text of the default; empty when there is none.
     pub default: &'static str,
-    /// What the default amounts to when it is computed from other keys.
+    /// An explanation of the default, for example when it is derived from other keys. May be empty.
     pub default_note: &'static str,
-    /// The unit.
+    /// The unit of a numeric value.
     pub unit: Unit,
-    /// The bound.
+    /// The constraint on a numeric value.
     pub bound: Bound,
-    /// The part it belongs to.
+    /// Whether a key has an effect in Oxkeeper.
     pub applies: Applies,
-    /// The heading it stands under in the sample file.
+    /// The section heading in the sample file and the manual.
     pub topic: &'static str,
-    /// One line for the operator.
+    /// The description in the sample file and the manual.
     pub doc: &'static str,
 }
 
@@ -148,7 +149,7 @@ impl Key {
         }
     }
 
-    /// A key that only zoo.cfg knows.
+    /// A key that can be set only in zoo.cfg.
     pub(super) const fn cfg(name: &'static str, reading: Reading, default: &'static str, applies: Applies) -> Self {
         Self::new(name, Source::ZooCfg, reading, default, applies)
     }
@@ -163,7 +164,7 @@ impl Key {
         Self::new(name, Source::Both, reading, default, applies)
     }
 
-    /// A system property that zoo.cfg cannot say.
+    /// A key that can be set only as a system property.
     pub(super) const fn system(name: &'static str, reading: Reading, default: &'static str, applies: Applies) -> Self {
         Self::new(name, Source::SystemOnly, reading, default, applies)
     }
@@ -194,7 +195,7 @@ impl Key {
         self
     }
 
-    /// The system property that says the same, if there is one.
+    /// Returns the name of the system property that sets this key, if there is one.
     pub fn system_property(&self) -> Option<Cow<'static, str>> {
         match self.source {
             Source::ZooCfg => None,
@@ -216,9 +217,9 @@ impl Key {
     }
 }
 
-/// A key and its field.
+/// A row of the key table, which links a key to its value in [`Config`].
 pub struct Entry {
-    /// What is known of the key.
+    /// The metadata of the key.
     pub key: Key,
     /// The field of [`Config`].
     #[cfg(test)]
@@ -228,13 +229,13 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The entry of a zoo.cfg key (or, for [`super::keys::Source::SystemOnly`], of a property).
+    /// Looks up an entry by its [`Key::name`].
     pub fn find(name: &str) -> Option<&'static Entry> {
         super::table::ENTRIES.iter().find(|entry| entry.key.name == name)
     }
 }
 
-/// The default of a field; a test reads each once.
+/// Parses the default of a key. A test parses every default, so the panic cannot occur in production.
 pub(super) fn default_of<T: Field>(key: &Key) -> T {
     match key.default_value().and_then(T::from_value) {
         Ok(value) => value,
@@ -242,15 +243,15 @@ pub(super) fn default_of<T: Field>(key: &Key) -> T {
     }
 }
 
-/// The value of a key that has no field of its own. It is stored as its system property, which is where Apache ZooKeeper keeps
-/// most of its settings too.
+/// The value of a key that has no field of its own. It is stored as its system property, which is where Apache
+/// ZooKeeper keeps most of its settings too.
 pub(super) fn stored<T: Field>(config: &Config, key: &Key) -> T {
     let text = key.system_property().and_then(|name| config.more.system.get(&*name));
     let value = text.and_then(|text| key.reading.read(text.expose()).and_then(T::from_value).ok());
     value.unwrap_or_else(|| default_of(key))
 }
 
-/// Stores the value of such a key, if it fits the key's type.
+/// Stores the value of a key that has no field. Fails if the value does not fit the key's type.
 pub(super) fn store<T: Field>(config: &mut Config, key: &Key, value: Value) -> Result<(), String> {
     let name = key.system_property().expect("config_keys! checks that a key without a field is a system property");
     let text = key.reading.write(&value);
@@ -259,36 +260,37 @@ pub(super) fn store<T: Field>(config: &mut Config, key: &Key, value: Value) -> R
     Ok(())
 }
 
-/// Keys whose last part is free.
+/// A family of keys with a common prefix and a suffix that the operator chooses, such as `server.N`.
 #[derive(Clone, Copy, Debug)]
 pub struct Family {
-    /// What such a key begins with.
+    /// The prefix of all keys in the family.
     pub prefix: &'static str,
-    /// A line as it may stand in zoo.cfg.
+    /// An example line for zoo.cfg.
     pub example: &'static str,
-    /// The heading it stands under in the sample file.
+    /// The section heading in the sample file and the manual.
     pub topic: &'static str,
-    /// The part it belongs to.
+    /// Whether the keys have an effect in Oxkeeper.
     pub applies: Applies,
-    /// One line for the operator.
+    /// The description in the sample file and the manual.
     pub doc: &'static str,
 }
 
-/// Makes the typed `Config`, its defaults, the table and the names from one list of rows. The rows of a topic become fields;
-/// those in its optional `methods` block become methods.
+/// Makes the typed `Config`, its defaults, the table and the names from one list of rows. The rows of a topic become
+/// fields; those in its optional `methods` block become methods.
 macro_rules! config_keys {
     ($(
         $topic:literal { $( $field:ident : $type:ty = $key:expr, $doc:literal; )* }
         $( methods { $( $method:ident : $method_type:ty = $method_key:expr, $method_doc:literal; )* } )?
     )*) => {
-        /// Everything a server is told by its operator, typed, with defaults filled in. Made from the table of keys.
+        /// The configuration of a server, with a typed field or method for each key of zoo.cfg.
         ///
-        /// `Config::default()` is the bare table: values that depend on others are not derived yet, and there is no
-        /// dataDir. `load`, `embedded` and `from_arguments` give one that a server may run with.
+        /// Create one with [`Config::load`], [`Config::parse`], [`Config::embedded`] or [`Config::from_arguments`].
+        /// `Config::default()` is not sufficient to run a server: it has no `dataDir`, and it lacks the values that are
+        /// derived from other keys.
         #[derive(Clone, Debug)]
         pub struct Config {
             $($( #[doc = $doc] pub $field: $type, )*)*
-            /// What does not come from a row of the table.
+            /// The membership, the origin of each value, and other data that belongs to no single key.
             pub more: super::load::More,
         }
 
@@ -311,7 +313,7 @@ macro_rules! config_keys {
             )*)?)*
         }
 
-        /// The names of the keys, each called like its field.
+        /// The names of the keys. Each constant is named after the key's field or method.
         #[allow(non_upper_case_globals)]
         pub(super) mod name {
             use super::*;
@@ -319,7 +321,7 @@ macro_rules! config_keys {
             $($($( #[doc = $method_doc] #[allow(dead_code)] pub const $method: &str = $method_key.name; )*)?)*
         }
 
-        /// The table.
+        /// All configuration keys, in the order of the sample file.
         pub static ENTRIES: &[super::keys::Entry] = &[
             $($(
                 super::keys::Entry {

@@ -1,6 +1,6 @@
-//! How zoo.cfg and the system properties become one `Config`, or a refusal: each line finds its row of the table.
-//! The rules that tie several keys together are in the next room, `rules.rs`; what a key means is in `table.rs`.
-//! Opens no socket, creates nothing, logs nothing: remarks are kept for the caller.
+//! Builds a `Config` from zoo.cfg and the system properties, by looking up each key in `table.rs`. The checks that
+//! involve several keys are in `rules.rs`. Opens no socket, creates no file and logs nothing: notes are returned to the
+//! caller.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,14 +16,14 @@ use super::table::{Config, ENTRIES, name};
 use super::value::{Reading, Secret, Value, exit_unresolved, shown};
 use super::{mistakes, text};
 
-/// Where the value of a key comes from.
+/// Where the value of a key was set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// A line of zoo.cfg.
     Line(usize),
-    /// A system property, and where that was said.
+    /// A system property, with its source: an environment variable or the command line.
     System(&'static str),
-    /// An argument of its own on the command line.
+    /// A positional argument on the command line.
     Argument,
 }
 
@@ -36,52 +36,53 @@ impl Origin {
     }
 }
 
-/// What is configured without a row of its own in the table.
+/// The parts of a [`Config`] that have no row in the key table.
 #[derive(Clone, Debug, Default)]
 pub struct More {
     /// The configuration file.
     pub file: Option<PathBuf>,
-    /// Its text, as found at the start, passwords and all.
+    /// The text of the file when it was loaded, including any passwords.
     pub text: Option<Secret>,
     /// The members of the ensemble, if any are listed.
     pub ensemble: Ensemble,
-    /// The configuration that was proposed last and not yet active when the server ended, if there is one.
+    /// The configuration in the `.dynamic.next` file, which was proposed but not yet active when the server stopped.
     pub next_ensemble: Option<Ensemble>,
-    /// The content of the file myid, if it is there.
+    /// The server id from the file `myid`, if there is one.
     pub my_id: Option<i64>,
     /// `authProvider.<name>`: classes of authentication schemes.
     pub auth_providers: BTreeMap<String, String>,
-    /// `superUser` and `superUser.<name>`: SASL ids that are never refused.
+    /// `superUser` and `superUser.<name>`: SASL ids that bypass all ACLs.
     pub super_users: BTreeMap<String, String>,
     /// `metricsProvider.<name>`, other than those of the table.
     pub metrics_properties: BTreeMap<String, String>,
-    /// Keys that nobody knows; in the original they would be system properties `zookeeper.<key>`.
+    /// Unrecognized keys. Apache ZooKeeper would turn them into system properties named `zookeeper.<key>`.
     pub unknown: BTreeMap<String, String>,
-    /// All system properties, which the JAAS file may refer to. Keys that are methods of [`Config`] are stored here too.
+    /// All system properties, which the JAAS file may refer to. Keys that are methods of [`Config`] are stored here
+    /// too.
     pub system: BTreeMap<String, Secret>,
-    /// Where the values that are not defaults come from, by the key's name.
+    /// The origin of each explicitly set value, by key name.
     pub origins: BTreeMap<&'static str, Origin>,
-    /// Remarks for the log, in the order they came up.
+    /// Warnings and other notes from loading, in order. [`Config::log_notes`] logs them.
     pub notes: Vec<Note>,
-    /// The server was told nothing at its start, neither a file nor a port.
+    /// True for the built-in configuration of [`Config::embedded`].
     pub embedded: bool,
 }
 
-/// The value of one key as it is in force.
+/// The effective value of one key; see [`Config::effective`].
 #[derive(Clone, Debug)]
 pub struct Setting {
-    /// The key.
+    /// The metadata of the key.
     pub key: &'static Key,
-    /// Its value as text; a secret is not shown.
+    /// The value as text, with secrets redacted.
     pub text: String,
-    /// Where it comes from; `None` is the default.
+    /// Where the value was set, or `None` for a default.
     pub origin: Option<Origin>,
 }
 
-/// What a server runs with when it is given no file.
+/// The configuration of a server that is started without a file.
 ///
-/// tickTime is 2000 and not the default 3000: nearly every zoo.cfg in use says so, and clients are tuned to the session
-/// timeouts of 4 to 40 seconds that come of it. Purging is on, because nobody watches the folder of a first try.
+/// tickTime is 2000 instead of the default 3000, because nearly every zoo.cfg sets that, and clients expect the
+/// resulting session timeouts of 4 to 40 seconds. Autopurge is on, because a trial server's disk usage is unmonitored.
 const EMBEDDED: &str = "\
 dataDir=./data
 clientPort=2181
@@ -102,25 +103,33 @@ const HOUR_MS: u64 = 3_600_000;
 const USAGE: &str = "give a configuration file, or: port dataDir [tickTime] [maxClientCnxns]";
 
 impl Config {
-    /// Reads a zoo.cfg and what it names (myid, the dynamic file), with the system properties below it.
+    /// Loads and validates a zoo.cfg, with its `myid` and dynamic configuration files. Keys in zoo.cfg take precedence
+    /// over `system`. Warnings are collected in [`More::notes`] and are not logged.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a file cannot be read, a listen address does not resolve, or a value is missing, invalid or
+    /// inconsistent with another.
     pub fn load(path: &Path, system: &SystemProperties) -> Result<Self, ConfigError> {
         Self::parse(&read_file(path)?, path, system).map_err(|error| error.in_file(path))
     }
 
-    /// The same, for a file that is read already.
+    /// Like [`Config::load`], but takes the contents of zoo.cfg from `bytes`. `path` need not exist; dynamic
+    /// reconfiguration uses it to locate its files.
     pub fn parse(bytes: &[u8], path: &Path, system: &SystemProperties) -> Result<Self, ConfigError> {
         let properties = Properties::parse(bytes)?;
         let mut config = Self::default();
         config.more.file = Some(path.to_owned());
         config.more.text = Some(Secret::new(text::decode(bytes)));
-        config.take_system(system)?;
-        config.take_lines(&properties)?;
-        config.take_ensemble(&properties)?;
+        config.apply_system_properties(system)?;
+        config.apply_lines(&properties)?;
+        config.load_ensemble(&properties)?;
         config.finish()?;
         Ok(config)
     }
 
-    /// What `oxkeeper` without a file runs with: a standalone server for this machine alone.
+    /// Returns the configuration that `oxkeeper` uses without a file: a standalone server on `127.0.0.1:2181`, with its
+    /// data in `./data`.
     pub fn embedded_default() -> Self {
         match Self::embedded(&SystemProperties::default()) {
             Ok(config) => config,
@@ -128,37 +137,39 @@ impl Config {
         }
     }
 
-    /// The same, with system properties above it.
+    /// Like [`Config::embedded_default`], but `system` overrides the built-in values.
     pub fn embedded(system: &SystemProperties) -> Result<Self, ConfigError> {
         let properties = Properties::parse(EMBEDDED.as_bytes())?;
         let mut config = Self::default();
-        config.take_lines(&properties)?;
+        config.apply_lines(&properties)?;
         config.more.origins.clear();
         config.more.embedded = true;
-        config.take_system(system)?;
+        config.apply_system_properties(system)?;
         config.finish()?;
         Ok(config)
     }
 
-    /// What a program that asks servers makes of its system properties: those of TLS are the same as a server's.
+    /// Builds the configuration of a client from system properties. Clients use the same TLS keys as servers. The
+    /// result is not sufficient to run a server.
     pub fn of_client(system: &SystemProperties) -> Result<Self, ConfigError> {
         let mut config = Self::default();
-        config.take_system(system)?;
+        config.apply_system_properties(system)?;
         Ok(config)
     }
 
-    /// The two forms of the original's command line: a file, or `port dataDir [tickTime] [maxClientCnxns]`.
-    pub fn from_arguments(words: &[String], system: &SystemProperties) -> Result<Self, ConfigError> {
+    /// Builds a configuration from the arguments of Java's `ZooKeeperServerMain`: either the path of a zoo.cfg, or
+    /// `port dataDir [tickTime] [maxClientCnxns]`.
+    pub fn from_arguments(arguments: &[String], system: &SystemProperties) -> Result<Self, ConfigError> {
         const NAMES: [&str; 4] = [name::client_port, name::data_dir, name::tick_time_ms, name::max_client_cnxns];
-        match words.len() {
-            1 => Self::load(Path::new(&words[0]), system),
+        match arguments.len() {
+            1 => Self::load(Path::new(&arguments[0]), system),
             2..=4 => {
-                // The default of 60 is one of files (`ServerConfig`).
+                // The default of 60 applies only to configuration files (`ServerConfig`).
                 let mut config = Self { max_client_cnxns: 0, ..Self::default() };
-                config.take_system(system)?;
-                for (name, word) in NAMES.into_iter().zip(words) {
+                config.apply_system_properties(system)?;
+                for (name, argument) in NAMES.into_iter().zip(arguments) {
                     let entry = Entry::find(name).expect("these names come from the table");
-                    config.set(entry, word, Origin::Argument)?;
+                    config.set(entry, argument, Origin::Argument)?;
                 }
                 config.finish()?;
                 Ok(config)
@@ -168,7 +179,7 @@ impl Config {
         }
     }
 
-    /// Every key with the value in force, in the order of the table.
+    /// Returns the effective value of every key, in the order of [`ENTRIES`].
     pub fn effective(&self) -> impl Iterator<Item = Setting> {
         ENTRIES.iter().map(|entry| Setting {
             key: &entry.key,
@@ -184,7 +195,7 @@ impl Config {
         Duration::from_millis(exact_ms.filter(|ms| ms.div_ceil(HOUR_MS) == hours).unwrap_or(hours * HOUR_MS))
     }
 
-    /// Says every remark through the process's log.
+    /// Logs all [`More::notes`] through `tracing`.
     pub fn log_notes(&self) {
         self.more.notes.iter().for_each(Note::log);
     }
@@ -193,13 +204,13 @@ impl Config {
         self.more.notes.push(Note::new(loudness, key, line, text));
     }
 
-    /// Whether the operator has said this key.
+    /// Returns true if the key `name` was set explicitly.
     pub fn is_said(&self, name: &str) -> bool {
         self.more.origins.contains_key(name)
     }
 
-    /// Whether the key is set, and has not fallen back to its default. The warning is the only record of that, because a
-    /// new field in [`More`] would break programs that construct it.
+    /// Whether the key is set, and has not fallen back to its default. The warning is the only record of that, because
+    /// a new field in [`More`] would break programs that construct it.
     pub(crate) fn has_valid_value(&self, name: &str) -> bool {
         let Some(origin) = self.more.origins.get(name) else { return false };
         !self.more.notes.iter().any(|note| {
@@ -207,13 +218,13 @@ impl Config {
         })
     }
 
-    fn take_system(&mut self, system: &SystemProperties) -> Result<(), ConfigError> {
+    fn apply_system_properties(&mut self, system: &SystemProperties) -> Result<(), ConfigError> {
         self.more.notes.extend(system.notes.iter().cloned());
         // Before the keys are set: a key without a field replaces its property with the validated value.
         self.more.system.extend(system.iter().map(|(name, property)| (name.to_owned(), Secret::new(&property.value))));
         for entry in ENTRIES {
             let names = [entry.key.alias.map(Into::into), entry.key.system_property()];
-            // The alias first, so that the name proper overrides it.
+            // The alias is applied first, so that the primary name overrides it.
             for name in names.into_iter().flatten() {
                 if let Some(property) = system.get(&name) {
                     self.set(entry, &property.value, Origin::System(property.origin)).map_err(|error| ConfigError {
@@ -224,13 +235,13 @@ impl Config {
             }
         }
         for (name, property) in system.iter() {
-            self.take_other_property(name, &property.value);
+            self.apply_other_property(name, &property.value);
         }
         Ok(())
     }
 
-    /// System properties without a row: families, and the ones that look like a mistake.
-    fn take_other_property(&mut self, name: &str, value: &str) {
+    /// Handles a system property that has no row: stores it if it belongs to a family, and warns about likely mistakes.
+    fn apply_other_property(&mut self, name: &str, value: &str) {
         if ENTRIES.iter().any(|entry| {
             entry.key.alias == Some(name) || entry.key.source == Source::SystemOnly && entry.key.name == name
         }) {
@@ -265,7 +276,7 @@ impl Config {
             Some(Source::SystemOnly) => {
                 self.note(Loudness::Warn, &shown_name, None, format!("has no effect; the property is called {short}"));
             }
-            None if self.take_family(short, value, None) || is_log_setting(short) => {}
+            None if self.apply_family_key(short, value, None) || is_log_setting(short) => {}
             None => {
                 self.more.unknown.insert(short.to_owned(), value.to_owned());
                 self.note(Loudness::Warn, &shown_name, None, "is not known and has no effect");
@@ -273,7 +284,7 @@ impl Config {
         }
     }
 
-    fn take_lines(&mut self, properties: &Properties) -> Result<(), ConfigError> {
+    fn apply_lines(&mut self, properties: &Properties) -> Result<(), ConfigError> {
         for line in &properties.replaced {
             let last = properties.get(&line.key).map_or(0, |last| last.line);
             self.note(
@@ -294,20 +305,20 @@ impl Config {
                     .set(entry, &line.value, Origin::Line(line.line))
                     .map_err(|error| error.at_line(Some(line.line)))?,
                 None if Ensemble::owns(&line.key) || line.key == "version" => {}
-                None if self.take_family(&line.key, &line.value, Some(line.line)) => {}
-                None => self.take_unknown(line),
+                None if self.apply_family_key(&line.key, &line.value, Some(line.line)) => {}
+                None => self.record_unknown(line),
             }
         }
         Ok(())
     }
 
-    /// Keys whose last part is free.
-    fn take_family(&mut self, key: &str, value: &str, line: Option<usize>) -> bool {
+    /// Stores a key that belongs to a family. Returns false for any other key.
+    fn apply_family_key(&mut self, key: &str, value: &str, line: Option<usize>) -> bool {
         let value = value.to_owned();
         if let Some(name) = key.strip_prefix(AUTH_PROVIDER.prefix) {
             match super::rules::scheme_of_class(&value) {
                 Some("digest" | "ip") => {}
-                Some(_) => self.no_effect_yet(AUTH_PROVIDER.applies, key, line),
+                Some(_) => self.note_no_effect(AUTH_PROVIDER.applies, key, line),
                 None => {
                     let text =
                         format!("{} is not built in, and classes cannot be loaded; it adds no scheme", shown(&value));
@@ -316,10 +327,10 @@ impl Config {
             }
             self.more.auth_providers.insert(name.to_owned(), value);
         } else if key.strip_prefix(SUPER_USER.prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')) {
-            self.no_effect_yet(SUPER_USER.applies, key, line);
+            self.note_no_effect(SUPER_USER.applies, key, line);
             self.more.super_users.insert(key.to_owned(), value);
         } else if let (Some(name), Some(_)) = (key.strip_prefix(METRICS.prefix), line) {
-            self.no_effect_yet(METRICS.applies, key, line);
+            self.note_no_effect(METRICS.applies, key, line);
             if name.starts_with("ssl.") {
                 self.warn_of_unknown(key, line);
             }
@@ -335,12 +346,12 @@ impl Config {
         self.note(Loudness::Warn, key, line, format!("is not known and has no effect{hint}"));
     }
 
-    fn take_unknown(&mut self, line: &Property) {
+    fn record_unknown(&mut self, line: &Property) {
         self.warn_of_unknown(&line.key, Some(line.line));
         self.more.unknown.insert(line.key.clone(), line.value.clone());
     }
 
-    /// Gives a key its value, or its default where the original falls back to that.
+    /// Parses and stores the value of a key. An invalid value falls back to the default if it does so in Java.
     fn set(&mut self, entry: &'static Entry, text: &str, origin: Origin) -> Result<(), ConfigError> {
         let key = &entry.key;
         let line = origin.line();
@@ -348,7 +359,7 @@ impl Config {
             self.more.system.insert(PURGE_INTERVAL_MS.into(), Secret::new(ms.to_string()));
             return self.set(entry, &ms.div_ceil(HOUR_MS).to_string(), origin);
         }
-        // ZooKeeper 3.10's way to say that there is no such port.
+        // In ZooKeeper 3.10, -1 disables the port.
         if text == "-1" && [name::metrics_http_port, name::metrics_https_port].contains(&key.name) {
             return Ok(());
         }
@@ -371,9 +382,9 @@ impl Config {
                 self.note(Loudness::Warn, key.name, line, format!("{why}{DEFAULT_IS_USED}"));
             }
             Err(why) if reading == Reading::Address => {
-                return Err(refusal(key, line, why).exit_with(exit_unresolved(text)));
+                return Err(invalid_value(key, line, why).exit_with(exit_unresolved(text)));
             }
-            Err(why) => return Err(refusal(key, line, why)),
+            Err(why) => return Err(invalid_value(key, line, why)),
         }
         if let Some(meaning) = reading.odd_switch(text) {
             self.note(Loudness::Warn, key.name, line, format!("{} means {meaning} here", shown(text)));
@@ -382,7 +393,7 @@ impl Config {
             self.note(Loudness::Warn, key.name, line, why);
         }
         if text != key.default {
-            self.no_effect_yet(key.applies, key.name, line);
+            self.note_no_effect(key.applies, key.name, line);
         }
         self.more.origins.insert(key.name, origin);
         Ok(())
@@ -395,14 +406,14 @@ impl Config {
             Bound::Only(only) if number != only => format!("{number} is not supported; only {only} is"),
             Bound::RaisedTo(least) if number < least => {
                 self.note(Loudness::Warn, key.name, line, format!("{number} is too small; {least} is used"));
-                return (entry.set)(self, Value::Int(least)).map_err(|why| refusal(key, line, why));
+                return (entry.set)(self, Value::Int(least)).map_err(|why| invalid_value(key, line, why));
             }
             _ => return Ok(()),
         };
-        Err(refusal(key, line, why))
+        Err(invalid_value(key, line, why))
     }
 
-    fn no_effect_yet(&mut self, applies: Applies, key: &str, line: Option<usize>) {
+    fn note_no_effect(&mut self, applies: Applies, key: &str, line: Option<usize>) {
         let Some(text) = applies.no_effect() else { return };
         let loudness = match applies {
             Applies::Fixed | Applies::Security => Loudness::Warn,
@@ -424,9 +435,9 @@ fn duration_ms(text: &str) -> Option<u64> {
     number.trim().parse::<u64>().ok()?.checked_mul(unit_ms)
 }
 
-/// The original meets a wrong zoo.cfg key while it reads the file, and a wrong property in the class that uses it:
-/// the first ends with the code for configurations, the second with the one for the unexpected.
-fn refusal(key: &Key, line: Option<usize>, why: String) -> ConfigError {
+/// Builds the error for an invalid value, with Java's exit code. Java detects an invalid zoo.cfg key while parsing the
+/// file (code 2), but an invalid property only in the class that uses it, as an unexpected exception (code 1).
+fn invalid_value(key: &Key, line: Option<usize>, why: String) -> ConfigError {
     let exit = match key.source {
         Source::ZooCfg => ExitCode::Config,
         Source::Both if line.is_some() => ExitCode::Config,
@@ -435,7 +446,7 @@ fn refusal(key: &Key, line: Option<usize>, why: String) -> ConfigError {
     ConfigError::key(key.name, why).exit_with(exit)
 }
 
-/// What zkServer.sh and its like tell the original's log; the log here is told otherwise.
+/// Returns true for the logging properties that scripts such as zkServer.sh pass to Java. Oxkeeper does not use them.
 fn is_log_setting(name: &str) -> bool {
     ["log.", "console.", "root.", "auditlog.", "tracelog."].iter().any(|prefix| name.starts_with(prefix))
 }
@@ -448,13 +459,13 @@ mod tests {
     fn every_default_can_be_read() {
         let config = Config::default();
         for setting in config.effective() {
-            assert!(setting.origin.is_none(), "{} has a value before anything was said", setting.key.name);
+            assert!(setting.origin.is_none(), "{} has an origin although it was not set", setting.key.name);
         }
         assert_eq!(config.tick_time_ms, 3000);
     }
 
     #[test]
-    fn without_a_file_the_server_is_for_this_machine_alone() {
+    fn the_default_configuration_is_standalone_on_loopback() {
         let config = Config::embedded_default();
         assert_eq!((config.client_port, config.client_port_address), (Some(2181), Some([127, 0, 0, 1].into())));
         assert_eq!(

@@ -1,5 +1,6 @@
 //! Generates the key reference in `docs/configuration.md` from the key table, and tests that the page is current.
-//! Everything above the marker line is written by hand. To update: `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
+//! Everything above the marker line is written by hand. To update:
+//! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
 use super::families::FAMILIES;
 use super::keys::{Applies, Bound, Key, Source};

@@ -1,19 +1,20 @@
-//! Membership that changes while servers run: configurations as text, increments to them, and what makes two of them
-//! the same. Pure; who may change them, and when, is the business of `crate::state::engine`, what a change means for a server
-//! that of `crate::server`. Rules read from QuorumPeerConfig, QuorumMaj and PrepRequestProcessor.
+//! Parses, changes and compares quorum configurations for dynamic reconfiguration. Does no I/O: `state::engine`
+//! validates reconfig requests, and `member` applies them. The rules follow `QuorumPeerConfig`, `QuorumMaj` and
+//! `PrepRequestProcessor`.
 
 use super::properties::Properties;
 use super::servers::{Ensemble, Flaw, Host, Member};
 use super::value::{PeerType, shown};
 
 impl Ensemble {
-    /// Reads a configuration as it travels between servers and stands in a request, checked as one by itself
-    /// (`QuorumPeerConfig.parseDynamicConfig`). `standalone` is `standaloneEnabled`.
+    /// Parses and validates a complete configuration, as sent between servers or in a reconfig request
+    /// (`QuorumPeerConfig.parseDynamicConfig`). `standalone` is `standaloneEnabled`, and `multi_address` is
+    /// `multiAddress.enabled`.
     pub fn parse_text(text: &str, standalone: bool, multi_address: bool) -> Result<Self, Flaw> {
         let lines = Properties::parse_exact(text.as_bytes()).map_err(|error| Flaw::Unreadable(error.why))?.entries;
-        let known =
+        let is_membership_key =
             |key: &str| key == "version" || ["server.", "group", "weight"].iter().any(|prefix| key.starts_with(prefix));
-        if let Some(line) = lines.iter().find(|line| !known(&line.key)) {
+        if let Some(line) = lines.iter().find(|line| !is_membership_key(&line.key)) {
             return Err(Flaw::Refused(format!("{} does not belong here", shown(&line.key))));
         }
         let mut ensemble = Ensemble::default();
@@ -32,7 +33,8 @@ impl Ensemble {
         }
     }
 
-    /// Without those who leave (a list of ids) and with those who join (a list of `server.N=...`), in this order.
+    /// Returns the result of an incremental reconfiguration. First removes the server ids in `leaving`, then adds the
+    /// `server.N=...` entries in `joining`. Both lists are comma-separated.
     pub fn changed(&self, leaving: Option<&str>, joining: Option<&str>, multi_address: bool) -> Result<Self, Flaw> {
         let mut next = Ensemble { version: self.version, members: self.members.clone(), ..Ensemble::default() };
         for id in pieces(leaving.unwrap_or_default(), ',') {
@@ -50,7 +52,7 @@ impl Ensemble {
             if member.client.is_none() && member.secure_client().is_none() {
                 return Err(Flaw::Refused(format!("server {id} needs a client address")));
             }
-            if let Some(other) = next.members.values().find(|other| other.id != id && clash(&member, other)) {
+            if let Some(other) = next.members.values().find(|other| other.id != id && share_address(&member, other)) {
                 return Err(Flaw::Refused(format!("server {id} and server {} have an address in common", other.id)));
             }
             next.members.insert(id, member);
@@ -58,7 +60,8 @@ impl Ensemble {
         Ok(next)
     }
 
-    /// Whether both have the same members with the same roles, addresses, groups and weights, or the same version.
+    /// Returns true if both configurations have the same version, or the same members with the same roles, addresses,
+    /// groups and weights.
     pub fn is_same(&self, other: &Ensemble) -> bool {
         let by_address = |member: &Member| {
             let mut member = member.clone();
@@ -80,20 +83,20 @@ impl Ensemble {
         self.version == other.version || (members(self) == members(other) && groups(self) == groups(other))
     }
 
-    /// What this server is in it; a server that is not listed counts as a participant without a vote.
+    /// Returns the role of server `id`. A server that is not listed counts as a participant, although it has no vote.
     pub fn role(&self, id: i64) -> PeerType {
         self.members.get(&id).map_or(PeerType::Participant, |member| member.role)
     }
 }
 
-/// The pieces between separators, trimmed; empty ones do not count (`StringUtils.split`).
+/// Splits `text`, trims the pieces and skips the empty ones (`StringUtils.split`).
 fn pieces(text: &str, separator: char) -> impl Iterator<Item = &str> {
     text.split(separator).map(|piece| piece.trim_matches(|c: char| c <= ' ')).filter(|piece| !piece.is_empty())
 }
 
-/// Whether two members share an address. Loopback and "any" addresses are each machine's own, and do not count. Names
-/// are compared as text: looking them up here would make the outcome depend on a name server.
-fn clash(one: &Member, other: &Member) -> bool {
+/// Returns true if two members share an address. Loopback and wildcard addresses are local to each machine and are
+/// ignored. Host names are compared as text, so that the result does not depend on DNS.
+fn share_address(one: &Member, other: &Member) -> bool {
     fn addresses(member: &Member) -> impl Iterator<Item = (u16, &Host)> {
         let ports = member.addresses.iter().flat_map(|at| [(at.quorum_port, &at.host), (at.election_port, &at.host)]);
         ports.chain(member.client.iter().chain(member.secure_client()).map(|client| (client.port, &client.host)))
@@ -115,13 +118,13 @@ mod tests {
     }
 
     #[test]
-    fn text_comes_back_as_it_was() {
+    fn canonical_text_round_trips() {
         assert_eq!(parsed(TEXT).to_string(), TEXT);
         assert_eq!(parsed(TEXT).version, 0x1_0000_00af);
     }
 
     #[test]
-    fn a_new_version_does_not_make_it_another_but_a_new_port_does() {
+    fn is_same_ignores_a_new_version_but_not_a_new_port() {
         let (one, two) = (parsed(TEXT), parsed(&TEXT.replace("af", "b0")));
         assert!(one.is_same(&two) && one != two);
         for (from, to) in [("h1:2888", "h1:2889"), (";0.0.0.0:2181", ";0.0.0.0:2182"), ("observer", "participant")] {
@@ -132,15 +135,18 @@ mod tests {
     }
 
     #[test]
-    fn capitals_make_no_other_host() {
+    fn host_names_are_case_insensitive() {
         let several = TEXT.replace("=h1:2888:3888", "=h1:2888:3888|i1:2888:3888");
         let read = |text: &str| Ensemble::parse_text(text, true, true).unwrap();
         assert!(read(&several).is_same(&read(&several.replace("i1", "I1").replace("af", "b0"))));
-        assert!(parsed(TEXT).changed(None, Some("server.4=H1:2888:3889;2181"), false).is_err(), "server 1 is there");
+        assert!(
+            parsed(TEXT).changed(None, Some("server.4=H1:2888:3889;2181"), false).is_err(),
+            "server 1 has this address"
+        );
     }
 
     #[test]
-    fn any_text_ends_in_an_answer() {
+    fn malformed_text_is_rejected() {
         for text in ["", "version=", "server.", "server.1", "group.1=", "weight.=", "\\u1", "server.1=[", "a=b"] {
             assert!(Ensemble::parse_text(text, false, false).is_err(), "{text:?}");
         }

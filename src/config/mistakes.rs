@@ -1,5 +1,5 @@
-//! Settings that Apache ZooKeeper takes literally or ignores, although they are surely mistakes. They keep their meaning,
-//! and get a warning. Must not change a value.
+//! Settings that Apache ZooKeeper takes literally or ignores, although they are surely mistakes. They keep their
+//! meaning, and get a warning. Must not change a value.
 
 use super::keys::Source;
 use super::table::{ENTRIES, name};
@@ -35,7 +35,7 @@ pub(super) fn in_value(key: &str, reading: Reading, value: &str) -> Option<&'sta
     })
 }
 
-/// The key that an unknown one of zoo.cfg most resembles.
+/// Returns the zoo.cfg key that is most similar to `unknown`, if a typo could explain the difference.
 pub(super) fn nearest_key(unknown: &str) -> Option<&'static str> {
     let unknown = unknown.strip_prefix("zookeeper.").unwrap_or(unknown).to_lowercase();
     let typos_max = unknown.len() / LETTERS_PER_TYPO;

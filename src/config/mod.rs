@@ -1,8 +1,10 @@
-//! Parses zoo.cfg, system properties and arguments into one typed `Config`, or reports why they are invalid. `table.rs`
-//! lists all keys, and no other module may spell a key's name. Must not depend on any other module.
+//! Server configuration: parses zoo.cfg, system properties and arguments into a typed [`Config`].
 //!
-//! A file passes through `properties.rs` (syntax), `load.rs` (values), `servers.rs` (members) and `rules.rs`
-//! (consistency).
+//! Start with [`Config::load`] for a file, or [`Config::parse`] for text in memory. [`SystemProperties`] holds the
+//! settings that Apache ZooKeeper takes as `-Dkey=value`. [`ENTRIES`] describes all keys.
+
+// A file passes through `properties.rs` (syntax), `load.rs` (values), `servers.rs` (members) and `rules.rs`
+// (consistency). Only `table.rs` may spell a key's name. Must not depend on any layer but `wire`.
 
 pub mod dynamic;
 mod error;

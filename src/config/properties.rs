@@ -1,6 +1,6 @@
-//! The syntax of zoo.cfg: Java's properties files, with the line number of every key remembered.
-//! Knows no key and no meaning; refuses nothing but a broken `\u` escape, as the original. Next room: `load.rs`.
-//! Java reads the bytes as ISO-8859-1; here `text.rs` decodes them.
+//! A parser for Java properties files, such as zoo.cfg, that records the line of each key. `load.rs` interprets the
+//! keys. As in Java, the only syntax error is a malformed `\u` escape. Java decodes the bytes as ISO-8859-1, whereas
+//! `text.rs` detects the encoding.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use nom::{IResult, Parser};
 use super::error::ConfigError;
 use super::text::decode;
 
-/// One `key=value` of a file, trimmed as the original trims.
+/// One `key=value` entry of a properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
     /// The key, escapes resolved.
@@ -26,22 +26,22 @@ pub struct Property {
     pub line: usize,
 }
 
-/// What a file says, in the order of its lines.
+/// The entries of a Java properties file, in file order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Properties {
-    /// The keys that count, each once: of several lines with one key the last.
+    /// The effective entries. If a key occurs several times, only its last entry is included.
     pub entries: Vec<Property>,
     /// The lines that a later line has replaced.
     pub replaced: Vec<Property>,
 }
 
 impl Properties {
-    /// Reads a whole file, with keys and values trimmed.
+    /// Parses a properties file, and trims keys and values as Apache ZooKeeper does. Fails on a malformed `\u` escape.
     pub fn parse(bytes: &[u8]) -> Result<Self, ConfigError> {
         Self::parse_with(bytes, trimmed)
     }
 
-    /// Reads a whole text; blanks behind a value belong to it, as the syntax has it.
+    /// Like [`Properties::parse`], but keeps whitespace at the end of a value, as `java.util.Properties` does.
     pub fn parse_exact(bytes: &[u8]) -> Result<Self, ConfigError> {
         Self::parse_with(bytes, |text| text)
     }
@@ -52,8 +52,8 @@ impl Properties {
         let mut line = 1;
         let mut lines = Vec::new();
         while !rest.is_empty() {
-            let (after, entry) = alt((map(nothing, |()| None), map(entry, Some))).parse(rest).map_err(|_| {
-                // The grammar takes any text but one: a `\u` without four hexadecimal digits.
+            let (after, entry) = alt((map(ignored_line, |()| None), map(entry, Some))).parse(rest).map_err(|_| {
+                // The only syntax error is a `\u` without four hexadecimal digits.
                 ConfigError::new("a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and u")
                     .at_line(Some(line))
             })?;
@@ -66,7 +66,7 @@ impl Properties {
         Ok(Self::last_of_each(lines))
     }
 
-    /// The line of a key.
+    /// Returns the effective entry for `key`.
     pub fn get(&self, key: &str) -> Option<&Property> {
         self.entries.iter().find(|entry| entry.key == key)
     }
@@ -78,7 +78,7 @@ impl Properties {
     }
 }
 
-/// `String.trim`: everything up to the blank goes, also control characters, and no other white space.
+/// Trims as Java's `String.trim` does: spaces and control characters up to U+0020, but no other whitespace.
 fn trimmed(text: &str) -> &str {
     text.trim_matches(|c: char| c <= ' ')
 }
@@ -95,9 +95,9 @@ fn end_of_line(input: &str) -> IResult<&str, ()> {
     alt((value((), line_ending), value((), char('\r')), value((), eof))).parse(input)
 }
 
-/// A line of blanks, or a comment, which has no continuation; and a line begun by nothing but a continuation,
-/// because what follows may still be a comment.
-fn nothing(input: &str) -> IResult<&str, ()> {
+/// Skips a blank line or a comment, which cannot be continued. Also skips a line that has only a continuation, because
+/// the next line may still be a comment.
+fn ignored_line(input: &str) -> IResult<&str, ()> {
     let comment = value((), pair(one_of("#!"), take_till(|c| c == '\n' || c == '\r')));
     let empty = value((), (opt(comment), end_of_line));
     preceded(take_while(is_blank), alt((continuation, empty))).parse(input)
@@ -111,12 +111,12 @@ fn entry(input: &str) -> IResult<&str, (String, String)> {
     map((blanks, key, blanks, mark, value, end_of_line), |(_, key, _, _, value, _)| (key, value)).parse(input)
 }
 
-/// Blanks within a logical line, which may go on in the next line.
+/// Skips whitespace within a logical line, including continuations.
 fn blanks(input: &str) -> IResult<&str, ()> {
     fold_many0(alt((value((), one_of(" \t\x0c")), continuation)), || (), |(), ()| ()).parse(input)
 }
 
-/// A backslash before the end of a line; the blanks that open the next line do not count.
+/// Skips a backslash at the end of a line, and the leading whitespace of the next line.
 fn continuation(input: &str) -> IResult<&str, ()> {
     value((), (char('\\'), end_of_line, take_while(is_blank))).parse(input)
 }
@@ -137,8 +137,8 @@ enum Unit<'a> {
     Utf16(u16),
 }
 
-/// A key or a value, up to a separator or the end of the logical line. Escapes are UTF-16: two may make one character, and
-/// half of a pair is a replacement character.
+/// Parses a key or value up to a separator or the end of the logical line. A `\u` escape is a UTF-16 code unit, and an
+/// unpaired surrogate becomes U+FFFD.
 fn text_until<'a>(
     is_separator: impl Fn(char) -> bool,
 ) -> impl Parser<&'a str, Output = String, Error = nom::error::Error<&'a str>> {
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_several_counts() {
+    fn the_last_duplicate_key_wins() {
         let parsed = Properties::parse(b"a=1\nb=2\na=3\na=4").unwrap();
         assert_eq!(parsed.get("a").map(|p| (p.value.as_str(), p.line)), Some(("4", 4)));
         assert_eq!(parsed.entries.len(), 2);
@@ -250,12 +250,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_end_in_an_answer(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let _ = Properties::parse(&bytes);
         }
 
         #[test]
-        fn hostile_text_ends_in_an_answer(text in "[a\\\\u0=: #!\r\n\t]{0,60}") {
+        fn hostile_text_yields_valid_line_numbers(text in "[a\\\\u0=: #!\r\n\t]{0,60}") {
             if let Ok(parsed) = Properties::parse(text.as_bytes()) {
                 let lines = line_ends(&text) + 1;
                 prop_assert!(parsed.entries.iter().all(|entry| entry.line <= lines));

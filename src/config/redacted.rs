@@ -1,5 +1,4 @@
-//! What a running server shows of its configuration: the text of zoo.cfg and what would be Java's system properties, both
-//! without passwords. Knows no server and no socket.
+//! Renders zoo.cfg and the system properties for the admin commands, with secrets redacted.
 
 use super::dynamic::put_line;
 use super::families::AUTH_PROVIDER;
@@ -9,15 +8,17 @@ use super::servers::Ensemble;
 use super::table::{Config, name};
 use super::value::Reading;
 
-/// Stands for a secret.
+/// The replacement for a secret value.
 const HIDDEN: &str = "***";
 
 impl Config {
-    /// What zoo.cfg said at the start, a line for each key that counts; `None` without a file. A value is shown only where its key says
-    /// that it is no secret: keys that nobody knows may be misspelled ones, and remarks may be old lines.
+    /// Returns the effective lines of zoo.cfg as it was loaded, with secrets redacted, or `None` if there was no file.
+    ///
+    /// Values of unknown keys are redacted too, because the key may be a misspelt password key. Comments are omitted,
+    /// because they may contain old passwords.
     pub fn shown_text(&self) -> Option<String> {
         let text = self.more.text.as_ref()?.expose();
-        let is_open = |key: &str| match Entry::find(key) {
+        let is_public = |key: &str| match Entry::find(key) {
             Some(entry) => !matches!(entry.key.reading, Reading::Secret),
             None => {
                 Ensemble::owns(key)
@@ -28,27 +29,28 @@ impl Config {
         };
         let mut out = String::with_capacity(text.len());
         for Property { key, value, .. } in Properties::parse(text.as_bytes()).unwrap_or_default().entries {
-            put_line(&key, if is_open(&key) { &value } else { HIDDEN }, &mut out);
+            put_line(&key, if is_public(&key) { &value } else { HIDDEN }, &mut out);
         }
         Some(out)
     }
 
-    /// Keys that are system properties in the original and that somebody has said, with their values; secrets hidden.
+    /// Returns the explicitly set keys that are system properties in Apache ZooKeeper, as pairs of property name and
+    /// value. Secrets are redacted.
     pub fn shown_properties(&self) -> Vec<(String, String)> {
-        let said = self.effective().filter(|setting| setting.origin.is_some());
-        let known = said.filter_map(|setting| {
+        let explicit = self.effective().filter(|setting| setting.origin.is_some());
+        let known = explicit.filter_map(|setting| {
             let name = setting.key.system_property()?.into_owned();
             let secret = matches!(setting.key.reading, Reading::Secret);
             Some((name, if secret { HIDDEN.to_owned() } else { setting.text }))
         });
         let named = |(key, value): (&String, &String)| (format!("zookeeper.{key}"), value.clone());
         let super_users = self.more.super_users.iter().map(named);
-        // Nobody knows whether these are secrets.
+        // The value of an unknown key may be a secret.
         let unknown = self.more.unknown.keys().map(|key| (format!("zookeeper.{key}"), HIDDEN.to_owned()));
         known.chain(super_users).chain(unknown).collect()
     }
 
-    /// Whether the port of the admin server was chosen by nobody: the server was told nothing at its start.
+    /// Returns true if this is the built-in configuration and `admin.serverPort` was not set explicitly.
     pub fn is_embedded_admin_port(&self) -> bool {
         self.more.embedded && !self.is_said(name::admin_server_port)
     }
@@ -78,13 +80,13 @@ mod tests {
     }
 
     #[test]
-    fn properties_are_those_that_were_said() {
+    fn explicitly_set_properties_are_listed() {
         let config = parsed("dataDir=/d\nsnapCount=7\nssl.keyStore.password=hush\nfoo=bar");
         let shown = config.shown_properties();
         let value = |name: &str| shown.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
         assert_eq!(value("zookeeper.snapCount"), Some("7"));
         assert_eq!(value("zookeeper.ssl.keyStore.password"), Some("***"));
         assert_eq!(value("zookeeper.foo"), Some("***"));
-        assert_eq!(value("dataDir"), None, "no property in the original");
+        assert_eq!(value("dataDir"), None, "not a system property in Java");
     }
 }

@@ -1,6 +1,6 @@
-//! The rules that tie several keys together, and the files that zoo.cfg implies: myid and the dynamic file.
-//! Runs after every key has its value (`load.rs`); the members' lines themselves are read in `servers.rs`.
-//! Rules read from QuorumPeerConfig and AuthenticationHelper, by asking them.
+//! Checks that involve several keys, and the loading of myid and the dynamic file. Runs after `load.rs` has set every
+//! key; `servers.rs` parses the membership lines. The rules follow the observed behaviour of `QuorumPeerConfig` and
+//! `AuthenticationHelper`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -19,10 +19,10 @@ use crate::wire::proto::path;
 
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
-/// The highest server id while TTL nodes are on: their ephemeralOwner needs the byte above (EphemeralType).
+/// The highest server id if TTL nodes are enabled. A top byte of 255 in ephemeralOwner marks them (`EphemeralType`).
 const EXTENDED_TYPES_MY_ID_MAX: i64 = 254;
 
-/// The built-in scheme that stands for one of the original's classes.
+/// Returns the built-in scheme that replaces an authentication provider class of Apache ZooKeeper, if there is one.
 pub fn scheme_of_class(class: &str) -> Option<&'static str> {
     match class.strip_prefix("org.apache.zookeeper.server.auth.")? {
         "DigestAuthenticationProvider" => Some("digest"),
@@ -43,20 +43,20 @@ fn rate(entry: &str) -> Option<(String, u32)> {
 }
 
 impl Config {
-    /// Whether this server is a member of an ensemble, also of one member.
+    /// Returns true if the server runs as a member of an ensemble, even an ensemble of one, rather than standalone.
     pub fn is_quorum(&self) -> bool {
         let voters = self.more.ensemble.voters().count();
         voters > 1 || voters > 0 && !self.standalone_enabled
     }
 
-    /// The authentication schemes that exist.
+    /// Returns the enabled authentication schemes.
     pub fn auth_schemes(&self) -> BTreeSet<&'static str> {
         let configured = self.more.auth_providers.values().filter_map(|class| scheme_of_class(class));
         let digest = self.digest_auth_enabled.then_some("digest");
         configured.chain(digest).chain(["ip"]).collect()
     }
 
-    /// Whether a four-letter word is answered.
+    /// Returns true if the four-letter word is enabled. `srvr` always is.
     pub fn four_letter_word_allowed(&self, word: &str) -> bool {
         word == "srvr"
             || word == "isro" && self.read_only_mode
@@ -69,7 +69,7 @@ impl Config {
             && (self.enforced_auth_schemes().is_empty() || self.is_said(name::status_report_enabled))
     }
 
-    pub(super) fn take_ensemble(&mut self, properties: &Properties) -> Result<(), ConfigError> {
+    pub(super) fn load_ensemble(&mut self, properties: &Properties) -> Result<(), ConfigError> {
         let owned = || properties.entries.iter().filter(|line| Ensemble::owns(&line.key));
         if let Some(path) = self.dynamic_config_file.clone() {
             if let Some(line) = owned().next() {
@@ -132,13 +132,13 @@ impl Config {
         Ok(())
     }
 
-    /// What depends on several keys: derived values, and contradictions.
+    /// Derives the values that depend on other keys, and rejects inconsistent settings.
     pub(super) fn finish(&mut self) -> Result<(), ConfigError> {
-        self.check_folders_and_ports()?;
+        self.check_directories_and_ports()?;
         self.derive_times()?;
         self.check_rates()?;
         self.more.my_id = match read_my_id(&self.data_dir) {
-            // Debian's package leaves a text there, and releases before 3.5 never looked.
+            // Debian's package installs a myid with placeholder text, which standalone servers before 3.5 never read.
             Err(error) if self.more.ensemble.members.is_empty() => {
                 self.more
                     .notes
@@ -147,16 +147,16 @@ impl Config {
             }
             read => read?,
         };
-        self.settle_client_address()?;
-        self.settle_secure_client_address()?;
-        self.settle_unification();
+        self.reconcile_client_address()?;
+        self.reconcile_secure_client_address()?;
+        self.reconcile_port_unification();
         self.check_auth()?;
-        self.settle_peer_type();
+        self.reconcile_peer_type();
         self.check_quorum()
     }
 
-    /// A refusal that names the line the key is on.
-    fn blame(&self, key: &str, why: impl Into<String>) -> ConfigError {
+    /// Builds an error that includes the line of `key`.
+    fn key_error(&self, key: &str, why: impl Into<String>) -> ConfigError {
         let line = match self.more.origins.get(key) {
             Some(super::load::Origin::Line(line)) => Some(*line),
             _ => None,
@@ -164,14 +164,14 @@ impl Config {
         ConfigError::key(key, why).at_line(line)
     }
 
-    /// A key that must be set and is not. It may stand there with other capitals.
+    /// Builds the error for a required key that is unset. Points out a key that differs only in case.
     fn missing(&self, key: &str, why: &str) -> ConfigError {
-        let meant = |note: &&Note| note.key.as_deref().is_some_and(|found| found.eq_ignore_ascii_case(key));
-        match self.more.notes.iter().find(meant) {
+        let matches_key = |note: &&Note| note.key.as_deref().is_some_and(|found| found.eq_ignore_ascii_case(key));
+        match self.more.notes.iter().find(matches_key) {
             Some(Note { key: Some(found), line, .. }) if found != key => {
                 ConfigError::key(found, format!("is not known; write {key}")).at_line(*line)
             }
-            _ => self.blame(key, why),
+            _ => self.key_error(key, why),
         }
     }
 
@@ -182,8 +182,9 @@ impl Config {
         ];
         for (key, entries) in keys {
             for entry in entries {
-                rate(entry)
-                    .ok_or_else(|| self.blame(key, format!("{entry:?} is not of the form name=requestsPerSecond")))?;
+                rate(entry).ok_or_else(|| {
+                    self.key_error(key, format!("{entry:?} is not of the form name=requestsPerSecond"))
+                })?;
             }
         }
         // Another separator or a wildcard makes a valid path, which would silently cover nothing.
@@ -196,49 +197,51 @@ impl Config {
             let why = format!(
                 "{prefix:?} is not a znode path, such as /locks; separate paths by commas, and use no wildcards"
             );
-            return Err(self.blame(name::linearizable_reads_prefixes, why));
+            return Err(self.key_error(name::linearizable_reads_prefixes, why));
         }
         match self.request_rate_prefixes.iter().find(|entry| !entry.starts_with('/')) {
             Some(entry) => {
-                Err(self.blame(name::request_rate_prefixes, format!("{entry:?} does not begin with a path")))
+                Err(self.key_error(name::request_rate_prefixes, format!("{entry:?} does not begin with a path")))
             }
             None => Ok(()),
         }
     }
 
-    /// Requests each second of single identities.
+    /// Returns the entries of `requestRate.identities`: each identity with its limit in requests per second.
     pub fn identity_rates(&self) -> impl Iterator<Item = (String, u32)> {
         self.request_rate_identities.iter().filter_map(|entry| rate(entry))
     }
 
-    /// Requests each second of parts of the tree.
+    /// Returns the entries of `requestRate.prefixes`: each subtree with its limit in requests per second.
     pub fn prefix_rates(&self) -> impl Iterator<Item = (String, u32)> {
         self.request_rate_prefixes.iter().filter_map(|entry| rate(entry))
     }
 
-    fn check_folders_and_ports(&mut self) -> Result<(), ConfigError> {
+    fn check_directories_and_ports(&mut self) -> Result<(), ConfigError> {
         if self.data_dir.as_os_str().is_empty() {
             return Err(self.missing(name::data_dir, "is not set; set it to the data directory"));
         }
         if self.data_log_dir.as_os_str().is_empty() {
             self.data_log_dir = self.data_dir.clone();
         }
-        for (key, folder) in [(name::data_dir, &self.data_dir), (name::data_log_dir, &self.data_log_dir)] {
-            if let Some(other) = left_by_java(folder) {
+        for (key, dir) in [(name::data_dir, &self.data_dir), (name::data_log_dir, &self.data_log_dir)] {
+            if let Some(other) = latin_1_data_dir(dir) {
                 let why = format!(
                     "{} has no data, and {} has: Apache ZooKeeper reads zoo.cfg as ISO-8859-1, and Oxkeeper as UTF-8. Rename that directory",
-                    folder.display(),
+                    dir.display(),
                     other.display()
                 );
-                return Err(self.blame(key, why));
+                return Err(self.key_error(key, why));
             }
         }
         if self.client_port_address.is_some() && self.client_port.is_none() {
-            return Err(self.blame(name::client_port_address, format!("is set, but {} is not", name::client_port)));
+            return Err(self.key_error(name::client_port_address, format!("is set, but {} is not", name::client_port)));
         }
         if self.secure_client_port_address.is_some() && self.secure_client_port.is_none() {
-            return Err(self
-                .blame(name::secure_client_port_address, format!("is set, but {} is not", name::secure_client_port)));
+            return Err(self.key_error(
+                name::secure_client_port_address,
+                format!("is set, but {} is not", name::secure_client_port),
+            ));
         }
         Ok(())
     }
@@ -246,7 +249,10 @@ impl Config {
     fn derive_times(&mut self) -> Result<(), ConfigError> {
         let ticks = |number: i32| {
             let too_long = || {
-                self.blame(name::tick_time_ms, format!("{} is too long: {number} ticks overflow", self.tick_time_ms))
+                self.key_error(
+                    name::tick_time_ms,
+                    format!("{} is too long: {number} ticks overflow", self.tick_time_ms),
+                )
             };
             self.tick_time_ms.checked_mul(number).ok_or_else(too_long)
         };
@@ -260,7 +266,7 @@ impl Config {
             let why = format!(
                 "the shortest session timeout, {min}, is above the longest, {max}; unset they are 2 and 20 ticks"
             );
-            return Err(self.blame(key, why));
+            return Err(self.key_error(key, why));
         }
         (self.min_session_timeout_ms, self.max_session_timeout_ms) = (min, max);
         if self.max_write_queue_poll_time_ms == -1 {
@@ -272,8 +278,9 @@ impl Config {
         Ok(())
     }
 
-    /// Old files say that a port takes both kinds, and name no key. The original then serves plain connections there.
-    fn settle_unification(&mut self) {
+    /// Disables port unification if TLS is not configured. Some existing files enable it without a key store, and the
+    /// Java server then still serves plaintext connections.
+    fn reconcile_port_unification(&mut self) {
         if self.port_unification && !self.ssl_quorum && self.ssl_quorum_key_store_location.is_none() {
             self.port_unification = false;
             self.warn_of_no_key(name::port_unification, name::ssl_quorum_key_store_location);
@@ -304,14 +311,14 @@ impl Config {
             ),
         ];
         if let Some((key, _, needed)) = contradictions.into_iter().find(|(_, contradicts, _)| *contradicts) {
-            return Err(self.blame(key, format!("needs {needed}=true")));
+            return Err(self.key_error(key, format!("needs {needed}=true")));
         }
-        // It decides who may connect: without it, everybody could whose certificate is trusted.
+        // A custom provider decides which clients may connect. Ignoring it would admit every trusted certificate.
         let with_tls = self.may_serve_tls();
-        let decides = self.more.auth_providers.get(&self.ssl_auth_provider).filter(|_| with_tls);
-        if let Some(class) = decides.filter(|class| *class != X509_PROVIDER) {
+        let provider = self.more.auth_providers.get(&self.ssl_auth_provider).filter(|_| with_tls);
+        if let Some(class) = provider.filter(|class| *class != X509_PROVIDER) {
             let why = format!("{} is not built in, and classes cannot be loaded", shown(class));
-            return Err(self.blame(name::ssl_auth_provider, why));
+            return Err(self.key_error(name::ssl_auth_provider, why));
         }
         if with_tls && !self.more.auth_providers.contains_key(&self.ssl_auth_provider) {
             if self.ssl_auth_provider != "x509" {
@@ -321,15 +328,16 @@ impl Config {
                     AUTH_PROVIDER.prefix,
                     self.ssl_auth_provider
                 );
-                return Err(self.blame(name::ssl_auth_provider, why));
+                return Err(self.key_error(name::ssl_auth_provider, why));
             }
             self.more.auth_providers.insert("x509".into(), X509_PROVIDER.into());
         }
         self.check_enforced_auth()
     }
 
-    /// The schemes of which a client must have one before any request is answered; none means that nothing is enforced.
-    /// Where SASL is required, enforce.auth.* does not count (`AuthenticationHelper.initConfigurations`).
+    /// Returns the required authentication schemes. A client must authenticate with one of them before it sends
+    /// requests, unless the list is empty. `sessionRequireClientSASLAuth` overrides `enforce.auth.*`
+    /// (`AuthenticationHelper.initConfigurations`).
     pub fn enforced_auth_schemes(&self) -> Vec<&str> {
         match (self.session_require_sasl, self.enforce_auth_enabled) {
             (true, _) => vec!["sasl"],
@@ -341,24 +349,24 @@ impl Config {
     fn check_enforced_auth(&self) -> Result<(), ConfigError> {
         if self.enforce_auth_enabled && self.enforced_auth_schemes().is_empty() {
             let why = format!("needs {}, the schemes that are accepted", name::enforce_auth_schemes);
-            return Err(self.blame(name::enforce_auth_enabled, why));
+            return Err(self.key_error(name::enforce_auth_enabled, why));
         }
         let existing = self.auth_schemes();
-        let Some(stranger) = self.enforced_auth_schemes().into_iter().find(|scheme| !existing.contains(scheme)) else {
+        let Some(unknown) = self.enforced_auth_schemes().into_iter().find(|scheme| !existing.contains(scheme)) else {
             return Ok(());
         };
         let key = if self.session_require_sasl { name::session_require_sasl } else { name::enforce_auth_schemes };
         let existing = Vec::from_iter(existing).join(", ");
         let why = format!(
             "the scheme {} does not exist; there are {existing}, and a line such as {} adds one",
-            shown(stranger),
+            shown(unknown),
             AUTH_PROVIDER.example
         );
-        Err(self.blame(key, why))
+        Err(self.key_error(key, why))
     }
 
-    /// The client address may be said twice, in zoo.cfg and in the member's line; they must not differ.
-    fn settle_client_address(&mut self) -> Result<(), ConfigError> {
+    /// Takes the client address from this server's `server.N` line. If `clientPort` is also set, the two must agree.
+    fn reconcile_client_address(&mut self) -> Result<(), ConfigError> {
         let Some(id) = self.more.my_id else { return Ok(()) };
         let Some(line) = self.more.ensemble.members.get(&id).and_then(|member| member.client.clone()) else {
             return Ok(());
@@ -373,7 +381,7 @@ impl Config {
             };
             if !same {
                 let why = format!("the line {}{id} has a different client address, {line}", SERVER.prefix);
-                return Err(self.blame(name::client_port, why));
+                return Err(self.key_error(name::client_port, why));
             }
         }
         self.client_port = Some(line.port);
@@ -381,7 +389,7 @@ impl Config {
         Ok(())
     }
 
-    fn settle_peer_type(&mut self) {
+    fn reconcile_peer_type(&mut self) {
         let listed = self.more.my_id.and_then(|id| self.more.ensemble.members.get(&id));
         let role = listed.map_or(PeerType::Participant, |member| member.role);
         if role != self.peer_type && self.is_said(name::peer_type) {
@@ -409,22 +417,24 @@ impl Config {
         let Some(id) = self.more.my_id else {
             let why = "is missing; in an ensemble it holds the id of this server, the N of its line server.N";
             let error = ConfigError::new(why).in_file(self.data_dir.join("myid"));
-            // Where nothing is at all, a disk may be late: a service is started again.
+            // An empty or missing directory may be a volume that is not mounted yet. Use the exit code after which the
+            // service manager restarts the server.
             let is_bare = std::fs::read_dir(&self.data_dir).map_or(true, |mut entries| entries.next().is_none());
             return Err(if is_bare { error.exit_with(ExitCode::Unexpected) } else { error });
         };
         if self.extended_types_enabled && id > EXTENDED_TYPES_MY_ID_MAX {
             let why = format!("needs a myid of at most {EXTENDED_TYPES_MY_ID_MAX}, and it is {id}");
-            return Err(self.blame(name::extended_types_enabled, why));
+            return Err(self.key_error(name::extended_types_enabled, why));
         }
         Ok(())
     }
 }
 
-/// Where the original has kept the data that is to be in this folder: it reads zoo.cfg as ISO-8859-1.
-fn left_by_java(folder: &Path) -> Option<PathBuf> {
-    let has_data = |folder: &Path| folder.join("version-2").is_dir();
-    let text = folder.to_str().filter(|text| !text.is_ascii() && !has_data(folder))?;
+/// Finds data that a Java server stored under another name for `dir`. Java reads zoo.cfg as ISO-8859-1, which garbles a
+/// non-ASCII path.
+fn latin_1_data_dir(dir: &Path) -> Option<PathBuf> {
+    let has_data = |dir: &Path| dir.join("version-2").is_dir();
+    let text = dir.to_str().filter(|text| !text.is_ascii() && !has_data(dir))?;
     let other = PathBuf::from(text.bytes().map(char::from).collect::<String>());
     has_data(&other).then_some(other)
 }
@@ -449,7 +459,7 @@ fn dynamic_file(path: &Path) -> Result<Ensemble, ConfigError> {
     Ok(ensemble)
 }
 
-/// The configuration that was proposed last; the file names its version within.
+/// Reads the last proposed configuration from the `.dynamic.next` file, which has a `version` line.
 fn next_file(zoo_cfg: &Path) -> Result<Option<Ensemble>, ConfigError> {
     let mut path = zoo_cfg.as_os_str().to_owned();
     path.push(NEXT);
@@ -462,7 +472,7 @@ fn next_file(zoo_cfg: &Path) -> Result<Option<Ensemble>, ConfigError> {
     Ensemble::parse(lines).map(Some).map_err(|error| error.in_file(path))
 }
 
-/// The first line of the file myid, if there is one.
+/// Reads the server id from the first line of myid. Returns `None` if the file does not exist.
 pub(crate) fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
     let path = data_dir.join("myid");
     if !path.is_file() {

@@ -1,6 +1,5 @@
-//! The sample file for operators, generated from the table: every key with its default and a line of explanation.
-//! Knows the table and nothing else. A test keeps `conf/zoo_sample.cfg` equal to it; to write the file again:
-//! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
+//! Generates the sample configuration from the key table. A test checks that `conf/zoo_sample.cfg` is current. To
+//! update it: `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
 use std::fmt::Write;
 
@@ -19,7 +18,7 @@ const HEAD: &str = "\
 
 ";
 
-/// The keys at the top, with the values a first standalone server wants.
+/// The keys at the top of the file, with values that suit a new standalone server.
 const FIRST: [(&str, &str); 5] = [
     (name::data_dir, "/var/lib/zookeeper"),
     (name::client_port, "2181"),
@@ -30,7 +29,7 @@ const FIRST: [(&str, &str); 5] = [
 
 const LINE_CHARS_MAX: usize = 100;
 
-/// The text of the sample file.
+/// Returns a sample zoo.cfg that lists every key with its default and description.
 pub fn sample() -> String {
     let mut out = HEAD.to_owned();
     for (name, value) in FIRST {
@@ -80,7 +79,7 @@ fn families_of(out: &mut String, topic: &str) {
     }
 }
 
-/// Keys of the original alone stand under a heading that says so.
+/// The note for a key without effect. Client keys need none, because their section heading explains it.
 fn no_effect(applies: Applies) -> Option<&'static str> {
     match applies {
         Applies::Fixed | Applies::Security | Applies::JvmOnly => applies.no_effect(),
@@ -92,7 +91,7 @@ fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
     writeln!(out, "{text}").expect("writing to a String cannot fail");
 }
 
-/// A comment, broken between words.
+/// Appends a word-wrapped comment.
 fn comment(out: &mut String, text: &str) {
     let mut width = 0;
     for word in text.split(' ') {
@@ -119,8 +118,8 @@ mod tests {
     const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conf/zoo_sample.cfg");
 
     fn load(text: &str) -> Config {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("zoo.cfg");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("zoo.cfg");
         std::fs::write(&file, text).unwrap();
         Config::load(&file, &SystemProperties::default()).unwrap()
     }
@@ -147,15 +146,15 @@ mod tests {
     fn every_default_of_the_sample_file_reads_back_as_the_default() {
         let is_setting = |line: &&str| line.starts_with('#') && !line.starts_with("# ") && !line.ends_with('=');
         let defaults = sample().lines().filter(is_setting).map(|line| line[1..].to_owned()).collect::<Vec<_>>();
-        let said: Vec<_> = defaults.iter().filter_map(|line| line.split_once('=')).map(|(key, _)| key).collect();
+        let listed: Vec<_> = defaults.iter().filter_map(|line| line.split_once('=')).map(|(key, _)| key).collect();
         for key in ENTRIES.iter().map(|entry| &entry.key) {
             let expected = key.source != Source::SystemOnly && !key.default.is_empty();
-            assert_eq!(said.contains(&key.name), expected, "{}", key.name);
+            assert_eq!(listed.contains(&key.name), expected, "{}", key.name);
         }
         let (plain, config) = (load("dataDir=d"), load(&format!("dataDir=d\n{}", defaults.join("\n"))));
         for (setting, default) in config.effective().zip(plain.effective()) {
             assert_eq!((setting.key.name, setting.text), (default.key.name, default.text));
         }
-        assert_eq!(config.more.notes, [], "a default says nothing that deserves a remark");
+        assert_eq!(config.more.notes, [], "default values produce no notes");
     }
 }

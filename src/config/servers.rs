@@ -1,6 +1,6 @@
 //! The members of an ensemble: `server.N`, `group.N` and `weight.N` lines as typed values, and their canonical text.
-//! Knows neither files nor the rest of zoo.cfg; looks no host up. Next room: `load.rs`, which brings lines here.
-//! Rules read from QuorumPeer.QuorumServer, QuorumMaj and QuorumHierarchical, by asking them.
+//! Parsing reads no file and resolves no host name. The rules follow the observed behaviour of
+//! `QuorumPeer.QuorumServer`, `QuorumMaj` and `QuorumHierarchical`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,13 +12,13 @@ use super::keys::Entry;
 use super::properties::Property;
 use super::value::{PeerType, shown, whole_number};
 
-/// What is wrong with a line of members.
+/// An error in a membership line or a quorum configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Flaw {
-    /// The original refuses it (`ConfigException`).
+    /// Input that Apache ZooKeeper rejects with a `ConfigException`.
     #[error("{0}")]
     Refused(String),
-    /// The original trips over it: a number that is none, a port out of range.
+    /// Input that causes a runtime exception in Apache ZooKeeper, such as a malformed number or a port out of range.
     #[error("{0}")]
     Unreadable(String),
 }
@@ -33,16 +33,16 @@ pub(super) fn number(text: &str) -> Result<i64, Flaw> {
     whole_number(text).map_err(Flaw::Unreadable)
 }
 
-/// A host as written; an IPv6 address without its brackets.
+/// An unresolved host name, or an IP address, from a `server.N` line.
 #[derive(Clone, Debug, Eq)]
 pub struct Host(
     String,
-    /// Behind [`Member::secure_client`]. This is the only private place in a `Member`, whose public fields are frozen.
+    /// The storage of [`Member::secure_client`]. `Member` has only public fields, so a new one would break callers.
     Option<Box<ClientAddress>>,
 );
 
 impl PartialEq for Host {
-    /// Names mean the same whatever their capitals, as to Java's InetSocketAddress.
+    /// Ignores case, as Java's `InetSocketAddress` does.
     fn eq(&self, other: &Host) -> bool {
         self.0.eq_ignore_ascii_case(&other.0)
     }
@@ -50,7 +50,7 @@ impl PartialEq for Host {
 
 impl Host {
     fn parse(text: &str) -> Self {
-        // An IPv6 address may name the interface that leads to it.
+        // An IPv6 address may have a zone id, such as `%eth0`.
         let (address, interface) = text.split_at(text.find('%').unwrap_or(text.len()));
         match super::address_literal(address) {
             Some(address) => Self(java_address(address) + interface, None),
@@ -64,12 +64,12 @@ impl Host {
         &self.0
     }
 
-    /// Whether it is written as an address that means every address of the machine.
+    /// Returns true for the wildcard addresses `0.0.0.0` and `::`.
     pub fn is_any(&self) -> bool {
         self.0.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
     }
 
-    /// Whether it is this machine for whoever reads it.
+    /// Returns true for `localhost` and for loopback addresses. Does not resolve names.
     pub fn is_loopback(&self) -> bool {
         self.0.eq_ignore_ascii_case("localhost") || self.0.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
     }
@@ -81,7 +81,7 @@ impl fmt::Display for Host {
     }
 }
 
-/// Java's text of an address: of IPv6 eight groups, none left out, unless it stands for an IPv4 address.
+/// Formats an address as Java does: IPv6 with all eight groups, and an IPv4-mapped address as IPv4.
 pub fn java_address(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
@@ -89,14 +89,14 @@ pub fn java_address(address: IpAddr) -> String {
     }
 }
 
-/// Where other members reach a member.
+/// The address at which a member accepts connections from other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberAddress {
-    /// Name or address.
+    /// The member's host name or IP address.
     pub host: Host,
     /// Port that followers connect to.
     pub quorum_port: u16,
-    /// Port of the election.
+    /// Port for leader election.
     pub election_port: u16,
 }
 
@@ -106,17 +106,17 @@ impl fmt::Display for MemberAddress {
     }
 }
 
-/// Where clients reach a member.
+/// The address at which a member accepts client connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientAddress {
     /// Name or address to listen on.
     pub host: Host,
-    /// Port; 0 takes any.
+    /// Port to listen on; 0 picks a free port.
     pub port: u16,
 }
 
 impl ClientAddress {
-    /// Where to listen; looks the name up.
+    /// Returns the socket address to listen on. Blocks while it resolves a host name.
     pub fn resolve(&self) -> Result<SocketAddr, String> {
         let any = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
         let address = if self.host.is_any() { any } else { super::value::resolve(self.host.as_str())? };
@@ -130,14 +130,14 @@ impl fmt::Display for ClientAddress {
     }
 }
 
-/// One `server.N` line.
+/// A member of an ensemble, as its `server.N` line describes it.
 #[derive(Clone, Debug, Eq)]
 pub struct Member {
-    /// N.
+    /// The server id, which is the `N` in `server.N`.
     pub id: i64,
-    /// One address, or several when multiAddress.enabled.
+    /// The quorum and election addresses. More than one requires `multiAddress.enabled`.
     pub addresses: Vec<MemberAddress>,
-    /// Voter or observer.
+    /// Whether the member is a participant or an observer.
     pub role: PeerType,
     /// The client address, if the line carries one.
     pub client: Option<ClientAddress>,
@@ -164,7 +164,7 @@ impl Member {
                 shown(text)
             )
         };
-        // As Java splits: empty pieces at the end do not count.
+        // Java's `String.split` drops trailing empty pieces.
         let mut halves = text.trim_end_matches(';').split(';');
         let servers = halves.next().unwrap_or_default();
         let clients = [halves.next(), halves.next()];
@@ -186,11 +186,11 @@ impl Member {
                 return Err(why.into());
             }
             if let Some(word) = ports.get(2) {
-                let said = parse_role(word)?;
-                if role.is_some_and(|role| role != said) {
+                let declared = parse_role(word)?;
+                if role.is_some_and(|role| role != declared) {
                     return Err("its addresses have different roles".to_owned().into());
                 }
-                role = Some(said);
+                role = Some(declared);
             }
             if !addresses.contains(&address) {
                 addresses.push(address);
@@ -202,7 +202,7 @@ impl Member {
 
 impl fmt::Display for Member {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The original keeps the addresses of a member as a set, and writes them in order.
+        // Java stores a member's addresses as a set, and sorts them for output.
         let mut addresses: Vec<_> = self.addresses.iter().collect();
         addresses.sort_by_key(|address| (address.host.as_str(), address.quorum_port));
         for (at, address) in addresses.into_iter().enumerate() {
@@ -236,7 +236,7 @@ fn port(text: &str) -> Result<u16, Flaw> {
     u16::try_from(number).map_err(|_| Flaw::Unreadable(format!("{number} is not a port; ports go from 0 to 65535")))
 }
 
-/// `None` when the shape is wrong, `Some(Err)` when the shape is right and a number is not.
+/// Parses `[host:]port`. Returns `None` if the text has another form, and `Some(Err)` if the port is invalid.
 fn client_address(text: &str) -> Option<Result<ClientAddress, Flaw>> {
     let (host, parts) = match text.contains(':') {
         true => host_and_parts(text)?,
@@ -246,8 +246,8 @@ fn client_address(text: &str) -> Option<Result<ClientAddress, Flaw>> {
     Some(port(number).map(|port| ClientAddress { host, port }))
 }
 
-/// A host, in brackets or not, and what follows it between colons; empty pieces at the end do not count. Brackets may hold anything
-/// (`ConfigUtils.getHostAndPort`).
+/// Splits `text` into a host and the colon-separated fields after it, without trailing empty fields. A host in brackets
+/// is not validated (`ConfigUtils.getHostAndPort`).
 fn host_and_parts(text: &str) -> Option<(Host, Vec<&str>)> {
     let (host, rest) = match text.strip_prefix('[') {
         Some(inner) => {
@@ -259,32 +259,32 @@ fn host_and_parts(text: &str) -> Option<(Host, Vec<&str>)> {
     Some((Host::parse(host), rest.trim_end_matches(':').split(':').collect()))
 }
 
-/// All members, with groups and weights if the quorum is hierarchical.
+/// A quorum configuration: all members, with groups and weights if the quorum is hierarchical.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ensemble {
-    /// The `server.N` lines.
+    /// The members by server id, from the `server.N` lines.
     pub members: BTreeMap<i64, Member>,
-    /// The `group.N` lines.
+    /// The server ids in each group, from the `group.N` lines.
     pub groups: BTreeMap<i64, Vec<i64>>,
-    /// The `weight.N` lines; a member without one weighs 1.
+    /// The voting weights by server id, from the `weight.N` lines. The default is 1.
     pub weights: BTreeMap<i64, i64>,
     /// The version of the configuration.
     pub version: i64,
 }
 
 impl Ensemble {
-    /// Whether a line of zoo.cfg belongs here.
+    /// Returns true if `key` belongs to the membership: `server.N`, `group.N` or `weight.N`.
     pub fn owns(key: &str) -> bool {
         let is_row = || Entry::find(key).is_some();
         key.starts_with(SERVER.prefix) && !is_row() || key.starts_with(GROUP.prefix) || key.starts_with(WEIGHT.prefix)
     }
 
-    /// Reads the lines, each of which [`Ensemble::owns`] or is `version`, and checks that they fit together.
+    /// Parses membership lines and validates the groups. Each key must be `version` or satisfy [`Ensemble::owns`].
     pub fn parse<'a>(lines: impl IntoIterator<Item = &'a Property>) -> Result<Self, ConfigError> {
         let mut ensemble = Self::default();
         for line in lines {
-            let flawed = |flaw: Flaw| ConfigError::key(&line.key, flaw.to_string()).at_line(Some(line.line));
-            ensemble.add(line).map_err(flawed)?;
+            let to_error = |flaw: Flaw| ConfigError::key(&line.key, flaw.to_string()).at_line(Some(line.line));
+            ensemble.add(line).map_err(to_error)?;
         }
         ensemble.check_groups().map_err(|(key, flaw)| ConfigError::key(key, flaw.to_string()))?;
         Ok(ensemble)
@@ -316,7 +316,7 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Names the key to blame.
+    /// Validates the groups of a hierarchical quorum. An error includes the offending key.
     pub(super) fn check_groups(&self) -> Result<(), (String, Flaw)> {
         if !self.is_hierarchical() {
             return Ok(());
@@ -328,10 +328,10 @@ impl Ensemble {
             }
         }
         for (group, ids) in &self.groups {
-            // The original gives a weight to voters and to whom a line gives one, and needs that of everybody in a group.
+            // Java requires a weight for every server in a group, and gives a default weight only to voters.
             let votes = |id: &i64| self.members.get(id).is_some_and(|member| member.role == PeerType::Participant);
-            if let Some(stranger) = ids.iter().find(|id| !votes(id) && !self.weights.contains_key(id)) {
-                let why = Flaw::Unreadable(format!("there is no participant {stranger}"));
+            if let Some(unknown) = ids.iter().find(|id| !votes(id) && !self.weights.contains_key(id)) {
+                let why = Flaw::Unreadable(format!("there is no participant {unknown}"));
                 return Err((format!("group.{group}"), why));
             }
         }
@@ -353,20 +353,20 @@ impl Ensemble {
         self.members.values().filter(|member| member.role == PeerType::Observer)
     }
 
-    /// What a member weighs.
+    /// Returns the voting weight of server `id`, which defaults to 1.
     pub fn weight(&self, id: i64) -> i64 {
         self.weights.get(&id).copied().unwrap_or(1)
     }
 }
 
 impl fmt::Display for Ensemble {
-    /// The canonical text: of getConfig, of the command conf and of `/zookeeper/config`; no end of line at the end.
+    /// Writes the canonical text of `/zookeeper/config` and the `conf` command, without a final newline.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         for id in map_order(self.members.keys().copied()) {
             writeln!(out, "server.{id}={}", self.members[&id])?;
         }
         if self.is_hierarchical() {
-            // Members of a group in the order of the one map that the original keeps for all groups.
+            // Java lists a group's members in the iteration order of a single map that holds all groups.
             let in_order = map_order(self.groups.values().flatten().copied());
             for id in map_order(self.groups.keys().copied()) {
                 let members = in_order.iter().filter(|member| self.groups[&id].contains(member));
@@ -383,8 +383,8 @@ impl fmt::Display for Ensemble {
     }
 }
 
-/// The order in which the original's hash map lists ids: that of its buckets, whose number grows with the entries.
-/// Ids that share a bucket come in ascending order here; there, in the order they were put in.
+/// Sorts ids by their bucket in a Java `HashMap` of this size, which gives its iteration order. Within a bucket this
+/// function uses ascending order, whereas Java uses insertion order.
 fn map_order(ids: impl IntoIterator<Item = i64>) -> Vec<i64> {
     const BUCKETS_MIN: u64 = 16;
     let mut ids: Vec<i64> = ids.into_iter().collect();

@@ -1,32 +1,35 @@
-//! System properties: `-Dkey=value` words of the command line and of the variables that zkServer.sh users set.
-//! Knows no key; flags that only a Java virtual machine understands are left out with a remark. Next room: `load.rs`.
-//! The caller brings the words: nothing here looks at the process.
+//! Collects `-Dkey=value` system properties from the command line and from the environment variables of zkServer.sh.
+//! Other JVM options are ignored with a note. The caller supplies the arguments and the environment, and `load.rs`
+//! interprets the keys.
 
 use std::collections::BTreeMap;
 
 use super::error::{Loudness, Note};
 
-/// A system property and where it was said.
+/// The value of a system property, and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SystemProperty {
-    /// Its value.
+    /// The text after `=`, which may be empty.
     pub value: String,
-    /// Where it was said, for messages.
+    /// The source to name in messages: an environment variable or the command line.
     pub origin: &'static str,
 }
 
-/// The system properties of a process.
+/// A set of Java-style `-Dkey=value` system properties. The default is empty and does not read the environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SystemProperties {
     properties: BTreeMap<String, SystemProperty>,
-    /// Remarks about words that were left out.
+    /// Notes about the JVM options that were ignored.
     pub notes: Vec<Note>,
 }
 
 impl SystemProperties {
-    /// Collects the properties of the environment and the command line, and gives back the words of the command line that are
-    /// something else. `flags` is the variable for this kind of program, SERVER_JVMFLAGS or CLIENT_JVMFLAGS; `variable` looks
-    /// one up. What counts is what a JVM with these would take: the last that is said.
+    /// Collects properties from the environment and from `arguments`. Also returns the arguments that are neither
+    /// properties nor JVM options.
+    ///
+    /// `flags` is `SERVER_JVMFLAGS` or `CLIENT_JVMFLAGS`, and `variable` looks up an environment variable. As in a JVM,
+    /// the last definition wins, in this order: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, `flags`, `JVMFLAGS`,
+    /// `arguments`, `_JAVA_OPTIONS`.
     pub fn collect(
         arguments: impl IntoIterator<Item = String>,
         flags: &'static str,
@@ -37,25 +40,25 @@ impl SystemProperties {
             found.take_variable(name, &variable);
         }
         let mut rest = Vec::new();
-        for word in arguments {
-            if found.define(&word, "the command line") {
+        for argument in arguments {
+            if found.define(&argument, "the command line") {
                 continue;
             }
-            if is_jvm_flag(&word) { found.ignore(&word, "the command line") } else { rest.push(word) }
+            if is_jvm_flag(&argument) { found.ignore(&argument, "the command line") } else { rest.push(argument) }
         }
         found.take_variable("_JAVA_OPTIONS", &variable);
         (found, rest)
     }
 
     fn take_variable(&mut self, name: &'static str, variable: impl Fn(&str) -> Option<String>) {
-        for word in words(&variable(name).unwrap_or_default(), name.ends_with("_OPTIONS")) {
-            if !self.define(&word, name) {
-                self.ignore(&word, name);
+        for argument in split_arguments(&variable(name).unwrap_or_default(), name.ends_with("_OPTIONS")) {
+            if !self.define(&argument, name) {
+                self.ignore(&argument, name);
             }
         }
     }
 
-    /// Properties given one by one.
+    /// Creates a set from pairs of name and value, such as `("zookeeper.forceSync", "no")`.
     pub fn of<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let mut found = Self::default();
         for (key, value) in pairs {
@@ -64,23 +67,23 @@ impl SystemProperties {
         found
     }
 
-    /// The value of a property.
+    /// Looks up a property by its full name.
     pub fn get(&self, key: &str) -> Option<&SystemProperty> {
         self.properties.get(key)
     }
 
-    /// All of them, sorted.
+    /// Iterates over the properties, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &SystemProperty)> {
         self.properties.iter().map(|(key, property)| (key.as_str(), property))
     }
 
-    /// Another one, in the place of an older one with this key.
+    /// Sets a property, replacing any earlier value. `origin` names its source in messages.
     pub fn set(&mut self, key: &str, value: &str, origin: &'static str) {
         self.properties.insert(key.to_owned(), SystemProperty { value: value.to_owned(), origin });
     }
 
-    fn define(&mut self, word: &str, origin: &'static str) -> bool {
-        let Some(definition) = word.strip_prefix("-D").filter(|definition| !definition.is_empty()) else {
+    fn define(&mut self, argument: &str, origin: &'static str) -> bool {
+        let Some(definition) = argument.strip_prefix("-D").filter(|definition| !definition.is_empty()) else {
             return false;
         };
         let (key, value) = definition.split_once('=').unwrap_or((definition, ""));
@@ -88,35 +91,37 @@ impl SystemProperties {
         true
     }
 
-    fn ignore(&mut self, word: &str, origin: &str) {
-        // Somebody relies on what it shows.
-        let (loudness, more) = match word.starts_with("-javaagent:") {
+    fn ignore(&mut self, argument: &str, origin: &str) {
+        // A Java agent usually exports metrics that monitoring depends on, so it deserves a warning.
+        let (loudness, more) = match argument.starts_with("-javaagent:") {
             true => (Loudness::Warn, NO_JMX),
             false => (Loudness::Debug, ""),
         };
-        let text = format!("{word:?} in {origin} is a JVM option and is ignored{more}");
+        let text = format!("{argument:?} in {origin} is a JVM option and is ignored{more}");
         self.notes.push(Note::general(loudness, text));
     }
 }
 
-/// Where to look instead of JMX.
+/// The end of a warning, which names the replacement for JMX.
 pub(super) const NO_JMX: &str = ". There is no JMX: metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider serves the metrics";
 
-/// Flags of the `java` command that may stand before its main class and mean nothing here.
-fn is_jvm_flag(word: &str) -> bool {
+/// Returns true for options of the `java` command that have no meaning for Oxkeeper.
+fn is_jvm_flag(argument: &str) -> bool {
     const PREFIXES: [&str; 9] =
         ["-X", "-javaagent:", "-agentlib:", "-agentpath:", "-ea", "-esa", "--add-opens", "--add-exports", "-verbose:"];
-    word == "-server" || PREFIXES.iter().any(|prefix| word.starts_with(prefix))
+    argument == "-server" || PREFIXES.iter().any(|prefix| argument.starts_with(prefix))
 }
 
-/// Words as a shell would make them: quotes keep blanks, and a backslash keeps a blank, a quote or itself.
-/// Any other backslash stays, because zkServer.sh expands these variables without another look at them
-/// and Kerberos name rules are full of them. So do quotes inside a word that keep no blank, but where a JVM reads the variable
-/// itself and takes them away, or where they hold the whole value, as people write it in files that no shell reads; and a quote that
-/// never closes: it would swallow all flags behind it.
-fn words(text: &str, for_jvm: bool) -> Vec<String> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
+/// Splits an environment variable into arguments, much as a shell does. Quotes protect whitespace, and a backslash
+/// escapes whitespace, a quote or a backslash. Other backslashes are literal, because zkServer.sh passes them on
+/// unchanged and Kerberos name rules contain many.
+///
+/// Quotes inside an argument are literal too, unless they enclose whitespace, or enclose the whole value (common in
+/// files that no shell reads), or `for_jvm` says that a JVM would parse the variable and remove them. An unclosed quote
+/// is always literal, because it would otherwise consume all later options.
+fn split_arguments(text: &str, for_jvm: bool) -> Vec<String> {
+    let mut arguments = Vec::new();
+    let mut argument: Option<String> = None;
     let mut quote = None;
     let mut characters = text.chars().peekable();
     while let Some(c) = characters.next() {
@@ -126,37 +131,37 @@ fn words(text: &str, for_jvm: bool) -> Vec<String> {
                     matches!(next, '"' | '\\') || quote.is_none() && (*next == '\'' || next.is_whitespace())
                 };
                 let kept = characters.next_if(keeps).unwrap_or('\\');
-                word.get_or_insert_default().push(kept);
+                argument.get_or_insert_default().push(kept);
             }
             (_, Some(open)) if c == open => quote = None,
-            ('"' | '\'', None) => match (quoted(c, characters.clone()), &mut word) {
-                (None, _) => word.get_or_insert_default().push(c),
-                (Some(inside), Some(word))
+            ('"' | '\'', None) => match (quoted(c, characters.clone()), &mut argument) {
+                (None, _) => argument.get_or_insert_default().push(c),
+                (Some(inside), Some(argument))
                     if !for_jvm
                         && !inside.contains(char::is_whitespace)
-                        && !is_value(word, characters.clone().nth(inside.chars().count() + 1)) =>
+                        && !is_value(argument, characters.clone().nth(inside.chars().count() + 1)) =>
                 {
-                    word.extend([c].into_iter().chain(characters.by_ref().take(inside.chars().count() + 1)));
+                    argument.extend([c].into_iter().chain(characters.by_ref().take(inside.chars().count() + 1)));
                 }
                 (Some(_), _) => {
                     quote = Some(c);
-                    word.get_or_insert_default();
+                    argument.get_or_insert_default();
                 }
             },
-            (_, None) if c.is_whitespace() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(c),
+            (_, None) if c.is_whitespace() => arguments.extend(argument.take()),
+            _ => argument.get_or_insert_default().push(c),
         }
     }
-    words.extend(word);
-    words
+    arguments.extend(argument);
+    arguments
 }
 
-/// Whether what is quoted between these two is all of a property's value.
-fn is_value(before: &str, behind: Option<char>) -> bool {
-    before.split_once('=').is_some_and(|(_, value)| value.is_empty()) && behind.is_none_or(char::is_whitespace)
+/// Returns true if the quoted text between `before` and `after` is the entire value of a property.
+fn is_value(before: &str, after: Option<char>) -> bool {
+    before.split_once('=').is_some_and(|(_, value)| value.is_empty()) && after.is_none_or(char::is_whitespace)
 }
 
-/// What stands before this quote comes again, without a backslash where that would keep it; `None` if it does not.
+/// Returns the text up to the closing `quote`, or `None` if there is none. A backslash escapes only a double quote.
 fn quoted(quote: char, rest: impl Iterator<Item = char>) -> Option<String> {
     let (mut inside, mut kept) = (String::new(), false);
     for c in rest {

@@ -1,9 +1,10 @@
-//! The one table of every key: a row is a field or method of `Config` and all that is known of its key.
-//! The only place where the name of a key is written. What the words of a row mean is in `keys.rs` and `value.rs`.
+//! The table of all keys. Each row defines a field or method of `Config` and the metadata of its key, using the types
+//! of `keys.rs` and `value.rs`. Other code must take key names from this table.
 //!
-//! The fields of `Config` are frozen: they are all public, so another one would break callers that build or destructure it.
-//! A new key is a `Key::prop` row in a `methods { .. }` block after its topic, and is read as `config.its_name()`.
-//! Then generate `conf/zoo_sample.cfg` and `docs/configuration.md` again: `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
+//! The fields of `Config` are frozen: they are all public, so another one would break callers that build or destructure
+//! it. A new key is a `Key::prop` row in a `methods { .. }` block after its topic, and is read as `config.its_name()`.
+//! Then regenerate `conf/zoo_sample.cfg` and `docs/configuration.md`:
+//! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

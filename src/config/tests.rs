@@ -1,5 +1,5 @@
-//! Tests of the room as a whole: what an operator writes, and what comes of it.
-//! The answers of the original are in `java_answers.rs`; the syntax is tested beside `properties.rs`.
+//! Tests of loading complete configurations. `java_tests.rs` compares with Apache ZooKeeper's results, and
+//! `properties.rs` tests the syntax.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -9,12 +9,12 @@ use proptest::prelude::*;
 use super::*;
 
 fn try_load(text: &str, system: &[(&str, &str)], my_id: Option<&str>) -> Result<Config, ConfigError> {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     if let Some(my_id) = my_id {
-        std::fs::write(folder.path().join("myid"), my_id).unwrap();
+        std::fs::write(dir.path().join("myid"), my_id).unwrap();
     }
-    let file = folder.path().join("zoo.cfg");
-    std::fs::write(&file, text.replace("$D", folder.path().to_str().unwrap())).unwrap();
+    let file = dir.path().join("zoo.cfg");
+    std::fs::write(&file, text.replace("$D", dir.path().to_str().unwrap())).unwrap();
     Config::load(&file, &SystemProperties::of(system.iter().copied()))
 }
 
@@ -30,7 +30,7 @@ fn refusal(lines: &str) -> ConfigError {
     try_load(&format!("dataDir=$D\n{lines}"), &[], None).unwrap_err()
 }
 
-/// The remarks about a key, as loudness and text.
+/// The level and text of each note about `key`.
 fn notes<'a>(config: &'a Config, key: &str) -> Vec<(Loudness, &'a str)> {
     let about = config.more.notes.iter().filter(|note| note.key.as_deref() == Some(key));
     about.map(|note| (note.loudness, note.text.as_str())).collect()
@@ -51,9 +51,9 @@ fn a_linearizable_prefix_that_would_cover_nothing_is_refused() {
 }
 
 #[test]
-fn a_refusal_says_what_where_and_what_to_do() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("zoo.cfg");
+fn an_error_names_the_file_line_and_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("zoo.cfg");
     std::fs::write(&file, "# a comment\ndataDir=data\n\ntickTime=2s\n").unwrap();
     let error = Config::load(&file, &SystemProperties::default()).unwrap_err();
     assert_eq!(error.to_string(), format!("{}, line 4: tickTime: \"2s\" is not a whole number", file.display()));
@@ -105,7 +105,7 @@ fn a_contradiction_names_the_line_of_the_key_to_change() {
 }
 
 #[test]
-fn a_wrong_property_ends_with_the_exit_code_of_the_original() {
+fn an_invalid_property_has_the_java_exit_code() {
     for line in [
         "intBufferStartingSizeBytes=16",
         "connection_throttle_drop_increase=abc",
@@ -118,25 +118,25 @@ fn a_wrong_property_ends_with_the_exit_code_of_the_original() {
         assert_eq!(error.exit_code(), 1);
         assert_eq!(error.key, Some(format!("-Dzookeeper.{key}, from the command line")));
     }
-    // The ones that zoo.cfg reads itself.
+    // Java validates this key while it parses zoo.cfg, but is lenient about the system property.
     assert_eq!(refusal("multiAddress.enabled=maybe").exit_code(), 2);
     assert!(!with_system("", &[("zookeeper.multiAddress.enabled", "maybe")]).multi_address_enabled);
     assert!(with_system("", &[("zookeeper.multiAddress.enabled", "TRUE")]).multi_address_enabled);
 }
 
 #[test]
-fn a_number_that_the_original_does_not_insist_on_falls_back_aloud() {
+fn an_invalid_lenient_number_falls_back_with_a_warning() {
     for key in ["snapCount", "preAllocSize", "commitLogCount", "snapshotSizeFactor", "metricsProvider.httpPort"] {
         let config = load(&format!("{key}=abc"));
         warns(&config, key, "\"abc\" is not a");
         warns(&config, key, "the default is used");
         let plain = load("");
-        let same = config.effective().zip(plain.effective()).filter(|(said, unsaid)| said.text != unsaid.text);
-        assert_eq!(same.map(|(said, _)| said.key.name).collect::<Vec<_>>(), ["dataDir", "dataLogDir"]);
+        let same = config.effective().zip(plain.effective()).filter(|(found, default)| found.text != default.text);
+        assert_eq!(same.map(|(found, _)| found.key.name).collect::<Vec<_>>(), ["dataDir", "dataLogDir"]);
     }
     assert!(load("snapCount=abc").shown_properties().contains(&("zookeeper.snapCount".into(), "100000".into())));
     assert!(with_system("snapCount=5", &[("zookeeper.snapCount", "abc")]).has_valid_value("snapCount"));
-    // zoo.cfg is stronger even when it is wrong.
+    // zoo.cfg takes precedence even if its value is invalid.
     let config = with_system("snapCount=abc", &[("zookeeper.snapCount", "5")]);
     assert_eq!(config.snap_count, 100_000);
     let config = load("snapshot.compression.method=zip");
@@ -161,7 +161,7 @@ fn numbers_of_properties_are_decoded_as_java_does() {
 }
 
 #[test]
-fn small_numbers_are_raised_aloud() {
+fn small_numbers_are_raised_with_a_warning() {
     let config = load("snapCount=1\nautopurge.snapRetainCount=1\ncommitLogCount=10\njute.maxbuffer.extrasize=5");
     assert_eq!((config.snap_count, config.autopurge_snap_retain_count), (2, 3));
     assert_eq!((config.commit_log_count, config.jute_extra_size), (500, 1024));
@@ -171,7 +171,7 @@ fn small_numbers_are_raised_aloud() {
 }
 
 #[test]
-fn each_switch_has_its_own_words() {
+fn each_boolean_key_has_its_own_syntax() {
     assert!(load("extendedTypesEnabled=TRUE").extended_types_enabled);
     assert!(!load("digest.enabled=no").digest_enabled);
     assert!(load("skipACL=yes").skip_acl);
@@ -187,7 +187,7 @@ fn each_switch_has_its_own_words() {
     assert_eq!(notes(&load("skipACL=yes\nforceSync=no\ndigest.enabled=False"), "digest.enabled"), []);
 }
 
-/// Charts write every key, also those without a value.
+/// Helm charts write every key, including those without a value.
 #[test]
 fn tls_keys_without_a_value_mean_their_defaults() {
     let keys = ["keyStore.type", "trustStore.type", "clientAuth"].map(|key| format!("ssl.{key}=\nssl.quorum.{key}="));
@@ -198,7 +198,7 @@ fn tls_keys_without_a_value_mean_their_defaults() {
 }
 
 #[test]
-fn zoo_cfg_is_stronger_than_system_properties() {
+fn zoo_cfg_overrides_system_properties() {
     let system = [("zookeeper.snapCount", "7"), ("zookeeper.maxCnxns", "9")];
     let config = with_system("snapCount=5", &system);
     assert_eq!((config.snap_count, config.max_cnxns), (5, 9));
@@ -211,7 +211,7 @@ fn zoo_cfg_is_stronger_than_system_properties() {
             ("snapCount", "5".to_owned(), Origin::Line(2)),
         ]
     );
-    // Of two properties for one key, the one with the prefix.
+    // The property with the `zookeeper.` prefix overrides its alias.
     let system = [("fsync.warningthresholdms", "3"), ("zookeeper.fsync.warningthresholdms", "4")];
     assert_eq!(with_system("", &system).fsync_warning_threshold_ms, 4);
     assert_eq!(with_system("", &system[..1]).fsync_warning_threshold_ms, 3);
@@ -219,7 +219,7 @@ fn zoo_cfg_is_stronger_than_system_properties() {
 }
 
 #[test]
-fn what_only_a_system_property_can_say_has_no_effect_in_zoo_cfg() {
+fn system_only_keys_have_no_effect_in_zoo_cfg() {
     let config = load("jute.maxbuffer=4194304\nreadonlymode.enabled=true\nznode.container.checkIntervalMs=1");
     assert_eq!(
         (config.jute_max_buffer, config.read_only_mode, config.container_check_interval_ms),
@@ -267,28 +267,28 @@ fn mistakes_in_names_are_pointed_out() {
 }
 
 #[test]
-fn keys_of_later_parts_are_accepted_aloud() {
+fn keys_without_effect_are_accepted_with_a_note() {
     let config = load(
         "secureClientPort=2281\nadmin.forceHttps=true\nssl.quorum.handshakeDetectionTimeoutMillis=9\ninitLimit=10\nobserverMaster.sizeLimit=6000\nnio.numWorkerThreads=4\nsasl.client=false",
     );
-    assert_eq!(notes(&config, "secureClientPort"), [], "it has an effect by now");
+    assert_eq!(notes(&config, "secureClientPort"), [], "the key has an effect");
     assert_eq!(
         notes(&config, "ssl.quorum.handshakeDetectionTimeoutMillis"),
         [(Loudness::Warn, "accepted, never has an effect: this behaviour is fixed in Oxkeeper")]
     );
     assert_eq!(notes(&config, "admin.forceHttps"), []);
-    assert_eq!(notes(&load("admin.serverPort=8081"), "admin.serverPort"), [], "it has an effect by now");
+    assert_eq!(notes(&load("admin.serverPort=8081"), "admin.serverPort"), [], "the key has an effect");
     assert!(notes(&config, "observerMaster.sizeLimit")[0].1.contains("Java"));
     assert_eq!(notes(&load("leaderServes=no\noraclePath=/o"), "leaderServes"), []);
-    assert_eq!(notes(&config, "initLimit"), [], "it has an effect by now");
+    assert_eq!(notes(&config, "initLimit"), [], "the key has an effect");
     assert_eq!(notes(&config, "nio.numWorkerThreads")[0].0, Loudness::Info);
     assert!(notes(&config, "sasl.client")[0].1.contains("clients"));
-    assert_eq!(notes(&load("secureClientPort=2281\nsslQuorum=false"), "sslQuorum"), [], "a default needs no remark");
+    assert_eq!(notes(&load("secureClientPort=2281\nsslQuorum=false"), "sslQuorum"), [], "a default needs no note");
     assert_eq!(notes(&load("tickTime=2000\nmaxClientCnxns=0\nforceSync=no"), "tickTime"), []);
 }
 
 #[test]
-fn authentication_schemes_come_from_the_classes_of_the_original() {
+fn java_provider_classes_enable_authentication_schemes() {
     const PREFIX: &str = "org.apache.zookeeper.server.auth";
     let config = load(&format!(
         "authProvider.1={PREFIX}.SASLAuthenticationProvider\nauthProvider.x=foo.Bar\nauthProvider.2={PREFIX}.KeyAuthenticationProvider\nsuperUser=a\nsuperUser.b=c\n\
@@ -318,13 +318,13 @@ fn authentication_schemes_come_from_the_classes_of_the_original() {
 }
 
 #[test]
-fn ports_for_both_kinds_are_plain_without_a_key() {
+fn unified_ports_are_plaintext_without_a_key_store() {
     let (members, clients) = ("portUnification=true", "client.portUnification=true");
     let config = load(&format!("{members}\n{clients}"));
     assert!(!config.port_unification && !config.client_port_unification);
     warns(&config, "portUnification", "ssl.quorum.keyStore.location");
     warns(&config, "client.portUnification", "ssl.keyStore.location");
-    // Where TLS is wanted as well, the missing key is a fault, and the server does not start.
+    // If TLS is configured, unification stays enabled, and a missing key store fails the start.
     for lines in ["ssl.quorum.keyStore.location=key.pem", "sslQuorum=true"] {
         assert!(load(&format!("{members}\n{lines}")).port_unification, "{lines}");
     }
@@ -334,7 +334,7 @@ fn ports_for_both_kinds_are_plain_without_a_key() {
 }
 
 #[test]
-fn nobody_is_super_by_a_slip_of_the_pen() {
+fn a_misspelt_key_creates_no_super_user() {
     let config = load("superUser=a\nsuperUser.b=c\nsuperUsers=bob");
     assert_eq!(Vec::from_iter(config.more.super_users.values()), ["a", "c"]);
     warns(&config, "superUsers", "not known");
@@ -364,7 +364,7 @@ fn four_letter_words_follow_the_whitelist() {
 }
 
 #[test]
-fn addresses_are_numbers_after_loading() {
+fn addresses_are_resolved_during_loading() {
     let address = |text: &str| load(&format!("clientPort=1\nclientPortAddress={text}")).client_port_address;
     assert_eq!(address("127.0.0.1"), "127.0.0.1".parse::<IpAddr>().ok());
     assert_eq!(address("[::1]"), "::1".parse().ok());
@@ -375,31 +375,35 @@ fn addresses_are_numbers_after_loading() {
 }
 
 #[test]
-fn a_name_server_that_does_not_answer_is_no_wrong_configuration() {
+fn a_dns_failure_has_the_restartable_exit_code() {
     for key in ["clientPort", "secureClientPort"] {
         let error = refusal(&format!("{key}=1\n{key}Address=late.invalid"));
-        assert_eq!((error.exit_code(), error.line), (1, Some(3)), "a service is started again: {error}");
+        assert_eq!(
+            (error.exit_code(), error.line),
+            (1, Some(3)),
+            "the service manager must restart the server: {error}"
+        );
     }
     let member = "dataDir=$D\nclientPort=3\nclientPortAddress=127.0.0.1\nserver.1=a:1:2;late.invalid:3";
     assert_eq!(try_load(member, &[], Some("1")).unwrap_err().exit_code(), 1);
 }
 
 #[test]
-fn a_member_whose_disk_is_late_is_started_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let bare = folder.path().display();
+fn an_unmounted_data_directory_has_the_restartable_exit_code() {
+    let dir = tempfile::tempdir().unwrap();
+    let bare = dir.path().display();
     for data in [format!("{bare}"), format!("{bare}/missing")] {
         let error = try_load(&format!("dataDir={data}\n{THREE}"), &[], None).unwrap_err();
         assert_eq!(error.exit_code(), 1, "{error}");
     }
     let error = try_load(&format!("dataDir=$D\n{THREE}"), &[], None).unwrap_err();
-    assert_eq!(error.exit_code(), 2, "the folder is there, and in use: {error}");
+    assert_eq!(error.exit_code(), 2, "the directory exists and is not empty: {error}");
 }
 
 const THREE: &str = "initLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\nserver.300=c:1:2;c:2181\n";
 
 #[test]
-fn an_ensemble_is_understood_in_full() {
+fn an_ensemble_requires_its_limits_and_a_valid_myid() {
     let text = format!("dataDir=$D\nclientPort=2181\n{THREE}");
     let config = try_load(&text, &[], Some("1\n")).unwrap();
     assert!(config.is_quorum());
@@ -418,56 +422,56 @@ fn an_ensemble_is_understood_in_full() {
     assert!(try_load(&extended, &[], Some("2")).is_ok());
 }
 
-/// Debian's package leaves a text where the id would be.
+/// Debian's package installs a myid with placeholder text.
 #[test]
-fn a_server_that_is_alone_needs_no_id() {
+fn a_standalone_server_needs_no_id() {
     let config = try_load("dataDir=$D\n", &[], Some("replace this text with the cluster-unique id\n")).unwrap();
-    let said = config.more.notes.iter().map(|note| (note.loudness, note.text.contains("myid"))).collect::<Vec<_>>();
-    assert_eq!((config.more.my_id, said), (None, vec![(Loudness::Warn, true)]));
+    let found = config.more.notes.iter().map(|note| (note.loudness, note.text.contains("myid"))).collect::<Vec<_>>();
+    assert_eq!((config.more.my_id, found), (None, vec![(Loudness::Warn, true)]));
 }
 
 #[test]
-fn data_in_a_folder_that_java_reads_otherwise_is_not_left_behind() {
+fn data_under_the_latin_1_name_of_a_directory_is_detected() {
     for (key, other) in [("dataDir", ""), ("dataLogDir", "dataDir=/tmp\n")] {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = folder.path();
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
         let read = || {
-            let text = format!("{other}{key}={}", folder.join("données").display());
+            let text = format!("{other}{key}={}", dir.join("données").display());
             Config::parse(text.as_bytes(), Path::new("zoo.cfg"), &SystemProperties::default())
         };
         assert!(read().is_ok(), "there is no data anywhere");
-        std::fs::create_dir_all(folder.join("donnÃ©es/version-2")).unwrap();
+        std::fs::create_dir_all(dir.join("donnÃ©es/version-2")).unwrap();
         let error = read().unwrap_err();
         assert!(error.key.as_deref() == Some(key) && error.why.contains("/donnÃ©es "), "{error}");
-        std::fs::create_dir_all(folder.join("données/version-2")).unwrap();
-        assert!(read().is_ok(), "it has data where it says");
+        std::fs::create_dir_all(dir.join("données/version-2")).unwrap();
+        assert!(read().is_ok(), "the configured directory has data");
     }
 }
 
 #[test]
-fn remarks_about_the_number_of_members() {
-    let said = |servers: usize| {
+fn notes_about_the_number_of_members() {
+    let found = |servers: usize| {
         let lines: String = (1..=servers).map(|id| format!("server.{id}=h{id}:1:2\n")).collect();
         let config = try_load(&format!("dataDir=$D\ninitLimit=1\nsyncLimit=1\n{lines}"), &[], Some("1")).unwrap();
         config.more.notes.iter().filter(|note| note.key.is_none()).map(|note| note.loudness).collect::<Vec<_>>()
     };
-    assert_eq!(said(0), []);
-    assert_eq!(said(1), [Loudness::Error], "one line is ignored, loudly");
-    assert_eq!(said(2), [Loudness::Warn], "no failure tolerated");
-    assert_eq!(said(3), []);
-    assert_eq!(said(4), [Loudness::Warn], "an even number");
+    assert_eq!(found(0), []);
+    assert_eq!(found(1), [Loudness::Error], "a single server line is ignored with an error");
+    assert_eq!(found(2), [Loudness::Warn], "no failure tolerated");
+    assert_eq!(found(3), []);
+    assert_eq!(found(4), [Loudness::Warn], "an even number");
 }
 
 #[test]
 fn the_version_of_a_dynamic_file_is_in_its_name() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
     let file = path("zoo.cfg");
     let load = |name: &str| {
         std::fs::write(path(name), "server.1=h:1:2;2181\nserver.2=g:1:2;2181\n").unwrap();
         let text = format!(
             "dataDir={}\ninitLimit=1\nsyncLimit=1\ndynamicConfigFile={}",
-            folder.path().display(),
+            dir.path().display(),
             path(name).display()
         );
         std::fs::write(&file, text).unwrap();
@@ -492,21 +496,21 @@ fn the_short_form_of_the_command_line() {
     assert_eq!((config.max_client_cnxns, config.max_session_timeout_ms, config.max_cnxns), (5, 40_000, 9));
     assert_eq!(config.data_log_dir, config.data_dir);
     let config = parse("0 data").unwrap();
-    assert_eq!((config.tick_time_ms, config.max_client_cnxns), (3000, 0), "unsaid, there is no limit");
+    assert_eq!((config.tick_time_ms, config.max_client_cnxns), (3000, 0), "there is no limit by default");
     for wrong in ["", "2181 data 2000 5 6", "x data", "2181 data x", "70000 data", "no-such-file"] {
         assert_eq!(parse(wrong).unwrap_err().exit_code(), 2, "{wrong}");
     }
 }
 
 #[test]
-fn system_properties_are_stronger_than_the_embedded_configuration() {
+fn system_properties_override_the_embedded_configuration() {
     let config = Config::embedded(&SystemProperties::of([("zookeeper.4lw.commands.whitelist", "*")])).unwrap();
     assert!(config.four_letter_word_allowed("wchp"));
     assert_eq!(config.client_port, Some(2181));
 }
 
 #[test]
-fn words_of_the_command_line_and_the_environment() {
+fn properties_are_collected_from_arguments_and_the_environment() {
     let arguments = ["server", "-Da=1", "-Xmx1g", "zoo.cfg", "-D", "-Dempty", "--help", "-Dk=v=w"].map(str::to_owned);
     let server = r#"-Da=0 -Db=2 -XX:+UseG1GC  -Dquoted="x y"  '-Dsingle=a "b"' -javaagent:x.jar"#;
     let jvm = r"-Db=3 -Drule=s/\./-/ -Dblank=a\ b -Djute.maxbuffer=10";
@@ -532,50 +536,50 @@ fn words_of_the_command_line_and_the_environment() {
     assert_eq!(all, expected);
     assert_eq!(system.get("b").map(|property| property.origin), Some("JVMFLAGS"));
     assert_eq!(system.notes.len(), 3);
-    let loud: Vec<_> = system.notes.iter().filter(|note| note.loudness != Loudness::Debug).collect();
+    let warnings: Vec<_> = system.notes.iter().filter(|note| note.loudness != Loudness::Debug).collect();
     assert!(
-        matches!(loud[..], [agent] if agent.text.contains("metricsProvider.className")),
-        "who watched by JMX is told"
+        matches!(warnings[..], [agent] if agent.text.contains("metricsProvider.className")),
+        "the warning names the replacement for JMX"
     );
 }
 
 #[test]
 fn a_quote_that_never_closes_swallows_no_flags() {
-    let said = |text: &str| {
+    let found = |text: &str| {
         let variable = |name: &str| (name == "JVMFLAGS").then(|| text.to_owned());
         let (system, _) = SystemProperties::collect([], "SERVER_JVMFLAGS", variable);
         system.iter().map(|(key, property)| format!("{key}={}", property.value)).collect::<Vec<_>>()
     };
-    assert_eq!(said("-Da=it's -Db=1"), ["a=it's", "b=1"]);
-    assert_eq!(said(r#"-Da=5" -Db='x y' -Dc=\""#), [r#"a=5""#, "b=x y", r#"c=""#]);
+    assert_eq!(found("-Da=it's -Db=1"), ["a=it's", "b=1"]);
+    assert_eq!(found(r#"-Da=5" -Db='x y' -Dc=\""#), [r#"a=5""#, "b=x y", r#"c=""#]);
 }
 
 #[test]
 fn quotes_in_a_value_stay_where_only_a_shell_reads_them() {
-    let said = |name: &str, text: &str| {
-        let variable = |asked: &str| (asked == name).then(|| text.to_owned());
+    let found = |name: &str, text: &str| {
+        let variable = |requested: &str| (requested == name).then(|| text.to_owned());
         let (system, _) = SystemProperties::collect([], "SERVER_JVMFLAGS", variable);
         system.iter().map(|(key, property)| format!("{key}={}", property.value)).collect::<Vec<_>>()
     };
     let text = r#"-Da=x'y'z -Db='"' -Dc="d e" "-Df=g" -Dh="i" -Dj=k="l""#;
     for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
-        assert_eq!(said(name, text), ["a=x'y'z", r#"b=""#, "c=d e", "f=g", "h=i", r#"j=k="l""#], "{name}");
+        assert_eq!(found(name, text), ["a=x'y'z", r#"b=""#, "c=d e", "f=g", "h=i", r#"j=k="l""#], "{name}");
     }
     for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"] {
-        assert_eq!(said(name, text), ["a=xyz", r#"b=""#, "c=d e", "f=g", "h=i", "j=k=l"], "{name}");
+        assert_eq!(found(name, text), ["a=xyz", r#"b=""#, "c=d e", "f=g", "h=i", "j=k=l"], "{name}");
     }
 }
 
 #[test]
-fn variables_that_a_jvm_reads_itself_count_as_they_do_there() {
+fn variables_have_the_same_precedence_as_in_a_jvm() {
     let order =
         ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS", "the command line", "_JAVA_OPTIONS"];
     for (at, strongest) in order.into_iter().enumerate() {
         let variable = |name: &str| order[..=at].contains(&name).then(|| format!("-Xmx1g -Dsaid.by={name}"));
         let argument = (at >= 4).then(|| "-Dsaid.by=the command line".to_owned());
         let (system, _) = SystemProperties::collect(argument, "SERVER_JVMFLAGS", variable);
-        let said = system.get("said.by").map(|property| (property.value.as_str(), property.origin));
-        assert_eq!(said, Some((strongest, strongest)));
+        let found = system.get("said.by").map(|property| (property.value.as_str(), property.origin));
+        assert_eq!(found, Some((strongest, strongest)));
     }
 }
 
@@ -598,8 +602,8 @@ fn names_in_the_table_are_unique_and_described() {
 }
 
 #[test]
-fn every_key_of_the_original_has_a_row() {
-    // The names that the original's documentation and classes know, one a line.
+fn every_java_key_has_a_row() {
+    // The key names from Apache ZooKeeper's documentation and classes, one per line.
     let known = include_str!("testdata/key-names.txt").lines().filter(|line| !line.starts_with('#'));
     let missing: Vec<_> = known.filter(|name| Entry::find(name).is_none()).collect();
     assert_eq!(missing, [""; 0]);
@@ -610,8 +614,8 @@ proptest! {
 
     #[test]
     fn any_bytes_are_a_configuration_or_a_refusal(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("zoo.cfg");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("zoo.cfg");
         std::fs::write(&file, &bytes).unwrap();
         let _ = Config::load(&file, &SystemProperties::default());
     }
@@ -639,7 +643,7 @@ proptest! {
     }
 
     #[test]
-    fn any_flags_are_taken_apart(text in "[-D=a \"'\\\\]{0,40}") {
+    fn arbitrary_flags_do_not_panic(text in "[-D=a \"'\\\\]{0,40}") {
         let _ = SystemProperties::collect([], "SERVER_JVMFLAGS", |_| Some(text.clone()));
     }
 }

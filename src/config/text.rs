@@ -59,7 +59,7 @@ pub(crate) fn decode(bytes: &[u8]) -> String {
     encoding.decode(&bytes[mark..])
 }
 
-/// The same, with `\n` for every line end.
+/// Like [`decode`], but converts every line end to `\n`.
 pub(crate) fn normalize(bytes: &[u8]) -> String {
     decode(bytes).replace("\r\n", "\n").replace('\r', "\n")
 }
@@ -108,7 +108,7 @@ pub(crate) fn lines(mut input: impl BufRead) -> impl Iterator<Item = io::Result<
     std::iter::from_fn(move || next().transpose())
 }
 
-/// A stream in UTF-8 without a byte order mark, for a file of any size. Latin-1 is not recognized.
+/// Converts a stream of any size to UTF-8 without a byte order mark. Latin-1 is not recognized.
 pub(crate) struct Utf8<R> {
     input: R,
     encoding: Encoding,

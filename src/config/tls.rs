@@ -14,12 +14,12 @@ impl Config {
             || self.reconfig_enabled && self.is_quorum() && self.ssl_key_store_location.is_some()
     }
 
-    /// This server's line, if it has one.
+    /// Returns this server's `server.N` line, if there is one.
     pub(crate) fn own_line(&self) -> Option<&Member> {
         self.more.ensemble.members.get(&self.more.my_id?)
     }
 
-    /// Makes this the secure client address.
+    /// Sets or clears the secure client address and port. Resolves a host name.
     pub(crate) fn set_secure_client_address(&mut self, address: Option<&ClientAddress>) -> Result<(), String> {
         let named = address.filter(|address| !address.host.is_any());
         self.secure_client_port_address = named.map(ClientAddress::resolve).transpose()?.map(|address| address.ip());
@@ -27,8 +27,9 @@ impl Config {
         Ok(())
     }
 
-    /// The address may be set in zoo.cfg and in the server line, and the two must agree (`QuorumPeerConfig.setupSecureClientPort`).
-    pub(super) fn settle_secure_client_address(&mut self) -> Result<(), ConfigError> {
+    /// The address may be set in zoo.cfg and in the server line, and the two must agree
+    /// (`QuorumPeerConfig.setupSecureClientPort`).
+    pub(super) fn reconcile_secure_client_address(&mut self) -> Result<(), ConfigError> {
         let Some((id, line)) = self.own_line().and_then(|own| Some((own.id, own.secure_client()?.clone()))) else {
             return Ok(());
         };

@@ -1,78 +1,78 @@
-//! How text becomes a value: Java's ways of reading numbers, switches and lists, one variant each.
-//! Knows nothing of any key: which reading a key uses is said in the table (`table.rs`), next room `keys.rs`.
-//! A `Field` is a Rust type that a value may land in.
+//! Parsers for configuration values, with one `Reading` variant for each of Java's ways to parse a number, boolean or
+//! list. `table.rs` selects the variant for each key, and `Field` converts the result to a Rust type.
 
 use super::error::ExitCode;
 use std::fmt;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
-/// How the original reads the text of a key, and what it does with a text it cannot read.
+/// How a value is parsed, and how an invalid one is handled. Each key follows Apache ZooKeeper's behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reading {
-    /// A decimal whole number (`Integer.parseInt`, `Long.parseLong`); anything else refuses to start.
+    /// A decimal integer (`Integer.parseInt`, `Long.parseLong`). Anything else is an error.
     Int,
-    /// A whole number, also hexadecimal or octal (`Integer.getInteger`, `Long.getLong`); anything else is the default.
+    /// A decimal, hexadecimal or octal integer (`Integer.getInteger`, `Long.getLong`). Anything else selects the
+    /// default.
     IntOrDefault,
-    /// A decimal whole number that is caught when wrong; anything else is the default.
+    /// A decimal integer. Anything else selects the default.
     DecimalOrDefault,
-    /// A number with a fraction; anything else refuses to start.
+    /// A floating-point number. Anything else is an error.
     Real,
-    /// A number with a fraction; anything else is the default.
+    /// A floating-point number. Anything else selects the default.
     RealOrDefault,
-    /// `true` or `false` in any case; anything else refuses to start.
+    /// `true` or `false`, ignoring case. Anything else is an error.
     Bool,
-    /// `true` in any case; anything else is false (`Boolean.parseBoolean`).
+    /// `true`, ignoring case. Anything else is false (`Boolean.parseBoolean`).
     Truth,
     /// Exactly `true`; anything else is false.
     ExactTrue,
-    /// Anything but exactly `false`.
+    /// True unless the value is exactly `false`.
     UnlessFalse,
     /// Exactly `yes`; anything else is false.
     OnlyYes,
-    /// Anything but exactly `no`.
+    /// True unless the value is exactly `no`.
     UnlessNo,
     /// Any text.
     Text,
-    /// A text that must not be shown.
+    /// Any text, which is redacted in logs and listings.
     Secret,
-    /// A file or folder.
+    /// The path of a file or directory.
     Path,
-    /// A host name or address, looked up when it is used.
+    /// A host name or address that is resolved when it is used.
     Host,
-    /// A host name or address, looked up while reading: an unknown host refuses to start.
+    /// A host name or address that is resolved during loading. An unknown host is an error.
     Address,
     /// A Java class name.
     Class,
-    /// Words between commas.
+    /// A comma-separated list.
     List,
-    /// One of these words, in any case; anything else refuses to start.
+    /// One of these values, ignoring case. Anything else is an error.
     Choice(&'static [&'static str]),
-    /// One of these words, in any case, or nothing, which is the default; anything else refuses to start.
+    /// Like [`Choice`](Self::Choice), but an empty value selects the default.
     ChoiceOrEmpty(&'static [&'static str]),
-    /// One of these words, in any case; anything else is the default.
+    /// One of these values, ignoring case. Anything else selects the default.
     ChoiceOrDefault(&'static [&'static str]),
 }
 
-/// A value between its text and its field.
+/// A parsed value, before it is converted to the type of its field.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// A number with a fraction.
+    /// A floating-point number.
     Real(f64),
-    /// A switch.
+    /// A boolean.
     Bool(bool),
-    /// A text.
+    /// A string, path, class name or choice.
     Text(String),
-    /// Words.
+    /// The items of a comma-separated list.
     List(Vec<String>),
-    /// A looked-up address.
+    /// A resolved address.
     Address(IpAddr),
 }
 
 impl Reading {
-    /// Reads `text`; `Err` says in words what was expected.
+    /// Parses `text`. The error message describes the expected form.
     pub fn read(self, text: &str) -> Result<Value, String> {
         match self {
             Self::Int | Self::DecimalOrDefault => whole_number(text).map(Value::Int),
@@ -93,7 +93,7 @@ impl Reading {
         }
     }
 
-    /// The text that [`Self::read`] reads as `value`.
+    /// Formats `value` so that [`Self::read`] parses it to the same value.
     pub(super) fn write(self, value: &Value) -> String {
         match value {
             Value::Bool(on) if matches!(self, Self::OnlyYes | Self::UnlessNo) => if *on { "yes" } else { "no" }.into(),
@@ -106,13 +106,14 @@ impl Reading {
         }
     }
 
-    /// Whether a text that cannot be read means the default (with a warning) instead of a refusal.
+    /// Returns true if an invalid value selects the default with a warning, instead of causing an error.
     pub fn falls_back(self) -> bool {
         matches!(self, Self::IntOrDefault | Self::DecimalOrDefault | Self::RealOrDefault | Self::ChoiceOrDefault(_))
     }
 
-    /// The text that a switch would be written as, when `text` is not one of its two usual words.
-    /// `None`: the text is unambiguous, or this is no switch.
+    /// Returns how an unexpected value of a boolean key is interpreted. For example, `false` means `yes` for
+    /// [`UnlessNo`](Self::UnlessNo). Returns `None` for the two expected values, and for keys that are not lenient
+    /// booleans.
     pub fn odd_switch(self, text: &str) -> Option<&'static str> {
         let (usual, meaning): (&[&str], _) = match self {
             Self::Truth | Self::ExactTrue => (&["true", "false"], "false"),
@@ -126,7 +127,7 @@ impl Reading {
         (!known).then_some(meaning)
     }
 
-    /// The words an operator may choose from, for the sample file.
+    /// Describes the accepted values, for the sample file and the manual.
     pub fn describe(self) -> String {
         match self {
             Self::Int | Self::IntOrDefault | Self::DecimalOrDefault => "a number".into(),
@@ -227,8 +228,8 @@ pub fn resolve(host: &str) -> Result<IpAddr, String> {
     first.copied().ok_or_else(|| format!("host {} has no address", shown(host)))
 }
 
-/// An address in a form that `InetAddress.getByName` takes without a lookup. An IPv6 address loses its zone. An IPv4 address
-/// has one to four parts, which are decimal even with leading zeros; the last one fills the remaining bytes.
+/// An address in a form that `InetAddress.getByName` takes without a lookup. An IPv6 address loses its zone. An IPv4
+/// address has one to four parts, which are decimal even with leading zeros; the last one fills the remaining bytes.
 pub(crate) fn address_literal(text: &str) -> Option<IpAddr> {
     if text.contains(':') {
         return text.split('%').next()?.parse().ok();
@@ -243,13 +244,13 @@ pub(crate) fn address_literal(text: &str) -> Option<IpAddr> {
     Some(bytes.into())
 }
 
-/// The exit code when [`resolve`] fails: a name server that does not answer yet is no wrong configuration, and who starts
-/// services tries again.
+/// The exit code for a failure of [`resolve`]. DNS may be temporarily unavailable, so a host name gets the code after
+/// which the service manager restarts the server. A malformed IPv6 address is a configuration error.
 pub fn exit_unresolved(host: &str) -> ExitCode {
     if host.contains(':') { ExitCode::Config } else { ExitCode::Unexpected }
 }
 
-/// Text from outside as it may stand in a message: quoted, without control characters, not endless.
+/// Quotes, escapes and truncates untrusted text for use in a message.
 pub fn shown(text: &str) -> String {
     const SHOWN_CHARS_MAX: usize = 120;
     let mut cut: String = text.chars().take(SHOWN_CHARS_MAX).collect();
@@ -259,11 +260,11 @@ pub fn shown(text: &str) -> String {
     format!("{cut:?}")
 }
 
-/// A Rust type that the value of a key lands in.
+/// A type that can hold the value of a key.
 pub trait Field: Sized {
-    /// Takes the value; `Err` says why it does not fit.
+    /// Converts a parsed value. Fails if it is out of range or of another type.
     fn from_value(value: Value) -> Result<Self, String>;
-    /// The text that reads back as this value.
+    /// Formats the value as in zoo.cfg. A secret is redacted.
     fn text(&self) -> String;
 }
 
@@ -368,17 +369,17 @@ impl<T: Field> Field for Option<T> {
     }
 }
 
-/// A text that never shows itself in logs or listings.
+/// A string, such as a password, that is redacted in `Debug` output and in configuration listings.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Hides a text.
+    /// Wraps a secret string.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself, for the one who checks it.
+    /// Returns the secret in plain text. Do not log the result.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -399,15 +400,15 @@ impl Field for Secret {
     }
 }
 
-/// Declares an enumeration whose variants are the words of a [`Reading::Choice`].
-macro_rules! words_enum {
+/// Declares an enum with one variant for each value of a [`Reading::Choice`].
+macro_rules! choice_enum {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal),* $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum $name { $($(#[$variant_doc])* $variant),* }
 
         impl $name {
-            /// The words, in the order of the variants.
+            /// The values as written in zoo.cfg, in the order of the variants.
             pub const WORDS: &'static [&'static str] = &[$($word),*];
         }
 
@@ -428,17 +429,17 @@ macro_rules! words_enum {
     };
 }
 
-words_enum! {
+choice_enum! {
     /// How a line of the audit log is written.
     AuditFormat {
-        /// The original's pairs of key and value.
+        /// Tab-separated `key=value` pairs, as in Apache ZooKeeper.
         Text = "text",
         /// A JSON object.
         Json = "json",
     }
 }
 
-words_enum! {
+choice_enum! {
     /// How snapshots are compressed on disk.
     SnapshotCompression {
         /// Plain files, `snapshot.<zxid>`.
@@ -450,7 +451,7 @@ words_enum! {
     }
 }
 
-words_enum! {
+choice_enum! {
     /// Whether this member of an ensemble votes.
     PeerType {
         /// A voter.
@@ -460,20 +461,20 @@ words_enum! {
     }
 }
 
-words_enum! {
-    /// What a TLS listener asks of the other side.
+choice_enum! {
+    /// Whether a TLS listener requires a client certificate.
     ClientAuth {
-        /// No certificate is asked for.
+        /// The listener does not request a certificate.
         None = "none",
-        /// A certificate is asked for, and may be missing.
+        /// The listener requests a certificate, but accepts a client without one.
         Want = "want",
-        /// No certificate, no connection.
+        /// The listener rejects a client without a certificate.
         Need = "need",
     }
 }
 
-words_enum! {
-    /// The kind of file that keys or trusted certificates are in.
+choice_enum! {
+    /// The file format of a key store or trust store.
     StoreType {
         /// Java key store.
         Jks = "JKS",

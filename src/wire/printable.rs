@@ -1,7 +1,7 @@
 //! Makes client-controlled text safe for terminals, logs and line-based formats. Depends on no other module.
 //!
-//! Paths, user names and certificate subjects can contain characters that move the cursor, start a forged line or reorder
-//! the text around them. Every output that a person reads escapes the same set of characters, defined here.
+//! Paths, user names and certificate subjects can contain characters that move the cursor, start a forged line or
+//! reorder the text around them. Every output that a person reads escapes the same set of characters, defined here.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -12,7 +12,8 @@ pub(crate) fn is_unsafe(c: char) -> bool {
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Writes unsafe characters as `\u{1b}`. Backslashes stay as they are, so ordinary paths look as they do on the Java server.
+/// Writes unsafe characters as `\u{1b}`. Backslashes stay as they are, so ordinary paths look as they do on the Java
+/// server.
 pub(crate) fn escape(text: &str) -> Cow<'_, str> {
     escape_except(text, &[])
 }
@@ -22,7 +23,7 @@ pub(crate) fn escape_except<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     replace(text, kept, |c, out| out.extend(c.escape_unicode()))
 }
 
-/// Escapes what a JSON serializer leaves raw inside strings. The document still parses to the same value.
+/// Escapes the unsafe characters that a JSON serializer leaves in strings. The document still parses to the same value.
 pub(crate) fn escape_json(document: &str) -> Cow<'_, str> {
     replace(document, &['\n'], push_json_escape)
 }

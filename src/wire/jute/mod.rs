@@ -21,10 +21,10 @@ pub type Buffer<'a> = Option<&'a [u8]>;
 /// A vector; `None` is jute's null list.
 pub type List<T> = Option<Vec<T>>;
 
-/// Why bytes are not the record that was expected.
+/// An error from decoding a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The record wants more bytes than there are.
+    /// The input ends before the record does.
     #[error("truncated: {wanted} more bytes expected, {left} left")]
     Truncated {
         /// Bytes the next field needs.
@@ -43,7 +43,7 @@ pub enum DecodeError {
     Value(i64),
 }
 
-/// A cursor over encoded bytes. Never reads past the end, never allocates more than the bytes it was given justify.
+/// A cursor over encoded bytes. It checks all bounds, and its allocations are proportional to the size of the input.
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -51,27 +51,28 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Reads `bytes`, refusing strings and buffers longer than `field_max` (`jute.maxbuffer` + `jute.maxbuffer.extrasize`).
+    /// Creates a reader that rejects strings and buffers longer than `field_max` bytes. A server passes the sum of
+    /// `jute.maxbuffer` and `jute.maxbuffer.extrasize`.
     pub fn new(bytes: &'a [u8], field_max: usize) -> Self {
         Reader { rest: bytes, field_max }
     }
 
-    /// Reads `bytes` with no limit but their own length.
+    /// Creates a reader without a limit on the length of a field.
     pub fn unlimited(bytes: &'a [u8]) -> Self {
         Reader { rest: bytes, field_max: usize::MAX }
     }
 
-    /// What has not been read yet.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// True when every byte was read.
+    /// Returns true if all bytes have been read.
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         match self.rest.split_at_checked(count) {
             Some((head, tail)) => {
@@ -92,27 +93,27 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
         Ok(self.array::<1>()?[0])
     }
 
-    /// A bool: any byte but 0 is true.
+    /// Reads a `boolean`. Any nonzero byte is true.
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.byte()? != 0)
     }
 
-    /// An `int`.
+    /// Reads a 32-bit `int`.
     pub fn int(&mut self) -> Result<i32, DecodeError> {
         Ok(i32::from_be_bytes(self.array()?))
     }
 
-    /// A `long`.
+    /// Reads a 64-bit `long`.
     pub fn long(&mut self) -> Result<i64, DecodeError> {
         Ok(i64::from_be_bytes(self.array()?))
     }
 
-    /// A buffer, borrowed.
+    /// Reads a buffer without copying it.
     pub fn buffer(&mut self) -> Result<Buffer<'a>, DecodeError> {
         let length = self.int()?;
         match usize::try_from(length) {
@@ -122,12 +123,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A string; malformed UTF-8 is read as the Java decoder reads it (see [`lossy`]).
+    /// Reads a string. Malformed UTF-8 is replaced as in Java; see [`lossy`].
     pub fn text(&mut self) -> Result<Text<'a>, DecodeError> {
         Ok(self.buffer()?.map(lossy))
     }
 
-    /// A vector. The count is not trusted: memory grows only with items that were really there.
+    /// Reads a vector. The encoded count is untrusted, so memory grows only as items are decoded.
     pub fn list<T: Decode<'a>>(&mut self) -> Result<List<T>, DecodeError> {
         let count = self.int()?;
         if count == -1 {

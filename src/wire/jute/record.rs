@@ -1,14 +1,14 @@
-//! The codec traits and the macro that writes them: one declaration gives the struct, both directions and the field
-//! list that the schema test compares.
+//! The codec traits and the macro that implements them. One declaration generates the struct, its encoder and decoder,
+//! and the field list that the schema test compares with Java's.
 
 use super::{Buffer, DecodeError, List, Reader, Text, put_bytes, put_length, put_text};
 
-/// Something that can be written as jute.
+/// A value that can be encoded as jute.
 pub trait Encode {
     /// Appends the encoding to `out`.
     fn encode(&self, out: &mut Vec<u8>);
 
-    /// The encoding as a fresh vector; for tests and cold paths.
+    /// Encodes into a new vector. Use [`Encode::encode`] to avoid the allocation.
     fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.encode(&mut out);
@@ -16,7 +16,7 @@ pub trait Encode {
     }
 }
 
-/// Something that can be read from jute, borrowing from the bytes where it can.
+/// A value that can be decoded from jute. It may borrow from the input.
 pub trait Decode<'a>: Sized {
     /// Reads one value.
     fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError>;

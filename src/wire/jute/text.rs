@@ -1,9 +1,9 @@
-//! Bytes to text, as Java's UTF-8 decoder does it: every malformed sequence becomes U+FFFD, and a three-byte encoded
-//! surrogate (which Java's own jute writer makes of characters above U+FFFF) becomes *one* U+FFFD.
+//! Lossy UTF-8 decoding that matches Java's. Every malformed sequence becomes U+FFFD. Java's jute writer encodes
+//! characters above U+FFFF as two three-byte surrogates, and each of these becomes *one* U+FFFD.
 
 use std::borrow::Cow;
 
-/// Decodes leniently; borrows when the bytes are well-formed.
+/// Decodes UTF-8 and replaces malformed sequences with U+FFFD, as Java does. Valid input is not copied.
 pub fn lossy(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
@@ -45,7 +45,7 @@ mod tests {
         assert_eq!(lossy(b"a\xed\xa0\xbd\xed\xb8\x80b"), "a\u{fffd}\u{fffd}b");
     }
 
-    /// Asked of Java.
+    /// The expected strings were recorded from Java's decoder.
     #[test]
     fn a_torn_surrogate_is_one_replacement() {
         for (bytes, text) in [

@@ -1,5 +1,4 @@
-//! Access control lists: permission bits, identities of a connection, and the one check that decides.
-//! What an identity is and how it is proven belongs to the auth room.
+//! Access control lists (ACLs): permission bits, identities and entries. Authentication is in `security::auth`.
 
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_text};
 use compact_str::CompactString;
@@ -17,38 +16,38 @@ pub const ADMIN: i32 = 16;
 /// All permissions.
 pub const ALL: i32 = 31;
 
-/// An identity: of a connection, or the one an ACL entry names.
+/// An identity that a connection has authenticated as, or that an ACL entry refers to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Id {
-    /// Which provider understands the id: `world`, `digest`, `ip`, ...
+    /// The authentication scheme, such as `world`, `digest` or `ip`.
     pub scheme: CompactString,
     /// The id in that scheme.
     pub id: CompactString,
 }
 
 impl Id {
-    /// Names an identity.
+    /// Creates an identity. Neither argument is validated.
     pub fn new(scheme: impl Into<CompactString>, id: impl Into<CompactString>) -> Self {
         Id { scheme: scheme.into(), id: id.into() }
     }
 }
 
-/// One entry of a stored list. The bits are kept as sent; nothing validates them.
+/// An entry of a znode's ACL, which grants permissions to one identity.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Acl {
-    /// Permission bits.
+    /// A bitwise OR of [`READ`], [`WRITE`], [`CREATE`], [`DELETE`] and [`ADMIN`]. Other bits are stored unchecked.
     pub perms: i32,
-    /// Who gets them.
+    /// The identity that is granted the permissions.
     pub id: Id,
 }
 
 impl Acl {
-    /// An entry.
+    /// Creates an entry that grants `perms` to `scheme:id`.
     pub fn new(perms: i32, scheme: &str, id: &str) -> Self {
         Acl { perms, id: Id::new(scheme, id) }
     }
 
-    /// The list that lets everybody do everything.
+    /// Returns the ACL that grants all permissions to all clients (`ZooDefs.Ids.OPEN_ACL_UNSAFE`).
     pub fn open_unsafe() -> Vec<Acl> {
         vec![Acl::new(ALL, "world", "anyone")]
     }
@@ -62,7 +61,7 @@ impl Encode for Acl {
     }
 }
 
-/// Stored lists never hold nulls; a null in a foreign file reads as the empty string.
+/// Stored ACLs contain no null strings. If another program has written one, it decodes as the empty string.
 impl<'a> Decode<'a> for Acl {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let perms = reader.int()?;
@@ -73,13 +72,13 @@ impl<'a> Decode<'a> for Acl {
 }
 
 crate::jute! {
-    /// An ACL entry as a client sends it, not yet judged.
+    /// An ACL entry as a client sends it, before validation.
     pub struct AclEntry<'a> {
         /// Permission bits.
         perms: i32,
-        /// Scheme, possibly null.
+        /// The authentication scheme, which may be null.
         scheme: crate::wire::jute::Text<'a>,
-        /// Id, possibly null.
+        /// The id in that scheme, which may be null.
         id: crate::wire::jute::Text<'a>,
     }
 }

@@ -1,8 +1,8 @@
-//! Error codes as they stand in reply headers (`org.apache.zookeeper.KeeperException.Code`).
+//! The error codes of reply headers (`org.apache.zookeeper.KeeperException.Code`).
 
 use std::fmt;
 
-/// An error code. A newtype over the number, so that values unknown here survive a round trip.
+/// A ZooKeeper error code. It wraps the number, so that unknown codes survive decoding and encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct ErrorCode(pub i32);
 
@@ -12,7 +12,7 @@ macro_rules! codes {
         impl ErrorCode {
             $(pub const $name: ErrorCode = ErrorCode($code);)*
 
-            /// ZooKeeper's name of the code.
+            /// Returns ZooKeeper's name for the code, such as `NoNode`, or `None` if the code is unknown.
             pub fn name(self) -> Option<&'static str> {
                 match self.0 { $($code => Some($java),)* _ => None }
             }

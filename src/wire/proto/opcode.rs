@@ -3,14 +3,14 @@
 
 use std::fmt;
 
-/// What kind of work an operation is.
+/// How a server processes an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Class {
     /// Answered from the tree by the server the client is connected to.
     Read,
     /// Becomes a transaction.
     Write,
-    /// Concerns the connection alone, answered at once: ping, auth, sasl.
+    /// Affects only the connection and is answered immediately: ping, auth and sasl.
     Connection,
     /// Creates or closes a session.
     Session,
@@ -18,7 +18,8 @@ pub enum Class {
 
 use Class::{Connection, Read, Session, Write};
 
-/// An operation. A newtype over the number: unknown ones are answered with Unimplemented, not lost.
+/// The type of a request or transaction. It wraps the number, so that an unknown type can be answered with
+/// `Unimplemented`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OpCode(pub i32);
 
@@ -28,10 +29,10 @@ macro_rules! opcodes {
         impl OpCode {
             $(pub const $konst: OpCode = OpCode($code);)*
 
-            /// Every operation of the table.
+            /// All known opcodes.
             pub const ALL: &'static [OpCode] = &[$(OpCode($code)),*];
 
-            /// ZooKeeper's name.
+            /// Returns ZooKeeper's name for the operation, such as `getData`, or `None` if the opcode is unknown.
             pub fn name(self) -> Option<&'static str> {
                 match self.0 { $($code => Some($name),)* _ => None }
             }
@@ -41,7 +42,7 @@ macro_rules! opcodes {
                 match self.0 { $($code => $short,)* _ => "UNKN" }
             }
 
-            /// What a *client* asks for with it; `None` for numbers a client must not send.
+            /// Returns the class of a client request with this opcode, or `None` if clients must not send it.
             pub fn class(self) -> Option<Class> {
                 match self.0 { $($($code => Some($class),)?)* _ => None }
             }
@@ -80,8 +81,8 @@ opcodes! {
     SET_WATCHES2 = 105, "setWatches2", "STW2", Read;
     ADD_WATCH = 106, "addWatch", "ADDW", Read;
     WHO_AM_I = 107, "whoAmI", "HOMI", Read;
-    // Not of the original, whose servers close the session of who asks it: what the owner field of a node holds, also of
-    // containers and TTL nodes, which other replies hide.
+    // An Oxkeeper extension: returns the raw ephemeralOwner, which `Stat` hides for containers and TTL nodes. A Java
+    // server closes the session of a client that sends it.
     GET_OWNER = 20_001, "getOwner", "GOWN", Read;
     CREATE_SESSION = -10, "createSession", "SESS", ;
     CLOSE_SESSION = -11, "closeSession", "CLOS", Session;

@@ -1,14 +1,15 @@
-//! The field `ephemeralOwner` of a node: a session, or the mark of a container or of a TTL node
+//! The encoding of a znode's `ephemeralOwner`: a session id, or a marker for a container or TTL node
 //! (`org.apache.zookeeper.server.EphemeralType`).
 
 /// Marks a container.
 pub const CONTAINER_OWNER: i64 = i64::MIN;
-/// Marks a TTL node; the low 40 bits are the lifetime in ms, those between are reserved.
+/// Marks a TTL node. The low 40 bits hold the TTL in milliseconds, and bits 40 to 55 are reserved.
 pub const TTL_OWNER: i64 = 0xff00_0000_0000_0000_u64 as i64;
-/// The longest lifetime of a TTL node, in ms: some 34 years.
+/// The maximum TTL in milliseconds, about 34 years.
 pub const TTL_MAX_MS: i64 = (1 << 40) - 1;
 
-/// Whether this marks a TTL node; where those are switched off, it may also be a session of server 255.
+/// Returns true if `owner` has the TTL marker. If TTL nodes are disabled, such a value can be a session id of server
+/// 255.
 pub fn is_ttl(owner: i64) -> bool {
     owner & TTL_OWNER == TTL_OWNER
 }

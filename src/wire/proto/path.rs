@@ -1,8 +1,8 @@
-//! Paths of znodes: syntax (`org.apache.zookeeper.common.PathUtils`) and the few nodes with a meaning of their own.
+//! Znode paths: their syntax (`org.apache.zookeeper.common.PathUtils`) and the reserved znodes.
 
 /// The system subtree.
 pub const ZOOKEEPER: &str = "/zookeeper";
-/// Limits and statistics of quotas live below.
+/// The root of the subtree that holds quota limits and statistics.
 pub const QUOTA: &str = "/zookeeper/quota";
 /// The ensemble's configuration.
 pub const CONFIG: &str = "/zookeeper/config";
@@ -18,17 +18,17 @@ pub fn is_valid(path: &str) -> bool {
     if rest.is_empty() {
         return true;
     }
-    let fine = |c: char| {
+    let is_allowed = |c: char| {
         !matches!(c, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
             && (c as u32) < 0x1_0000
     };
     let plain = rest.bytes().all(|b| (0x20..0x7f).contains(&b));
-    (plain || rest.chars().all(fine))
+    (plain || rest.chars().all(is_allowed))
         && rest.as_bytes().split(|byte| *byte == b'/').all(|name| !matches!(name, b"" | b"." | b".."))
 }
 
-/// The parent of an absolute path and the last component. The parent of a top-level path is the empty string, which
-/// is how the tree names its root. `None` without any `/`.
+/// Splits an absolute path into its parent and its last component. The parent of a top-level path is the empty string,
+/// which is the tree's name for its root. Returns `None` if the path contains no `/`.
 pub fn split(path: &str) -> Option<(&str, &str)> {
     // Names are short, and a plain loop is several times faster for them than `rsplit_once`.
     let at = path.bytes().rposition(|byte| byte == b'/')?;

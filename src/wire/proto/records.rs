@@ -4,11 +4,11 @@ use super::acl::{Acl, AclEntry};
 use crate::wire::jute::{Buffer, Decode, DecodeError, Encode, List, Reader, Text};
 
 crate::jute! {
-    /// What a client sees of a znode's bookkeeping.
+    /// The metadata of a znode, as clients see it.
     pub struct Stat {
-        /// Creating transaction.
+        /// The zxid of the transaction that created the znode.
         czxid: i64,
-        /// Last transaction that set the data.
+        /// The zxid of the transaction that last set the data.
         mzxid: i64,
         /// Creation time, ms since the Unix epoch.
         ctime: i64,
@@ -16,25 +16,25 @@ crate::jute! {
         mtime: i64,
         /// Number of data changes.
         version: i32,
-        /// Number of child changes: twice the creations less the present children.
+        /// Number of times that a child was created or deleted: twice the creations minus the current children.
         cversion: i32,
         /// Number of ACL changes.
         aversion: i32,
-        /// Session of an ephemeral node, else 0.
+        /// The id of the owning session if the znode is ephemeral, otherwise 0.
         ephemeral_owner: i64,
-        /// Bytes of data.
+        /// Length of the data in bytes.
         data_length: i32,
-        /// Direct children.
+        /// Number of direct children.
         num_children: i32,
-        /// Last transaction that created or deleted a direct child.
+        /// The zxid of the transaction that last created or deleted a direct child.
         pzxid: i64,
     }
 
-    /// A znode's bookkeeping as snapshots keep it.
+    /// The metadata of a znode, as snapshots store it.
     pub struct StatPersisted {
-        /// Creating transaction.
+        /// The zxid of the transaction that created the znode.
         czxid: i64,
-        /// Last transaction that set the data.
+        /// The zxid of the transaction that last set the data.
         mzxid: i64,
         /// Creation time, ms since the Unix epoch.
         ctime: i64,
@@ -46,141 +46,141 @@ crate::jute! {
         cversion: i32,
         /// Number of ACL changes.
         aversion: i32,
-        /// Session of an ephemeral node, or the mark of a container or TTL node.
+        /// The id of the owning session, the marker of a container or TTL node, or 0. See [`owner`](super::owner).
         ephemeral_owner: i64,
-        /// Last transaction that created or deleted a direct child.
+        /// The zxid of the transaction that last created or deleted a direct child.
         pzxid: i64,
     }
 
-    /// In front of every request.
+    /// The header of every request after the handshake.
     pub struct RequestHeader {
-        /// The client's number of the request.
+        /// The request id, which the client assigns and the reply repeats.
         xid: i32,
-        /// Operation.
+        /// The number of the [`OpCode`](super::OpCode).
         op: i32,
     }
 
-    /// In front of every reply.
+    /// The header of every reply and watch event.
     pub struct ReplyHeader {
-        /// The request's number.
+        /// The xid of the request, or -1 for a watch event.
         xid: i32,
         /// The last transaction this server had applied.
         zxid: i64,
-        /// Error code.
+        /// The number of the [`ErrorCode`](super::ErrorCode).
         err: i32,
     }
 
-    /// In front of every part of a multi.
+    /// The header of each operation in a multi request, and of each result in the reply.
     pub struct MultiHeader {
-        /// Operation, or -1 for an error or the end.
+        /// The opcode, or -1 for an error result or the end marker.
         op: i32,
         /// True for the end marker.
         done: bool,
-        /// Error code.
+        /// The error code of a result; -1 in a request.
         err: i32,
     }
 
-    /// Asks for a new session, or for an old one back. `readOnly` follows where the client is not ancient.
+    /// A request to create or resume a session. Clients since ZooKeeper 3.4 append a `readOnly` flag.
     pub struct ConnectRequest<'a> {
-        /// Ignored.
+        /// Ignored by the server.
         protocol_version: i32,
         /// Highest zxid the client has seen.
         last_zxid_seen: i64,
-        /// Wanted session timeout, ms.
+        /// The requested session timeout in milliseconds.
         timeout_ms: i32,
-        /// 0 for a new session.
+        /// The session to resume, or 0 for a new session.
         session_id: i64,
         /// Password of the session to resume.
         password: Buffer<'a>,
     }
 
-    /// The answer to a connect request, without the trailing `readOnly`.
+    /// The reply to a [`ConnectRequest`], without the trailing `readOnly` flag.
     pub struct ConnectResponse<'a> {
         /// Always 0.
         protocol_version: i32,
         /// Negotiated timeout, ms; 0 when the session is refused.
         timeout_ms: i32,
-        /// The session; 0 when refused.
+        /// The session id; 0 when the session is refused.
         session_id: i64,
-        /// Its password.
+        /// The password that is required to resume the session.
         password: Buffer<'a>,
     }
 
-    /// Authentication by one packet.
+    /// The request of auth, which adds credentials to a connection.
     pub struct AuthPacket<'a> {
-        /// Ignored.
+        /// Ignored by the server.
         kind: i32,
-        /// Scheme.
+        /// The authentication scheme, such as `digest`.
         scheme: Text<'a>,
-        /// What proves the identity.
+        /// The credentials, in the format of the scheme.
         auth: Buffer<'a>,
     }
 
-    /// create, create2, createContainer.
+    /// The request of create, create2 and createContainer.
     pub struct CreateRequest<'a> {
-        /// Path, to which a sequence number may be appended.
+        /// The path to create. A sequential mode appends a sequence number to it.
         path: Text<'a>,
-        /// Data; null is kept as null.
+        /// The initial data. Null is distinct from empty.
         data: Buffer<'a>,
-        /// ACL.
+        /// The ACL of the new znode.
         acl: List<AclEntry<'a>>,
-        /// Create mode.
+        /// The create mode, as Java's `CreateMode.toFlag` encodes it.
         flags: i32,
     }
 
-    /// createTTL.
+    /// The request of createTTL.
     pub struct CreateTtlRequest<'a> {
-        /// Path.
+        /// The path to create. A sequential mode appends a sequence number to it.
         path: Text<'a>,
-        /// Data.
+        /// The initial data. Null is distinct from empty.
         data: Buffer<'a>,
-        /// ACL.
+        /// The ACL of the new znode.
         acl: List<AclEntry<'a>>,
-        /// Create mode.
+        /// The create mode, as Java's `CreateMode.toFlag` encodes it.
         flags: i32,
-        /// Lifetime after the last change, ms.
+        /// The time to live after the last change, in milliseconds.
         ttl_ms: i64,
     }
 
-    /// Answer to create.
+    /// The reply to create.
     pub struct CreateResponse<'a> {
-        /// The path made.
+        /// The path of the new znode, including any sequence number.
         path: Text<'a>,
     }
 
-    /// Answer to create2, createContainer and createTTL.
+    /// The reply to create2, createContainer and createTTL.
     pub struct Create2Response<'a> {
-        /// The path made.
+        /// The path of the new znode, including any sequence number.
         path: Text<'a>,
-        /// Its bookkeeping.
+        /// The metadata of the znode.
         stat: Stat,
     }
 
-    /// delete, and check inside a multi.
+    /// The request of delete, and of check in a multi.
     pub struct PathVersionRequest<'a> {
-        /// Path.
+        /// The absolute path of the znode.
         path: Text<'a>,
         /// Expected version, -1 for any.
         version: i32,
     }
 
-    /// exists, getData, getChildren, getChildren2.
+    /// The request of exists, getData, getChildren and getChildren2.
     pub struct PathWatchRequest<'a> {
-        /// Path.
+        /// The absolute path of the znode.
         path: Text<'a>,
-        /// Whether to leave a watch.
+        /// Whether to set a watch on the path.
         watch: bool,
     }
 
-    /// getACL, sync, getEphemerals, getAllChildrenNumber, deleteContainer.
+    /// The request of getACL, sync, getEphemerals, getAllChildrenNumber and deleteContainer.
     pub struct PathRequest<'a> {
-        /// Path.
+        /// The absolute path of the znode; for getEphemerals, a path prefix.
         path: Text<'a>,
     }
 
-    /// setData.
+    /// The request of setData.
     pub struct SetDataRequest<'a> {
-        /// Path.
+        /// The absolute path of the znode.
         path: Text<'a>,
         /// New data.
         data: Buffer<'a>,
@@ -188,87 +188,87 @@ crate::jute! {
         version: i32,
     }
 
-    /// setACL.
+    /// The request of setACL.
     pub struct SetAclRequest<'a> {
-        /// Path.
+        /// The absolute path of the znode.
         path: Text<'a>,
-        /// New list.
+        /// The ACL that replaces the current one.
         acl: List<AclEntry<'a>>,
         /// Expected ACL version, -1 for any.
         version: i32,
     }
 
-    /// reconfig.
+    /// The request of reconfig.
     pub struct ReconfigRequest<'a> {
-        /// Members to add or change.
+        /// Comma-separated `server.N=...` entries to add or change.
         joining_servers: Text<'a>,
-        /// Members to remove.
+        /// Comma-separated ids of the servers to remove.
         leaving_servers: Text<'a>,
-        /// A whole new membership.
+        /// The complete new membership, for a non-incremental reconfiguration.
         new_members: Text<'a>,
         /// Expected version of the configuration, -1 for any.
         cur_config_id: i64,
     }
 
-    /// Watches of a client that has reconnected.
+    /// The request of setWatches, with which a client restores its watches after it has reconnected.
     pub struct SetWatches<'a> {
-        /// The zxid up to which the client has seen everything.
+        /// The last zxid that the client has seen. Later changes trigger the watches immediately.
         relative_zxid: i64,
-        /// getData watches.
+        /// Paths watched with getData, or with exists while the znode existed.
         data_watches: List<Text<'a>>,
-        /// exists watches on missing nodes.
+        /// Paths watched with exists while the znode did not exist.
         exist_watches: List<Text<'a>>,
-        /// getChildren watches.
+        /// Paths watched with getChildren.
         child_watches: List<Text<'a>>,
     }
 
     /// Persistent watches, which follow the fields of SetWatches in setWatches2.
     pub struct SetPersistentWatches<'a> {
-        /// Persistent watches.
+        /// Paths watched with addWatch in the persistent mode.
         persistent_watches: List<Text<'a>>,
-        /// Persistent recursive watches.
+        /// Paths watched with addWatch in the persistent recursive mode.
         persistent_recursive_watches: List<Text<'a>>,
     }
 
-    /// addWatch, checkWatches, removeWatches.
+    /// The request of addWatch, checkWatches and removeWatches.
     pub struct PathModeRequest<'a> {
-        /// Path.
+        /// The watched path.
         path: Text<'a>,
-        /// Mode or watcher type.
+        /// Java's `AddWatchMode` for addWatch, otherwise its `WatcherType`.
         mode: i32,
     }
 
     /// A watch event.
     pub struct WatcherEvent<'a> {
-        /// 1 created, 2 deleted, 3 data changed, 4 children changed.
+        /// The event type: 1 is `NodeCreated`, 2 `NodeDeleted`, 3 `NodeDataChanged` and 4 `NodeChildrenChanged`.
         kind: i32,
         /// Always 3, SyncConnected.
         state: i32,
-        /// Path.
+        /// The path of the znode that changed.
         path: Text<'a>,
     }
 
     /// One identity of a connection, as whoAmI shows it.
     pub struct ClientInfo<'a> {
-        /// Scheme.
+        /// The authentication scheme, such as `digest`.
         auth_scheme: Text<'a>,
-        /// User.
+        /// The user name in that scheme.
         user: Text<'a>,
     }
 
-    /// A sasl token, in both directions.
+    /// The request and the reply of sasl.
     pub struct SaslToken<'a> {
-        /// Token.
+        /// The challenge or response of the SASL mechanism.
         token: Buffer<'a>,
     }
 }
 
-/// Answer to getData.
+/// The reply to getData.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GetDataResponse<'a> {
-    /// Data; null stays null.
+    /// The data of the znode. Null is distinct from empty.
     pub data: Buffer<'a>,
-    /// Bookkeeping.
+    /// The metadata of the znode.
     pub stat: Stat,
 }
 
@@ -285,12 +285,12 @@ impl<'a> Decode<'a> for GetDataResponse<'a> {
     }
 }
 
-/// Answer to getACL.
+/// The reply to getACL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GetAclResponse {
-    /// The list.
+    /// The ACL of the znode.
     pub acl: List<Acl>,
-    /// Bookkeeping.
+    /// The metadata of the znode.
     pub stat: Stat,
 }
 
@@ -307,22 +307,22 @@ impl<'a> Decode<'a> for GetAclResponse {
     }
 }
 
-/// What a client has left a watch by: a list of setWatches2 each.
+/// The kind of a watch. setWatches2 has one list of paths for each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatchKind {
-    /// getData, or exists on a node that was there.
+    /// Set by getData, or by exists on an existing znode.
     Data,
-    /// exists on a node that was not there.
+    /// Set by exists on a missing znode.
     Exist,
-    /// getChildren.
+    /// Set by getChildren.
     Child,
-    /// addWatch.
+    /// Set by addWatch, for one znode.
     Persistent,
-    /// addWatch, for a whole subtree.
+    /// Set by addWatch, for a whole subtree.
     Recursive,
 }
 
-/// The end marker of a multi, both ways.
+/// The header that ends a multi request or reply.
 pub const MULTI_END: MultiHeader = MultiHeader { op: -1, done: true, err: -1 };
 
 #[cfg(test)]
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_multi_is_the_nine_bytes_of_the_original() {
+    fn the_multi_end_marker_matches_java() {
         assert_eq!(MULTI_END.to_bytes(), [0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]);
     }
 }

@@ -1,6 +1,6 @@
-//! Our records against those of the original: `testdata/schema.txt` holds the fields of each record in wire order and
-//! samples as the Java classes write them (`compat-tests/clients/schema/run.sh` asks them). Each sample is read and written
-//! again byte for byte, and the names in the file are those of the `jute!` declarations.
+//! Compares our records with Apache ZooKeeper's. `testdata/schema.txt` holds the fields of each record in wire order,
+//! and samples that the Java classes encoded; `compat-tests/clients/schema/run.sh` generates it. Each sample must
+//! decode and encode to the same bytes, and the field names must match the `jute!` declarations.
 
 use super::acl::{Acl, AclEntry};
 use super::records::*;
@@ -9,33 +9,34 @@ use super::{OpCode, acl::ALL};
 use crate::wire::jute::{Decode, DecodeError, Encode, List, Reader, Text};
 use std::collections::BTreeMap;
 
-/// What was read of a sample: the bytes it is written as, and how it looks.
-type Trip = Result<(Vec<u8>, String), DecodeError>;
+/// The result of decoding a sample: its new encoding and its `Debug` output.
+type RoundTrip = Result<(Vec<u8>, String), DecodeError>;
 
 /// One of our records.
-struct Ours {
+struct RustRecord {
     java: &'static str,
     /// Names of the fields, from the declarations where there are any.
     fields: &'static [&'static [&'static str]],
-    trip: fn(&[u8]) -> Trip,
+    round_trip: fn(&[u8]) -> RoundTrip,
 }
 
-/// A record made of `parts`, which follow each other. The fields are those of `jute!`, or names for what is no record.
+/// Describes a record that consists of consecutive parts. Field names are given explicitly for the parts that `jute!`
+/// does not declare.
 macro_rules! record {
     ($java:literal, [$($fields:expr),*], $($part:ty),+) => {
-        Ours {
+        RustRecord {
             java: $java,
             fields: &[$($fields),*],
-            trip: |bytes| {
-                let (mut reader, mut written, mut looks) = (Reader::unlimited(bytes), Vec::new(), String::new());
+            round_trip: |bytes| {
+                let (mut reader, mut written, mut debug) = (Reader::unlimited(bytes), Vec::new(), String::new());
                 $(
                     let part: $part = Decode::decode(&mut reader)?;
                     part.encode(&mut written);
-                    looks.push_str(&format!("{part:?}"));
+                    debug.push_str(&format!("{part:?}"));
                 )+
                 written.extend_from_slice(reader.rest());
                 assert!(reader.is_empty(), "{}: {} bytes are not read", $java, reader.rest().len());
-                Ok((written, looks))
+                Ok((written, debug))
             },
         }
     };
@@ -45,10 +46,10 @@ macro_rules! record {
 /// The body of a transaction.
 macro_rules! txn {
     ($java:literal, $op:ident, [$($field:literal),*]) => {
-        Ours {
+        RustRecord {
             java: $java,
             fields: &[&[$($field),*]],
-            trip: |bytes| {
+            round_trip: |bytes| {
                 let mut reader = Reader::unlimited(bytes);
                 let (txn, mut written) = (Txn::decode(OpCode::$op, &mut reader)?, Vec::new());
                 txn.encode(OpCode::$op, &mut written);
@@ -59,7 +60,7 @@ macro_rules! txn {
     };
 }
 
-const OURS: &[Ours] = &[
+const OURS: &[RustRecord] = &[
     record!("data.ACL", [&["perms", "id"]], AclEntry),
     record!("data.ClientInfo", ClientInfo),
     record!("data.Id", [&["scheme", "id"]], Text, Text),
@@ -123,40 +124,40 @@ const OURS: &[Ours] = &[
     record!("txn.TxnHeader", TxnHeader),
 ];
 
-/// Records of the original that have no type here, and why.
-const ELSEWHERE: &[(&str, &str)] = &[
+/// The Java records that `OURS` omits, each with the reason.
+const OMITTED: &[(&str, &str)] = &[
     ("proto.GetMaxChildrenRequest", "no opcode uses it"),
     ("proto.GetMaxChildrenResponse", "no opcode uses it"),
     ("proto.SetMaxChildrenRequest", "no opcode uses it"),
     ("txn.SetMaxChildrenTxn", "no transaction type uses it"),
     ("txn.CreateTxnV0", "read only, as a CreateTxn that ends early; has a test below"),
-    ("txn.MultiTxn", "its samples hold bytes that are no transactions; has a test below"),
+    ("txn.MultiTxn", "its samples hold bytes that are not valid transactions; has a test below"),
     ("txn.Txn", "a part of MultiTxn"),
-    ("server.persistence.FileHeader", "sixteen constant bytes; the store room has its tests"),
+    ("server.persistence.FileHeader", "sixteen constant bytes; tested in the disk layer"),
     ("server.quorum.LearnerInfo", "between servers"),
     ("server.quorum.QuorumPacket", "between servers"),
     ("server.quorum.QuorumAuthPacket", "between servers"),
 ];
 
-/// Samples that only the Java class can make: no server writes a null list of paths, it leaves the list out.
+/// Samples that no server produces. A server omits the list of paths instead of writing a null list.
 const NEVER_WRITTEN: &[(&str, &str)] = &[("txn.CloseSessionTxn", "null")];
 
-/// A record as the file describes it.
-struct Theirs {
+/// A Java record, as `schema.txt` describes it.
+struct JavaRecord {
     /// Names and kinds, in wire order.
     fields: Vec<(&'static str, &'static str)>,
     samples: BTreeMap<&'static str, Vec<u8>>,
 }
 
-fn theirs() -> BTreeMap<&'static str, Theirs> {
-    let mut records: BTreeMap<&str, Theirs> = BTreeMap::new();
+fn theirs() -> BTreeMap<&'static str, JavaRecord> {
+    let mut records: BTreeMap<&str, JavaRecord> = BTreeMap::new();
     let mut name = "";
     for line in include_str!("testdata/schema.txt").lines().filter(|line| !line.starts_with('#')) {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         match word {
             "record" => {
                 name = rest;
-                records.insert(name, Theirs { fields: vec![], samples: BTreeMap::new() });
+                records.insert(name, JavaRecord { fields: vec![], samples: BTreeMap::new() });
             }
             "fields" => {
                 let fields = rest.split(' ').map(|field| field.split_once(':').unwrap()).collect();
@@ -174,7 +175,7 @@ fn bytes(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
-/// Our name of a field: words apart, units last, and no word that Rust keeps for itself.
+/// Converts a Java field name to ours: snake case, with a unit suffix, and never a Rust keyword.
 fn our_name(record: &str, java: &str) -> String {
     let renamed = match (record, java) {
         ("proto.RequestHeader" | "proto.MultiHeader" | "txn.TxnHeader", "type") => "op",
@@ -201,15 +202,15 @@ fn our_name(record: &str, java: &str) -> String {
 }
 
 #[test]
-fn every_record_of_the_original_is_here_or_said_to_be_elsewhere() {
-    let known = OURS.iter().map(|ours| ours.java).chain(ELSEWHERE.iter().map(|(java, _)| *java));
+fn every_java_record_is_covered_or_listed_as_omitted() {
+    let known = OURS.iter().map(|ours| ours.java).chain(OMITTED.iter().map(|(java, _)| *java));
     let known: std::collections::BTreeSet<_> = known.collect();
-    assert_eq!(known.len(), OURS.len() + ELSEWHERE.len(), "a record is listed twice");
+    assert_eq!(known.len(), OURS.len() + OMITTED.len(), "a record is listed twice");
     assert!(known.iter().eq(theirs().keys()), "the lists here are not the records of schema.txt");
 }
 
 #[test]
-fn fields_stand_in_the_order_of_the_original() {
+fn field_order_matches_java() {
     let theirs = theirs();
     for ours in OURS {
         let expected: Vec<_> = theirs[ours.java].fields.iter().map(|(name, _)| our_name(ours.java, name)).collect();
@@ -218,14 +219,15 @@ fn fields_stand_in_the_order_of_the_original() {
 }
 
 #[test]
-fn samples_of_the_original_are_written_again_byte_for_byte() {
+fn java_samples_round_trip_byte_for_byte() {
     let mut compared = 0;
     for ours in OURS {
         for (sample, bytes) in &theirs()[ours.java].samples {
             if NEVER_WRITTEN.contains(&(ours.java, sample)) {
                 continue;
             }
-            let (written, _) = (ours.trip)(bytes).unwrap_or_else(|error| panic!("{} {sample}: {error}", ours.java));
+            let (written, _) =
+                (ours.round_trip)(bytes).unwrap_or_else(|error| panic!("{} {sample}: {error}", ours.java));
             assert_eq!(&written, bytes, "{} {sample}", ours.java);
             compared += 1;
         }
@@ -233,16 +235,16 @@ fn samples_of_the_original_are_written_again_byte_for_byte() {
     assert_eq!(compared, 3 * OURS.len() - NEVER_WRITTEN.len());
 }
 
-/// Bytes alone do not tell a text from a buffer.
+/// Strings and buffers have the same encoding, so a round trip cannot distinguish them.
 #[test]
 fn texts_are_read_as_texts_and_buffers_as_buffers() {
     for (java, theirs) in theirs() {
         let Some(ours) = OURS.iter().find(|ours| ours.java == java) else { continue };
-        let (_, looks) = (ours.trip)(&theirs.samples["filled"]).unwrap();
+        let (_, debug) = (ours.round_trip)(&theirs.samples["filled"]).unwrap();
         let count = |kind: &str| theirs.fields.iter().filter(|(_, of)| *of == kind).count();
         // The texts of the samples are /é and a number, the buffers ff, 00 and a number.
-        assert!(looks.matches("\"/é").count() >= count("string"), "{java}: {looks}");
-        assert_eq!(looks.matches("[255, 0, ").count(), count("buffer"), "{java}: {looks}");
+        assert!(debug.matches("\"/é").count() >= count("string"), "{java}: {debug}");
+        assert_eq!(debug.matches("[255, 0, ").count(), count("buffer"), "{java}: {debug}");
     }
 }
 
@@ -258,7 +260,7 @@ fn a_create_of_old_logs_has_no_parent_version() {
 
 /// A multi is a vector of (type, buffer), each buffer the body of a transaction of that type.
 #[test]
-fn the_parts_of_a_multi_are_framed_as_the_original_frames_them() {
+fn multi_framing_matches_java() {
     let theirs = theirs();
     assert_eq!(theirs["txn.MultiTxn"].fields, [("txns", "vector")]);
     assert_eq!(theirs["txn.Txn"].fields, [("type", "int"), ("data", "buffer")]);

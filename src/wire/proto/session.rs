@@ -1,4 +1,4 @@
-//! Session ids and passwords. Both are functions that every server of an ensemble computes alike, Java's included.
+//! Session ids and passwords. All servers of an ensemble, including Java servers, must compute them in the same way.
 
 /// A session id; 0 is never a session.
 pub type SessionId = i64;
@@ -27,7 +27,7 @@ pub fn password(session: SessionId) -> [u8; PASSWORD_LEN] {
 pub fn first_id(server_id: u8, now_ms: u64) -> SessionId {
     let id = ((now_ms << 24) >> 8) | (u64::from(server_id) << 56);
     match id as i64 {
-        // The value that marks container nodes as ephemeral owner.
+        // This ephemeralOwner is reserved for container nodes.
         i64::MIN => i64::MIN + 1,
         id => id,
     }

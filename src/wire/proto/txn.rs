@@ -1,5 +1,5 @@
-//! Transactions as they stand in the log and in proposals (`zookeeper.jute`, module `txn`): header, typed body, digest.
-//! One decoder serves recovery, the leader's own apply and, later, learners.
+//! Transactions as encoded in the log and in proposals (`zookeeper.jute`, module `txn`): a header, a typed body and a
+//! digest. Recovery, the leader and learners all use this decoder.
 
 use super::acl::Acl;
 use super::{OpCode, Zxid};
@@ -9,9 +9,9 @@ use crate::wire::jute::{Buffer, Decode, DecodeError, Encode, List, Reader, Text,
 pub const DIGEST_VERSION: i32 = 2;
 
 crate::jute! {
-    /// Who did what when.
+    /// The header of a transaction: its origin, zxid, time and type.
     pub struct TxnHeader {
-        /// Session, or 0 for the server's own.
+        /// The session that sent the request, or 0 if the server initiated the transaction.
         client_id: i64,
         /// The client's xid.
         cxid: i32,
@@ -25,7 +25,7 @@ crate::jute! {
 
     /// Digest of the whole tree after the transaction.
     pub struct TxnDigest {
-        /// Format, 2.
+        /// The version of the digest algorithm; see [`DIGEST_VERSION`].
         version: i32,
         /// Sum of the node digests.
         tree_digest: i64,
@@ -33,96 +33,97 @@ crate::jute! {
 }
 
 impl TxnHeader {
-    /// The transaction id as its type.
+    /// Returns the transaction id as a [`Zxid`].
     pub fn zxid(&self) -> Zxid {
         Zxid(self.zxid)
     }
 }
 
-/// How a created node is kept.
+/// The lifetime of a new znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CreateKind {
-    /// Until deleted.
+    /// The znode exists until a client deletes it.
     Persistent,
-    /// Until its session ends.
+    /// The server deletes the znode when the session that created it ends.
     Ephemeral,
-    /// Until its last child is gone.
+    /// The server deletes the znode some time after its last child was deleted.
     Container,
-    /// Until so many ms have passed without change.
+    /// The server deletes the znode if it has no children and was not modified for this many milliseconds.
     Ttl(i64),
 }
 
-/// A new node.
+/// The body of a transaction that creates a znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateTxn<'a> {
-    /// Path, sequence number included.
+    /// The path of the new znode, including any sequence number.
     pub path: Text<'a>,
-    /// Data.
+    /// The initial data. Null is distinct from empty.
     pub data: Buffer<'a>,
-    /// ACL.
+    /// The ACL of the new znode.
     pub acl: List<Acl>,
-    /// Kind.
+    /// The lifetime of a new znode.
     pub kind: CreateKind,
-    /// The parent's child creation counter afterwards; -1 in logs older than it.
+    /// The parent's count of child creations after this transaction; -1 in logs that predate the field.
     pub parent_cversion: i32,
 }
 
 /// The body of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Txn<'a> {
-    /// Types 1, 15, 19 and 21.
+    /// Creates a znode: create (1), create2 (15), createContainer (19) or createTTL (21).
     Create(CreateTxn<'a>),
-    /// Types 2 and 20.
+    /// Deletes a znode: delete (2) or deleteContainer (20).
     Delete {
-        /// Path.
+        /// The absolute path of the znode.
         path: Text<'a>,
     },
-    /// Types 5 and 16.
+    /// Replaces the data of a znode: setData (5) or reconfig (16).
     SetData {
-        /// Path.
+        /// The absolute path of the znode.
         path: Text<'a>,
         /// New data.
         data: Buffer<'a>,
         /// New version.
         version: i32,
     },
-    /// Type 7.
+    /// Replaces the ACL of a znode: setACL (7).
     SetAcl {
-        /// Path.
+        /// The absolute path of the znode.
         path: Text<'a>,
-        /// New list.
+        /// The ACL that replaces the current one.
         acl: List<Acl>,
         /// New ACL version.
         version: i32,
     },
-    /// Type -10.
+    /// Creates a session: createSession (-10).
     CreateSession {
-        /// Timeout, ms.
+        /// The negotiated session timeout in milliseconds.
         timeout_ms: i32,
     },
-    /// Type -11; `None` where the log names no paths and the session's own list counts.
+    /// Closes a session: closeSession (-11).
     CloseSession {
-        /// Ephemerals that go with the session.
+        /// The ephemeral znodes to delete. If `None`, the record has no list, and the server deletes the ephemeral
+        /// znodes that the session owns in the tree.
         paths: Option<Vec<Text<'a>>>,
     },
-    /// Type -1: a failed request.
+    /// Records a failed request: error (-1).
     Error {
-        /// Error code.
+        /// The number of the [`ErrorCode`](super::ErrorCode).
         err: i32,
     },
-    /// Type 13, inside a multi only; changes nothing.
+    /// Records a version check in a multi, and changes nothing: check (13).
     Check {
-        /// Path.
+        /// The absolute path of the znode.
         path: Text<'a>,
-        /// Version found.
+        /// The version that the leader recorded for the check.
         version: i32,
     },
-    /// Type 14.
+    /// Applies several transactions atomically: multi (14).
     Multi(Vec<(OpCode, Txn<'a>)>),
 }
 
 impl<'a> Txn<'a> {
-    /// Appends the body as type `op` writes it.
+    /// Appends the body in the format of the transaction type `op`.
     pub fn encode(&self, op: OpCode, out: &mut Vec<u8>) {
         match self {
             Txn::Create(txn) => {
@@ -180,7 +181,7 @@ impl<'a> Txn<'a> {
             OpCode::CREATE | OpCode::CREATE2 => {
                 let (path, data, acl) = (reader.text()?, reader.buffer()?, reader.list()?);
                 let kind = if reader.bool()? { CreateKind::Ephemeral } else { CreateKind::Persistent };
-                // Logs of 3.4 before the field existed end here.
+                // An old record (`CreateTxnV0`) ends before this field.
                 let parent_cversion = if reader.is_empty() { -1 } else { reader.int()? };
                 Txn::Create(CreateTxn { path, data, acl, kind, parent_cversion })
             }
@@ -205,7 +206,7 @@ impl<'a> Txn<'a> {
                 let mut items = Vec::new();
                 for _ in 0..count.max(0) {
                     let op = OpCode(reader.int()?);
-                    // A multi inside a multi would let a hostile file nest without end.
+                    // Nested multis would let a hostile file cause unbounded recursion.
                     if !op.is_multi_member() {
                         return Err(DecodeError::Type(op.0));
                     }
@@ -220,7 +221,7 @@ impl<'a> Txn<'a> {
 }
 
 impl OpCode {
-    /// True for the transaction types that may stand inside a multi.
+    /// Returns true if a multi may contain this transaction type.
     fn is_multi_member(self) -> bool {
         matches!(
             self,
@@ -237,12 +238,12 @@ impl OpCode {
     }
 }
 
-/// The body of a closeSession is not tagged: a vector of paths that ends exactly at the end, or a digest before it,
-/// is a list; anything else is an old log without one.
+/// Reads the optional path list of a closeSession. No tag marks its presence, so the bytes count as a list only if they
+/// decode as paths that are followed by nothing or by exactly one digest. Old logs have no list.
 fn close_session_paths<'a>(reader: &mut Reader<'a>) -> Option<Vec<Text<'a>>> {
     let mut probe = reader.clone();
     let paths = probe.list::<Text<'a>>().ok()??;
-    // A digest that reads as a vector has strings that no path can be.
+    // A digest can decode as a vector, but its strings are then not paths.
     let is_path = |path: &Text<'a>| path.as_ref().is_some_and(|path| path.starts_with('/'));
     if !matches!(probe.rest().len(), 0 | 12) || !paths.iter().all(is_path) {
         return None;
@@ -251,14 +252,14 @@ fn close_session_paths<'a>(reader: &mut Reader<'a>) -> Option<Vec<Text<'a>>> {
     Some(paths)
 }
 
-/// A whole log record: header, body and, where the writer kept one, the digest.
+/// A complete log record: the header, the body and an optional digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnRecord<'a> {
-    /// Header.
+    /// The session, zxid, time and type of the transaction.
     pub header: TxnHeader,
-    /// Body.
+    /// The body, whose format depends on the type in the header.
     pub txn: Txn<'a>,
-    /// Digest of the tree afterwards.
+    /// The digest of the tree after the transaction, if the leader had digests enabled.
     pub digest: Option<TxnDigest>,
 }
 
@@ -292,7 +293,7 @@ mod tests {
         for tree_digest in [0, -1] {
             let mut bytes = Vec::new();
             TxnHeader { client_id: 5, cxid: 1, zxid: 9, time_ms: 2, op: OpCode::CLOSE_SESSION.0 }.encode(&mut bytes);
-            // As a vector: two strings, both empty or both null.
+            // These digests also decode as a vector of two strings, both empty or both null.
             TxnDigest { version: DIGEST_VERSION, tree_digest }.encode(&mut bytes);
             let record = TxnRecord::decode(&bytes).unwrap();
             assert_eq!(record.txn, Txn::CloseSession { paths: None });

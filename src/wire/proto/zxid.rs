@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// A transaction id: the epoch in the high 32 bits, a counter in the low 32. Compared as a signed 64-bit number, as Java does.
+/// A transaction id: the epoch in the high 32 bits, a counter in the low 32. Compared as a signed 64-bit number, as
+/// Java does.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Zxid(pub i64);
 
@@ -10,29 +11,28 @@ impl Zxid {
     /// The zxid before the first transaction.
     pub const ZERO: Zxid = Zxid(0);
 
-    /// Builds a zxid of its two halves.
+    /// Creates a zxid from an epoch and a counter.
     pub fn new(epoch: u32, counter: u32) -> Self {
         Zxid((i64::from(epoch) << 32) | i64::from(counter))
     }
 
-    /// The epoch: which leader's term this transaction belongs to.
+    /// Returns the epoch of the leader that proposed the transaction.
     pub fn epoch(self) -> u32 {
         (self.0 >> 32) as u32
     }
 
-    /// The position in the epoch.
+    /// Returns the position of the transaction within its epoch.
     pub fn counter(self) -> u32 {
         self.0 as u32
     }
 
-    /// The zxid after this one in the same epoch; at the end of the counter it runs into the next epoch, as a
-    /// standalone Java server does.
+    /// Returns the next zxid. An overflow of the counter carries into the epoch, as on a standalone Java server.
     pub fn next(self) -> Self {
         Zxid(self.0.wrapping_add(1))
     }
 
-    /// Whether a transaction may stand right behind another: the next one, or the first of a later epoch. A standalone server
-    /// counts on into the next epoch; a leader ends its own before that.
+    /// Returns true if this zxid may directly follow `last` in a log: it is the next zxid, or the first of a later
+    /// epoch. Only a standalone server lets the counter overflow into the epoch; a leader steps down before that.
     pub fn follows(self, last: Zxid) -> bool {
         self == last.next() || self.epoch() != last.epoch() && self > last && self.counter() == 1
     }
