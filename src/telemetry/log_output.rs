@@ -1,5 +1,6 @@
-//! The standard output and standard error of a server process. Either may block forever, so only dedicated threads write
-//! to them, and every exit waits a bounded time for the last lines. Must not depend on any module but `log_queue`.
+//! The standard output and standard error of a server process. Either may block forever, so only dedicated threads
+//! write to them, and every exit waits a bounded time for the last lines. Must not depend on any module but
+//! `log_queue`.
 
 use super::log_queue::{BLOCKED_AFTER, LogQueue};
 use std::cell::Cell;
@@ -18,7 +19,7 @@ thread_local! {
     static BYPASSES_QUEUE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Standard output, behind the queue once that is started. Receives one whole line per write.
+/// Writes to standard output, through the queue once [`start`] has run. Each write is one complete line.
 pub(super) struct Stdout;
 
 impl Write for Stdout {

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Beyond this, the oldest lines are dropped. The newest ones explain an exit.
+/// The capacity of the queue. On overflow the oldest lines are dropped, because the newest ones explain an exit.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
 /// A flush gives up on an output that has accepted no line for this long.
 pub(super) const BLOCKED_AFTER: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ impl LogQueue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Never waits for the output.
+    /// Queues a line without waiting for the output.
     pub fn push(&self, line: &[u8]) {
         let mut state = self.lock();
         while state.bytes + line.len() > QUEUED_BYTES_MAX && state.pop().is_some() {

@@ -48,7 +48,7 @@ pub(crate) fn current_filter() -> Result<String, FilterError> {
     installed.as_ref().map(|installed| installed.current.clone()).ok_or(FilterError::NotInstalled)
 }
 
-/// Replaces the filter, and returns the new one. `reset` stands for the filter of the start.
+/// Replaces the filter, and returns the new one. `reset` restores the filter that the process started with.
 pub(crate) fn set_filter(setting: &str) -> Result<String, FilterError> {
     let mut installed = INSTALLED.lock().unwrap_or_else(PoisonError::into_inner);
     let Installed { at_start, current, reload } = installed.as_mut().ok_or(FilterError::NotInstalled)?;

@@ -1,13 +1,13 @@
-//! The table of commands: names, four-letter word, what it needs to know, what it changes, its text and its JSON.
-//! One entry, many readers: the four-letter words and the admin server render the same views.
+//! The table of admin commands. Each entry has the command's names, the data that it needs, its side effect, and its
+//! text and JSON renderers. The four-letter words and the admin server share this table.
 
 use super::json::{self, Fields};
 use super::{monitor, text, top, view::View};
 
-/// A part of the [`View`] that a command needs filled. Gathering some of them is work.
+/// A part of the [`View`]. Some parts are expensive to collect, so each command lists those that it needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
-    /// Numbers of requests, packets, nodes; the role.
+    /// The counts of requests, packets and znodes, and the server's role.
     Statistics,
     /// The listener's connections.
     Connections,
@@ -17,81 +17,82 @@ pub enum Part {
     WatchSummary,
     /// Every watch.
     Watches,
-    /// Sizes of the folders.
+    /// The sizes of the data directories.
     Sizes,
     /// The effective settings.
     Settings,
     /// Digests of the tree.
     Digests,
-    /// Readings of all threads, and the role.
+    /// The merged metrics of all threads, and the server's role.
     Metrics,
-    /// Machine and account.
+    /// The host, operating system and user account.
     Environment,
-    /// What the process was told at its start.
+    /// The system properties.
     Properties,
     /// The newest snapshot on disk.
     Snapshot,
-    /// Who votes and who leads, and which observers follow; the role.
+    /// The voters, the leader, the connected observers and the server's role.
     Ensemble,
-    /// Who loads the server, and who watches how much.
+    /// The top talkers, and the number of watched paths of each session.
     Talk,
 }
 
-/// What a command changes in the server, done before its answer is made.
+/// A side effect of a command. The server applies it before it renders the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// Latencies, packets, sizes of responses and proposals, and [`crate::telemetry::metrics::Readings::reset`].
+    /// Resets latencies, packet counts and the sizes of responses and proposals, and calls
+    /// [`crate::telemetry::metrics::Readings::reset`].
     ResetStatistics,
-    /// Numbers of each of the listener's connections: packets and latencies 0, last operation none, last zxid and
-    /// cxid -1.
+    /// Resets the statistics of the listener's connections: packets and latencies to 0, the last operation to none, and
+    /// the last zxid and cxid to -1.
     ResetConnections,
-    /// Numbers of the connections of observers.
+    /// Resets the statistics of observer connections.
     ResetObservers,
-    /// What is traced.
+    /// Sets the trace mask.
     SetTraceMask(i64),
 }
 
-/// What the admin server has to do for a command beyond an answer of fields.
+/// The action that the admin server performs for a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// Nothing.
+    /// Only send the JSON response.
     Answer,
     /// Take a snapshot and send it. Needs every permission on the root node.
     Snapshot,
-    /// Put the body of a POST in the place of all data. Needs every permission on the root node.
+    /// Replace all data with the snapshot in the body of a POST. Needs every permission on the root node.
     Restore,
 }
 
-/// A command.
+/// A command of the admin server, which may also be a four-letter word.
 #[derive(Debug)]
 pub struct Command {
-    /// The name at the admin server.
+    /// The primary name in the admin server's URL.
     pub name: &'static str,
-    /// Other names there, beside the four-letter word.
+    /// Other names that the admin server accepts, in addition to the four-letter word.
     pub aliases: &'static [&'static str],
-    /// The four-letter word; empty when only the admin server knows the command.
+    /// The four-letter word; empty if the command has none.
     pub word: &'static str,
-    /// What the word shows of a server that is not serving; `None` when that makes no difference to it.
+    /// The four-letter word's response while the server is not serving; `None` if it responds normally.
     pub(super) not_serving: Option<&'static str>,
-    /// The admin server answers it only while the server serves. Not always what the word does.
+    /// Whether the admin server rejects the command while the server is not serving. The four-letter word may differ.
     pub needs_server: bool,
-    /// What its text needs, and its JSON.
+    /// The parts of the view that both the text and the JSON output need.
     pub parts: &'static [Part],
-    /// What its JSON needs beside these.
+    /// The additional parts that only the JSON output needs.
     pub(super) parts_of_json: &'static [Part],
-    /// What it changes when it runs without an argument.
+    /// The side effect of a command that takes no argument.
     pub(super) effect: Option<Effect>,
     pub(super) text: fn(&View, &mut String),
     pub(super) json: fn(&View, &mut Fields),
-    /// What else the admin server does for it.
+    /// The action that the admin server performs for a command.
     pub work: Work,
 }
 
-/// What a command says when nobody is served.
+/// The response of most commands while the server is not serving.
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 const NOT_SERVING_LINE: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// The original's commands, by name.
+/// The commands of Apache ZooKeeper, sorted by name.
 pub static COMMANDS: &[Command] = &[
     Command {
         aliases: &["config"],
@@ -111,7 +112,7 @@ pub static COMMANDS: &[Command] = &[
     Command { not_serving: Some("null"), ..both("is_read_only", "isro", &[], text::is_read_only, json::is_read_only) },
     only_admin("last_snapshot", &["lsnp"], &[Part::Snapshot], json::last_snapshot),
     only_admin("leader", &["lead"], &[Part::Ensemble], json::leader),
-    // The admin server fails where the word says that nobody is served.
+    // While the server is not serving, `mntr` prints NOT_SERVING, but the admin server responds with HTTP 500.
     Command { needs_server: false, ..both("monitor", "mntr", &[Part::Metrics], monitor::text, monitor::json) },
     Command {
         effect: Some(Effect::ResetObservers),
@@ -142,18 +143,18 @@ pub static COMMANDS: &[Command] = &[
     Command { needs_server: false, ..only_admin("zabstate", &[], &[Part::Ensemble], json::zab_state) },
 ];
 
-/// Commands that the original does not have. The admin server's index is that of the original, and leaves them out.
+/// The commands that only Oxkeeper has. The admin server's index omits them, so that it matches Java's.
 pub static OWN: &[Command] = &[
     both("top", "otop", &[Part::Talk, Part::Statistics, Part::WatchSummary], top::text, top::json),
     both("watch_counts", "wcnt", &[Part::Talk], top::watch_counts, top::watch_counts_json),
 ];
 
-/// All commands: the original's, and those that only this server has.
+/// Iterates over [`COMMANDS`] and [`OWN`].
 pub fn all() -> impl Iterator<Item = &'static Command> {
     COMMANDS.iter().chain(OWN)
 }
 
-/// The command of this name at the admin server.
+/// Looks up a command by its name, an alias or its four-letter word.
 pub fn named(name: &str) -> Option<&'static Command> {
     let is_it = |command: &&Command| {
         command.name == name || !name.is_empty() && command.word == name || command.aliases.contains(&name)

@@ -1,45 +1,45 @@
-//! The machine and the account a server runs with, as `envi` shows them. The keys are the original's; those that name a
-//! Java machine have no value here.
+//! The host and user account of the server, for `envi`. The keys are Apache ZooKeeper's, and those that describe the
+//! JVM have no value.
 
 use super::memory::{Memory, kilobytes};
 use super::version;
 use std::path::Path;
 
-/// Shown for what there is not.
+/// The placeholder for an unavailable value.
 pub const NOTHING: &str = "<NA>";
 
-/// Keys and values in the order they are shown.
+/// The output of `envi`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Environment {
-    /// Keys and values.
+    /// Keys and values, in output order.
     pub entries: Vec<(&'static str, String)>,
 }
 
-/// Facts that come from the system.
+/// Values obtained from the operating system.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
     /// Name of the machine.
     pub host_name: Option<String>,
     /// Kernel release.
     pub os_version: Option<String>,
-    /// Account.
+    /// The user that runs the server.
     pub user_name: Option<String>,
-    /// Its home.
+    /// The user's home directory.
     pub user_home: Option<String>,
     /// Working directory.
     pub user_dir: Option<String>,
-    /// Folder for temporary files.
+    /// The directory for temporary files.
     pub temporary_dir: Option<String>,
-    /// Memory that could be had, bytes.
+    /// Memory that the process can still allocate, in bytes.
     pub memory_free: u64,
-    /// The most memory that this process can have, bytes.
+    /// The memory limit of the process, in bytes.
     pub memory_max: u64,
-    /// Memory this process has, bytes.
+    /// The resident memory of the process, in bytes.
     pub memory_total: u64,
 }
 
 impl Environment {
-    /// Puts the facts in their order.
+    /// Formats `facts` with Apache ZooKeeper's keys, in its order.
     pub fn new(facts: Facts) -> Self {
         let or_nothing = |value: Option<String>| value.unwrap_or_else(|| NOTHING.into());
         let megabytes = |bytes: u64| format!("{}MB", bytes >> 20);
@@ -67,7 +67,7 @@ impl Environment {
         Environment { entries }
     }
 
-    /// Asks the system. Reads a few small files: not for the core.
+    /// Queries the operating system. Reads a few small files, so the member core must not call it.
     pub fn of_this_process() -> Self {
         let variable = |name| std::env::var(name).ok();
         let shown = |path: &Path| path.display().to_string();
@@ -87,7 +87,7 @@ impl Environment {
     }
 }
 
-/// Memory that this process can still allocate within its limits, bytes; 0 where the system does not say.
+/// Returns the bytes that this process can still allocate within its limits, or 0 if that is unknown.
 pub fn memory_available() -> u64 {
     Memory::of_this_process().available.unwrap_or(0)
 }
@@ -102,7 +102,7 @@ fn first_line(file: &str) -> Option<String> {
     text.lines().next().map(str::to_owned)
 }
 
-/// As Java names the system.
+/// The value of Java's `os.name`.
 fn os_name() -> &'static str {
     match std::env::consts::OS {
         "linux" => "Linux",
@@ -111,7 +111,7 @@ fn os_name() -> &'static str {
     }
 }
 
-/// As Java names the processor.
+/// The value of Java's `os.arch`.
 fn os_arch() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

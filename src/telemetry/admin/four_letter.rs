@@ -1,21 +1,21 @@
-//! Four-letter words: four bytes in place of a length, a text, the end of the connection. Knows no sockets; the reactor
-//! recognizes a word, the server gathers what the table says and asks here for the text.
+//! Four-letter words. A client sends four bytes instead of a frame length, and the server replies with text and closes
+//! the connection. The reactor detects the word, the server collects the view, and this module renders it without I/O.
 
 use super::commands::{Command, Effect, all};
 use super::view::View;
 
-/// What a telnet client sends when it is closed. It is known, and answered by nothing.
+/// The bytes that a telnet client sends when it is interrupted. The server recognizes them and sends no response.
 pub const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
 /// Bytes that follow `stmk`: the new mask, big-endian.
 pub const TRACE_MASK_LEN: usize = 8;
 
-/// Whether four bytes are a word and not the length of a frame.
+/// Returns true if the bytes are a four-letter word rather than a frame length.
 pub fn is_word(bytes: [u8; 4]) -> bool {
     bytes == TELNET_CLOSE || command(bytes).is_some()
 }
 
-/// The command of a word; none for [`TELNET_CLOSE`].
+/// Looks up the command for a four-letter word. Returns `None` for [`TELNET_CLOSE`].
 pub fn command(bytes: [u8; 4]) -> Option<&'static Command> {
     all().find(|command| command.word.as_bytes() == bytes)
 }
@@ -31,8 +31,8 @@ pub fn argument_len(bytes: [u8; 4]) -> usize {
 }
 
 impl Command {
-    /// What running the word changes, to be done before the view is taken and the text is made. `argument` are the bytes
-    /// behind the word; a mask that is cut short changes nothing.
+    /// Returns the side effect of the four-letter word, which the caller applies before it collects the view.
+    /// `argument` holds the bytes after the word. A truncated trace mask has no effect.
     pub fn effect(&self, serving: bool, argument: &[u8]) -> Option<Effect> {
         if self.word == "stmk" {
             let mask = argument.first_chunk::<TRACE_MASK_LEN>()?;
@@ -41,7 +41,7 @@ impl Command {
         self.effect.filter(|_| serving)
     }
 
-    /// The text of the answer; the connection is closed behind it.
+    /// Renders the response to the four-letter word. The caller closes the connection after sending it.
     pub fn text(&self, view: &View) -> String {
         match self.not_serving {
             Some(text) if !view.serving => text.to_owned(),

@@ -1,5 +1,5 @@
-//! JSON as the original's Jackson prints it: two blanks for each level, blanks around the colon, arrays on one line as far
-//! as their elements are, doubles as Java writes them.
+//! Formats JSON as Jackson's pretty printer does in the Java server: two spaces per level, spaces around the colon, no
+//! line breaks between array elements, and Java's notation for doubles.
 
 use super::java_text::double;
 use super::json::Fields;

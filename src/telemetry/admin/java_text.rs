@@ -1,4 +1,4 @@
-//! Numbers, dates and addresses in the form that Java gives them: tools parse these texts.
+//! Formats numbers, dates and addresses exactly as Java does, because monitoring tools parse the output.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -28,7 +28,7 @@ pub(super) fn mean(sum: i64, count: u64) -> f64 {
         return 0.0;
     }
     let exact = sum as f64 / count as f64;
-    // Far more decimals than a double of this size can tell apart: the fifth decides as in exact arithmetic.
+    // With 40 decimals, formatting cannot carry into the fifth, which therefore decides as in exact arithmetic.
     let decimals = format!("{:.40}", exact.abs());
     let (kept, dropped) = decimals.split_at(decimals.len() - 36);
     let kept: f64 = kept.parse().unwrap_or(exact.abs());
@@ -77,7 +77,8 @@ pub(super) fn socket_address(address: SocketAddr) -> String {
     }
 }
 
-/// A string in jute's text form: a quote in front, and what would end it escaped (`ToStringOutputArchive.escapeString`).
+/// Formats a string in jute's text form, with a leading quote and escaped delimiters
+/// (`ToStringOutputArchive.escapeString`).
 pub(crate) fn quoted(text: Option<&str>) -> String {
     let Some(text) = text else { return String::new() };
     let mut out = String::with_capacity(text.len() + 1);
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Asked of Java.
+    /// The expected strings were recorded from Java.
     #[test]
     fn doubles() {
         let rows = [
@@ -124,7 +125,7 @@ mod tests {
         }
     }
 
-    /// Asked of Java, halves and near-halves among them.
+    /// The expected strings were recorded from Java. They include ties and near ties in rounding.
     #[test]
     fn means() {
         let rows = [
@@ -144,7 +145,7 @@ mod tests {
         }
     }
 
-    /// Asked of Java.
+    /// The expected strings were recorded from Java.
     #[test]
     fn dates() {
         let rows = [

@@ -1,5 +1,5 @@
-//! The fields of the admin server's answers. Knows only views; the names and their order are what Jackson makes of the
-//! original's objects. How a document is written is in [`super::jackson`].
+//! Builds the admin server's responses from a view. The field names and their order match Jackson's serialization in
+//! the Java server. [`super::jackson`] formats the document.
 
 use super::commands::{Command, Effect, NOT_SERVING, Part};
 use super::java_text::{host_and_port, mean, socket_address};
@@ -9,10 +9,10 @@ use crate::telemetry::metrics::{self, Gauge, Number};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// The fields of an answer, in order.
+/// The fields of a response, in order.
 pub type Fields = Map<String, Value>;
 
-/// What the digests of the tree are made by (`DigestCalculator.DIGEST_VERSION`).
+/// The version of the tree digest algorithm (`DigestCalculator.DIGEST_VERSION`).
 const DIGEST_VERSION: i32 = 2;
 
 macro_rules! put {
@@ -22,49 +22,50 @@ macro_rules! put {
 }
 
 impl Command {
-    /// What the admin server changes for a query. An error is the text to answer instead.
+    /// Returns the side effect of the command with these query parameters, or the error message for the response.
     pub fn effect_of_query(&self, serving: bool, query: &BTreeMap<String, String>) -> Result<Option<Effect>, String> {
         if self.name != "set_trace_mask" {
             return Ok(self.effect.filter(|_| serving));
         }
-        const WANTED: &str = "setTraceMask requires long traceMask argument";
-        let Some(mask) = query.get("traceMask") else { return Err(WANTED.into()) };
-        // Java's parseLong: a sign may be there, blanks may not.
-        mask.parse().map(|mask| Some(Effect::SetTraceMask(mask))).map_err(|_| format!("{WANTED}, got {mask}"))
+        const USAGE: &str = "setTraceMask requires long traceMask argument";
+        let Some(mask) = query.get("traceMask") else { return Err(USAGE.into()) };
+        // Like Java's `parseLong`, this accepts a sign but no whitespace.
+        mask.parse().map(|mask| Some(Effect::SetTraceMask(mask))).map_err(|_| format!("{USAGE}, got {mask}"))
     }
 
-    /// What the view for [`Self::answer`] needs.
+    /// Returns the parts of the view that [`Self::answer`] needs.
     pub fn needs(&self) -> Vec<Part> {
         [self.parts, self.parts_of_json].concat()
     }
 
-    /// The answer to the admin server's caller.
+    /// Builds the admin server's response.
     pub fn answer(&self, view: &View) -> Fields {
         let mut fields = Fields::new();
         (self.json)(view, &mut fields);
-        closed(fields, self.name, None)
+        with_trailer(fields, self.name, None)
     }
 }
 
-/// An answer that is an error alone, said before the command ran: the command is called as the caller called it.
+/// Builds the response to a request that was rejected before the command ran. `called` is the name in the request,
+/// which may be an alias.
 pub fn refusal(called: &str, error: &str) -> Fields {
-    closed(Fields::new(), called, Some(error))
+    with_trailer(Fields::new(), called, Some(error))
 }
 
-/// The answer while nobody is served.
+/// Builds the error response of a server that is not serving.
 pub fn not_serving(called: &str) -> Fields {
     refusal(called, NOT_SERVING)
 }
 
-/// An error that the command itself found: it stands before the name (`CommandResponse.toMap`).
+/// Builds the response of a command that ran and failed. Here `error` precedes `command` (`CommandResponse.toMap`).
 pub fn failure(command: &Command, error: &str) -> Fields {
     let mut fields = Fields::new();
     put!(fields, "error": error);
-    closed(fields, command.name, None)
+    with_trailer(fields, command.name, None)
 }
 
-/// Command and error come last, unless the fields hold an error of their own.
-fn closed(mut fields: Fields, command: &str, error: Option<&str>) -> Fields {
+/// Appends the `command` field, and the `error` field unless the command has already set it.
+fn with_trailer(mut fields: Fields, command: &str, error: Option<&str>) -> Fields {
     fields.insert("command".into(), command.into());
     if !fields.contains_key("error") {
         fields.insert("error".into(), error.into());
@@ -94,7 +95,7 @@ pub(super) fn initial_configuration(view: &View, out: &mut Fields) {
 }
 
 pub(super) fn connections(view: &View, out: &mut Fields) {
-    put_connections(view, whole, out);
+    put_connections(view, detailed, out);
 }
 
 fn put_connections(view: &View, fields: fn(&Connection) -> Fields, out: &mut Fields) {
@@ -114,7 +115,7 @@ fn brief(connection: &Connection) -> Fields {
     out
 }
 
-fn whole(connection: &Connection) -> Fields {
+fn detailed(connection: &Connection) -> Fields {
     let mut out = brief(connection);
     let session = connection.session.as_ref();
     let latency = session.map_or(Latency::default(), |session| session.latency);
@@ -272,7 +273,7 @@ pub(super) fn watches_by_path(view: &View, out: &mut Fields) {
     put!(out, "path_to_session_ids": paths);
 }
 
-/// Only members that serve are one of an ensemble here, as in the original.
+/// Returns the ensemble only while this server serves as part of a quorum, as Java does.
 fn member(view: &View) -> Option<&super::view::Ensemble> {
     view.ensemble.as_ref().filter(|_| view.serving && !view.read_only)
 }
@@ -337,8 +338,8 @@ pub(super) fn zab_state(view: &View, out: &mut Fields) {
     put!(out,
         "myid": ensemble.my_id,
         "is_leader": view.statistics.mode == Mode::Leader,
-        "quorum_address": ensemble.own_quorum.whole(),
-        "election_address": ensemble.own_election.whole(),
+        "quorum_address": ensemble.own_quorum.detailed(),
+        "election_address": ensemble.own_election.detailed(),
         "client_address": ensemble.own_client,
         "voting": own.is_some(),
         "last_zxid": format!("0x{:x}", zxid.0),
@@ -353,8 +354,8 @@ impl Endpoints {
         self.0.iter().map(|(host, port)| format!("{host}:{port}")).collect()
     }
 
-    /// As Jackson shows a `MultipleAddresses`. Whether an address can be reached is not tried: all are named.
-    fn whole(&self) -> Value {
+    /// Matches Jackson's serialization of `MultipleAddresses`. All addresses are reported as reachable, without a test.
+    fn detailed(&self) -> Value {
         let all = self.shown();
         let one = all.first().cloned();
         let wildcards: Vec<String> = self.0.iter().map(|(_, port)| format!("0.0.0.0:{port}")).collect();

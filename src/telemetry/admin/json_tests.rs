@@ -1,5 +1,5 @@
-//! The admin server's documents against those of the original, byte for byte but for its build: each captured document is
-//! read back into the view it may have come from, and rendered again.
+//! Compares the admin server's JSON with output captured from Java, byte for byte except for the build string. Each
+//! captured document is converted into a view and rendered again.
 
 use super::commands::{COMMANDS, named};
 use super::json::{Fields, failure, not_serving, refusal};
@@ -15,13 +15,13 @@ use std::path::PathBuf;
 const ROLES: [(&str, Mode); 3] =
     [("standalone", Mode::Standalone), ("leader", Mode::Leader), ("follower", Mode::Follower)];
 
-fn folder() -> PathBuf {
+fn dir() -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "src/telemetry/admin/testdata/admin"].iter().collect()
 }
 
-/// A captured document; the original's build is not ours.
+/// Reads a captured document and replaces Java's build string with ours.
 fn golden(role: &str, name: &str) -> String {
-    let text = std::fs::read_to_string(folder().join(format!("{role}.{name}.json"))).unwrap();
+    let text = std::fs::read_to_string(dir().join(format!("{role}.{name}.json"))).unwrap();
     text.replace("3.9.5-293c895a8d966a3ecb92872be4a1daf87d725da2, built on 2026-02-11 20:18 UTC", version::FULL)
 }
 
@@ -75,13 +75,13 @@ fn connection(value: &Value) -> Connection {
     }
 }
 
-/// What `server_stats` and `stats` were made from.
+/// Fills `view` from a captured response to `server_stats` or `stats`.
 fn statistics(document: &Value, view: &mut View) {
     let stats = &document["server_stats"];
     view.read_only = document["read_only"].as_bool().unwrap();
     view.sizes = Sizes { data_dir: int(stats, "data_dir_size") as u64, log_dir: int(stats, "log_dir_size") as u64 };
     view.statistics = Statistics {
-        // A mean of tenths is all that was captured.
+        // The captured means have one decimal, so a count of 10 reproduces them.
         latency: Latency {
             min: int(stats, "min_latency"),
             max: int(stats, "max_latency"),
@@ -116,7 +116,7 @@ fn endpoints(value: &Value) -> Endpoints {
     }))
 }
 
-/// The view that a captured document of this command may have come from.
+/// Builds a view that should render as the captured document.
 fn view_of(name: &str, mode: Mode, document: &Value) -> View {
     let mut view = View { serving: true, ..View::not_serving() };
     view.statistics.mode = mode;
@@ -234,14 +234,15 @@ fn every_captured_document_is_rendered_byte_for_byte() {
     let mut compared = 0;
     for (role, mode) in ROLES {
         for command in COMMANDS {
-            // A Java machine's environment and readings are compared by their shape below.
+            // Other tests cover these commands. The environment and the metrics are compared by structure.
             if ["environment", "monitor", "set_trace_mask", "snapshot", "restore"].contains(&command.name) {
                 continue;
             }
             let expected = golden(role, command.name);
             let document: Value = serde_json::from_str(&expected).unwrap();
             let ours = shown(command.name, &view_of(command.name, mode, &document));
-            // The order of the fields of this one object is what reflection gave a run; we take that of the members.
+            // Java's field order here depends on reflection and varies between runs. Ours is the order that was
+            // captured from the ensemble members.
             if role == "standalone" && ["server_stats", "stats"].contains(&command.name) {
                 assert_eq!(serde_json::from_str::<Value>(&ours).unwrap(), document);
             } else {
@@ -268,7 +269,7 @@ fn a_read_only_server() {
 }
 
 #[test]
-fn the_environment_has_the_keys_of_the_original_in_its_order() {
+fn environment_keys_and_their_order_match_java() {
     let golden: Value = serde_json::from_str(&golden("standalone", "environment")).unwrap();
     let environment = environment::Environment::of_this_process();
     let ours = named("environment").unwrap().answer(&View { environment, ..View::not_serving() });
@@ -276,9 +277,9 @@ fn the_environment_has_the_keys_of_the_original_in_its_order() {
     assert_eq!(ours, golden.as_object().unwrap().keys().collect::<Vec<_>>());
 }
 
-/// Every reading of the original has the same name and kind here; the text of `mntr` is the same datum.
+/// Every Java metric has the same name and type here, and `mntr` has the same keys as the JSON.
 #[test]
-fn monitor_has_the_readings_of_the_original() {
+fn monitor_has_every_java_metric() {
     for (role, mode) in [("standalone-defaultprovider", Mode::Standalone), ("leader-defaultprovider", Mode::Leader)] {
         let golden: Value = serde_json::from_str(&golden(role, "monitor")).unwrap();
         let golden = golden.as_object().unwrap();
@@ -295,7 +296,7 @@ fn monitor_has_the_readings_of_the_original() {
         let view = View { serving: true, statistics, metrics: readings, ..View::not_serving() };
         let ours = named("monitor").unwrap().answer(&view);
         for (key, value) in golden {
-            // Readings of a key (a namespace, a member) are there once it was used.
+            // A keyed metric appears only after its key, a namespace or a server id, has been used.
             if ["_ns_", "_zookeeper_", "_1_", "_2_", "_3_"].iter().any(|part| key.contains(part)) {
                 continue;
             }
@@ -313,7 +314,7 @@ fn monitor_has_the_readings_of_the_original() {
 }
 
 #[test]
-fn what_is_no_number_is_text() {
+fn nan_is_rendered_as_a_string() {
     let view = View { metrics: Readings::new(Provider::Prometheus), ..View::not_serving() };
     let document = jackson::document(&named("mntr").unwrap().answer(&view));
     assert!(document.contains("  \"fsynctime{quantile=\\\"0.5\\\"}\" : \"NaN\",\n"), "{document}");
@@ -321,7 +322,7 @@ fn what_is_no_number_is_text() {
 }
 
 #[test]
-fn refusals_are_those_of_the_original() {
+fn error_responses_match_java() {
     let rows: [(Fields, &str); 5] = [
         (
             refusal("nope", "Unknown command: nope"),
@@ -350,7 +351,7 @@ fn refusals_are_those_of_the_original() {
 }
 
 #[test]
-fn the_trace_mask_wants_a_number() {
+fn the_trace_mask_must_be_a_number() {
     let command = named("set_trace_mask").unwrap();
     let ask = |mask: Option<&str>| {
         let query: BTreeMap<String, String> = mask.iter().map(|mask| ("traceMask".into(), (*mask).into())).collect();
@@ -369,10 +370,10 @@ fn the_trace_mask_wants_a_number() {
     assert_eq!(named("srst").unwrap().effect_of_query(true, &BTreeMap::new()), Ok(Some(Effect::ResetStatistics)));
 }
 
-/// The names of the index, and the aliases of the original's classes.
+/// Checks the names in Java's index page, and the aliases of its command classes.
 #[test]
 fn names_and_aliases() {
-    let index = std::fs::read_to_string(folder().join("standalone.index.html")).unwrap();
+    let index = std::fs::read_to_string(dir().join("standalone.index.html")).unwrap();
     let names: Vec<String> =
         COMMANDS.iter().map(|command| format!("<a href=\"/commands/{0}\">{0}</a>\n<br/>\n", command.name)).collect();
     assert_eq!(names.concat(), index);
@@ -433,7 +434,7 @@ fn a_connection_without_a_session() {
                     \"min_latency\" : 0,\n    \"avg_latency\" : 0,\n    \"max_latency\" : 0\n  } ],\n  \
                     \"secure_connections\" : [ ],\n  \"command\" : \"connections\",\n  \"error\" : null\n}";
     assert_eq!(shown("cons", &view), expected);
-    // Who comes by TLS stands apart.
+    // TLS connections are listed separately.
     let secure = View { secure_connections: view.connections, ..View::not_serving() };
     for name in ["cons", "stat"] {
         let shown: Value = serde_json::from_str(&shown(name, &View { serving: true, ..secure.clone() })).unwrap();

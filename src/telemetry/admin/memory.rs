@@ -4,12 +4,12 @@ use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Memory in bytes; `None` where the system does not say.
+/// Memory sizes in bytes; `None` if unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Memory {
-    /// The most that the process can have.
+    /// The tightest limit on the process.
     pub(crate) limit: Option<u64>,
-    /// What it can still allocate.
+    /// The amount that the process can still allocate.
     pub(crate) available: Option<u64>,
 }
 
@@ -36,7 +36,7 @@ const V2: Cgroup = Cgroup {
 };
 
 impl Memory {
-    /// Asks the system. Reads a few small files.
+    /// Queries the operating system, which reads a few small files.
     pub(crate) fn of_this_process() -> Self {
         let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
         Self::of(read, getrlimit(Resource::As).current, getrlimit(Resource::Data).current)
@@ -100,7 +100,7 @@ fn field(text: &str, key: &str) -> Option<u64> {
     lines.find_map(|mut words| if words.next()? == key { words.next()?.parse().ok() } else { None })
 }
 
-/// The same for `key number kB` lines, in bytes.
+/// Like [`field`], but for `key number kB` lines. Returns bytes.
 pub(super) fn kilobytes(text: &str, key: &str) -> Option<u64> {
     field(text, key).map(|kilobytes| kilobytes << 10)
 }

@@ -1,5 +1,5 @@
-//! What `mntr` shows: a version, a role, and all readings, in the form of the configured metrics provider; as text for
-//! the word, as JSON for the admin server.
+//! Renders the version, the role and all metrics in the format of the configured metrics provider: as text for `mntr`,
+//! and as JSON for the admin server.
 
 use super::java_text::{double, mean};
 use super::json::Fields;
@@ -17,8 +17,8 @@ pub(super) fn quantiles(summary: Summary) -> &'static [f64] {
     if summary.form().has_percentiles() { &[0.5, 0.9, 0.99] } else { &[0.5] }
 }
 
-/// A value as the providers show it.
-enum Shown {
+/// The value of one output line or JSON field.
+enum OutputValue {
     Text(String),
     Number(Number),
 }
@@ -26,34 +26,34 @@ enum Shown {
 pub(super) fn text(view: &View, out: &mut String) {
     for (key, value) in entries(view) {
         let value = match value {
-            Shown::Text(text) => text,
-            Shown::Number(Number::Integer(value)) => value.to_string(),
-            Shown::Number(Number::Real(value)) => double(value),
+            OutputValue::Text(text) => text,
+            OutputValue::Number(Number::Integer(value)) => value.to_string(),
+            OutputValue::Number(Number::Real(value)) => double(value),
         };
-        writeln!(out, "zk_{key}\t{value}").expect("a string takes everything");
+        writeln!(out, "zk_{key}\t{value}").expect("writing to a string cannot fail");
     }
 }
 
-/// Numbers as such; Jackson writes what is no number as text.
+/// Writes NaN and infinities as strings, as Jackson does.
 pub(super) fn json(view: &View, out: &mut Fields) {
     for (key, value) in entries(view) {
         let value = match value {
-            Shown::Text(text) => text.into(),
-            Shown::Number(Number::Integer(value)) => value.into(),
-            Shown::Number(Number::Real(value)) if value.is_finite() => value.into(),
-            Shown::Number(Number::Real(value)) => double(value).into(),
+            OutputValue::Text(text) => text.into(),
+            OutputValue::Number(Number::Integer(value)) => value.into(),
+            OutputValue::Number(Number::Real(value)) if value.is_finite() => value.into(),
+            OutputValue::Number(Number::Real(value)) => double(value).into(),
         };
         out.insert(key, value);
     }
 }
 
-fn entries(view: &View) -> Vec<(String, Shown)> {
+fn entries(view: &View) -> Vec<(String, OutputValue)> {
     let mut out = Vec::new();
-    let mut said = |key: &str, value: &str| out.push((key.to_owned(), Shown::Text(value.to_owned())));
-    said("version", version::FULL);
-    said("server_state", view.statistics.mode.name());
+    let mut put_text = |key: &str, value: &str| out.push((key.to_owned(), OutputValue::Text(value.to_owned())));
+    put_text("version", version::FULL);
+    put_text("server_state", view.statistics.mode.name());
     if let Some(peer_state) = &view.statistics.peer_state {
-        said("peer_state", peer_state);
+        put_text("peer_state", peer_state);
     }
     if let Some(master) = view.statistics.observer_master {
         put(&mut out, "observer_master_id".into(), master);
@@ -69,17 +69,17 @@ fn entries(view: &View) -> Vec<(String, Shown)> {
     out
 }
 
-fn put(out: &mut Vec<(String, Shown)>, key: String, value: impl Into<Number>) {
-    out.push((key, Shown::Number(value.into())));
+fn put(out: &mut Vec<(String, OutputValue)>, key: String, value: impl Into<Number>) {
+    out.push((key, OutputValue::Number(value.into())));
 }
 
-/// `a_name` for a key, `name` without one.
+/// Returns `<key>_<name>`, or `name` if the key is empty.
 fn prefixed(key: &str, name: &str) -> String {
     if key.is_empty() { name.to_owned() } else { format!("{key}_{name}") }
 }
 
-/// Whole numbers as such; means with their decimals (`DefaultMetricsProvider`).
-fn put_default(readings: &Readings, out: &mut Vec<(String, Shown)>) {
+/// Appends the metrics as `DefaultMetricsProvider` does: integers stay integers, and means have decimals.
+fn put_default(readings: &Readings, out: &mut Vec<(String, OutputValue)>) {
     for (gauge, key, value) in readings.gauges() {
         put(out, prefixed(key, gauge.name()), value);
     }
@@ -94,7 +94,7 @@ fn put_default(readings: &Readings, out: &mut Vec<(String, Shown)>) {
     }
 }
 
-fn put_default_summary(summary: Summary, key: &str, values: &Distribution, out: &mut Vec<(String, Shown)>) {
+fn put_default_summary(summary: Summary, key: &str, values: &Distribution, out: &mut Vec<(String, OutputValue)>) {
     let name = prefixed(key, summary.name());
     put(out, format!("avg_{name}"), mean(values.sum(), values.count()));
     let mut figure = |figure: &str, value: i64| put(out, format!("{figure}_{name}"), value);
@@ -109,8 +109,8 @@ fn put_default_summary(summary: Summary, key: &str, values: &Distribution, out: 
     }
 }
 
-/// The sample names of the Prometheus endpoint; every value a double (`PrometheusMetricsProvider`).
-fn put_prometheus(readings: &Readings, out: &mut Vec<(String, Shown)>) {
+/// Appends the metrics as `PrometheusMetricsProvider` does: with Prometheus sample names, and all values as doubles.
+fn put_prometheus(readings: &Readings, out: &mut Vec<(String, OutputValue)>) {
     for (gauge, key, value) in readings.gauges() {
         put(out, labelled(gauge.name(), key, None), value.real());
     }
@@ -128,8 +128,8 @@ fn put_prometheus(readings: &Readings, out: &mut Vec<(String, Shown)>) {
     }
 }
 
-/// The process is in the same registry.
-fn put_process(process: &Process, out: &mut Vec<(String, Shown)>) {
+/// Java keeps the process metrics in the same Prometheus registry, so `mntr` includes them.
+fn put_process(process: &Process, out: &mut Vec<(String, OutputValue)>) {
     put(out, "process_cpu_seconds_total".into(), process.cpu_seconds);
     for (name, _, area, value) in process.gauges() {
         let name = area.map_or_else(|| name.to_owned(), |area| format!("{name}{{area=\"{area}\"}}"));

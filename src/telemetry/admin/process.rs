@@ -1,10 +1,10 @@
-//! This process as the system and the allocator see it, in the families that the original's exporter has for it
+//! Process and allocator statistics, under the metric names of the Java exporter
 //! (`io.prometheus.client.hotspot.StandardExports`, `MemoryPoolsExports`, `ThreadExports`).
 
 use super::memory::Memory;
 use tikv_jemalloc_ctl::{epoch, stats};
 
-/// Families that the original's exporter has and this server has not.
+/// The metric families of the Java exporter that Oxkeeper omits, each with the reason.
 pub const ABSENT: &[(&str, &str)] = &[
     ("jvm_buffer_pool_capacity_bytes", "there is no pool of direct buffers: an idle connection owns no buffer"),
     ("jvm_buffer_pool_used_buffers", "there is no pool of direct buffers"),
@@ -28,46 +28,46 @@ pub const ABSENT: &[(&str, &str)] = &[
     ("jvm_threads_state", "a thread's state in the kernel is not what the states of Java threads mean"),
 ];
 
-/// A process at one moment.
+/// A sample of the process's resource usage.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Process {
-    /// Time on processors, user and system, seconds.
+    /// User and system CPU time, in seconds.
     pub cpu_seconds: f64,
-    /// When it began, seconds since the Unix epoch.
+    /// The start time, in seconds since the Unix epoch.
     pub start_seconds: f64,
     /// Open file descriptors.
     pub open_fds: u64,
-    /// How many there may be.
+    /// The soft limit on open file descriptors.
     pub max_fds: u64,
     /// Address space, bytes.
     pub virtual_bytes: u64,
-    /// In memory, bytes.
+    /// Resident memory, in bytes.
     pub resident_bytes: u64,
-    /// Threads.
+    /// The number of threads.
     pub threads: u64,
-    /// What the allocator has handed out, bytes.
+    /// Allocated heap memory, in bytes.
     pub heap_used: u64,
-    /// What it holds of the system for that, bytes.
+    /// Memory in the allocator's active pages, in bytes.
     pub heap_committed: u64,
-    /// The most there may be, bytes, if somebody says it.
+    /// The memory limit in bytes, if it is known.
     pub heap_max: Option<u64>,
 }
 
 /// Name, help, the label `area` and the value.
 type Sample = (&'static str, &'static str, Option<&'static str>, f64);
 
-/// Open file descriptors. Linux tells their number as the size of the folder since 6.2; before, they are counted, which takes
-/// a microsecond for each.
+/// Returns the number of open file descriptors. Linux 6.2 and later report it as the size of `/proc/self/fd`. On older
+/// kernels the entries are counted, which takes a microsecond each.
 pub fn open_fds() -> u64 {
-    let folder = "/proc/self/fd";
-    match std::fs::metadata(folder).map_or(0, |folder| folder.len()) {
-        0 => std::fs::read_dir(folder).map_or(0, |entries| entries.count() as u64),
+    let dir = "/proc/self/fd";
+    match std::fs::metadata(dir).map_or(0, |dir| dir.len()) {
+        0 => std::fs::read_dir(dir).map_or(0, |entries| entries.count() as u64),
         size => size,
     }
 }
 
 impl Process {
-    /// Asks the system and the allocator. Reads a few small files: not for the core.
+    /// Samples this process. Reads a few small files, so the member core must not call it.
     pub fn this() -> Self {
         let read = |name: &str| std::fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
         let boot = std::fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -79,7 +79,7 @@ impl Process {
             heap_max: Memory::of_this_process().limit,
             ..of_stat(&read("stat"), ticks, rustix::param::page_size() as u64, boot)
         };
-        // Its statistics are those of its last epoch.
+        // jemalloc refreshes its statistics only when its epoch advances.
         if epoch::advance().is_ok() {
             process.heap_used = stats::allocated::read().unwrap_or(0) as u64;
             process.heap_committed = stats::active::read().unwrap_or(0) as u64;
@@ -87,7 +87,7 @@ impl Process {
         process
     }
 
-    /// All but the processor time, which is a counter.
+    /// Returns all values as gauges, except the CPU time, which is a counter.
     pub fn gauges(&self) -> impl Iterator<Item = Sample> {
         let (heap, heap_max) = (Some("heap"), self.heap_max.map_or(-1.0, |bytes| bytes as f64));
         [
@@ -115,13 +115,13 @@ impl Process {
     }
 }
 
-/// What `/proc/self/stat` tells; the name in it may hold anything, so the numbers are those behind its last bracket.
+/// Parses `/proc/self/stat`. The process name may contain any character, so parsing starts after the last `)`.
 fn of_stat(stat: &str, ticks: u64, page: u64, boot_seconds: u64) -> Process {
     let numbers: Vec<u64> = stat
         .rsplit_once(')')
         .map(|(_, rest)| rest.split_whitespace().map(|word| word.parse().unwrap_or(0)).collect())
         .unwrap_or_default();
-    // The third field is the first behind the bracket.
+    // In the numbering of proc(5), field 3 is the first after the name.
     let field = |number: usize| numbers.get(number - 3).copied().unwrap_or(0);
     let seconds = |field: u64| field as f64 / ticks.max(1) as f64;
     Process {
@@ -134,7 +134,7 @@ fn of_stat(stat: &str, ticks: u64, page: u64, boot_seconds: u64) -> Process {
     }
 }
 
-/// The soft limit in `/proc/self/limits`; no limit is the greatest number.
+/// Parses the soft limit from `/proc/self/limits`. `unlimited` becomes `u64::MAX`.
 fn max_fds(limits: &str) -> u64 {
     let line = limits.lines().find(|line| line.starts_with("Max open files"));
     let soft = line.and_then(|line| line.split_whitespace().nth(3));
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_stand_behind_the_name() {
+    fn stat_fields_are_parsed_after_the_process_name() {
         let stat = "7 (a ) b) S 1 7 7 0 -1 4194560 1 2 3 4 150 50 0 0 20 0 38 0 1000 4096000 25 18446744073709551615 1";
         let process = of_stat(stat, 100, 4096, 5_000);
         assert_eq!((process.cpu_seconds, process.start_seconds, process.threads), (2.0, 5_010.0, 38));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_there() {
+    fn this_process_has_nonzero_statistics() {
         let process = Process::this();
         assert!(
             process.resident_bytes > 0 && process.threads > 0 && process.open_fds > 0 && process.start_seconds > 1e9

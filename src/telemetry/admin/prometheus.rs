@@ -1,10 +1,9 @@
-//! Readings in the text format of Prometheus, as the original's exporter names and types them
-//! (`org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider`), with families of our own behind.
+//! Renders metrics in the Prometheus text format, with the names and types of
+//! `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider`, plus the `oxkeeper_` families.
 //!
-//! Counters and gauges go through the `metrics` facade into a recorder of the exporter that lives for this one text: a gauge
-//! that is gone, a follower's or a leader's, is then gone here too. Summaries and histograms are put together from what the
-//! threads have counted, and written with the exporter's formatting: its own ones want each value on the hot path, and have the
-//! same quantiles for all.
+//! Counters and gauges pass through the `metrics` facade into a new recorder for each scrape, so that the gauges of a
+//! previous role disappear. Summaries and histograms are rendered from the merged per-thread values. The exporter
+//! crate's own types would have to receive every value on the hot path, and use the same quantiles for all summaries.
 
 use super::monitor::quantiles;
 use super::process::Process;
@@ -16,13 +15,13 @@ use metrics_exporter_prometheus::formatting::{sanitize_label_value, write_help_l
 use std::collections::HashSet;
 use std::fmt::Write as _;
 
-/// What `Content-Type` says of the text.
+/// The `Content-Type` of the response to a scrape.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The label of the original's keyed families.
+/// The label name that Java uses for keyed metrics.
 const KEY: &str = "key";
 
-/// Renders readings. The process is shown where the operator wants it (`metricsProvider.exportJvmInfo`).
+/// Renders all metrics. Pass `process` if `metricsProvider.exportJvmInfo` is enabled.
 pub fn text(readings: &Readings, process: Option<&Process>) -> String {
     let recorder = PrometheusBuilder::new().build_recorder();
     with_local_recorder(&recorder, || put_plain(readings, process));
@@ -31,14 +30,14 @@ pub fn text(readings: &Readings, process: Option<&Process>) -> String {
     put_summaries(readings, &mut out);
     put_histograms(readings, &mut out);
     if let Some(process) = process {
-        // The facade's counters are whole numbers.
+        // The facade supports only integer counters, so this one is written directly.
         put_head("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.", "counter", &mut out);
         put_line("process_cpu_seconds_total", &[], process.cpu_seconds, &mut out);
     }
     out
 }
 
-/// Keeps the samples with these names, as the parameter `name[]` asks; none given, all stay
+/// Keeps only the samples that the query parameter `name[]` selects, or all if `names` is empty
 /// (`io.prometheus.client.exporter.MetricsServlet`).
 pub fn filtered(text: String, names: &HashSet<String>) -> String {
     if names.is_empty() {
@@ -98,7 +97,7 @@ fn put_plain(readings: &Readings, process: Option<&Process>) {
     }
 }
 
-/// The original prints the head of a family that has keys also while it has none of them.
+/// Java prints the HELP and TYPE lines of a keyed family even if it has no samples.
 fn put_empty_families(readings: &Readings, out: &mut String) {
     let gauges: HashSet<Gauge> = readings.gauges().map(|(gauge, ..)| gauge).collect();
     let counters: HashSet<Counter> = readings.counters().map(|(counter, ..)| counter).collect();
@@ -131,7 +130,7 @@ fn put_summary(summary: Summary, key: &str, values: &Distribution, out: &mut Str
         put_line(name, &labels, values.ranked(*quantile).unwrap_or(f64::NAN), out);
         labels.pop();
     }
-    // The exporter's suffixes leave out what a name ends with already, and `snap_count` is such a name.
+    // The exporter crate omits a suffix that the name already ends with, which is wrong for `inflight_snap_count`.
     put_line(&format!("{name}_count"), &labels, values.count() as f64, out);
     put_line(&format!("{name}_sum"), &labels, values.sum() as f64, out);
 }
@@ -170,7 +169,8 @@ fn put_line(name: &str, labels: &[(&str, String)], value: f64, out: &mut String)
     let _ = writeln!(out, "{name}{labels} {value}");
 }
 
-/// The exporter takes what looks escaped as escaped: two namespaces could become one, so it never meets a bare one.
+/// Escapes a label value in advance. The exporter crate leaves alone any text that looks escaped, so two raw namespaces
+/// could otherwise get the same label.
 fn escaped(key: &str) -> String {
     key.replace('\\', "\\\\").replace('"', "\\\"")
 }

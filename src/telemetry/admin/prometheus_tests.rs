@@ -1,11 +1,11 @@
-//! The page of metrics against families scraped from the original.
+//! Compares the Prometheus output with the metric families scraped from the Java server.
 
 use super::process::{ABSENT, Process};
 use super::prometheus::{filtered, text};
 use crate::telemetry::metrics::{self, Counter, Gauge, Own, OwnKind, Provider, Readings, Summary};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-/// What a family looks like.
+/// The metadata of a metric family.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Shape {
     kind: String,
@@ -14,7 +14,7 @@ struct Shape {
     help: String,
 }
 
-/// Reads the text format, strictly: each sample belongs to the family whose head stands before it.
+/// Parses the text format strictly: each sample must belong to the family of the preceding HELP line.
 fn families(text: &str) -> BTreeMap<String, Shape> {
     let (mut all, mut current) = (BTreeMap::<String, Shape>::new(), String::new());
     for line in text.lines().filter(|line| !line.is_empty()) {
@@ -25,13 +25,14 @@ fn families(text: &str) -> BTreeMap<String, Shape> {
             name.clone_into(&mut current);
         } else if let Some(head) = line.strip_prefix("# TYPE ") {
             let (name, kind) = head.split_once(' ').unwrap();
-            assert_eq!(name, current, "the type stands behind the help");
+            assert_eq!(name, current, "TYPE follows HELP");
             kind.clone_into(&mut all.get_mut(name).unwrap().kind);
         } else {
             let (sample, value) = line.rsplit_once(' ').unwrap();
             value.parse::<f64>().unwrap_or_else(|_| panic!("{line}"));
             let (name, labels) = sample.split_once('{').unwrap_or((sample, "}"));
-            let suffix = name.strip_prefix(&*current).unwrap_or_else(|| panic!("{line} behind the head of {current}"));
+            let suffix =
+                name.strip_prefix(&*current).unwrap_or_else(|| panic!("{line} follows the header of {current}"));
             assert!(["", "_count", "_sum", "_bucket"].contains(&suffix), "{line}");
             let shape = all.get_mut(&current).unwrap();
             for label in labels.strip_suffix('}').unwrap().split("\",").filter(|label| !label.is_empty()) {
@@ -47,7 +48,7 @@ fn families(text: &str) -> BTreeMap<String, Shape> {
     all
 }
 
-/// Everything there is, with one reading each.
+/// Returns one sample for every metric.
 pub(super) fn everything() -> Readings {
     let mut readings = Readings::new(Provider::Prometheus);
     for gauge in Gauge::all() {
@@ -90,7 +91,7 @@ fn captured() -> BTreeMap<String, Shape> {
 }
 
 #[test]
-fn every_family_of_the_original_is_there_or_listed_with_the_reason() {
+fn every_java_family_is_exported_or_listed_as_absent() {
     let ours = families(&text(&everything(), Some(&Process::this())));
     let mut absent: BTreeMap<&str, &str> = ABSENT.iter().copied().collect();
     assert_eq!(absent.len(), ABSENT.len(), "each once");
@@ -111,9 +112,9 @@ fn every_family_of_the_original_is_there_or_listed_with_the_reason() {
             assert_eq!(ours.help, theirs.help, "{name}");
         }
     }
-    assert!(absent.is_empty(), "listed as absent, and not of the original: {absent:?}");
+    assert!(absent.is_empty(), "listed as absent, but exported or unknown to Java: {absent:?}");
     let captured = captured();
-    // On a leader the original registers it too, and the captured one had no sync to show yet.
+    // A family that the capture lacks must be an Oxkeeper extension or new in ZooKeeper 3.10.
     let beyond: Vec<_> = ours.keys().filter(|name| !captured.contains_key(*name)).collect();
     assert!(beyond.iter().all(|name| name.starts_with("oxkeeper_") || super::tests::is_of_3_10(name)), "{beyond:?}");
     for own in Own::all() {
@@ -123,19 +124,19 @@ fn every_family_of_the_original_is_there_or_listed_with_the_reason() {
 }
 
 #[test]
-fn without_readings_only_gauges_are_missing() {
+fn without_samples_only_gauges_are_missing() {
     let ours = families(&text(&Readings::new(Provider::Prometheus), None));
     let gauges: HashSet<&str> = Gauge::all().filter(|gauge| !gauge.form().is_keyed()).map(Gauge::name).collect();
     for name in captured().into_keys().filter(|name| !name.starts_with("process_") && !name.starts_with("jvm_")) {
         assert_eq!(ours.contains_key(&name), !gauges.contains(&*name), "{name}");
     }
-    // The original's own summary of pauses has nothing to do with what is exported of the process.
+    // `jvm_pause_time_ms` is a server metric, which does not depend on `exportJvmInfo`.
     let of_process = |name: &&String| name.starts_with("process_") || name.starts_with("jvm_");
     assert_eq!(ours.keys().filter(of_process).collect::<Vec<_>>(), ["jvm_pause_time_ms"]);
 }
 
 #[test]
-fn values_are_the_readings() {
+fn recorded_values_are_exported() {
     let mut readings = Readings::new(Provider::Prometheus);
     readings.add(metrics::RESPONSE_BYTES, 123);
     readings.set(metrics::AVG_LATENCY, 0.5);
@@ -167,9 +168,9 @@ fn values_are_the_readings() {
     }
 }
 
-/// Two namespaces that a client may make up must not become one.
+/// Distinct client-chosen namespaces must get distinct labels.
 #[test]
-fn keys_stay_apart() {
+fn distinct_keys_get_distinct_labels() {
     let mut readings = Readings::new(Provider::Prometheus);
     let keys = ["a", "a\\", "a\"", "a\\\"", "a\\\\", "a\\n", "a\n"];
     for key in keys {
@@ -183,7 +184,7 @@ fn keys_stay_apart() {
     }
 }
 
-/// Asked of the original: names are those of samples, not of families.
+/// As observed on the Java server, the filter matches sample names rather than family names.
 #[test]
 fn a_scrape_may_name_samples() {
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<HashSet<_>>();

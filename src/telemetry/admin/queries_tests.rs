@@ -1,17 +1,17 @@
-//! The dashboard and the alert rules of `conf/` may name only what the page of metrics shows.
+//! Checks that the dashboard and the alert rules in `conf/` use only exported metrics.
 
 use super::process::Process;
 use super::prometheus::text;
 use super::prometheus_tests::everything;
 use std::collections::BTreeSet;
 
-/// Words of the query language that are no metrics; functions and aggregations have a bracket behind them.
-const WORDS: &[&str] =
+/// PromQL keywords. Functions and aggregations need no entry, because a parenthesis or a grouping follows them.
+const KEYWORDS: &[&str] =
     &["by", "on", "and", "or", "unless", "without", "ignoring", "group_left", "group_right", "bool", "offset"];
-/// What Prometheus itself says of a target.
+/// The series that Prometheus itself generates for a target.
 const FROM_PROMETHEUS: &[&str] = &["up"];
 
-/// Names of the samples that a query asks for.
+/// Returns the sample names that a query uses.
 fn samples_of(query: &str) -> BTreeSet<String> {
     // Labels and ranges name no metrics.
     let (mut bare, mut depth) = (String::new(), 0);
@@ -32,14 +32,14 @@ fn samples_of(query: &str) -> BTreeSet<String> {
         let opens = ["(", "by ", "without "].iter().any(|next| rest.trim_start().starts_with(next));
         if ["by", "on", "without", "ignoring"].contains(&word) {
             labels = true;
-        } else if !labels && !opens && !WORDS.contains(&word) && !word.starts_with(|c: char| c.is_ascii_digit()) {
+        } else if !labels && !opens && !KEYWORDS.contains(&word) && !word.starts_with(|c: char| c.is_ascii_digit()) {
             names.insert(word.to_owned());
         }
     }
     names
 }
 
-fn shown() -> BTreeSet<String> {
+fn exported() -> BTreeSet<String> {
     let text = text(&everything(), Some(&Process::this()));
     let samples = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     samples
@@ -49,11 +49,11 @@ fn shown() -> BTreeSet<String> {
         .collect()
 }
 
-fn check(of: &str, query: &str, shown: &BTreeSet<String>) {
+fn check(of: &str, query: &str, exported: &BTreeSet<String>) {
     let names = samples_of(query);
-    assert!(!names.is_empty(), "{of} asks for nothing: {query}");
-    let unknown: Vec<_> = names.difference(shown).collect();
-    assert!(unknown.is_empty(), "{of} names {unknown:?}, which nobody shows: {query}");
+    assert!(!names.is_empty(), "{of} uses no metric: {query}");
+    let unknown: Vec<_> = names.difference(exported).collect();
+    assert!(unknown.is_empty(), "{of} names {unknown:?}, which are not exported: {query}");
 }
 
 #[test]
@@ -68,15 +68,15 @@ fn queries_are_read() {
 }
 
 #[test]
-fn the_dashboard_names_only_what_is_shown() {
+fn the_dashboard_uses_only_exported_metrics() {
     let dashboard: serde_json::Value =
         serde_json::from_str(include_str!("../../../conf/grafana-dashboard.json")).unwrap();
-    let shown = shown();
+    let exported = exported();
     let mut queries = 0;
     for panel in dashboard["panels"].as_array().unwrap() {
         let title = panel["title"].as_str().unwrap();
         for target in panel["targets"].as_array().into_iter().flatten() {
-            check(title, target["expr"].as_str().unwrap(), &shown);
+            check(title, target["expr"].as_str().unwrap(), &exported);
             queries += 1;
         }
     }
@@ -84,8 +84,8 @@ fn the_dashboard_names_only_what_is_shown() {
 }
 
 #[test]
-fn the_alert_rules_name_only_what_is_shown() {
-    let shown = shown();
+fn the_alert_rules_use_only_exported_metrics() {
+    let exported = exported();
     let rules: Vec<&str> = include_str!("../../../conf/prometheus-alerts.yml").split("- alert: ").skip(1).collect();
     assert!(rules.len() > 10, "{} rules", rules.len());
     for rule in rules {
@@ -94,7 +94,7 @@ fn the_alert_rules_name_only_what_is_shown() {
             .lines()
             .find_map(|line| line.trim().strip_prefix("expr: "))
             .unwrap_or_else(|| panic!("{name} has no query"));
-        check(name, query, &shown);
+        check(name, query, &exported);
         for part in ["labels: { severity: ", "summary: ", "description: "] {
             assert!(rule.contains(part), "{name} has no {part}");
         }

@@ -1,4 +1,4 @@
-//! The words' texts against those of the original, byte for byte but for its build.
+//! Compares the four-letter words with output captured from Java, byte for byte except for the build string.
 
 use super::four_letter::{TELNET_CLOSE, argument_len, command, is_word, not_whitelisted};
 use super::process::Process;
@@ -14,7 +14,7 @@ macro_rules! golden {
     };
 }
 
-/// The original's build is not ours.
+/// Replaces Java's build string with ours.
 fn masked(golden: &str) -> String {
     golden.replace("3.9.5-293c895a8d966a3ecb92872be4a1daf87d725da2, built on 2026-02-11 20:18 UTC", version::FULL)
 }
@@ -236,12 +236,12 @@ fn cons_of_a_busy_connection_after_a_reset() {
     assert_eq!(word("cons").text(&view), expected);
 }
 
-fn settings(port: i32, folder: &str, server_id: i64) -> Settings {
+fn settings(port: i32, dir: &str, server_id: i64) -> Settings {
     Settings {
         client_port: port,
         secure_client_port: -1,
-        data_dir: format!("{folder}/data/version-2"),
-        data_log_dir: format!("{folder}/data/version-2"),
+        data_dir: format!("{dir}/data/version-2"),
+        data_log_dir: format!("{dir}/data/version-2"),
         tick_time_ms: 2000,
         max_client_cnxns: 60,
         min_session_timeout_ms: 4000,
@@ -280,7 +280,7 @@ fn conf() {
 }
 
 #[test]
-fn envi_has_the_keys_of_the_original_and_one_more() {
+fn envi_has_the_java_keys_and_the_oxkeeper_version() {
     let mut view = View::not_serving();
     view.environment =
         environment::Environment::new(environment::Facts { memory_free: 215 << 20, ..Default::default() });
@@ -362,7 +362,7 @@ fn lines(text: &str) -> Vec<(&str, &str)> {
     text.lines().map(|line| line.strip_prefix("zk_").unwrap().split_once('\t').unwrap()).collect()
 }
 
-/// Puts a summary together that has these figures.
+/// Records values that give a summary this minimum, maximum, count and sum.
 fn record(readings: &mut Readings, summary: Summary, key: &str, [min, max, count, sum]: [i64; 4]) {
     let mut take = |value| match key {
         "" => readings.record(summary, value),
@@ -382,8 +382,8 @@ fn record(readings: &mut Readings, summary: Summary, key: &str, [min, max, count
     }
 }
 
-/// Reads a text of the default provider back into readings, then renders them.
-fn again(golden: &str, mode: Mode, peer_state: Option<&str>) -> String {
+/// Parses the default provider's `mntr` output into metrics, and renders them again.
+fn round_trip(golden: &str, mode: Mode, peer_state: Option<&str>) -> String {
     let values = lines(golden);
     let number =
         |key: &str| values.iter().find(|(name, _)| *name == key).map(|(_, value)| value.parse::<i64>().unwrap());
@@ -421,7 +421,7 @@ fn without_3_10(text: &str) -> String {
     text.split_inclusive('\n').filter(|line| !is_of_3_10(line)).collect()
 }
 
-/// The lines without order (the original has none); percentiles cannot be read back and are masked.
+/// Returns the lines as a set, because Java's order is arbitrary. Masks percentiles, which cannot be reconstructed.
 fn comparable(text: &str) -> BTreeSet<String> {
     let percentile = |key: &str| ["p50_", "p95_", "p99_", "p999_"].iter().any(|start| key.starts_with(start));
     lines(text).iter().map(|(key, value)| format!("{key} {}", if percentile(key) { "*" } else { value })).collect()
@@ -435,7 +435,7 @@ fn mntr_under_the_default_provider() {
         (golden!("follower.default-provider.mntr"), Mode::Follower, Some("following - broadcast")),
     ];
     for (golden, mode, peer_state) in rows {
-        let text = again(&golden, mode, peer_state);
+        let text = round_trip(&golden, mode, peer_state);
         let (ours, theirs) = (comparable(&text), comparable(&golden));
         assert_eq!(ours.symmetric_difference(&theirs).collect::<Vec<_>>(), [""; 0], "{}", mode.name());
         assert_eq!(text.lines().count(), golden.lines().count(), "{}", mode.name());
@@ -444,7 +444,7 @@ fn mntr_under_the_default_provider() {
 }
 
 #[test]
-fn mntr_of_an_observer_says_whom_it_learns_from() {
+fn mntr_of_an_observer_reports_its_master() {
     let statistics = Statistics {
         mode: Mode::Observer,
         peer_state: Some("observing - broadcast".into()),
@@ -483,7 +483,7 @@ fn mntr_under_the_prometheus_provider() {
     let values = lines(&golden);
     let number = |key: &str| {
         let found = values.iter().find(|(name, _)| *name == key).map(|(_, value)| value.parse::<f64>().unwrap());
-        found.unwrap_or_else(|| panic!("the original has {key}"))
+        found.unwrap_or_else(|| panic!("Java's output lacks {key}"))
     };
     let mut readings = Readings::new(Provider::Prometheus);
     for gauge in Gauge::all() {
@@ -526,7 +526,7 @@ fn mntr_under_the_prometheus_provider() {
 }
 
 #[test]
-fn mntr_shows_the_process_as_the_page_of_metrics_does() {
+fn mntr_includes_the_prometheus_process_metrics() {
     let process = Process { cpu_seconds: 2.32, heap_max: Some(1 << 28), ..Process::default() };
     let metrics = Readings::new(Provider::Prometheus);
     let mut view = View { serving: true, metrics, ..View::not_serving() };
@@ -541,7 +541,7 @@ fn mntr_shows_the_process_as_the_page_of_metrics_does() {
 }
 
 #[test]
-fn mntr_without_a_provider_says_who_it_is() {
+fn mntr_without_a_provider_reports_only_version_and_role() {
     let text = word("mntr").text(&standalone());
     assert_eq!(text, format!("zk_version\t{}\nzk_server_state\tstandalone\n", version::FULL));
 }

@@ -1,4 +1,4 @@
-//! The texts of the four-letter words. Knows only views; numbers and dates are written as Java writes them.
+//! Renders the responses to four-letter words from a view. Numbers and dates use Java's formats.
 
 use super::java_text::{date, double, mean, socket_address};
 use super::version;
@@ -10,13 +10,13 @@ use std::fmt::Write as _;
 /// Writes to a string, which does not fail.
 macro_rules! put {
     ($out:expr, $($arg:tt)*) => {
-        write!($out, $($arg)*).expect("a string takes everything")
+        write!($out, $($arg)*).expect("writing to a string cannot fail")
     };
 }
 
 macro_rules! line {
     ($out:expr, $($arg:tt)*) => {
-        writeln!($out, $($arg)*).expect("a string takes everything")
+        writeln!($out, $($arg)*).expect("writing to a string cannot fail")
     };
 }
 
@@ -202,7 +202,7 @@ fn put_connection_buckets(connections: &[Connection], out: &mut String) {
     put_buckets("Connections", buckets, out);
 }
 
-/// What expires when (`ExpiryQueue.dump`).
+/// Lists items grouped by expiry time (`ExpiryQueue.dump`).
 fn put_buckets(what: &str, buckets: BTreeMap<i64, Vec<String>>, out: &mut String) {
     let total: usize = buckets.values().map(Vec::len).sum();
     line!(out, "{what} Sets ({})/({total}):", buckets.len());

@@ -1,6 +1,6 @@
-//! Who loads the server, as one datum: the command `top` and its four-letter word `otop` write it as JSON, and
-//! `oxkeeper top` reads it back. Not of the original. Figures since the start are for whoever asks twice; rates are those
-//! of the fading window (see `talkers`).
+//! The load report, an Oxkeeper extension. The admin command `top` and the four-letter word `otop` write it as JSON,
+//! and `oxkeeper top` parses it. Totals are cumulative, so a caller can derive rates from two reports. The rates of the
+//! top talkers cover a decaying window; see `talkers`.
 
 use super::json::Fields;
 use super::view::{View, WatchSummary};
@@ -12,50 +12,50 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// Talkers of each dimension and measure that are shown.
+/// The number of top talkers in each ranking.
 pub const TALKERS_SHOWN: usize = 20;
 
-/// What only this command asks for.
+/// The data that only `top` and `watch_counts` need.
 #[derive(Debug, Clone, Default)]
 pub struct Talk {
-    /// Who talks.
+    /// The rankings, merged from all reactors.
     pub talkers: Summary,
-    /// Clients of sessions, of those that are connected here.
+    /// The client address of each session that is connected to this server.
     pub clients: BTreeMap<SessionId, SocketAddr>,
-    /// Watched paths of each session that is connected here.
+    /// The number of watched paths of each session that is connected to this server.
     pub watches: Vec<(SessionId, usize)>,
-    /// Sessions that the server knows.
+    /// The number of sessions that the server tracks.
     pub sessions: usize,
-    /// Since the server began, ms.
+    /// Time since the server started, in milliseconds.
     pub uptime_ms: i64,
-    /// Bytes received since then.
+    /// Bytes received since the server started.
     pub bytes_received: u64,
-    /// Requests refused for a budget or a rate.
+    /// Requests rejected by a memory or disk budget, or by a rate limit.
     pub refused: u64,
     /// Wall clock, ms since the Unix epoch.
     pub now_ms: i64,
 }
 
-/// A server at one moment.
+/// The load report of a server.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Top {
-    /// Build.
+    /// The version string, as `srvr` prints it.
     pub version: String,
     /// Role, as `srvr` calls it.
     pub mode: String,
     /// Wall clock, ms since the Unix epoch.
     pub now_ms: i64,
-    /// Since the start, ms.
+    /// Time since the server started, in milliseconds.
     pub uptime_ms: i64,
-    /// Last zxid applied, `0x` and hexadecimal.
+    /// The last applied zxid, in hexadecimal with the prefix `0x`.
     pub zxid: String,
-    /// Znodes.
+    /// The number of znodes.
     pub znodes: usize,
-    /// Clients connected.
+    /// The number of client connections.
     pub connections: usize,
-    /// Sessions known.
+    /// The number of sessions that the server tracks.
     pub sessions: usize,
-    /// Requests in work.
+    /// The number of outstanding requests.
     pub outstanding: usize,
     /// Packets received since the start, or since `srst`.
     pub packets_received: u64,
@@ -63,83 +63,83 @@ pub struct Top {
     pub packets_sent: u64,
     /// Bytes received.
     pub bytes_received: u64,
-    /// Requests refused because a budget was used up, or because they came above their rate.
+    /// Requests rejected by a memory or disk budget, or by a rate limit.
     pub refused: u64,
-    /// Latencies.
+    /// Request latency statistics.
     pub latency: Latencies,
-    /// Watches.
+    /// Watch counts, in total and by session.
     pub watches: WatchFigures,
-    /// Who loads the server; nothing when `topTalkers.enabled` is false.
+    /// The top talkers; empty if `topTalkers.enabled` is false.
     pub talkers: Talkers,
 }
 
 /// Latencies of requests since the start, or since `srst`, ms.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Latencies {
-    /// Least.
+    /// The lowest latency; 0 before the first request.
     pub min_ms: i64,
-    /// Greatest.
+    /// The highest latency.
     pub max_ms: i64,
-    /// Sum.
+    /// The sum of all latencies.
     pub sum_ms: i64,
-    /// Number.
+    /// The number of requests.
     pub count: u64,
 }
 
-/// Numbers of watches, without a path.
+/// Watch counts. The watched paths are not included.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WatchFigures {
     /// Connections with data watches.
     pub connections: usize,
     /// Paths with data watches.
     pub paths: usize,
-    /// Data watches.
+    /// The total number of data watches.
     pub total: usize,
-    /// Sessions that watch most.
+    /// The sessions with the most watched paths.
     pub sessions: Vec<Watching>,
 }
 
-/// A session that watches.
+/// The watch count of one session.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Watching {
-    /// `0x` and hexadecimal.
+    /// The session id, in hexadecimal with the prefix `0x`.
     pub session: String,
-    /// Its client.
+    /// The client's address.
     pub client: Option<SocketAddr>,
-    /// Paths that it watches in any way.
+    /// The number of paths with a watch of any kind.
     pub paths: usize,
 }
 
-/// The heaviest of each dimension, each ranked by each measure.
+/// The largest sources of load in each dimension.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Talkers {
-    /// After so many ms what happened counts half.
+    /// The half-life of the counts, in milliseconds.
     pub half_life_ms: i64,
-    /// Sessions, `0x` and hexadecimal.
+    /// By session id, in hexadecimal with the prefix `0x`.
     pub sessions: Ranked,
-    /// Client addresses.
+    /// By client address.
     pub addresses: Ranked,
-    /// What clients proved to be; `world:anyone` proved nothing.
+    /// By authenticated identity. Unauthenticated clients count as `world:anyone`.
     pub identities: Ranked,
-    /// First names of the paths.
+    /// By path prefix.
     pub prefixes: Ranked,
-    /// Operations.
+    /// By operation type.
     pub operations: Ranked,
 }
 
-/// One dimension.
+/// The rankings of one dimension, each in descending order.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Ranked {
-    /// By requests each second.
+    /// Ranked by requests per second.
     pub by_requests: Vec<Row>,
-    /// By bytes each second.
+    /// Ranked by bytes per second.
     pub by_bytes: Vec<Row>,
-    /// By time.
+    /// Ranked by processing time per second.
     pub by_time: Vec<Row>,
 }
 
 impl Ranked {
-    /// The rows by a measure.
+    /// Returns the ranking for `measure`.
     pub fn by(&self, measure: Measure) -> &[Row] {
         match measure {
             Measure::Requests => &self.by_requests,
@@ -149,26 +149,26 @@ impl Ranked {
     }
 }
 
-/// A talker.
+/// One entry of a ranking, with its rates over the decaying window.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Row {
-    /// Who.
+    /// The session, address, identity, prefix or operation.
     pub name: String,
-    /// Of a session that is connected here: its client.
+    /// The client's address, if this row is a session that is connected to this server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<SocketAddr>,
-    /// Requests each second.
+    /// Requests per second.
     pub requests_per_s: f64,
-    /// Bytes each second, received and sent.
+    /// Bytes received and sent per second.
     pub bytes_per_s: f64,
-    /// Microseconds in work each second.
+    /// Microseconds of processing time per second.
     pub time_us_per_s: f64,
-    /// What the figure that it is ranked by may be too high by.
+    /// The maximum overestimate of the rate that the ranking is sorted by.
     pub error_per_s: f64,
 }
 
 impl Top {
-    /// Of what the server told.
+    /// Builds the report from a view.
     pub fn of(view: &View) -> Top {
         let (statistics, talk, WatchSummary { connections, paths, total }) =
             (&view.statistics, &view.talk, view.watch_summary);
@@ -216,7 +216,7 @@ fn hexadecimal(id: i64) -> String {
 }
 
 fn ranked<K>(ranking: &Ranking<K>, name: impl Fn(&K) -> String, client: impl Fn(&K) -> Option<SocketAddr>) -> Ranked {
-    // Three decimals tell everything that the sketches know.
+    // The sketches are not accurate beyond three decimals.
     let rounded = |value: f64| (value * 1e3).round() / 1e3;
     let rows = |measure: Measure| {
         let talkers = ranking.by[measure as usize].iter();
@@ -239,20 +239,20 @@ pub(super) fn text(view: &View, out: &mut String) {
     out.push('\n');
 }
 
-/// The same as fields of the admin server's answer.
+/// Adds the report to the admin server's response.
 pub(super) fn json(view: &View, out: &mut Fields) {
     if let Ok(Value::Object(fields)) = serde_json::to_value(Top::of(view)) {
         out.extend(fields);
     }
 }
 
-/// `watch_counts` of the admin server: paths by session.
+/// Renders the admin command `watch_counts`: the number of watched paths of each session.
 pub(super) fn watch_counts_json(view: &View, out: &mut Fields) {
     let counts = view.talk.watches.iter().map(|(session, paths)| (hexadecimal(*session), Value::from(*paths)));
     out.insert("session_id_to_watched_path_count".into(), Value::Object(counts.collect()));
 }
 
-/// `wcnt`: how many paths each session watches, the most first, without a path.
+/// Renders `wcnt`: the number of watched paths of each session, in descending order.
 pub(super) fn watch_counts(view: &View, out: &mut String) {
     let mut watches = view.talk.watches.clone();
     watches.sort_by_key(|(session, paths)| (std::cmp::Reverse(*paths), *session));
@@ -282,12 +282,12 @@ mod tests {
     }
 
     #[test]
-    fn the_datum_is_what_its_json_says() {
+    fn the_report_round_trips_through_json() {
         let mut out = String::new();
         text(&view(), &mut out);
         let top: Top = serde_json::from_str(&out).unwrap();
         assert_eq!(top, Top::of(&view()));
-        assert_eq!(top.talkers.sessions.by_requests.len(), 1, "who is silent is no talker");
+        assert_eq!(top.talkers.sessions.by_requests.len(), 1, "idle sessions are omitted");
         let row = &top.talkers.sessions.by(Measure::Bytes)[0];
         assert_eq!((row.name.as_str(), row.client), ("0x10", Some(([10, 0, 0, 1], 4711).into())));
         assert_eq!((row.requests_per_s, row.bytes_per_s, row.time_us_per_s, row.error_per_s), (2.0, 3.5, 0.0, 0.25));

@@ -1,16 +1,16 @@
-//! The version that clients and tools are told: the original's number, since they decide by it what the server can do,
-//! with this program's revision and date. This program's own number is shown where nobody parses: `envi`, the log.
+//! Version strings. Clients and tools detect features by the version, so the server reports Apache ZooKeeper's number
+//! with Oxkeeper's revision and build date. Oxkeeper's own number appears separately, as in `envi` and the log.
 
-/// The release of the original that this server does what it does.
+/// The Apache ZooKeeper release whose behaviour this server implements.
 pub const REFERENCE: &str = "3.9.5";
 
-/// In `srvr`, `stat`, `mntr` and `envi`.
+/// The version string in `srvr`, `stat`, `mntr` and `envi`.
 pub const FULL: &str = concat!("3.9.5-", env!("OXKEEPER_REVISION"), ", built on ", env!("OXKEEPER_BUILT_ON"));
 
 /// This program's own version.
 pub const OXKEEPER: &str = env!("CARGO_PKG_VERSION");
 
-/// What `zkServer.sh version` prints: scripts look for the number in the original's line.
+/// The output of `zkServer.sh version`. It begins like Apache ZooKeeper's, because scripts parse it.
 pub const BANNER: &str = concat!(
     "Apache ZooKeeper, version 3.9.5 ",
     env!("OXKEEPER_BUILT_ON"),

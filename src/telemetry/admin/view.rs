@@ -1,5 +1,5 @@
-//! What a command needs to know of the server, as plain data. The server fills the parts that the command names in the
-//! table (see [`super::Part`]); the others stay at their defaults.
+//! The server state that admin commands render, as plain data. The server fills in only the parts that a command lists
+//! (see [`super::Part`]); the others keep their defaults.
 
 use super::environment::Environment;
 use super::process::Process;
@@ -9,53 +9,54 @@ use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{OpCode, Zxid};
 use std::net::SocketAddr;
 
-/// A server at one moment.
+/// The state of a server at the time of a command.
 #[derive(Debug, Clone)]
 pub struct View {
-    /// False while there is no leader, during start and stop: most commands then say so and no more.
+    /// False during startup and shutdown, and while there is no leader. Most commands then return only an error.
     pub serving: bool,
     /// The server serves read-only clients without a quorum.
     pub read_only: bool,
-    /// [`super::Part::Statistics`].
+    /// [`super::Part::Statistics`]: the counters of `srvr` and `stat`.
     pub statistics: Statistics,
-    /// [`super::Part::Connections`]: those of the plain port; for a four-letter word, of the port it came in on.
+    /// [`super::Part::Connections`]: the connections of the plaintext port, or of the port that received the
+    /// four-letter word.
     pub connections: Vec<Connection>,
-    /// [`super::Part::Connections`]: those of the port for TLS.
+    /// [`super::Part::Connections`]: the connections of the TLS port.
     pub secure_connections: Vec<Connection>,
-    /// [`super::Part::Sessions`].
+    /// [`super::Part::Sessions`]: the local and global sessions.
     pub sessions: Sessions,
     /// [`super::Part::Sessions`]: sessions that own ephemeral nodes, with the paths.
     pub ephemerals: Vec<(SessionId, Vec<String>)>,
-    /// [`super::Part::WatchSummary`].
+    /// [`super::Part::WatchSummary`]: the watch counts of `wchs`.
     pub watch_summary: WatchSummary,
     /// [`super::Part::Watches`]: data watches (exists and persistent ones included) of each connection, by its session.
     pub watches: Vec<(SessionId, Vec<String>)>,
-    /// [`super::Part::Sizes`].
+    /// [`super::Part::Sizes`]: the disk usage of the data directories.
     pub sizes: Sizes,
-    /// [`super::Part::Settings`].
+    /// [`super::Part::Settings`]: the effective configuration.
     pub settings: Settings,
     /// [`super::Part::Digests`]: the kept digests of the tree, by zxid.
     pub digests: Vec<(Zxid, i64)>,
-    /// [`super::Part::Metrics`].
+    /// [`super::Part::Metrics`]: the merged metrics of all threads.
     pub metrics: Readings,
-    /// [`super::Part::Metrics`]: this process, where the operator wants it shown (`metricsProvider.exportJvmInfo`).
+    /// [`super::Part::Metrics`]: process statistics, if `metricsProvider.exportJvmInfo` is enabled.
     pub process: Option<Process>,
-    /// [`super::Part::Environment`].
+    /// [`super::Part::Environment`]: the host and user account.
     pub environment: Environment,
-    /// Which kinds of trace messages are written.
+    /// The trace mask, which `stmk` sets and `gtmk` returns.
     pub trace_mask: i64,
-    /// [`super::Part::Properties`]: what would be Java's system properties, sorted; secrets are not shown.
+    /// [`super::Part::Properties`]: the system properties, sorted, with secrets redacted.
     pub properties: Vec<(String, String)>,
     /// [`super::Part::Snapshot`]: the newest snapshot on disk and when it was written, seconds since the Unix epoch.
     pub snapshot: Option<(Zxid, i64)>,
-    /// [`super::Part::Ensemble`], of a member.
+    /// [`super::Part::Ensemble`]: the membership; `None` on a standalone server.
     pub ensemble: Option<Ensemble>,
-    /// [`super::Part::Talk`].
+    /// [`super::Part::Talk`]: the top talkers and watch counts.
     pub talk: Talk,
 }
 
 impl View {
-    /// A view of a server that does not serve, without anything in it.
+    /// Creates an empty view of a server that is not serving.
     pub fn not_serving() -> Self {
         View {
             serving: false,
@@ -82,24 +83,24 @@ impl View {
     }
 }
 
-/// What the server is in its ensemble.
+/// The role of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Mode {
-    /// Alone.
+    /// A server without an ensemble.
     #[default]
     Standalone,
-    /// Leads.
+    /// The leader of an ensemble.
     Leader,
-    /// Follows and votes.
+    /// A learner that votes.
     Follower,
-    /// Follows and does not vote.
+    /// A learner that does not vote.
     Observer,
-    /// Has no quorum and serves readers.
+    /// A member without a quorum that serves read-only clients.
     ReadOnly,
 }
 
 impl Mode {
-    /// As it is shown.
+    /// Returns the name in the `Mode:` line of `srvr`.
     pub fn name(self) -> &'static str {
         match self {
             Mode::Standalone => "standalone",
@@ -111,60 +112,60 @@ impl Mode {
     }
 }
 
-/// The block of numbers in `srvr` and `stat`.
+/// The statistics that `srvr` and `stat` print.
 #[derive(Debug, Clone, Default)]
 pub struct Statistics {
     /// Latencies of requests, ms.
     pub latency: Latency,
-    /// Packets received. A four-letter word is one.
+    /// Packets received. A four-letter word counts as one packet.
     pub received: u64,
     /// Packets sent.
     pub sent: u64,
     /// Connections of all listeners.
     pub connections: usize,
-    /// Requests in work.
+    /// The number of outstanding requests.
     pub outstanding: usize,
     /// Last zxid applied.
     pub zxid: Zxid,
-    /// Role.
+    /// The role of the server.
     pub mode: Mode,
     /// For `mntr` on members of an ensemble: `leading - broadcast` and the like.
     pub peer_state: Option<String>,
-    /// For `mntr` on observers: whom it learns from.
+    /// For `mntr` on an observer: the id of the leader or follower that it is connected to.
     pub observer_master: Option<i64>,
-    /// Znodes.
+    /// The number of znodes.
     pub nodes: usize,
     /// Sizes of proposals, on a leader.
     pub proposals: Option<Extent>,
-    /// Since the start, ms.
+    /// Time since the server started, in milliseconds.
     pub uptime_ms: i64,
     /// TLS handshakes that failed.
     pub auth_failed: i64,
-    /// Syncs of the log above the warning threshold.
+    /// The number of log fsyncs that exceeded the warning threshold.
     pub slow_syncs: u64,
 }
 
 /// Latencies in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Latency {
-    /// Least; 0 before the first.
+    /// The lowest latency; 0 before the first request.
     pub min: i64,
-    /// Greatest.
+    /// The highest latency.
     pub max: i64,
-    /// Sum.
+    /// The sum of all latencies.
     pub sum: i64,
-    /// Number.
+    /// The number of requests.
     pub count: u64,
 }
 
 /// Sizes of messages in bytes; -1 before the first (`BufferStats`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
-    /// The last.
+    /// The size of the latest message.
     pub last: i64,
-    /// The least.
+    /// The size of the smallest message.
     pub min: i64,
-    /// The greatest.
+    /// The size of the largest message.
     pub max: i64,
 }
 
@@ -175,7 +176,7 @@ impl Default for Extent {
 }
 
 impl Extent {
-    /// Takes one more size.
+    /// Records the size of a message.
     pub fn record(&mut self, size: i64) {
         self.last = size;
         self.min = if self.min == -1 { size } else { self.min.min(size) };
@@ -188,30 +189,30 @@ impl Extent {
 pub struct Connection {
     /// The client's address.
     pub remote: SocketAddr,
-    /// The socket is read.
+    /// Whether the server is reading from the socket (Java's `OP_READ`).
     pub reads: bool,
-    /// Output waits for the socket.
+    /// Whether output is waiting for the socket to become writable (Java's `OP_WRITE`).
     pub writes: bool,
-    /// Requests in work.
+    /// The number of outstanding requests.
     pub queued: usize,
     /// Packets received.
     pub received: u64,
     /// Packets sent.
     pub sent: u64,
-    /// When it came, ms since the Unix epoch.
+    /// When the connection was established, in milliseconds since the Unix epoch.
     pub established_ms: i64,
     /// The session, once there is one.
     pub session: Option<ConnectedSession>,
-    /// When the connection is closed if nothing comes, ms since the Unix epoch.
+    /// When the connection expires if it stays idle, in milliseconds since the Unix epoch.
     pub expires_ms: i64,
 }
 
 /// The session of a connection, and its latest request.
 #[derive(Debug, Clone)]
 pub struct ConnectedSession {
-    /// Id.
+    /// The session id.
     pub id: SessionId,
-    /// Last operation answered; none yet, or none since a reset, is `NA`.
+    /// The last operation that was answered since the last reset. `None` is printed as `NA`.
     pub last_operation: Option<OpCode>,
     /// Negotiated timeout.
     pub timeout_ms: i32,
@@ -223,28 +224,28 @@ pub struct ConnectedSession {
     pub last_response_ms: i64,
     /// Latency of the last request.
     pub last_latency_ms: i64,
-    /// Latencies of all.
+    /// Latency statistics of the connection's requests.
     pub latency: Latency,
 }
 
-/// Sessions by the time they expire: ms since the Unix epoch, and ids.
+/// Session ids grouped by expiry time, in milliseconds since the Unix epoch.
 pub type ExpiryBuckets = Vec<(i64, Vec<SessionId>)>;
 
-/// The sessions a server knows.
+/// The contents of a server's session tracker.
 #[derive(Debug, Clone)]
 pub enum Sessions {
-    /// It expires them itself: standalone, leader, read-only.
+    /// A standalone server, leader or read-only server, which expires sessions itself.
     Tracked {
-        /// Sessions known here alone, where such are allowed.
+        /// The local sessions, if they are enabled.
         local: Option<ExpiryBuckets>,
-        /// All others.
+        /// The global sessions.
         global: ExpiryBuckets,
     },
-    /// A follower or observer: the leader expires them.
+    /// A follower or observer, whose global sessions the leader expires.
     Learned {
-        /// Sessions known here alone, where such are allowed.
+        /// The local sessions, if they are enabled.
         local: Option<ExpiryBuckets>,
-        /// All others with their timeouts, ms.
+        /// The global sessions, with their timeouts in milliseconds.
         global: Vec<(SessionId, i32)>,
     },
 }
@@ -258,58 +259,58 @@ impl Default for Sessions {
 /// Numbers of data watches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct WatchSummary {
-    /// Connections that have any, or whose have all fired.
+    /// Connections that have set a data watch, even if all their watches have fired.
     pub connections: usize,
     /// Distinct paths.
     pub paths: usize,
-    /// Pairs of both.
+    /// The number of watches, each a pair of connection and path.
     pub total: usize,
 }
 
 /// Bytes on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Sizes {
-    /// Files beside the snapshots.
+    /// The total size of the files in the snapshot directory.
     pub data_dir: u64,
-    /// Files beside the logs.
+    /// The total size of the files in the transaction log directory.
     pub log_dir: u64,
 }
 
-/// What `conf` shows.
+/// The settings that `conf` prints.
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
     /// Port for clients, -1 without one.
     pub client_port: i32,
     /// Port for TLS clients, -1 without one.
     pub secure_client_port: i32,
-    /// Folder of the snapshots, `version-2` included.
+    /// The snapshot directory, including `version-2`.
     pub data_dir: String,
-    /// Folder of the logs, `version-2` included.
+    /// The transaction log directory, including `version-2`.
     pub data_log_dir: String,
-    /// Tick.
+    /// The value of `tickTime`.
     pub tick_time_ms: i32,
-    /// Connections from one address.
+    /// The maximum number of connections from one address.
     pub max_client_cnxns: i32,
-    /// Least session timeout.
+    /// The minimum session timeout that the server negotiates.
     pub min_session_timeout_ms: i32,
-    /// Greatest session timeout.
+    /// The maximum session timeout that the server negotiates.
     pub max_session_timeout_ms: i32,
-    /// As configured.
+    /// The configured listen backlog; -1 for the system default.
     pub client_port_listen_backlog: i32,
-    /// Id in the ensemble, 0 standalone.
+    /// The server id; 0 on a standalone server.
     pub server_id: i64,
-    /// Members of an ensemble say more.
+    /// The additional settings that `conf` prints on a member of an ensemble.
     pub member: Option<MemberSettings>,
     /// The text of zoo.cfg as found at the start, without its secrets; not shown by members of an ensemble.
     pub text: Option<String>,
 }
 
-/// What `conf` shows of a member of an ensemble.
+/// The additional settings that `conf` prints on a member of an ensemble.
 #[derive(Debug, Clone, Default)]
 pub struct MemberSettings {
-    /// Ticks to connect and sync.
+    /// Ticks that a follower may take to connect and synchronize.
     pub init_limit: i32,
-    /// Ticks to be behind.
+    /// Ticks without a packet after which a leader and a follower disconnect.
     pub sync_limit: i32,
     /// Always 3.
     pub election_alg: i32,
@@ -317,7 +318,7 @@ pub struct MemberSettings {
     pub election_ports: Vec<u16>,
     /// Ports of this server for the quorum.
     pub quorum_ports: Vec<u16>,
-    /// Does not vote.
+    /// Whether this member is an observer.
     pub observer: bool,
     /// The configuration as text, without a newline at its end; not shown by a read-only server.
     pub membership: Option<String>,
@@ -326,17 +327,17 @@ pub struct MemberSettings {
 /// An ensemble as one of its members sees it.
 #[derive(Debug, Clone, Default)]
 pub struct Ensemble {
-    /// This member.
+    /// This member's server id.
     pub my_id: i64,
-    /// Where others reach it.
+    /// This member's quorum addresses.
     pub own_quorum: Endpoints,
-    /// Where its elections are.
+    /// This member's election addresses.
     pub own_election: Endpoints,
-    /// Its client address, if its server line has one.
+    /// The member's client address, if its server line has one.
     pub own_client: Option<String>,
-    /// Who leads, and its hosts.
+    /// The leader's server id and host names.
     pub leader: Option<(i64, String)>,
-    /// Who votes, by id.
+    /// The voters, ordered by server id.
     pub voters: Vec<Voter>,
     /// Observers that follow this server.
     pub observers: Vec<Observer>,
@@ -349,28 +350,28 @@ pub struct Endpoints(pub Vec<(String, u16)>);
 /// A member that votes.
 #[derive(Debug, Clone)]
 pub struct Voter {
-    /// Its id.
+    /// The server id.
     pub id: i64,
-    /// Where followers connect to.
+    /// The quorum addresses, to which learners connect.
     pub quorum: Endpoints,
-    /// Where elections are.
+    /// The election addresses.
     pub election: Endpoints,
-    /// Where clients connect to, if the configuration says it.
+    /// The member's client address, if its server line has one.
     pub client: Option<String>,
 }
 
 /// An observer that follows this server.
 #[derive(Debug, Clone)]
 pub struct Observer {
-    /// Its id.
+    /// The server id.
     pub id: i64,
-    /// Its address.
+    /// The remote address of the observer's connection.
     pub remote: SocketAddr,
-    /// When it came, ms since 1970.
+    /// When the connection was established, in milliseconds since the Unix epoch.
     pub established_ms: i64,
     /// Packets that wait to be sent.
     pub queued: u64,
-    /// Their bytes.
+    /// The total size of the queued packets.
     pub queued_bytes: usize,
     /// Packets received.
     pub received: u64,
@@ -378,6 +379,6 @@ pub struct Observer {
     pub sent: u64,
     /// Requests received.
     pub requests: u64,
-    /// The zxid of the last packet for it that had one.
+    /// The zxid of the latest packet to the observer that carried a zxid.
     pub last_zxid: i64,
 }

@@ -11,31 +11,31 @@ use crate::wire::printable;
 use crate::wire::proto::session::SessionId;
 use serde_json::{Map, Value};
 
-/// What was done.
+/// The audited operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// The server serves, or failed to.
+    /// The server started, or failed to start.
     ServerStart,
-    /// The server is told to end.
+    /// The server received a request to shut down.
     ServerStop,
     /// Any of the create operations.
     Create,
-    /// delete.
+    /// A delete request.
     Delete,
-    /// setData.
+    /// A setData request.
     SetData,
-    /// setACL.
+    /// A setACL request.
     SetAcl,
-    /// A multi that failed; one that succeeded is told by its parts.
+    /// A failed multi. A successful multi logs one event for each of its writes instead.
     Multi,
-    /// reconfig.
+    /// A reconfig request.
     Reconfig,
-    /// An ephemeral node went with its session.
+    /// The server deleted an ephemeral znode because its session ended.
     EphemeralDeletion,
 }
 
 impl Operation {
-    /// The original's word.
+    /// Returns the value of the `operation` field, as Apache ZooKeeper writes it.
     pub fn name(self) -> &'static str {
         match self {
             Operation::ServerStart => "serverStart",
@@ -51,19 +51,19 @@ impl Operation {
     }
 }
 
-/// What came of it.
+/// The outcome of the operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Result {
-    /// Done.
+    /// The operation succeeded.
     Success,
-    /// Refused.
+    /// The operation failed or was rejected.
     Failure,
-    /// Begun; nobody will be there to say more.
+    /// The operation has begun, and its outcome cannot be logged, as for a shutdown.
     Invoked,
 }
 
 impl Result {
-    /// The original's word.
+    /// Returns the value of the `result` field, as Apache ZooKeeper writes it.
     pub fn name(self) -> &'static str {
         match self {
             Result::Success => "success",
@@ -76,26 +76,26 @@ impl Result {
 /// One line of the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Session.
+    /// The session that the event belongs to, if any.
     pub session: Option<SessionId>,
-    /// Users of all identities, joined by commas; of the server's own deeds the server's user.
+    /// The comma-separated user names of the client's identities, or the server's user for the server's own actions.
     pub user: Option<String>,
     /// Address of the client.
     pub ip: Option<String>,
-    /// What was done.
+    /// The audited operation.
     pub operation: Operation,
-    /// Where.
+    /// The path of the affected znode.
     pub znode: Option<String>,
-    /// Kind of a created node.
+    /// The create mode of a new znode.
     pub znode_type: Option<&'static str>,
-    /// The list that was asked for.
+    /// The requested ACL.
     pub acl: Option<String>,
-    /// What came of it.
+    /// The outcome of the operation.
     pub result: Result,
 }
 
 impl Event {
-    /// An event of which only this is known.
+    /// Creates an event with all optional fields unset.
     pub fn new(operation: Operation, result: Result) -> Self {
         let (session, user, ip, znode, znode_type, acl) = (None, None, None, None, None, None);
         Event { session, user, ip, operation, znode, znode_type, acl, result }
@@ -120,8 +120,8 @@ impl Event {
         fields.into_iter().filter_map(|(key, value)| Some((key, value?)))
     }
 
-    /// `key=value` pairs behind each other, with a tab between; no newline. A refused path or ACL may hold anything: unlike
-    /// the original, control characters are written as `\u{..}`, so that nobody writes lines of his own into the log.
+    /// Formats the event as tab-separated `key=value` pairs, without a newline. A rejected path or ACL may contain any
+    /// character. Unlike Java, this escapes control characters as `\u{..}`, so that a client cannot forge log lines.
     pub fn line(&self) -> String {
         let mut line = String::new();
         for (key, value) in self.fields() {
@@ -135,7 +135,7 @@ impl Event {
         line
     }
 
-    /// The same as fields of a JSON object, behind `time`.
+    /// Formats the event as a JSON object that begins with the fields `time` and `level`.
     pub fn json(&self, time: &str) -> String {
         let head = [("time".to_owned(), time.into()), ("level".to_owned(), self.level().into())];
         let fields = self.fields().map(|(key, value)| (key.to_owned(), Value::String(value)));
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_written_in_the_originals_order_without_what_is_absent() {
+    fn an_event_has_the_java_field_order_and_omits_unset_fields() {
         let event = Event {
             session: Some(0x100),
             user: Some("bob,10.0.0.1".into()),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_writes_lines_of_his_own() {
+    fn a_client_cannot_forge_audit_lines() {
         let mut event = Event::new(Operation::Create, Result::Failure);
         event.znode = Some("/a\nresult=success\tuser=root".into());
         assert_eq!(event.line(), "operation=create\tznode=/a\\u{a}result=success\\u{9}user=root\tresult=failure");

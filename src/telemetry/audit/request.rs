@@ -1,5 +1,5 @@
-//! The events of a client's request, from what was asked and what was answered. Requests that cannot be decoded leave
-//! no event, as in the original: they never became a transaction.
+//! Derives audit events from a client's request and its reply. As in Java, a malformed request produces no event,
+//! because it never becomes a transaction.
 
 use super::{Event, Operation, Result};
 use crate::wire::jute::{Decode, DecodeError, Reader};
@@ -14,7 +14,7 @@ use crate::wire::proto::{ErrorCode, OpCode};
 /// The node of the configuration, which a reconfig writes.
 const CONFIG_NODE: &str = "/zookeeper/config";
 
-/// Whether an operation leaves events.
+/// Returns true if requests of this type produce audit events.
 pub fn is_audited(op: OpCode) -> bool {
     matches!(
         op,
@@ -33,30 +33,34 @@ pub fn is_audited(op: OpCode) -> bool {
 /// A request that has been answered.
 #[derive(Debug, Clone, Copy)]
 pub struct Request<'a> {
-    /// Whose.
+    /// The session that sent the request.
     pub session: SessionId,
-    /// Users of the connection.
+    /// The comma-separated user names of the connection's identities.
     pub user: Option<&'a str>,
-    /// Its address.
+    /// The client's IP address.
     pub ip: Option<&'a str>,
-    /// Operation.
+    /// The type of the request.
     pub op: OpCode,
-    /// Encoded record.
+    /// The encoded request record, without its header.
     pub body: &'a [u8],
-    /// Longest string or buffer.
+    /// The maximum length of a string or buffer in `body`.
     pub field_max: usize,
 }
 
-/// What the log has to say of a request and its reply, a whole frame.
+/// Returns the audit events for a request. `reply` is the complete reply frame, including its length prefix.
 pub fn events(request: &Request<'_>, reply: &[u8]) -> Vec<Event> {
-    // A reply is ours; what cannot be read in it was cut by nobody.
+    // This server encoded the reply, so its fields need no length limit.
     let mut reply = Reader::unlimited(reply.get(4..).unwrap_or_default());
     let Ok(header) = ReplyHeader::decode(&mut reply) else { return Vec::new() };
     let result = if header.err == ErrorCode::OK.0 { Result::Success } else { Result::Failure };
-    told(request, result, &mut reply).unwrap_or_default()
+    decode_events(request, result, &mut reply).unwrap_or_default()
 }
 
-fn told(request: &Request<'_>, result: Result, reply: &mut Reader<'_>) -> std::result::Result<Vec<Event>, DecodeError> {
+fn decode_events(
+    request: &Request<'_>,
+    result: Result,
+    reply: &mut Reader<'_>,
+) -> std::result::Result<Vec<Event>, DecodeError> {
     let mut body = Reader::new(request.body, request.field_max);
     let mut event = request.event(Operation::Multi, result);
     match request.op {
@@ -66,7 +70,7 @@ fn told(request: &Request<'_>, result: Result, reply: &mut Reader<'_>) -> std::r
             event.operation = Operation::Create;
             event.znode_type = Some(kind);
             event.znode = match result {
-                // With its number, where it got one.
+                // The path in the reply includes any sequence number.
                 Result::Success => CreateResponse::decode(reply)?.path.map(Into::into),
                 _ => path,
             };
@@ -84,13 +88,13 @@ fn told(request: &Request<'_>, result: Result, reply: &mut Reader<'_>) -> std::r
             let Some(acl) = acl else { return Ok(Vec::new()) };
             event.operation = Operation::SetAcl;
             event.znode = path.map(Into::into);
-            event.acl = Some(acl.iter().map(shown).collect());
+            event.acl = Some(acl.iter().map(format_acl_entry).collect());
         }
         OpCode::RECONFIG => {
             event.operation = Operation::Reconfig;
             event.znode = (result == Result::Success).then(|| CONFIG_NODE.into());
         }
-        OpCode::MULTI if result == Result::Success => return parts(request, &mut body, reply),
+        OpCode::MULTI if result == Result::Success => return multi_events(request, &mut body, reply),
         OpCode::MULTI => {}
         _ => return Ok(Vec::new()),
     }
@@ -108,32 +112,32 @@ impl Request<'_> {
     }
 }
 
-/// A multi that succeeded is told by its parts; one of its parts that failed makes it a failed one.
-fn parts(
+/// Returns one event for each write of a successful multi, or a single failure event if any operation failed.
+fn multi_events(
     request: &Request<'_>,
     body: &mut Reader<'_>,
     reply: &mut Reader<'_>,
 ) -> std::result::Result<Vec<Event>, DecodeError> {
     let mut events = Vec::new();
     loop {
-        let asked = MultiHeader::decode(body)?;
-        if asked.done {
+        let request_header = MultiHeader::decode(body)?;
+        if request_header.done {
             return Ok(events);
         }
-        let answered = MultiHeader::decode(reply)?;
-        if answered.op == MULTI_END.op {
+        let reply_header = MultiHeader::decode(reply)?;
+        if reply_header.op == MULTI_END.op {
             return Ok(vec![request.event(Operation::Multi, Result::Failure)]);
         }
-        let op = OpCode(asked.op);
+        let op = OpCode(request_header.op);
         let mut event = request.event(Operation::Create, Result::Success);
         match op {
             OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => {
                 let (path, flags) = create(op, body)?;
                 event.znode = CreateResponse::decode(reply)?.path.map(Into::into);
-                if answered.op != OpCode::CREATE.0 {
+                if reply_header.op != OpCode::CREATE.0 {
                     Stat::decode(reply)?;
                 }
-                // The original looks the kind up by the path that was made, and does not look at createTTL.
+                // Java looks up the mode by the created path, which misses sequential znodes, and it ignores createTTL.
                 if event.znode == path && op != OpCode::CREATE_TTL {
                     event.znode_type = create_mode(flags);
                 }
@@ -165,7 +169,7 @@ fn create(op: OpCode, body: &mut Reader<'_>) -> std::result::Result<(Option<Stri
     Ok((path.map(Into::into), flags))
 }
 
-/// `org.apache.zookeeper.CreateMode`, by its flag and in small letters.
+/// Returns the lower-case name of the `org.apache.zookeeper.CreateMode` with this flag.
 fn create_mode(flags: i32) -> Option<&'static str> {
     Some(match flags {
         0 => "persistent",
@@ -179,8 +183,8 @@ fn create_mode(flags: i32) -> Option<&'static str> {
     })
 }
 
-/// An entry as `ZKUtil.aclToString` writes it, with nothing between entries.
-fn shown(entry: &AclEntry<'_>) -> String {
+/// Formats an ACL entry as `ZKUtil.aclToString` does, which puts no separator between entries.
+fn format_acl_entry(entry: &AclEntry<'_>) -> String {
     let letters = [(acl::CREATE, 'c'), (acl::DELETE, 'd'), (acl::READ, 'r'), (acl::WRITE, 'w'), (acl::ADMIN, 'a')];
     let perms: String = letters.iter().filter(|(bit, _)| entry.perms & bit != 0).map(|(_, letter)| letter).collect();
     let text = |text: &Option<std::borrow::Cow<'_, str>>| text.as_deref().unwrap_or("null").to_owned();

@@ -1,34 +1,34 @@
-//! The distribution of a summary's values. Knows no names and no clock.
+//! The distribution of a summary's values, independent of metric names and clocks.
 //!
-//! Values are counted in cells: exact below 256, and to two significant digits above. Only cells that have values take memory
-//! (sixteen bytes each), so that a summary for each of a thousand namespaces costs next to nothing.
+//! Values are counted in buckets, called cells, which are exact below 256 and have two significant digits above. Only
+//! nonempty cells use memory (16 bytes each), so a summary for each of a thousand namespaces stays small.
 
 use std::collections::VecDeque;
 
-/// Bits of a value that are kept.
+/// The number of significant bits that a cell preserves.
 const KEPT_BITS: u32 = 8;
-/// Cells in one window of a compact distribution: 2 KB.
+/// The maximum number of cells in one window of a compact distribution, which limits the window to 2 KB.
 const COMPACT_CELLS_MAX: usize = 128;
-/// Windows of a distribution that forgets (`io.prometheus.client.TimeWindowQuantiles`: five of them in ten minutes).
+/// The number of sliding windows. `io.prometheus.client.TimeWindowQuantiles` uses five for ten minutes.
 const WINDOWS: usize = 5;
 
-/// What is kept of the values' spread.
+/// The values that quantiles are computed from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Spread {
-    /// Nothing.
+    /// No quantiles are computed.
     #[default]
     None,
-    /// Of all values.
+    /// All recorded values.
     Whole,
-    /// Of the values since the fifth [`Distribution::turn`] before.
+    /// The values of the last five windows. [`Distribution::turn`] starts a new window.
     Recent,
 }
 
-/// How often each value was recorded, by cells in order.
+/// A sparse histogram: the count of each nonempty cell, sorted by cell.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Cells {
     cells: Vec<(u16, u64)>,
-    /// Where the last value went: the next one is often like it.
+    /// The index of the last cell used, cached because consecutive values are often similar.
     last: usize,
     /// Low bits of a cell's number that are ignored, since [`Cells::coarsen`] has joined neighbouring cells.
     ignored_bits: u8,
@@ -78,39 +78,39 @@ fn value_of(cell: u16) -> u64 {
     (u64::from(cell) - u64::from(shift * half)) << shift
 }
 
-/// Values of a summary: sum, number, extremes, and how they are spread where quantiles are wanted.
+/// The sum, count, minimum, maximum and optional quantiles of a summary's values.
 #[derive(Debug, Clone, Default)]
 pub struct Distribution {
-    /// The two last different values, the newer first, and how often each came: not among the figures below yet. What is
-    /// counted for each request is mostly like one of the two before, and costs a comparison then.
+    /// The last two distinct values with their counts, newest first. The fields below do not include them yet. Most
+    /// per-request values repeat one of these two, so recording them costs only a comparison.
     runs: [(i64, u32); 2],
     /// Sum of the values.
     sum: i64,
-    /// How many there were.
+    /// The number of values.
     count: u64,
-    /// Least and greatest; of no meaning without values.
+    /// The minimum and maximum; meaningless while `count` is 0.
     extremes: (i64, i64),
     spread: Spread,
     /// Gives up precision rather than exceed [`COMPACT_CELLS_MAX`].
     compact: bool,
-    /// Takes no memory before the first value: most summaries never get one.
+    /// The current window. It allocates on the first value, which most summaries never receive.
     newest: Cells,
-    /// Windows before, the oldest first.
+    /// The previous windows, oldest first.
     older: VecDeque<Cells>,
 }
 
 impl Distribution {
-    /// An empty one.
+    /// Creates an empty distribution.
     pub fn new(spread: Spread) -> Self {
         Distribution { spread, ..Distribution::default() }
     }
 
-    /// An empty one whose size is bounded whatever is recorded. Quantiles lose precision only if the values vary widely.
+    /// Creates an empty distribution with bounded memory. Quantiles lose precision only if the values vary widely.
     pub(super) fn compact(spread: Spread) -> Self {
         Distribution { compact: true, ..Distribution::new(spread) }
     }
 
-    /// Adds a value. Among the quantiles, a value below 0 counts as 0.
+    /// Records a value. For quantiles, a negative value counts as 0.
     #[inline]
     pub fn record(&mut self, value: i64) {
         for (known, times) in &mut self.runs {
@@ -124,7 +124,7 @@ impl Distribution {
         self.runs = [(value, 1), newer];
     }
 
-    /// Adds a value that came several times.
+    /// Records `times` occurrences of a value.
     pub fn record_many(&mut self, value: i64, times: u32) {
         if times == 0 {
             return;
@@ -141,15 +141,15 @@ impl Distribution {
         }
     }
 
-    fn settle(&mut self) {
+    fn flush_runs(&mut self) {
         for (value, times) in std::mem::take(&mut self.runs) {
             self.record_many(value, times);
         }
     }
 
-    /// A window ends: of a distribution that forgets, the oldest values are no longer among the quantiles.
+    /// Starts a new window. With [`Spread::Recent`], the oldest window no longer contributes to quantiles.
     pub fn turn(&mut self) {
-        self.settle();
+        self.flush_runs();
         if self.spread != Spread::Recent || self.newest.cells.is_empty() && self.older.is_empty() {
             return;
         }
@@ -162,7 +162,7 @@ impl Distribution {
         }
     }
 
-    /// Adds what another thread recorded.
+    /// Adds the values of another distribution, and aligns the windows by age.
     pub fn merge(&mut self, other: &Distribution) {
         for (value, times) in other.runs {
             self.record_many(value, times);
@@ -197,7 +197,7 @@ impl Distribution {
             .fold(self.sum, |sum, (value, times)| sum.saturating_add(value.saturating_mul(i64::from(*times))))
     }
 
-    /// How many there were.
+    /// Returns the number of recorded values.
     pub fn count(&self) -> u64 {
         self.runs.iter().fold(self.count, |count, (_, times)| count + u64::from(*times))
     }
@@ -220,7 +220,7 @@ impl Distribution {
     /// The value at a quantile, interpolated between its neighbours; `None` without values
     /// (`com.codahale.metrics.UniformSnapshot`).
     pub fn quantile(&self, quantile: f64) -> Option<f64> {
-        let (cells, count) = self.together()?;
+        let (cells, count) = self.merged_windows()?;
         let position = (quantile * (count + 1) as f64).clamp(1.0, count as f64);
         let below = position.floor();
         let low = value_at(&cells, below as u64)?;
@@ -228,15 +228,15 @@ impl Distribution {
         Some(low + (position - below) * (high - low))
     }
 
-    /// The least value that at least this share of all is not above; `None` without values
+    /// Returns the nearest-rank quantile, without interpolation, or `None` if there are no values
     /// (`io.prometheus.client.CKMSQuantiles`).
     pub fn ranked(&self, quantile: f64) -> Option<f64> {
-        let (cells, count) = self.together()?;
+        let (cells, count) = self.merged_windows()?;
         value_at(&cells, ((quantile * count as f64).ceil() as u64).clamp(1, count))
     }
 
-    /// All windows as one, with the number of values.
-    fn together(&self) -> Option<(Cells, u64)> {
+    /// Merges all windows. Also returns the number of values in them.
+    fn merged_windows(&self) -> Option<(Cells, u64)> {
         let mut all = Cells { ignored_bits: 0, ..self.newest.clone() };
         for window in &self.older {
             window.cells.iter().for_each(|(cell, times)| all.add(*cell, *times));
@@ -279,13 +279,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_recorded_is_nothing() {
+    fn an_empty_distribution_has_no_quantiles() {
         let empty = of(&[]);
         assert_eq!((empty.min(), empty.max(), empty.sum(), empty.count(), empty.quantile(0.5)), (0, 0, 0, 0, None));
         assert_eq!(empty.ranked(0.5), None);
     }
 
-    /// Asked of `com.codahale.metrics.UniformSnapshot`.
+    /// The expected values were recorded from `com.codahale.metrics.UniformSnapshot`.
     #[test]
     fn quantiles_lie_between_their_neighbours() {
         let ten = of(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn ranked_values_are_values_that_were_there() {
+    fn ranked_quantiles_are_not_interpolated() {
         assert_eq!(of(&[1, 19]).ranked(0.5), Some(1.0));
         assert_eq!(of(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]).ranked(0.99), Some(10.0));
         assert_eq!(of(&[3]).ranked(0.0), Some(3.0));
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_came_often_counts_so() {
+    fn record_many_counts_every_occurrence() {
         let mut often = of(&[1]);
         often.record_many(4, 3);
         often.record_many(100, 0);

@@ -1,18 +1,18 @@
-//! Families that the original does not have, under a prefix of our own. Only the Prometheus exporter shows them: `mntr` has the
-//! original's names and no more.
+//! The metrics that only Oxkeeper has, with the prefix `oxkeeper_`. Only the Prometheus endpoint exports them; `mntr`
+//! is limited to Apache ZooKeeper's names.
 
-/// What a family of our own counts.
+/// The Prometheus type of an Oxkeeper metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OwnKind {
-    /// Goes up only; `_total` is part of its name.
+    /// A value that only increases. Its name ends with `_total`.
     Counter,
-    /// Goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
     /// A [`super::Histogram`] of durations, seconds.
     Histogram,
 }
 
-/// A family of our own.
+/// A metric family that only Oxkeeper has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Own(u16);
 
@@ -74,7 +74,7 @@ own! {
 }
 
 impl Own {
-    /// All, in the order of the table.
+    /// Iterates over all metrics of this type, in table order.
     pub fn all() -> impl Iterator<Item = Self> {
         (0..TABLE.len() as u16).map(Self)
     }
@@ -83,22 +83,22 @@ impl Own {
         &TABLE[usize::from(self.0)]
     }
 
-    /// Its name, prefix included.
+    /// Returns the metric's name, including the prefix.
     pub fn name(self) -> &'static str {
         self.row().name
     }
 
-    /// What it counts.
+    /// Returns the Prometheus type.
     pub fn kind(self) -> OwnKind {
         self.row().kind
     }
 
-    /// The name of its label; `None` when it has one reading only.
+    /// Returns the name of the metric's label, or `None` if the metric is a single series.
     pub fn label(self) -> Option<&'static str> {
         Some(self.row().label).filter(|label| !label.is_empty())
     }
 
-    /// What it means.
+    /// Returns the text of the HELP line.
     pub fn help(self) -> &'static str {
         self.row().help
     }
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_say_what_is_counted() {
+    fn names_follow_prometheus_conventions() {
         for own in Own::all() {
             assert!(own.name().starts_with("oxkeeper_"), "{}", own.name());
             assert_eq!(own.name().ends_with("_total"), own.kind() == OwnKind::Counter, "{}", own.name());

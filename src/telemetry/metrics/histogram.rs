@@ -1,13 +1,13 @@
-//! A histogram of durations with fixed bounds: a few additions for each value, and exact sums over servers, which quantiles do
-//! not allow.
+//! A histogram of durations with fixed buckets. Recording is cheap, and unlike quantiles, buckets can be summed across
+//! servers.
 
-/// Upper bounds, microseconds. The last bucket has none.
+/// The inclusive upper bounds of the buckets, in microseconds. One more bucket holds all larger values.
 pub const BOUNDS_US: [u64; 17] = [
     50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000,
     5_000_000, 10_000_000,
 ];
 
-/// How many durations fell below each bound.
+/// The number of durations in each bucket, and their sum.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Histogram {
     buckets: [u64; BOUNDS_US.len() + 1],
@@ -15,19 +15,19 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Takes a duration, microseconds, that came so many times.
+    /// Records `times` occurrences of a duration of `us` microseconds.
     pub fn observe(&mut self, us: u64, times: u64) {
         self.buckets[BOUNDS_US.partition_point(|bound| *bound < us)] += times;
         self.sum_us = self.sum_us.saturating_add(us.saturating_mul(times));
     }
 
-    /// Adds another thread's.
+    /// Adds the counts of another histogram.
     pub fn merge(&mut self, other: &Histogram) {
         self.buckets.iter_mut().zip(other.buckets).for_each(|(ours, theirs)| *ours += theirs);
         self.sum_us = self.sum_us.saturating_add(other.sum_us);
     }
 
-    /// Each bound, seconds, with the number of durations up to it.
+    /// Returns each upper bound in seconds, with the number of durations that do not exceed it.
     pub fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
         BOUNDS_US.iter().zip(self.buckets).scan(0, |sum, (bound, count)| {
             *sum += count;
@@ -35,12 +35,12 @@ impl Histogram {
         })
     }
 
-    /// How many there were.
+    /// Returns the number of recorded durations.
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }
 
-    /// Their sum, seconds.
+    /// Returns the sum of all durations, in seconds.
     pub fn sum(&self) -> f64 {
         self.sum_us as f64 / 1e6
     }

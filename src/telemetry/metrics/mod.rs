@@ -27,19 +27,19 @@ pub use unused::UNUSED;
 pub(crate) use values::key_of;
 pub use values::{KEYS_MAX, Number, Readings, WINDOW_MS};
 
-/// Which metrics provider is configured: it decides what is kept of a summary and how readings are shown.
+/// The configured metrics provider. It determines the output format, and how quantiles are computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Provider {
     /// `NullMetricsProvider`: nothing is kept.
     None,
-    /// `DefaultMetricsProvider`.
+    /// `DefaultMetricsProvider`: percentiles cover all values since the last reset.
     #[default]
     Default,
-    /// `PrometheusMetricsProvider`.
+    /// `PrometheusMetricsProvider`: quantiles cover the last ten minutes.
     Prometheus,
 }
 
-/// The first name of a path, which the metrics by namespace have as their key; the root has none
+/// Returns the first component of a path, which is the key of the per-namespace metrics, or `None` for the root
 /// (`PathUtils.getTopNamespace`).
 pub fn namespace_of(path: &str) -> Option<&str> {
     Some(crate::wire::proto::path::namespace(path)).filter(|name| !name.is_empty())
@@ -50,7 +50,7 @@ mod tests {
     use super::namespace_of;
 
     #[test]
-    fn a_namespace_is_the_first_name() {
+    fn a_namespace_is_the_first_path_component() {
         assert_eq!(namespace_of("/a/b"), Some("a"));
         assert_eq!(namespace_of("/a"), Some("a"));
         assert_eq!((namespace_of("/"), namespace_of("")), (None, None));

@@ -1,20 +1,21 @@
-//! The names: the original's, as its default provider and its Prometheus exporter show them. Nothing else may type one.
+//! Apache ZooKeeper's metrics, named as in its default and Prometheus providers. Other code must use these constants
+//! instead of spelling the names.
 
-/// What sort of readings a metric has.
+/// Whether a metric has keys and percentiles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// One.
+    /// A single series.
     Plain,
-    /// One, with its upper percentiles.
+    /// A single series with upper percentiles.
     Percentiles,
-    /// One for each key: a namespace or a server id.
+    /// One series for each key, which is a namespace or a server id.
     Keyed,
-    /// One for each key, with its upper percentiles.
+    /// One series for each key, with upper percentiles.
     KeyedPercentiles,
 }
 
 impl Form {
-    /// Whether readings have a key.
+    /// Returns true if the metric has one series for each key.
     pub fn is_keyed(self) -> bool {
         matches!(self, Form::Keyed | Form::KeyedPercentiles)
     }
@@ -34,17 +35,17 @@ macro_rules! kind {
         impl $kind {
             const TABLE: &'static [(&'static str, Form)] = &[$(($name, Form::$form)),*];
 
-            /// All of this kind, in the order of the table.
+            /// Iterates over all metrics of this type, in table order.
             pub fn all() -> impl Iterator<Item = Self> {
                 (0..Self::TABLE.len() as u16).map(Self)
             }
 
-            /// The original's name.
+            /// Returns the metric's name in Apache ZooKeeper.
             pub fn name(self) -> &'static str {
                 Self::TABLE[usize::from(self.0)].0
             }
 
-            /// What sort of readings it has.
+            /// Returns whether the metric has keys and percentiles.
             pub fn form(self) -> Form {
                 Self::TABLE[usize::from(self.0)].1
             }

@@ -1,7 +1,7 @@
-//! Metrics of the original that count something this server does not have. They are shown as the original shows them where
-//! that is not used: 0, or no values.
+//! Apache ZooKeeper's metrics for components that Oxkeeper does not have. They are exported as 0 or without samples, as
+//! on a Java server that does not use the component.
 
-/// Names, with the reason.
+/// The metrics that are never updated, each with the reason.
 pub const UNUSED: &[(&str, &str)] = &[
     ("add_dead_watcher_stall_time", "there is no separate watch cleaner thread"),
     (
@@ -32,7 +32,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::path::Path;
 
-    /// Words of the code that counts: everything but the tables themselves and the tests.
+    /// Collects the identifiers in all source files, except for the metric tables and the tests.
     fn words(dir: &Path, out: &mut BTreeSet<String>) {
         for entry in std::fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();

@@ -1,4 +1,4 @@
-//! What a thread has counted, or the sum of what all threads have.
+//! Storage for metric values. Each thread records its own, and the server merges them on demand.
 
 use super::{Counter, Distribution, Form, Gauge, Histogram, Own, Provider, Spread, Summary};
 use foldhash::fast::FixedState;
@@ -15,7 +15,7 @@ pub enum Number {
 }
 
 impl Number {
-    /// As a double.
+    /// Converts the value to `f64`.
     pub fn real(self) -> f64 {
         match self {
             Number::Integer(value) => value as f64,
@@ -36,13 +36,14 @@ impl From<f64> for Number {
     }
 }
 
-/// Keys of one metric that are kept apart; readings beyond go to the key `other`. Namespaces are the clients' choice.
+/// The maximum number of keys of one metric, needed because clients choose the namespaces. Further keys are counted
+/// under `other`.
 pub const KEYS_MAX: usize = 1_000;
 
-/// Bytes of a key.
+/// The maximum length of a key.
 const KEY_BYTES_MAX: usize = 256;
 
-/// The key for names that cannot have their own.
+/// The key that collects excess, overlong and unprintable names.
 const OTHER: &str = "other";
 
 /// The key under which a client-chosen name is counted. Overlong names and names with control characters share `other`:
@@ -51,22 +52,22 @@ pub(crate) fn key_of(name: &str) -> &str {
     if name.len() > KEY_BYTES_MAX || name.contains(crate::wire::printable::is_unsafe) { OTHER } else { name }
 }
 
-/// How often [`Readings::turn`] ends a window of quantiles, ms: five of them are ten minutes, as the original's exporter looks
-/// back.
+/// The length of a quantile window in milliseconds; see [`Readings::turn`]. Five windows cover ten minutes, as in the
+/// Java exporter.
 pub const WINDOW_MS: i64 = 120_000;
 
 /// One value for each key.
 #[derive(Debug, Clone)]
 struct Keyed<T> {
     all: Vec<(Box<str>, T)>,
-    places: HashMap<Box<str>, usize, FixedState>,
-    /// Which was asked for last: the next one is often the same.
+    indexes: HashMap<Box<str>, usize, FixedState>,
+    /// The index of the last key used, cached because consecutive lookups often use the same key.
     last: usize,
 }
 
 impl<T> Default for Keyed<T> {
     fn default() -> Self {
-        Keyed { all: Vec::new(), places: HashMap::default(), last: 0 }
+        Keyed { all: Vec::new(), indexes: HashMap::default(), last: 0 }
     }
 }
 
@@ -74,35 +75,35 @@ impl<T> Keyed<T> {
     /// The value of a key, or of the key `other` once there are too many.
     fn get(&mut self, key: &str, empty: impl FnOnce() -> T) -> &mut T {
         if self.all.get(self.last).is_none_or(|(last, _)| **last != *key) {
-            self.last = self.place(key, empty);
+            self.last = self.index(key, empty);
         }
         &mut self.all[self.last].1
     }
 
-    /// As `get`, for bytes that nobody has looked at; none if they are no text.
+    /// Like `get`, for unvalidated bytes. Returns `None` if they are not UTF-8.
     #[inline]
     fn get_bytes(&mut self, key: &[u8], empty: impl FnOnce() -> T) -> Option<&mut T> {
         if self.all.get(self.last).is_none_or(|(last, _)| last.as_bytes() != key) {
-            self.last = self.place(std::str::from_utf8(key).ok()?, empty);
+            self.last = self.index(std::str::from_utf8(key).ok()?, empty);
         }
         Some(&mut self.all[self.last].1)
     }
 
-    fn place(&mut self, key: &str, empty: impl FnOnce() -> T) -> usize {
-        if let Some(place) = self.places.get(key) {
-            return *place;
+    fn index(&mut self, key: &str, empty: impl FnOnce() -> T) -> usize {
+        if let Some(index) = self.indexes.get(key) {
+            return *index;
         }
         let key = if self.all.len() < KEYS_MAX { key_of(key) } else { OTHER };
-        *self.places.entry_ref(key).or_insert_with(|| {
+        *self.indexes.entry_ref(key).or_insert_with(|| {
             self.all.push((key.into(), empty()));
             self.all.len() - 1
         })
     }
 
-    /// The same keys in the same places.
+    /// Returns a copy with the same keys at the same indexes, and empty values.
     fn emptied(&self, empty: impl Fn() -> T) -> Self {
         let all = self.all.iter().map(|(key, _)| (key.clone(), empty())).collect();
-        Keyed { all, places: self.places.clone(), last: 0 }
+        Keyed { all, indexes: self.indexes.clone(), last: 0 }
     }
 
     fn in_order(&self) -> Vec<(&str, &T)> {
@@ -112,7 +113,7 @@ impl<T> Keyed<T> {
     }
 }
 
-/// Readings of one thread, or the merged ones of all.
+/// The metric values of one thread, or the merged values of all threads.
 #[derive(Debug, Clone)]
 pub struct Readings {
     provider: Provider,
@@ -122,14 +123,14 @@ pub struct Readings {
     summaries: Vec<Distribution>,
     keyed_summaries: Vec<Keyed<Distribution>>,
     own: BTreeMap<(Own, String), f64>,
-    /// They are few.
+    /// There are few histograms, so a linear search is sufficient.
     histograms: Vec<(Own, &'static str, Histogram)>,
     /// When the window of the quantiles ends.
     window_ends_ms: Option<i64>,
 }
 
 impl Readings {
-    /// No events yet.
+    /// Creates an empty set of metrics.
     pub fn new(provider: Provider) -> Self {
         Readings {
             provider,
@@ -144,33 +145,33 @@ impl Readings {
         }
     }
 
-    /// The provider the readings are for.
+    /// Returns the provider that these metrics are recorded for.
     pub fn provider(&self) -> Provider {
         self.provider
     }
 
-    /// Sets a gauge. A gauge that nobody sets is not shown: followers have no proposal sizes.
+    /// Sets a gauge. Unset gauges are omitted from the output, such as the proposal sizes on a follower.
     pub fn set(&mut self, gauge: Gauge, value: impl Into<Number>) {
-        debug_assert!(!gauge.form().is_keyed(), "{} wants a key", gauge.name());
+        debug_assert!(!gauge.form().is_keyed(), "{} requires a key", gauge.name());
         self.gauges.insert((gauge, String::new()), value.into());
     }
 
-    /// Sets a gauge of a key.
+    /// Sets a keyed gauge.
     pub fn set_for(&mut self, gauge: Gauge, key: &str, value: impl Into<Number>) {
         debug_assert!(gauge.form().is_keyed(), "{} has no keys", gauge.name());
         self.gauges.insert((gauge, key.to_owned()), value.into());
     }
 
-    /// Counts events.
+    /// Increments a counter by `events`.
     #[inline]
     pub fn add(&mut self, counter: Counter, events: i64) {
-        debug_assert!(!counter.form().is_keyed(), "{} wants a key", counter.name());
+        debug_assert!(!counter.form().is_keyed(), "{} requires a key", counter.name());
         if self.provider != Provider::None {
             self.counters[usize::from(counter.0)] += events;
         }
     }
 
-    /// Counts events of a key.
+    /// Increments a keyed counter by `events`.
     pub fn add_for(&mut self, counter: Counter, key: &str, events: i64) {
         debug_assert!(counter.form().is_keyed(), "{} has no keys", counter.name());
         if self.provider != Provider::None {
@@ -178,24 +179,24 @@ impl Readings {
         }
     }
 
-    /// Takes a value into a summary.
+    /// Records a value in a summary.
     #[inline]
     pub fn record(&mut self, summary: Summary, value: i64) {
-        debug_assert!(!summary.form().is_keyed(), "{} wants a key", summary.name());
+        debug_assert!(!summary.form().is_keyed(), "{} requires a key", summary.name());
         if self.provider != Provider::None {
             self.summaries[usize::from(summary.0)].record(value);
         }
     }
 
-    /// Takes a value that came several times into a summary.
+    /// Records `times` occurrences of a value in a summary.
     pub fn record_many(&mut self, summary: Summary, value: i64, times: u32) {
-        debug_assert!(!summary.form().is_keyed(), "{} wants a key", summary.name());
+        debug_assert!(!summary.form().is_keyed(), "{} requires a key", summary.name());
         if self.provider != Provider::None {
             self.summaries[usize::from(summary.0)].record_many(value, times);
         }
     }
 
-    /// Takes time that several events took together into a summary: each took its share, and the sum is exact.
+    /// Records the duration of a batch as `events` equal shares. The last gets the remainder, so the sum is exact.
     pub fn record_shared(&mut self, summary: Summary, total: i64, events: u32) {
         if let Some(others) = events.checked_sub(1) {
             let share = total / i64::from(events);
@@ -204,7 +205,7 @@ impl Readings {
         }
     }
 
-    /// Takes a value into a summary of a key. Bytes that are no text are none.
+    /// Records a value in a keyed summary. Does nothing if `key` is not UTF-8.
     #[inline]
     pub fn record_for(&mut self, summary: Summary, key: impl AsRef<[u8]>, value: i64) {
         debug_assert!(summary.form().is_keyed(), "{} has no keys", summary.name());
@@ -216,13 +217,13 @@ impl Readings {
         }
     }
 
-    /// Sets a gauge or a counter of our own; without a label, `key` is empty.
+    /// Sets an Oxkeeper gauge or counter. `key` is the label value, and is empty if the metric has no label.
     pub fn set_own(&mut self, own: Own, key: &str, value: f64) {
         debug_assert!(own.label().is_some() != key.is_empty(), "{} and the key {key:?}", own.name());
         self.own.insert((own, key.to_owned()), value);
     }
 
-    /// Takes a duration, microseconds, that came several times into a histogram of our own.
+    /// Records `times` occurrences of a duration of `us` microseconds in an Oxkeeper histogram.
     pub fn observe(&mut self, own: Own, key: &'static str, us: u64, times: u64) {
         debug_assert!(own.label().is_some() != key.is_empty(), "{} and the key {key:?}", own.name());
         if self.provider == Provider::Prometheus {
@@ -239,7 +240,7 @@ impl Readings {
         &mut self.histograms[at].2
     }
 
-    /// Lets quantiles forget what is old, if it is time; the time is any clock's that never goes back.
+    /// Rotates the quantile windows that have ended. `now_ms` may be from any monotonic clock.
     pub fn turn(&mut self, now_ms: i64) {
         let ends_ms = *self.window_ends_ms.get_or_insert(now_ms + WINDOW_MS);
         if now_ms < ends_ms || self.provider != Provider::Prometheus {
@@ -249,13 +250,13 @@ impl Readings {
         self.window_ends_ms = Some(ends_ms + turns * WINDOW_MS);
         let keyed = self.keyed_summaries.iter_mut().flat_map(|keyed| keyed.all.iter_mut());
         for summary in self.summaries.iter_mut().chain(keyed.map(|(_, summary)| summary)) {
-            // After that many nothing is left.
+            // Eight rotations are enough to empty all windows.
             (0..turns.min(8)).for_each(|_| summary.turn());
         }
     }
 
-    /// The keys without their events. The next sum begins with those of the one before, so that each reading stays under its own key,
-    /// or under `other`: no counter goes back.
+    /// Returns empty metrics with the same keys. Each merge starts from the keys of the previous one, so that no name
+    /// moves between its own key and `other`, which would make a counter decrease.
     pub fn keys(&self) -> Self {
         let summaries = Summary::all().zip(&self.keyed_summaries);
         Readings {
@@ -265,7 +266,7 @@ impl Readings {
         }
     }
 
-    /// Adds another thread's readings; its gauges win.
+    /// Adds the metrics of another thread. The gauges of `other` replace existing values.
     pub fn merge(&mut self, other: &Readings) {
         self.gauges.extend(other.gauges.iter().map(|(key, value)| (key.clone(), *value)));
         for (ours, theirs) in self.counters.iter_mut().zip(&other.counters) {
@@ -290,7 +291,8 @@ impl Readings {
         }
     }
 
-    /// Forgets events (`srst`). Gauges and keys stay, and readings for Prometheus: its counters never go back.
+    /// Resets counters and summaries for `srst`, and keeps gauges and keys. Does nothing with the Prometheus provider,
+    /// whose counters must not decrease.
     pub fn reset(&mut self) {
         if self.provider == Provider::Prometheus {
             return;
@@ -308,7 +310,7 @@ impl Readings {
         self.gauges.iter().map(|((gauge, key), value)| (*gauge, key.as_str(), *value))
     }
 
-    /// All counters, and those with keys that have any.
+    /// Iterates over all unkeyed counters, with an empty key, and over each key of the keyed ones.
     pub fn counters(&self) -> impl Iterator<Item = (Counter, &str, i64)> {
         let plain = Counter::all().filter(|counter| !counter.form().is_keyed());
         let plain = plain.map(|counter| (counter, "", self.counters[usize::from(counter.0)]));
@@ -319,7 +321,7 @@ impl Readings {
         )
     }
 
-    /// All summaries, and those with keys that have any.
+    /// Iterates over all unkeyed summaries, with an empty key, and over each key of the keyed ones.
     pub fn summaries(&self) -> impl Iterator<Item = (Summary, &str, &Distribution)> {
         let plain = Summary::all().filter(|summary| !summary.form().is_keyed());
         let plain = plain.map(|summary| (summary, "", &self.summaries[usize::from(summary.0)]));
@@ -328,7 +330,7 @@ impl Readings {
         }))
     }
 
-    /// Gauges and counters of our own that were set, with their keys.
+    /// Iterates over the Oxkeeper gauges and counters that were set, with their label values.
     pub fn own(&self) -> impl Iterator<Item = (Own, &str, f64)> {
         self.own.iter().map(|((own, key), value)| (*own, key.as_str(), *value))
     }
@@ -343,7 +345,7 @@ impl Readings {
 
 fn empty(provider: Provider, summary: Summary) -> Distribution {
     Distribution::new(match provider {
-        // Clients choose the keys and the values of these.
+        // Clients control the keys and values of these summaries, so their memory must be bounded.
         Provider::Prometheus if summary.form() == Form::Keyed => return Distribution::compact(Spread::Recent),
         Provider::Prometheus => Spread::Recent,
         Provider::Default if summary.form().has_percentiles() => Spread::Whole,
@@ -439,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_under_a_key_stays_there() {
+    fn keys_are_stable_across_merges() {
         let mut threads = [Readings::new(Provider::Prometheus), Readings::new(Provider::Prometheus)];
         let mut sum = Readings::new(Provider::Prometheus);
         (0..KEYS_MAX).for_each(|number| threads[1].record_for(READ_PER_NAMESPACE, number.to_string(), 1));
@@ -449,12 +451,15 @@ mod tests {
         assert!(sum.summaries().all(|(.., values)| values.count() == 0));
         threads.iter().for_each(|thread| sum.merge(thread));
         let found: Vec<_> = sum.summaries().filter(|(summary, ..)| *summary == READ_PER_NAMESPACE).collect();
-        assert!(found.iter().all(|(_, key, values)| *key != "new" && values.count() == 1), "the new one is another");
+        assert!(
+            found.iter().all(|(_, key, values)| *key != "new" && values.count() == 1),
+            "the new key is counted as other"
+        );
         assert_eq!(found.len(), KEYS_MAX + 1);
     }
 
     #[test]
-    fn time_that_events_took_together_is_not_lost() {
+    fn record_shared_preserves_the_total() {
         let mut readings = Readings::new(Provider::Prometheus);
         readings.record_shared(PREP_PROCESS_TIME, 11, 4);
         readings.record_shared(PREP_PROCESS_TIME, 5, 0);

@@ -1,7 +1,9 @@
-//! What one reactor counts. The way of a figure: a connection keeps its own tally, which is folded into the sketches of
-//! its session, address and identity once a second and when it ends; operations have a counter each; prefixes are
-//! counted in a small exact table (`places`) that is emptied into their sketch once a second. So a request costs a few
-//! additions and one look-up.
+//! The load accounting of one reactor.
+//!
+//! Each connection keeps its own tally, which is added to the sketches for sessions, addresses and identities once a
+//! second and when the connection closes. Each operation has a counter. Prefixes are counted in a small exact table
+//! (`Places`), which is drained into their sketch once a second. A request therefore costs a few additions and one
+//! lookup.
 
 use super::{Cost, Measure, Place, Places, Ranking, Sketch, Summary, Talker, Tally, merged, prefix};
 use crate::wire::proto::OpCode;
@@ -10,30 +12,30 @@ use std::borrow::Borrow;
 use std::hash::Hash;
 use std::net::IpAddr;
 
-/// Runs of reads of one turn that share its time; later ones of the turn go without.
-const TURN_MAX: usize = 16 << 10;
-/// Bytes of an identity that are shown.
+/// The maximum number of read runs that share the time of one event-loop iteration. Later runs are charged no time.
+const READ_RUNS_MAX: usize = 16 << 10;
+/// Identities are truncated to this length.
 const IDENTITY_BYTES_MAX: usize = 128;
-/// Every read costs as much time as so many bytes, beside the bytes of its answer.
+/// The fixed cost of a read, expressed in bytes. Time is apportioned by this weight plus the bytes transferred.
 const READ_WEIGHT: u64 = 512;
 
-/// What the operator decides.
+/// The configuration of a [`Ledger`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// Time after which what happened counts half, ms.
+    /// The half-life of the counts, in milliseconds.
     pub half_life_ms: i64,
-    /// Names of a path that make a prefix.
+    /// The maximum number of path components in a prefix.
     pub prefix_depth: usize,
-    /// Entries of each sketch: a talker above `1 / capacity` of the load is never missed.
+    /// The number of entries in each sketch. A key with more than `1 / capacity` of the load is never missed.
     pub capacity: usize,
 }
 
 #[derive(Debug, Clone)]
-struct Board<K>([Sketch<K>; 3]);
+struct Sketches<K>([Sketch<K>; 3]);
 
-impl<K: Hash + Eq + Clone> Board<K> {
+impl<K: Hash + Eq + Clone> Sketches<K> {
     fn new(capacity: usize) -> Self {
-        Board(Measure::ALL.map(|measure| Sketch::new(measure, capacity)))
+        Sketches(Measure::ALL.map(|measure| Sketch::new(measure, capacity)))
     }
 
     fn add<Q>(&mut self, key: &Q, tally: Tally)
@@ -49,34 +51,34 @@ impl<K: Hash + Eq + Clone> Board<K> {
     }
 }
 
-/// Reads of a turn that came one behind the other and count for the same.
+/// Consecutive reads in one event-loop iteration with the same connection, operation and prefix.
 #[derive(Debug, Clone, Copy)]
-struct TurnRead {
+struct ReadRun {
     connection: u64,
     operation: usize,
     prefix: Option<Place>,
     weight: u64,
 }
 
-/// The ledger of a reactor.
+/// The load on one reactor, by session, address, identity, prefix and operation.
 #[derive(Debug, Clone)]
 pub struct Ledger {
     settings: Settings,
-    sessions: Board<SessionId>,
-    addresses: Board<IpAddr>,
-    identities: Board<String>,
-    prefixes: Board<String>,
+    sessions: Sketches<SessionId>,
+    addresses: Sketches<IpAddr>,
+    identities: Sketches<String>,
+    prefixes: Sketches<String>,
     operations: [(Tally, Cost); SLOTS],
     places: Places,
-    turn: Vec<TurnRead>,
+    read_runs: Vec<ReadRun>,
     since_ms: i64,
-    faded_ms: i64,
+    decayed_ms: i64,
 }
 
-/// Numbers of operations below 0, from 100 and from 20,001 on are few.
+/// The number of operation counters. Opcodes are sparse, so `slot` maps them to a dense range.
 const SLOTS: usize = 36;
 
-/// The counter of an operation; the last one is for numbers that are none.
+/// Returns the index of an operation's counter. Unknown opcodes share the last one.
 fn slot(op: OpCode) -> usize {
     match op.0 {
         code @ 0..=22 => code as usize,
@@ -90,59 +92,60 @@ fn slot(op: OpCode) -> usize {
 }
 
 impl Ledger {
-    /// Nothing yet.
+    /// Creates an empty ledger.
     pub fn new(settings: Settings, now_ms: i64) -> Self {
         Ledger {
             settings,
-            sessions: Board::new(settings.capacity),
-            addresses: Board::new(settings.capacity),
-            identities: Board::new(settings.capacity),
-            prefixes: Board::new(settings.capacity),
+            sessions: Sketches::new(settings.capacity),
+            addresses: Sketches::new(settings.capacity),
+            identities: Sketches::new(settings.capacity),
+            prefixes: Sketches::new(settings.capacity),
             operations: [(Tally::default(), Cost::default()); SLOTS],
             places: Places::new(settings.prefix_depth),
-            turn: Vec::new(),
+            read_runs: Vec::new(),
             since_ms: now_ms,
-            faded_ms: now_ms,
+            decayed_ms: now_ms,
         }
     }
 
-    /// A read was executed in this turn; it will be given its share of the turn's time by [`Ledger::settle`].
+    /// Records a completed read. [`Ledger::settle`] later charges it a share of the event-loop iteration's time.
     pub fn read(&mut self, connection: u64, op: OpCode, path: Option<&[u8]>, bytes: usize) {
         let operation = slot(op);
         let tally = Tally { requests: 1, bytes: bytes as u64, time_us: 0 };
         self.operations[operation].0.add(tally);
         let prefix = path.and_then(|path| self.count_path(path, tally));
         let weight = READ_WEIGHT + bytes as u64;
-        let full = self.turn.len() >= TURN_MAX;
-        match self.turn.last_mut() {
+        let full = self.read_runs.len() >= READ_RUNS_MAX;
+        match self.read_runs.last_mut() {
             Some(run) if (run.connection, run.operation, run.prefix) == (connection, operation, prefix) => {
                 run.weight += weight;
             }
-            _ if !full => self.turn.push(TurnRead { connection, operation, prefix, weight }),
+            _ if !full => self.read_runs.push(ReadRun { connection, operation, prefix, weight }),
             _ => {}
         }
     }
 
-    /// A request that is not read from the tree at once has come. Returns where its prefix is counted.
+    /// Records the arrival of a request that is not answered immediately. Returns the counter of its prefix.
     pub fn came(&mut self, op: OpCode, path: Option<&[u8]>, bytes: usize) -> Option<Place> {
         let tally = Tally { requests: 1, bytes: bytes as u64, time_us: 0 };
         self.operations[slot(op)].0.add(tally);
         path.and_then(|path| self.count_path(path, tally))
     }
 
-    /// As `came`, for a write: its place is kept until it is answered, or abandoned.
+    /// Records the arrival of a write, and pins the counter of its prefix until [`Ledger::came_back`] or
+    /// [`Ledger::abandoned`].
     pub fn went(&mut self, op: OpCode, path: Option<&[u8]>, bytes: usize) -> Option<Place> {
         let place = self.came(op, path, bytes)?;
         self.places.hold(place);
         Some(place)
     }
 
-    /// A request that came before was answered.
+    /// Records the reply to a request that was passed to [`Ledger::came`].
     pub fn answered(&mut self, op: OpCode, tally: Tally) {
         self.operations[slot(op)].0.add(tally);
     }
 
-    /// As `answered`, for a write, with the place it was given.
+    /// Records the reply to a write, and unpins the counter that [`Ledger::went`] returned.
     pub fn came_back(&mut self, op: OpCode, place: Option<Place>, tally: Tally) {
         self.answered(op, tally);
         if let Some(place) = place {
@@ -151,17 +154,18 @@ impl Ledger {
         }
     }
 
-    /// A write whose answer nobody waits for any more.
+    /// Unpins the prefix counter of a write whose reply is no longer awaited.
     pub fn abandoned(&mut self, place: Place) {
         self.places.release(place);
     }
 
-    /// Returns the place of the path's prefix; none for bytes that are no path, and when writes in flight hold all places.
+    /// Adds `tally` to the path's prefix and returns its counter. Returns `None` if the path is not UTF-8, or if
+    /// outstanding writes pin all counters; in the latter case the tally goes directly into the sketch.
     fn count_path(&mut self, path: &[u8], tally: Tally) -> Option<Place> {
         let mut place = self.places.of(path);
         if place.is_none() {
             let prefix = prefix(std::str::from_utf8(path).ok()?, self.settings.prefix_depth);
-            self.empty_places();
+            self.drain_prefix_counters();
             place = self.places.of(path);
             if place.is_none() {
                 self.prefixes.add(prefix, tally);
@@ -171,19 +175,21 @@ impl Ledger {
         place
     }
 
-    fn empty_places(&mut self) {
+    fn drain_prefix_counters(&mut self) {
         self.places.drain(|prefix, tally| self.prefixes.add(prefix, tally));
-        // Their places are gone: prefixes lose the time of the turn's reads up to here, nobody else does.
-        self.turn.iter_mut().for_each(|read| read.prefix = None);
+        // Draining has freed the counters that these runs refer to. Their time is lost for the prefixes, but is still
+        // charged to connections and operations.
+        self.read_runs.iter_mut().for_each(|read| read.prefix = None);
     }
 
-    /// A turn took `spent_us`: its reads share it, by what they answered. `share` is told of each connection's part.
+    /// Distributes `spent_us`, the duration of an event-loop iteration, over its reads by their size. Calls `share`
+    /// with the connection and the microseconds of each run of reads.
     pub fn settle(&mut self, spent_us: u64, mut share: impl FnMut(u64, u64)) {
-        let total: u64 = self.turn.iter().map(|read| read.weight).sum();
+        let total: u64 = self.read_runs.iter().map(|read| read.weight).sum();
         let (mut weight, mut given) = (0, 0);
-        for read in &self.turn {
+        for read in &self.read_runs {
             weight += read.weight;
-            // Up to here, so that the parts sum up to the whole.
+            // Round the cumulative time rather than each share, so that the shares add up to `spent_us`.
             let due = match spent_us.checked_mul(weight) {
                 Some(product) => product / total.max(1),
                 None => (u128::from(spent_us) * u128::from(weight) / u128::from(total.max(1))) as u64,
@@ -196,10 +202,10 @@ impl Ledger {
             }
             share(read.connection, time_us);
         }
-        self.turn.clear();
+        self.read_runs.clear();
     }
 
-    /// What a connection cost since it was folded in last.
+    /// Adds a connection's tally since the previous call to its session, address and identity.
     pub fn fold(&mut self, session: Option<SessionId>, address: IpAddr, identity: &str, tally: Tally) {
         if let Some(session) = session {
             self.sessions.add(&session, tally);
@@ -209,32 +215,32 @@ impl Ledger {
         self.identities.add(&identity[..end.unwrap_or(0)], tally);
     }
 
-    /// Lets the past fade. To be called about once a second, before connections are folded in.
+    /// Applies exponential decay for the elapsed time. Call it about once a second, before [`Ledger::fold`].
     pub fn fade(&mut self, now_ms: i64) {
-        let passed = (now_ms - self.faded_ms).max(0) as f64;
-        self.faded_ms = now_ms;
+        let passed = (now_ms - self.decayed_ms).max(0) as f64;
+        self.decayed_ms = now_ms;
         let factor = 0.5f64.powf(passed / self.settings.half_life_ms.max(1) as f64);
         self.sessions.decay(factor);
         self.addresses.decay(factor);
         self.identities.decay(factor);
         self.prefixes.decay(factor);
-        self.empty_places();
+        self.drain_prefix_counters();
         for (tally, cost) in &mut self.operations {
             cost.scale(factor);
             cost.add(std::mem::take(tally).into());
         }
     }
 
-    /// Seconds of an even load that weigh as much as what is in the ledger.
+    /// The effective length of the decaying window in seconds. Dividing a decayed count by it gives a rate.
     fn window_s(&self) -> f64 {
         let half_life_s = self.settings.half_life_ms.max(1) as f64 / 1e3;
-        let age_s = (self.faded_ms - self.since_ms) as f64 / 1e3;
+        let age_s = (self.decayed_ms - self.since_ms) as f64 / 1e3;
         (half_life_s / std::f64::consts::LN_2 * (1.0 - 0.5f64.powf(age_s / half_life_s))).max(1.0)
     }
 }
 
 impl Tally {
-    /// Adds another.
+    /// Adds the counts of `other`.
     pub fn add(&mut self, other: Tally) {
         self.requests += other.requests;
         self.bytes += other.bytes;
@@ -243,7 +249,7 @@ impl Tally {
 }
 
 impl Summary {
-    /// What the reactors' ledgers say together: the `top` heaviest of each dimension.
+    /// Merges the ledgers of all reactors, and keeps the first `top` entries of each ranking. All operations are kept.
     pub fn of(ledgers: &[Ledger], top: usize) -> Summary {
         let Some(first) = ledgers.first() else { return Summary::default() };
         let window_s = first.window_s();
@@ -262,10 +268,10 @@ fn ranking<K: Hash + Eq + Clone>(
     ledgers: &[Ledger],
     top: usize,
     window_s: f64,
-    board: impl Fn(&Ledger) -> &Board<K>,
+    sketches: impl Fn(&Ledger) -> &Sketches<K>,
 ) -> Ranking<K> {
     let rank = |measure: Measure| {
-        let entries = merged(ledgers.iter().map(|ledger| &board(ledger).0[measure as usize]));
+        let entries = merged(ledgers.iter().map(|ledger| &sketches(ledger).0[measure as usize]));
         let talker = |entry: super::Entry<K>| {
             let mut rate = entry.cost;
             *rate.of_mut(measure) = entry.most;
@@ -323,7 +329,7 @@ mod tests {
         let mut ledger = Ledger::new(SETTINGS, 0);
         let mut wrote = |op, path: &str, times: u64, bytes: u64, time_us| {
             let places: Vec<_> = (0..times).map(|_| ledger.went(op, Some(path.as_bytes()), 0)).collect();
-            // The answers come after the places were emptied.
+            // Drain the prefix counters before the replies arrive.
             ledger.fade(0);
             for place in places {
                 ledger.came_back(op, place, Tally { requests: 0, bytes: bytes / times, time_us: time_us / times });
@@ -343,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_share_the_time_of_their_turn_and_lose_none_of_it() {
+    fn reads_share_the_whole_time_of_their_iteration() {
         let mut ledger = Ledger::new(SETTINGS, 0);
         let mut shares = [0; 3];
         ledger.read(1, OpCode::GET_DATA, Some(b"/a/x"), 488);
@@ -352,14 +358,14 @@ mod tests {
         ledger.settle(1_201, |connection, us| shares[connection as usize] += us);
         assert_eq!(shares.iter().sum::<u64>(), 1_201);
         assert!(shares[2] > 950 && shares[2] < 1_050, "{shares:?}");
-        ledger.settle(5_000, |_, _| panic!("the next turn has no reads"));
+        ledger.settle(5_000, |_, _| panic!("the next iteration has no reads"));
         ledger.fade(0);
         let summary = Summary::of(&[ledger], 10);
         assert_eq!(names(&summary.prefixes.by[2]), ["/b", "/a"]);
     }
 
     #[test]
-    fn the_past_fades_and_rates_are_those_of_an_even_load() {
+    fn rates_match_a_steady_load_and_decay_after_it() {
         let mut ledger = Ledger::new(SETTINGS, 0);
         for second in 1..=600 {
             ledger.fade(second * 1_000);
@@ -407,7 +413,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_run_of_reads_counts_where_each_alone_would(
+        fn the_prefix_cache_does_not_change_the_counts(
             paths in proptest::collection::vec("(/[ab]{1,2}){1,4}|/", 1..60), prefix_depth in 1..4usize,
         ) {
             let mut ledger = Ledger::new(Settings { prefix_depth, ..SETTINGS }, 0);
@@ -424,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn reactors_are_put_together() {
+    fn ledgers_of_reactors_are_merged() {
         let mut ledgers = [0; 2].map(|now_ms| Ledger::new(SETTINGS, now_ms));
         for (ledger, requests) in ledgers.iter_mut().zip([3, 4]) {
             ledger.fold(

@@ -18,36 +18,35 @@ use crate::wire::proto::OpCode;
 use crate::wire::proto::session::SessionId;
 use std::net::IpAddr;
 
-/// What talkers are ranked by.
+/// The quantity that a ranking is sorted by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measure {
-    /// Requests.
+    /// The number of requests.
     Requests,
     /// Bytes received and sent, watch events included.
     Bytes,
-    /// Time that requests were in work: for reads their share of the reactor's time, for writes the time from receipt to
-    /// reply.
+    /// Processing time: for a read its share of the reactor's time, and for a write the time from receipt to reply.
     Time,
 }
 
 impl Measure {
-    /// All.
+    /// All variants, in declaration order.
     pub const ALL: [Measure; 3] = [Measure::Requests, Measure::Bytes, Measure::Time];
 }
 
-/// What requests cost, faded.
+/// The cost of requests, after exponential decay.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Cost {
-    /// Number.
+    /// The number of requests.
     pub requests: f64,
     /// Bytes received and sent.
     pub bytes: f64,
-    /// Microseconds in work.
+    /// Processing time in microseconds.
     pub time_us: f64,
 }
 
 impl Cost {
-    /// One of the measures.
+    /// Returns the field that `measure` selects.
     pub fn of(&self, measure: Measure) -> f64 {
         match measure {
             Measure::Requests => self.requests,
@@ -77,14 +76,14 @@ impl Cost {
     }
 }
 
-/// What requests cost since somebody looked: whole numbers, cheap to count.
+/// The exact cost of recent requests, before it is added to a sketch. Integers keep the hot path cheap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Tally {
-    /// Number.
+    /// The number of requests.
     pub requests: u64,
     /// Bytes received and sent.
     pub bytes: u64,
-    /// Microseconds in work.
+    /// Processing time in microseconds.
     pub time_us: u64,
 }
 
@@ -94,21 +93,21 @@ impl From<Tally> for Cost {
     }
 }
 
-/// A talker: who, what it cost each second of the window, and how much of the ranking figure may be others'.
+/// One entry of a ranking, with its rates over the decaying window.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Talker<K> {
-    /// Who.
+    /// The session, address, identity, prefix or operation.
     pub key: K,
-    /// Each second. In the measure it is ranked by, this is the upper bound.
+    /// The cost per second. For the quantity that the ranking is sorted by, this is an upper bound.
     pub rate: Cost,
-    /// What the ranking figure may be too high by.
+    /// The maximum overestimate of the rate that the ranking is sorted by.
     pub error: f64,
 }
 
-/// The heaviest of one dimension, by each measure.
+/// The rankings of one dimension, each in descending order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Ranking<K> {
-    /// In the order of [`Measure::ALL`].
+    /// One ranking for each of [`Measure::ALL`], in that order.
     pub by: [Vec<Talker<K>>; 3],
 }
 
@@ -118,19 +117,19 @@ impl<K> Default for Ranking<K> {
     }
 }
 
-/// Who loads the server.
+/// The largest sources of load in each dimension.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Summary {
-    /// Time after which what happened counts half, ms; 0 when nobody counts.
+    /// The half-life of the counts in milliseconds; 0 if tracking is disabled.
     pub half_life_ms: i64,
     /// By session.
     pub sessions: Ranking<SessionId>,
     /// By client address.
     pub addresses: Ranking<IpAddr>,
-    /// By who the client proved to be.
+    /// By authenticated identity. Unauthenticated clients count as `world:anyone`.
     pub identities: Ranking<String>,
-    /// By where in the tree.
+    /// By path prefix.
     pub prefixes: Ranking<String>,
-    /// By operation; all of them, exact.
+    /// By operation type. This ranking is complete and exact.
     pub operations: Ranking<OpCode>,
 }

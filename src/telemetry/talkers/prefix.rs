@@ -1,14 +1,14 @@
-//! Where in the tree a request works: the path in its record, and the part of it that is counted.
+//! Extracts the path from an encoded request, and reduces it to the prefix under which the request is counted.
 
 use crate::wire::proto::OpCode;
 
-/// The path of a request, taken from where its record has it; of a multi, the one of its first operation. None for
-/// requests without one, and for records that cannot be read.
+/// Returns the path of an encoded request, or of the first operation of a multi. Returns `None` if the request has no
+/// path or is malformed.
 pub fn path_of(op: OpCode, body: &[u8]) -> Option<&str> {
     std::str::from_utf8(path_bytes(op, body)?).ok()
 }
 
-/// The bytes of [`path_of`], which nobody has looked at: from a slash on, they are the client's choice.
+/// Like [`path_of`], but without UTF-8 validation. Everything after the leading slash is untrusted.
 pub fn path_bytes(op: OpCode, body: &[u8]) -> Option<&[u8]> {
     let at = match op {
         OpCode::CREATE
@@ -30,7 +30,7 @@ pub fn path_bytes(op: OpCode, body: &[u8]) -> Option<&[u8]> {
         | OpCode::ADD_WATCH
         | OpCode::CHECK_WATCHES
         | OpCode::REMOVE_WATCHES => 0,
-        // Type, done and error stand in front of the operation.
+        // Skip the `MultiHeader`: type, done and err.
         OpCode::MULTI | OpCode::MULTI_READ => 9,
         _ => return None,
     };
@@ -39,11 +39,11 @@ pub fn path_bytes(op: OpCode, body: &[u8]) -> Option<&[u8]> {
     Some(path).filter(|path| path.starts_with(b"/"))
 }
 
-/// Bytes of a prefix at most: names may be as long as a request.
+/// Prefixes are truncated to this length, because a path component can be as long as a request.
 pub const PREFIX_BYTES_MAX: usize = 128;
 
-/// The first `depth` names of a path, but not its last name unless it has no other: the folder in which a request
-/// works, so that a folder with a million children is one prefix.
+/// Returns the first `depth` components of the path's parent, or the path itself if it is top-level. Using the parent
+/// makes a million siblings count as one prefix.
 pub fn prefix(path: &str, depth: usize) -> &str {
     let bytes = path.as_bytes();
     let (mut end, mut names) = (0, 0);
@@ -69,7 +69,7 @@ mod tests {
     use crate::wire::proto::records::PathRequest;
 
     #[test]
-    fn a_prefix_is_the_folder_in_which_a_request_works() {
+    fn a_prefix_is_the_parent_limited_to_the_depth() {
         for (path, depth, expected) in [
             ("/", 2, "/"),
             ("/a", 2, "/a"),
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_found_where_its_record_has_it_and_damage_is_no_path() {
+    fn paths_are_extracted_only_from_well_formed_requests() {
         let body = PathRequest { path: Some("/a/b".into()) }.to_bytes();
         assert_eq!(path_of(OpCode::GET_DATA, &body), Some("/a/b"));
         assert_eq!(path_of(OpCode::PING, &body), None);

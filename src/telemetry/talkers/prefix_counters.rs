@@ -1,5 +1,5 @@
-//! Prefixes on their way to the sketch: counted exactly, in places that hold still while a write is in flight, so that its
-//! answer is counted with an addition and without its path.
+//! Exact per-prefix counters, which are periodically drained into the sketch. An outstanding write pins its counter, so
+//! that its reply can be counted by index, without the path.
 
 use super::prefix::PREFIX_BYTES_MAX;
 use super::{Tally, prefix};
@@ -7,51 +7,53 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use std::hash::BuildHasher;
 
-/// Prefixes at most.
+/// The maximum number of prefix counters.
 pub const PLACES_MAX: usize = 1_024;
 
-/// Where a prefix is counted.
+/// The index of a prefix counter in [`Places`].
 pub type Place = u32;
 
 #[derive(Debug, Clone)]
-struct Counted {
+struct Counter {
     prefix: Box<str>,
     tally: Tally,
-    /// Writes in flight that will come back to this place.
-    held: u32,
-    /// Nobody's: on the list of free places.
+    /// The number of outstanding writes that pin this counter.
+    pins: u32,
+    /// Whether the counter is on the free list.
     free: bool,
 }
 
-/// The places of one reactor.
+/// The prefix counters of one reactor.
 #[derive(Debug, Clone)]
 pub struct Places {
     depth: usize,
-    all: Vec<Counted>,
+    all: Vec<Counter>,
     free: Vec<Place>,
     table: HashTable<Place>,
-    /// Place of the last path's prefix, and whether it has as many names as a prefix may have: requests come in runs.
+    /// The counter of the previous path, and whether its prefix has the full depth. Consecutive requests often share a
+    /// prefix.
     last: Option<(Place, bool)>,
 }
 
 impl Places {
-    /// None yet; prefixes have so many names.
+    /// Creates an empty table for prefixes of at most `depth` components.
     pub fn new(depth: usize) -> Self {
         Places { depth, all: Vec::new(), free: Vec::new(), table: HashTable::new(), last: None }
     }
 
-    /// The place of a path's prefix; none while all places are taken, and for bytes that are no path.
+    /// Finds or allocates the counter for a path's prefix. Returns `None` if the table is full or the path is not
+    /// UTF-8.
     pub fn of(&mut self, path: &[u8]) -> Option<Place> {
-        if let Some((place, whole)) = self.last
+        if let Some((place, has_full_depth)) = self.last
             && let Some(rest) = path.strip_prefix(self.all[place as usize].prefix.as_bytes())
             && let Some(rest) = rest.strip_prefix(b"/")
-            && (whole || !rest.contains(&b'/'))
+            && (has_full_depth || !rest.contains(&b'/'))
         {
             return Some(place);
         }
         let prefix = prefix(std::str::from_utf8(path).ok()?, self.depth);
         let place = self.find(prefix)?;
-        // A prefix that was cut stands for many; the root's ends with the separator itself.
+        // The fast path cannot match a truncated prefix, or the root, which already ends with the separator.
         let names = prefix.bytes().filter(|byte| *byte == b'/').count();
         self.last = (prefix.len() < PREFIX_BYTES_MAX && prefix.len() > 1).then_some((place, names == self.depth));
         Some(place)
@@ -62,7 +64,7 @@ impl Places {
         if let Some(place) = self.table.find(hash, |place| &*self.all[*place as usize].prefix == prefix) {
             return Some(*place);
         }
-        let counted = Counted { prefix: prefix.into(), tally: Tally::default(), held: 0, free: false };
+        let counted = Counter { prefix: prefix.into(), tally: Tally::default(), pins: 0, free: false };
         let place = match self.free.pop() {
             Some(place) => {
                 self.all[place as usize] = counted;
@@ -79,22 +81,22 @@ impl Places {
         Some(place)
     }
 
-    /// Counts at a place.
+    /// Adds `tally` to a counter.
     pub fn add(&mut self, place: Place, tally: Tally) {
         self.all[place as usize].tally.add(tally);
     }
 
-    /// Keeps a place until it is released as often.
+    /// Pins a counter until a matching [`Places::release`]. Pins nest.
     pub fn hold(&mut self, place: Place) {
-        self.all[place as usize].held += 1;
+        self.all[place as usize].pins += 1;
     }
 
-    /// A place that was held; what is counted there from now on may be another's.
+    /// Removes one pin. The caller must not use `place` afterwards, because it may be reused for another prefix.
     pub fn release(&mut self, place: Place) {
-        self.all[place as usize].held -= 1;
+        self.all[place as usize].pins -= 1;
     }
 
-    /// Hands over what was counted. Places that nobody holds are free then.
+    /// Passes each nonzero tally to `counted` and resets it. Frees the counters that are not pinned.
     pub fn drain(&mut self, mut counted: impl FnMut(&str, Tally)) {
         self.last = None;
         for (at, place) in self.all.iter_mut().enumerate().filter(|(_, place)| !place.free) {
@@ -102,7 +104,7 @@ impl Places {
             if tally != Tally::default() {
                 counted(&place.prefix, tally);
             }
-            if place.held == 0 {
+            if place.pins == 0 {
                 place.free = true;
                 let at = at as Place;
                 self.free.push(at);
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_is_held_stays_with_its_prefix() {
+    fn a_pinned_counter_keeps_its_prefix() {
         let mut places = Places::new(2);
         let slow = places.of(b"/slow/x/1").unwrap();
         places.hold(slow);
@@ -151,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn bounded_places_that_are_all_held_are_no_place_for_others() {
+    fn bounded_table_rejects_new_prefixes_while_all_counters_are_pinned() {
         let mut places = Places::new(1);
         for number in 0..PLACES_MAX {
             let place = places.of(format!("/{number}/x").as_bytes()).unwrap();

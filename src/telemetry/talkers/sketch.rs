@@ -1,33 +1,32 @@
-//! Who is heavy in a stream too wide to count: the space-saving sketch (Metwally, Agrawal, El Abbadi: "Efficient
-//! computation of frequent and top-k elements in data streams", 2005), with weights and with decay. Knows keys and
-//! weights, nothing of requests. What is promised of a sketch of `n` entries after weights that sum up to `total`:
+//! The space-saving sketch, which finds the heaviest keys of a stream in bounded memory (Metwally, Agrawal, El Abbadi:
+//! "Efficient computation of frequent and top-k elements in data streams", 2005), with weights and decay.
 //!
-//! - the true weight of a key lies in `least()..=most` of its entry;
-//! - an entry is wrong by at most `total / n`;
-//! - a key above `total / n` has an entry.
+//! A sketch with `n` entries and a total weight of `total` gives three guarantees. The true weight of a key is within
+//! `least()..=most` of its entry. The error of an entry is at most `total / n`. Every key that weighs more than
+//! `total / n` has an entry.
 //!
-//! Decay shrinks every weight alike, so all three go on to hold for the decayed stream.
+//! Decay scales all weights equally, so the guarantees also hold for the decayed stream.
 
 use super::{Cost, Measure};
 use hashbrown::HashTable;
 use std::borrow::Borrow;
 use std::hash::{BuildHasher, Hash};
 
-/// A key that is watched.
+/// A tracked key with its estimated weight.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Entry<K> {
-    /// Who.
+    /// The key that currently occupies this entry.
     pub key: K,
-    /// At most this much of the measure that the sketch ranks by.
+    /// An upper bound on the key's weight.
     pub most: f64,
     /// How much of `most` may belong to keys that had this entry before.
     pub error: f64,
-    /// Everything the key cost since it has this entry: never too much.
+    /// The key's cost since it took over this entry, which is a lower bound on its true cost.
     pub cost: Cost,
 }
 
 impl<K> Entry<K> {
-    /// At least this much.
+    /// Returns a lower bound on the key's weight.
     pub fn least(&self) -> f64 {
         self.most - self.error
     }
@@ -37,11 +36,11 @@ impl<K> Entry<K> {
 struct Slot<K> {
     entry: Entry<K>,
     hash: u64,
-    /// Where the heap holds this slot.
+    /// The index of this slot in `heap`.
     at: usize,
 }
 
-/// The sketch. Its size is that of its entries; a key enters in the place of the lightest one.
+/// A space-saving sketch with a fixed capacity. When it is full, a new key replaces the lightest entry.
 #[derive(Debug, Clone)]
 pub struct Sketch<K> {
     measure: Measure,
@@ -49,51 +48,51 @@ pub struct Sketch<K> {
     slots: Vec<Slot<K>>,
     /// Slots by hash.
     table: HashTable<usize>,
-    /// Slots, the lightest first.
+    /// A min-heap of slot indexes, ordered by `Entry::most`.
     heap: Vec<usize>,
     total: f64,
 }
 
-/// A fixed seed: a stranger who finds colliding keys makes look-ups go through `capacity` entries, and no more.
+/// A fixed seed is safe: even if a client crafts colliding keys, a lookup scans at most `capacity` entries.
 fn hash_of<Q: Hash + ?Sized>(key: &Q) -> u64 {
     foldhash::fast::FixedState::default().hash_one(key)
 }
 
 impl<K> Sketch<K> {
-    /// Nothing yet; `capacity` entries at most, ranked by `measure`.
+    /// Creates an empty sketch that ranks up to `capacity` keys by `measure`. Panics if `capacity` is 0.
     pub fn new(measure: Measure, capacity: usize) -> Self {
         assert!(capacity > 0, "a sketch needs an entry");
         Sketch { measure, capacity, slots: Vec::new(), table: HashTable::new(), heap: Vec::new(), total: 0.0 }
     }
 
-    /// Entries at most.
+    /// Returns the maximum number of entries.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// Sum of all weights, decayed as they are.
+    /// Returns the decayed sum of all weights.
     pub fn total(&self) -> f64 {
         self.total
     }
 
-    /// A key without an entry had at most this much.
+    /// Returns an upper bound on the weight of any key that has no entry.
     pub fn unwatched_most(&self) -> f64 {
         if self.slots.len() < self.capacity { 0.0 } else { self.slots[self.heap[0]].entry.most }
     }
 
-    /// The keys that are watched, in no order.
+    /// Iterates over the entries in arbitrary order.
     pub fn entries(&self) -> impl Iterator<Item = &Entry<K>> {
         self.slots.iter().map(|slot| &slot.entry)
     }
 
-    /// Counts what a key cost. A cost without weight in this sketch's measure evicts nobody.
+    /// Adds `cost` to a key. A cost with zero weight neither creates nor evicts an entry.
     pub fn add<Q>(&mut self, key: &Q, cost: Cost)
     where
         Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
         K: Borrow<Q>,
     {
         let weight = cost.of(self.measure);
-        debug_assert!(weight >= 0.0, "{weight} of a key");
+        debug_assert!(weight >= 0.0, "negative weight {weight}");
         self.total += weight;
         let hash = hash_of(key);
         let found = self.table.find(hash, |slot| self.slots[*slot].entry.key.borrow() == key).copied();
@@ -115,7 +114,7 @@ impl<K> Sketch<K> {
         self.heap.push(slot);
         let slots = &self.slots;
         self.table.insert_unique(hash, slot, |slot| slots[*slot].hash);
-        // Without weight it is the lightest.
+        // The new entry has weight 0, so it belongs at the top of the heap.
         self.rise(at);
         slot
     }
@@ -167,9 +166,9 @@ impl<K> Sketch<K> {
         }
     }
 
-    /// Lets all that was counted weigh `factor` of what it did, 0 to 1.
+    /// Multiplies all weights by `factor`, which must be between 0 and 1.
     pub fn decay(&mut self, factor: f64) {
-        debug_assert!((0.0..=1.0).contains(&factor), "a factor of {factor}");
+        debug_assert!((0.0..=1.0).contains(&factor), "decay factor {factor} is out of range");
         self.total *= factor;
         for Slot { entry, .. } in &mut self.slots {
             entry.most *= factor;
@@ -179,8 +178,8 @@ impl<K> Sketch<K> {
     }
 }
 
-/// What several sketches of different streams say of all streams together, the heaviest first. The bounds add up: an
-/// entry is wrong by at most the sum of `total / capacity`.
+/// Merges the sketches of disjoint streams and returns the entries, heaviest first. The error of an entry is at most
+/// the sum of each sketch's `total / capacity`.
 pub fn merged<'a, K: Hash + Eq + Clone + 'a>(sketches: impl IntoIterator<Item = &'a Sketch<K>>) -> Vec<Entry<K>> {
     let sketches: Vec<_> = sketches.into_iter().collect();
     let mut all: hashbrown::HashMap<&K, Entry<K>> = hashbrown::HashMap::new();
@@ -213,7 +212,7 @@ mod tests {
         Cost { requests: weight, ..Cost::default() }
     }
 
-    /// Something that happens to a stream.
+    /// An operation on the sketch.
     #[derive(Debug, Clone)]
     enum Step {
         Add(u16, u32),
@@ -221,7 +220,7 @@ mod tests {
     }
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
-        // Few keys are heavy, many are light, as streams are.
+        // A skewed distribution, as in real traffic: a few heavy keys and many light ones.
         let key = prop_oneof![0..4u16, 0..40u16, any::<u16>()];
         let step = prop_oneof![30 => (key, 0..1000u32).prop_map(|(key, weight)| Step::Add(key, weight)), 1 => any::<u8>().prop_map(Step::Decay)];
         proptest::collection::vec(step, 0..400)
@@ -246,7 +245,7 @@ mod tests {
         (sketch, exact)
     }
 
-    /// What rounding may add to a sum of this size.
+    /// The tolerance for floating-point error in a sum of this size.
     fn slack(total: f64) -> f64 {
         total * 1e-9 + 1e-9
     }
