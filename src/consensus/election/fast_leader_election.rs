@@ -526,8 +526,8 @@ impl Election {
         if !possible || !self.membership.is_quorum(agrees) {
             search.final_at_ms = None;
         } else if self.current.round > 0 && self.membership.voters().into_iter().all(is_decided) {
-            // No better vote can arrive. The first election does wait: members that start together refuse each other
-            // for a moment.
+            // No better vote can arrive. The first election still waits, because members that start together briefly
+            // refuse connections and so appear unreachable.
             search.final_at_ms = Some(now_ms);
         } else if search.final_at_ms.is_none() {
             search.final_at_ms = Some(now_ms.saturating_add(FINALIZE_WAIT_MS));
