@@ -173,7 +173,7 @@ impl World {
             sent_votes: Default::default(),
             received_votes: Default::default(),
             heard_from: Default::default(),
-            leader_heard_ms: 0,
+            leader_read_ms: 0,
             role: RoleView::new(self.next_number()),
         });
         if p.commits() {

@@ -110,7 +110,7 @@ pub struct Process {
     /// The servers whose notifications it has read.
     pub heard_from: Servers,
     /// While it served: when it last read from its leader, or last was the leader.
-    pub leader_heard_ms: i64,
+    pub leader_read_ms: i64,
     /// What the checkers remember about the current role.
     pub role: RoleView,
 }
@@ -249,7 +249,7 @@ impl World {
             matches!(&input, Input::Packets { link, .. } if p.links.get(link).is_some_and(|it| it.side == LEARNER));
         let (was_paused, pause_changes) = (p.shared.is_paused(), p.shared.pause_changes.get());
         if (is_from_leader || p.role.is_leader || !p.commits()) && !was_paused {
-            p.leader_heard_ms = self.clock(n);
+            p.leader_read_ms = self.clock(n);
         }
         p.member.handle(p.stall.now(self.clock(n) * 1_000, self.wall_clock(n)), input, &p.shared, &mut outputs);
         if was_paused && p.shared.pause_changes.get() != pause_changes {

@@ -151,7 +151,7 @@ impl World {
             });
             match message {
                 ToServer::Bytes(bytes) => {
-                    connection.heard_ms = now_ms;
+                    connection.read_ms = now_ms;
                     let session = thread.reactor.connection(number).and_then(reactor::Connection::session);
                     self.say(p.n, format_args!("reads {} bytes of connection {id}", bytes.len()));
                     self.check_client_input(p, session);

@@ -421,7 +421,7 @@ fn wrong_data_is_refused_and_nothing_changes() {
     for wrong in cut.chain([flipped, longer, b"no snapshot at all".to_vec(), vec![0; 100_000]]) {
         let answer = restore_into(&fixture, &wrong);
         assert_eq!(answer.status, 500, "{} bytes: {}", wrong.len(), answer.text());
-        assert_eq!((fixture.data("/a"), fixture.zxid()), (Some(b"kept".to_vec()), fixture.zxid()));
+        assert_eq!(fixture.data("/a"), Some(b"kept".to_vec()));
     }
     // The caller disconnects during the upload.
     let mut socket = TcpStream::connect(fixture.admin).unwrap();
