@@ -1,13 +1,15 @@
 //! One request to an admin server, over HTTP or HTTPS. Must not depend on the server's modules.
 
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io;
 use std::time::Duration;
 
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
+
+use crate::os::http_client::{self, NotHttp, Timeout};
 use crate::security::tls::Dialler;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const RESPONSE_BYTES_MAX: u64 = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// The base URL of an admin server's commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,20 +29,21 @@ pub(crate) struct Request<'a> {
     pub authorization: Option<&'a str>,
     /// Required for HTTPS.
     pub tls: Option<&'a Dialler>,
+    /// How long the server may be silent.
     pub timeout: Duration,
 }
 
 pub(crate) struct Response {
     /// 0 if the response is not HTTP.
     pub status: u16,
-    /// With the status line and the headers.
+    /// The status line, or a note that the response is not HTTP. For error messages.
     pub whole: Vec<u8>,
+    body: Vec<u8>,
 }
 
 impl Response {
     pub(crate) fn body(&self) -> &[u8] {
-        let end = self.whole.windows(4).position(|window| window == b"\r\n\r\n");
-        end.map_or(&[], |end| &self.whole[end + 4..])
+        &self.body
     }
 }
 
@@ -52,52 +55,45 @@ impl AdminUrl {
         AdminUrl { is_https: text.starts_with("https://"), server: server.into(), path: path.into() }
     }
 
-    /// HTTP/1.0: the response ends with the connection.
     pub(crate) fn send(&self, request: &Request<'_>) -> io::Result<Response> {
-        let socket = self.connect()?;
-        socket.set_read_timeout(Some(request.timeout))?;
-        socket.set_write_timeout(Some(request.timeout))?;
+        match self.exchange(request) {
+            Ok(response) => Ok(Response {
+                status: response.status().as_u16(),
+                whole: format!("{:?} {}", response.version(), response.status()).into(),
+                body: response.into_body(),
+            }),
+            Err(error) => {
+                let note = error.downcast::<NotHttp>()?.to_string();
+                Ok(Response { status: 0, whole: note.into(), body: Vec::new() })
+            }
+        }
+    }
+
+    fn exchange(&self, request: &Request<'_>) -> io::Result<hyper::Response<Vec<u8>>> {
+        let socket = http_client::connect(&self.server, || Ok(CONNECT_TIMEOUT))?;
         // On its own machine, the server rejects most host names, to prevent DNS rebinding.
         let peer = socket.peer_addr()?;
         let host = if peer.ip().is_loopback() { peer.to_string() } else { self.server.clone() };
-        let authorization = request.authorization.map(|value| format!("Authorization: {}\r\n", value.trim()));
-        let head = format!(
-            "{} {}/{} HTTP/1.0\r\nHost: {host}\r\n{}Content-Length: 0\r\nConnection: close\r\n\r\n",
-            request.method,
-            self.path,
-            request.command,
-            authorization.unwrap_or_default()
-        );
-        let whole = match (self.is_https, request.tls) {
-            (false, _) => exchange(socket, &head),
+        let mut message = hyper::Request::builder()
+            .method(request.method)
+            .uri(format!("{}/{}", self.path, request.command))
+            .header(HOST, host)
+            .header(CONTENT_LENGTH, 0);
+        if let Some(value) = request.authorization {
+            message = message.header(AUTHORIZATION, value.trim().as_bytes());
+        }
+        let invalid =
+            |error| io::Error::other(format!("the URL or the credentials have an invalid character: {error}"));
+        let (message, timeout) = (message.body(Vec::new()).map_err(invalid)?, Timeout::Idle(request.timeout));
+        match (self.is_https, request.tls) {
+            (false, _) => http_client::send(socket, http_client::plain, message, timeout, RESPONSE_BYTES_MAX),
             (true, None) => Err(io::Error::other("HTTPS needs zookeeper.ssl.trustStore.location in CLIENT_JVMFLAGS")),
             (true, Some(tls)) => {
                 let name = self.server.rsplit_once(':').map_or("", |(name, _)| name).trim_matches(['[', ']']);
-                exchange(tls.to(name).lock_blocking(socket)?, &head)
-            }
-        }?;
-        let status = whole.strip_prefix(b"HTTP/1.").and_then(|rest| str::from_utf8(rest.get(2..5)?).ok()?.parse().ok());
-        Ok(Response { status: status.unwrap_or(0), whole })
-    }
-
-    fn connect(&self) -> io::Result<TcpStream> {
-        let mut failure = io::Error::other("the host name has no address");
-        for address in self.server.to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
-                Ok(socket) => return Ok(socket),
-                Err(error) => failure = error,
+                let handshake = async |socket| tls.to(name).lock(socket).await;
+                http_client::send(socket, handshake, message, timeout, RESPONSE_BYTES_MAX)
             }
         }
-        Err(failure)
-    }
-}
-
-fn exchange(mut stream: impl Read + Write, head: &str) -> io::Result<Vec<u8>> {
-    stream.write_all(head.as_bytes())?;
-    let mut response = Vec::new();
-    match stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response) {
-        Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
-        _ => Ok(response),
     }
 }
 

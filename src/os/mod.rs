@@ -3,6 +3,7 @@
 //! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 
 pub mod clock;
+pub(crate) mod http_client;
 pub(crate) mod log_limit;
 pub mod memory;
 pub(crate) mod resolver;
