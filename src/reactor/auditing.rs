@@ -1,8 +1,7 @@
-//! What the reactor keeps of a write until its reply is there, so that the audit log can tell both. What is told, and
-//! how, is in `audit`. Nothing here costs anything while `audit.enable` is false.
+//! Keeps a write request until its reply arrives, because an audit event needs both. `telemetry::audit` defines the
+//! events. Nothing is kept while `audit.enable` is false.
 
-use super::connection::{Connection, Waiting};
-use super::{Number, Reactor, Settings, Turn};
+use super::{Number, Settings, Turn};
 use crate::telemetry::audit::{self, Event};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Id;
@@ -10,8 +9,8 @@ use crate::wire::proto::session::SessionId;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// A write that the audit log waits for.
-#[derive(Debug, Clone)]
+/// A write that will be audited when its reply arrives.
+#[derive(Debug)]
 pub(super) struct Audited {
     session: SessionId,
     op: OpCode,
@@ -24,7 +23,7 @@ impl Audited {
         Box::new(Audited { session, op, body: body.into(), identities })
     }
 
-    pub(super) fn tell(&self, settings: &Settings, reply: &[u8], turn: &mut Turn) {
+    pub(super) fn record(&self, settings: &Settings, reply: &[u8], turn: &mut Turn) {
         let Audited { session, op, ref body, ref identities } = *self;
         let user = settings.policy.users(identities);
         let ip = identities.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str());
@@ -35,40 +34,36 @@ impl Audited {
     }
 }
 
-/// Writes of connections that are gone: they still happen, and are told. One place for each write in flight, in order;
-/// empty for those that are of no interest.
-pub(super) type Departed = BTreeMap<Number, VecDeque<Option<Box<Audited>>>>;
+/// The writes in flight of closed connections, which still take effect and must be audited. Replies are matched by
+/// order, so a write that is not audited has a `None` entry.
+#[derive(Debug, Default)]
+pub(super) struct OrphanedWrites {
+    by_connection: BTreeMap<Number, VecDeque<Option<Box<Audited>>>>,
+}
 
-/// Connections that are remembered so, more than can be cut off at once; the oldest are forgotten beyond.
-const DEPARTED_MAX: usize = 1_000_000;
+/// Above this many connections, the oldest is forgotten. It is more than can be closed at once.
+const CLOSED_CONNECTIONS_MAX: usize = 1_000_000;
 
-impl Reactor {
-    pub(super) fn remember_departed(&mut self, number: Number, connection: &Connection) {
-        if !self.settings.audit {
-            return;
-        }
-        let writes = connection.lane.iter().filter_map(|waiting| match waiting {
-            Waiting::Write { audited, .. } => Some(audited.clone()),
-            _ => None,
-        });
-        let writes: VecDeque<_> = writes.collect();
-        if !writes.is_empty() {
-            self.departed.insert(number, writes);
-        }
-        // A write whose session has come back by another connection may never be answered.
-        if self.departed.len() > DEPARTED_MAX {
-            self.departed.pop_first();
+impl OrphanedWrites {
+    pub(super) fn push(&mut self, number: Number, write: Option<Box<Audited>>) {
+        self.by_connection.entry(number).or_default().push_back(write);
+    }
+
+    pub(super) fn enforce_limit(&mut self) {
+        // Entries can leak: a write may get no reply if its session has resumed on another connection.
+        if self.by_connection.len() > CLOSED_CONNECTIONS_MAX {
+            self.by_connection.pop_first();
         }
     }
 
-    /// The reply to a write whose connection is gone.
-    pub(super) fn audit_departed(&mut self, number: Number, reply: &[u8], turn: &mut Turn) {
-        let Some(writes) = self.departed.get_mut(&number) else { return };
+    /// Audits the oldest write of a closed connection with its reply.
+    pub(super) fn complete(&mut self, settings: &Settings, number: Number, reply: &[u8], turn: &mut Turn) {
+        let Some(writes) = self.by_connection.get_mut(&number) else { return };
         if let Some(Some(audited)) = writes.pop_front() {
-            audited.tell(&self.settings, reply, turn);
+            audited.record(settings, reply, turn);
         }
         if writes.is_empty() {
-            self.departed.remove(&number);
+            self.by_connection.remove(&number);
         }
     }
 }

@@ -2,22 +2,23 @@
 
 use std::sync::Arc;
 
-/// Capacity that is kept while nothing waits.
+/// The capacity that an empty buffer may keep.
 pub(super) const KEEP: usize = 512;
-/// Capacity that is worth giving back while something waits.
+/// The capacity that a non-empty buffer may keep beyond twice its length.
 const SPARE_MAX: usize = 8 << 10;
 
-/// Bytes that are taken off the front. What was taken stays there until it is half of all: a long backlog goes in many small pieces,
-/// and to move the rest behind each would keep everybody waiting.
+/// A byte queue. Consumed bytes are removed only when they make up half of it: a long backlog is consumed in many small
+/// pieces, and moving the rest after each piece would block the event loop.
 #[derive(Debug, Default)]
 pub struct Buffer {
     bytes: Vec<u8>,
-    taken: usize,
+    consumed: usize,
     /// Frames behind `bytes` that are not copied yet.
     shared: Option<Box<SharedFrames>>,
 }
 
-/// Watch events that many connections wait for are in memory once. Each connection copies them when its socket is written.
+/// Watch events that many connections wait for are in memory once. Each connection copies them when its socket is
+/// written.
 #[derive(Debug, Default)]
 struct SharedFrames {
     frames: Vec<Arc<[u8]>>,
@@ -25,28 +26,28 @@ struct SharedFrames {
 }
 
 impl Buffer {
-    /// What is yet to be taken.
+    /// The bytes that have not been consumed.
     pub fn waiting(&self) -> &[u8] {
         debug_assert!(self.shared.is_none(), "shared frames are copied before a buffer is read");
-        &self.bytes[self.taken..]
+        &self.bytes[self.consumed..]
     }
 
-    /// How much that is.
+    /// The number of bytes that have not been consumed.
     pub fn len(&self) -> usize {
-        self.footprint() - self.taken
+        self.footprint() - self.consumed
     }
 
-    /// The bytes in memory, including those that are taken and not yet removed: less than twice its length.
+    /// The bytes in memory, including consumed ones that are not removed yet: less than twice the length.
     pub(super) fn footprint(&self) -> usize {
         self.bytes.len() + self.shared.as_ref().map_or(0, |shared| shared.bytes)
     }
 
-    /// Whether everything is taken.
+    /// Whether all bytes have been consumed.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// To write behind what is there. Its length says where a frame begins, and not how much waits.
+    /// The vector to append to. It may start with consumed bytes, so its length can exceed [`Buffer::len`].
     pub fn end(&mut self) -> &mut Vec<u8> {
         if self.shared.is_some() {
             self.copy_shared();
@@ -72,17 +73,18 @@ impl Buffer {
         shared.frames.iter().for_each(|frame| self.bytes.extend_from_slice(frame));
     }
 
-    /// Nobody takes it any more.
+    /// Discards the contents and frees the memory.
     pub fn clear(&mut self) {
         *self = Buffer::default();
     }
 
-    /// So many bytes are taken. Bounds count what waits, so a small rest does not keep the memory of a long backlog (BOUNDED).
-    pub(super) fn took(&mut self, count: usize) {
-        self.taken += count;
-        if self.taken >= self.bytes.len() / 2 {
-            self.bytes.drain(..self.taken);
-            self.taken = 0;
+    /// Consumes `count` bytes. The limits count contents, not capacity, so a small remainder must not keep the memory
+    /// of a long backlog (BOUNDED).
+    pub(super) fn consume(&mut self, count: usize) {
+        self.consumed += count;
+        if self.consumed >= self.bytes.len() / 2 {
+            self.bytes.drain(..self.consumed);
+            self.consumed = 0;
             match self.bytes.len() {
                 0 if self.bytes.capacity() > KEEP => self.bytes = Vec::new(),
                 rest if self.bytes.capacity() > 2 * rest + SPARE_MAX => self.bytes.shrink_to(2 * rest),
@@ -97,11 +99,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shared_frames_keep_their_place_among_the_others() {
+    fn shared_and_copied_frames_stay_in_order() {
         let (mut buffer, frame) = (Buffer::default(), Arc::from(&b"shared"[..]));
         buffer.end().resize(2 * KEEP, 7);
         buffer.push_shared(Arc::clone(&frame));
-        buffer.took(2 * KEEP);
+        buffer.consume(2 * KEEP);
         buffer.push_shared(Arc::clone(&frame));
         assert_eq!((buffer.len(), buffer.bytes.capacity()), (12, 0));
         buffer.end().extend_from_slice(b"own");
@@ -113,12 +115,12 @@ mod tests {
         let all: Vec<u8> = (0..100_000u32).map(|n| n as u8).collect();
         let mut buffer = Buffer::default();
         buffer.end().extend_from_slice(&all);
-        let (mut taken, mut moved) = (0, 0);
-        while taken < all.len() {
-            assert_eq!((buffer.waiting(), buffer.len()), (&all[taken..], all.len() - taken));
-            buffer.took(100);
-            taken += 100;
-            moved += if buffer.taken == 0 { buffer.len() } else { 0 };
+        let (mut consumed, mut moved) = (0, 0);
+        while consumed < all.len() {
+            assert_eq!((buffer.waiting(), buffer.len()), (&all[consumed..], all.len() - consumed));
+            buffer.consume(100);
+            consumed += 100;
+            moved += if buffer.consumed == 0 { buffer.len() } else { 0 };
         }
         assert!(buffer.is_empty() && moved <= all.len(), "{moved} bytes were moved");
     }
@@ -127,7 +129,7 @@ mod tests {
     fn bounded_a_small_rest_does_not_keep_the_memory_of_a_long_backlog() {
         let mut buffer = Buffer::default();
         buffer.end().resize(10 << 20, 7);
-        buffer.took((10 << 20) - 3);
+        buffer.consume((10 << 20) - 3);
         assert_eq!(buffer.waiting(), [7; 3]);
         assert!(buffer.bytes.capacity() <= SPARE_MAX);
     }

@@ -1,6 +1,7 @@
-//! A client that restores persistent watches gets the events that it has missed since its zxid, as if it had stayed connected (WATCH-4).
-//! They come from the tree's recent changes, in batches. The watches are registered in the turn that reaches the newest change, so no
-//! event is lost or sent twice in between. Must not depend on connections or on how a request is encoded.
+//! A client that restores persistent watches gets the events that it has missed since its zxid, as if it had stayed
+//! connected (WATCH-4). The events are replayed from the tree's recent changes, in batches. The watches are registered
+//! in the iteration that reaches the newest change, so no event is lost or sent twice in between. Must not depend on
+//! connections or on how a request is encoded.
 
 use super::read::{WatchAction, event, put_event};
 use super::watches::{Number, WatchKind, Watches, hash_of, prefixes};
@@ -11,8 +12,8 @@ use crate::wire::proto::Zxid;
 use hashbrown::HashTable;
 use std::borrow::Cow;
 
-/// A request with more watches or more bytes does not catch up: every batch indexes its watches, and the last one registers them.
-/// The Java client cuts its watches into requests of 128 KB.
+/// A request with more watches or more bytes does not catch up: every batch indexes its watches, and the last one
+/// registers them. The Java client cuts its watches into requests of 128 KB.
 pub(super) const WATCHES_MAX: usize = 16 << 10;
 pub(super) const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// The frame of an event, without its path.
@@ -27,18 +28,19 @@ pub(crate) struct CatchUps {
     pub incomplete: u64,
 }
 
-/// What a batch needs of its reactor and its connection.
+/// The context and the limits of one batch.
 pub(super) struct Batch<'a> {
     pub watches: &'a Watches,
     pub number: Number,
     pub counts: &'a mut CatchUps,
-    /// The client has the events up to here, although it may send an older zxid.
+    /// The client is known to have the events up to this zxid, even if its request names an older one.
     pub received: Zxid,
     pub work_max: usize,
     /// The most bytes of events.
     pub bytes_max: usize,
     pub now_ms: i64,
-    /// The client's pings wait behind its request. After this long without an event it gets its reply, or it would disconnect.
+    /// The catch-up is abandoned after this long without an event. The client's pings wait behind its request, so it
+    /// would otherwise time out and disconnect.
     pub silence_max_ms: i64,
 }
 
@@ -50,7 +52,7 @@ pub(super) enum End {
     /// The remaining events are not sent.
     Incomplete,
     More,
-    /// Nothing was sent, because the next event needs room for this many bytes.
+    /// Nothing was sent, because the next change needs this many bytes of output.
     TooLarge(usize),
 }
 
@@ -74,12 +76,12 @@ impl<'a> Restored<'a> {
     }
 
     fn find(&self, path: &str, hash: u64, kind: WatchKind) -> Option<usize> {
-        let is_it = |it: &(u64, usize)| it.0 == hash && self.watches[it.1].1 == kind && self.watches[it.1].0 == path;
-        self.index.find(hash, is_it).map(|(_, position)| *position)
+        let is_match = |it: &(u64, usize)| it.0 == hash && self.watches[it.1].1 == kind && self.watches[it.1].0 == path;
+        self.index.find(hash, is_match).map(|(_, position)| *position)
     }
 
-    /// Whether a persistent watch hears an event, and the positions of the one-time watches that do.
-    fn hear(&self, kind: i32, path: &str) -> (bool, [Option<usize>; 2]) {
+    /// Whether an event matches a persistent watch, and the positions of the one-time watches that it matches.
+    fn matching(&self, kind: i32, path: &str) -> (bool, [Option<usize>; 2]) {
         let (mut hash, mut is_recursive) = (0, false);
         let is_data = kind != event::CHILDREN_CHANGED;
         for (length, prefix) in prefixes(path) {
@@ -97,7 +99,8 @@ impl<'a> Restored<'a> {
 /// How far a request has caught up.
 #[derive(Debug)]
 pub(super) struct CatchUp {
-    /// The next change is the first after this zxid, without the first `done`. A transaction may have very many.
+    /// The replay continues with the changes after this zxid, skipping the first `done`. A batch may end inside a large
+    /// transaction.
     after: Zxid,
     done: usize,
     /// When the client was last sent anything, ms.
@@ -181,14 +184,15 @@ impl<F: Fn(&IndexedAcl) -> bool> Replay<'_, F> {
     }
 
     fn missed<'c>(&self, kind: i32, path: &'c str, acl: Option<&IndexedAcl>) -> Option<Missed<'c>> {
-        let (is_persistent, one_time) = self.restored.hear(kind, path);
+        let (is_persistent, one_time) = self.restored.matching(kind, path);
         let fires = one_time.map(|position| position.filter(|position| !self.fired[*position]));
-        // A client may spread its watches over several requests. Those of an earlier one have had this event.
-        let is_known = || self.batch.watches.is_subscribed(self.batch.number, path, kind == event::CHILDREN_CHANGED);
-        let is_wanted = fires != [None; 2] || is_persistent && !is_known();
-        // Any client can claim an old zxid, so one that has lost READ since then learns nothing either.
+        // A client may spread its watches over several requests. If a watch of an earlier request matches, the event
+        // has been sent already.
+        let was_sent = || self.batch.watches.is_subscribed(self.batch.number, path, kind == event::CHILDREN_CHANGED);
+        let is_watched = fires != [None; 2] || is_persistent && !was_sent();
+        // Any client can claim an old zxid, so it needs READ permission in the current ACL as well as in the old one.
         let current = || self.tree.get(path).and_then(|node| self.tree.indexed_acl(node.acl()));
-        let is_sent = is_wanted && acl.is_none_or(&self.may_read) && current().is_none_or(&self.may_read);
+        let is_sent = is_watched && acl.is_none_or(&self.may_read) && current().is_none_or(&self.may_read);
         is_sent.then_some(Missed { kind, path, fires })
     }
 }

@@ -1,51 +1,64 @@
-//! Lines in the log about what clients do wrong. A single wild one could fill the disk with them, and they are written while the
-//! tree is held: of each kind one in a while, which tells how many were withheld.
+//! Rate limits for log messages about misbehaving clients. A single client could otherwise fill the disk, and the
+//! messages are written under the tree's read lock. A message's `withheld` field counts those suppressed before it.
 
 use super::handshake::hint_of;
+use super::large_replies::LargeReplies;
+use super::slow::SlowRequests;
 use super::{Number, Reactor, Turn};
 use crate::policy::throttle::{LogLimiter, TooManyLargeRequests};
 use crate::telemetry::metrics;
 
-/// Between two lines of a kind.
+/// The shortest time between two messages of one topic.
 const INTERVAL_MS: i64 = 1_000;
 
-/// A limiter for each kind.
-#[derive(Debug)]
-pub(super) struct Complaints {
-    pub identity: LogLimiter,
-    pub ensemble: LogLimiter,
-    pub sasl: LogLimiter,
-    pub stranger: LogLimiter,
-    pub writer: LogLimiter,
-    pub ahead: LogLimiter,
-    pub header: LogLimiter,
-    pub evicted: LogLimiter,
-    pub oversize: LogLimiter,
-    length: LogLimiter,
-    large: LogLimiter,
+/// A kind of message. Each has its own rate limit.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Topic {
+    AuthFailed,
+    WrongEnsemble,
+    SaslFailed,
+    BadConnectRequest,
+    ReadOnlyRefused,
+    ClientAhead,
+    ShortHeader,
+    Evicted,
+    Oversize,
+    BadLength,
+    TooManyLargeRequests,
 }
 
-impl Default for Complaints {
+impl Topic {
+    /// Must be derived from the last variant.
+    const COUNT: usize = Topic::TooManyLargeRequests as usize + 1;
+}
+
+/// The rate limits of all messages that clients can cause.
+#[derive(Debug)]
+pub(super) struct ClientLog {
+    limiters: [LogLimiter; Topic::COUNT],
+    pub slow: SlowRequests,
+    pub large_replies: LargeReplies,
+}
+
+impl Default for ClientLog {
     fn default() -> Self {
-        let limiter = || LogLimiter::new(INTERVAL_MS);
-        Complaints {
-            identity: limiter(),
-            ensemble: limiter(),
-            sasl: limiter(),
-            stranger: limiter(),
-            writer: limiter(),
-            ahead: limiter(),
-            header: limiter(),
-            evicted: limiter(),
-            oversize: limiter(),
-            length: limiter(),
-            large: limiter(),
+        ClientLog {
+            limiters: [const { LogLimiter::new(INTERVAL_MS) }; Topic::COUNT],
+            slow: SlowRequests::default(),
+            large_replies: LargeReplies::default(),
         }
     }
 }
 
+impl ClientLog {
+    /// If a message may be logged now, returns how many of its topic were suppressed since the last one.
+    pub(super) fn pass(&mut self, topic: Topic, now_ms: i64) -> Option<u64> {
+        self.limiters[topic as usize].pass(now_ms)
+    }
+}
+
 impl Reactor {
-    /// Ends a connection whose next frame begins with a length that is not allowed.
+    /// Closes a connection whose next frame has a negative or excessive length.
     pub(super) fn refuse_length(
         &mut self,
         number: Number,
@@ -54,8 +67,8 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) {
-        if let Some(connection) = self.connections.get(&number)
-            && let Some(withheld) = self.complaints.length.pass(now_ms)
+        if let Some(connection) = self.connections.get(number)
+            && let Some(withheld) = self.log.pass(Topic::BadLength, now_ms)
         {
             let (limit, max) = match is_set_watches && self.set_watches_max > self.settings.frame_max {
                 true => ("setWatches.maxBytes", self.set_watches_max),
@@ -64,17 +77,17 @@ impl Reactor {
             let (length, hint) = (i32::from_be_bytes(*head), hint_of(head));
             tracing::warn!(peer = %connection.remote, length, max, hint, withheld, "closing the connection: the packet length is negative or exceeds {limit}");
         }
-        self.hang_up(number, turn);
+        self.disconnect(number, turn);
     }
 
-    /// Ends a connection whose request is one large one too many.
+    /// Closes a connection whose request would exceed `largeRequestMaxBytes`.
     pub(super) fn refuse_large(&mut self, number: Number, why: TooManyLargeRequests, now_ms: i64, turn: &mut Turn) {
         self.readings.add(metrics::LARGE_REQUESTS_REJECTED, 1);
-        if let Some(connection) = self.connections.get(&number)
-            && let Some(withheld) = self.complaints.large.pass(now_ms)
+        if let Some(connection) = self.connections.get(number)
+            && let Some(withheld) = self.log.pass(Topic::TooManyLargeRequests, now_ms)
         {
             tracing::warn!(peer = %connection.remote, %why, withheld, "closing the connection: outstanding large requests exceed largeRequestMaxBytes");
         }
-        self.hang_up(number, turn);
+        self.disconnect(number, turn);
     }
 }

@@ -1,7 +1,9 @@
-//! The handshake: a ConnectRequest asks for a new session or an old one back; the checks, in the order of the original
-//! (`ZooKeeperServer.processConnectRequest`). A refusal before the session question is a close without a byte.
+//! The handshake, in which a ConnectRequest creates or resumes a session. The checks have the same order as in
+//! `ZooKeeperServer.processConnectRequest`. If one fails before the session is looked up, the connection is closed
+//! without a response.
 
-use super::connection::{Connection, State, Waiting};
+use super::client_log::Topic;
+use super::connection::{Connection, State};
 use super::read::end_reply;
 use super::{Number, Reactor, Submission, Turn, Wanted};
 use crate::state::engine::{ConnectionKey, Touch};
@@ -13,38 +15,68 @@ use crate::wire::proto::session::{PASSWORD_LEN, SessionId, password};
 use crate::wire::proto::{OpCode, Zxid};
 use std::sync::Arc;
 
-impl Reactor {
-    /// Where the term began in which clients are served. A leader tells that number before anybody has written, and who has seen it
-    /// there has seen nothing that is missing here.
-    pub fn set_begun(&mut self, begun: Zxid) {
-        self.begun = begun;
+/// The terms on which a connection is served, as its ConnectRequest has established them.
+#[derive(Debug, Default)]
+pub(super) struct Handshake {
+    timeout_ms: i32,
+    /// The ConnectRequest had the readOnly field, so the ConnectResponse has it too.
+    has_read_only_field: bool,
+    read_only: bool,
+    is_new_session: bool,
+    requested_ms: i64,
+    zxid_floor: i64,
+}
+
+impl Handshake {
+    /// The negotiated session timeout, or 0 before the ConnectRequest.
+    pub(super) fn timeout_ms(&self) -> i32 {
+        self.timeout_ms
     }
 
+    /// Whether the client connected while the server was in read-only mode.
+    pub(super) fn is_read_only(&self) -> bool {
+        self.read_only
+    }
+
+    /// The lowest zxid that a reply may have (MONOTONE): the last start of an epoch that the client has seen, or 0. A
+    /// leader reports that zxid before its first transaction, while the same tree has a lower zxid on other members,
+    /// and on this one after an election.
+    pub(super) fn zxid_floor(&self) -> i64 {
+        self.zxid_floor
+    }
+
+    /// Raises the floor to the zxid of a reply, if that is the start of an epoch.
+    pub(super) fn raise_zxid_floor(&mut self, replied: Zxid) {
+        if replied.counter() == 0 {
+            self.zxid_floor = self.zxid_floor.max(replied.0);
+        }
+    }
+}
+
+impl Reactor {
     pub(super) fn connect(&mut self, tree: &Tree, number: Number, frame: &[u8], now_ms: i64, turn: &mut Turn) {
-        let Some(connection) = self.connections.get_mut(&number) else { return };
+        let Some(connection) = self.connections.get_mut(number) else { return };
         let mut reader = Reader::new(frame, self.settings.field_max);
         let Ok(request) = ConnectRequest::decode(&mut reader) else {
-            if let Some(withheld) = self.complaints.stranger.pass(now_ms) {
+            if let Some(withheld) = self.log.pass(Topic::BadConnectRequest, now_ms) {
                 tracing::warn!(peer = %connection.remote, withheld, "closing the connection: the first packet is not a ConnectRequest");
             }
-            return self.hang_up(number, turn);
+            return self.disconnect(number, turn);
         };
-        // An ancient client ends here; it gets no readOnly byte back either.
+        // The request of a client older than ZooKeeper 3.4 ends before the readOnly field.
         let wants_read_only = reader.bool();
-        connection.knows_read_only = wants_read_only.is_ok();
-        connection.read_only = self.read_only;
-        if self.read_only && wants_read_only != Ok(true) {
-            if let Some(withheld) = self.complaints.writer.pass(now_ms) {
+        connection.handshake.has_read_only_field = wants_read_only.is_ok();
+        connection.handshake.read_only = self.mode.is_read_only();
+        if self.mode.is_read_only() && wants_read_only != Ok(true) {
+            if let Some(withheld) = self.log.pass(Topic::ReadOnlyRefused, now_ms) {
                 tracing::info!(peer = %connection.remote, withheld, "closing the connection: this server is in read-only mode, and the client does not allow that");
             }
-            return self.hang_up(number, turn);
+            return self.disconnect(number, turn);
         }
-        // A server without a database is at -1 and serves nobody, whatever the client says that it has seen.
-        let last = if tree.zxid() < Zxid::ZERO { tree.zxid() } else { tree.zxid().max(self.begun) };
-        if request.last_zxid_seen.max(0) > last.0 {
-            // Those that are let in count where they are.
+        if request.last_zxid_seen.max(0) > self.mode.seen_zxid_max(tree.zxid()).0 {
+            // Requests that pass this check are counted after their submission.
             self.readings.add(metrics::CONNECTION_REQUEST_COUNT, 1);
-            if let Some(withheld) = self.complaints.ahead.pass(now_ms) {
+            if let Some(withheld) = self.log.pass(Topic::ClientAhead, now_ms) {
                 tracing::info!(
                     peer = %connection.remote,
                     seen = format_args!("0x{:x}", request.last_zxid_seen),
@@ -53,11 +85,12 @@ impl Reactor {
                     "closing the connection: the client has seen a later zxid than this server; it must try another server"
                 );
             }
-            return self.hang_up(number, turn);
+            return self.disconnect(number, turn);
         }
-        // The start of an epoch is no transaction, so a TRUNC sync may take the tree behind it before the session is open.
+        // The start of an epoch is not a transaction, so a TRUNC sync may leave the tree at a lower zxid before the
+        // session is open.
         if request.last_zxid_seen > tree.zxid().0 || Zxid(request.last_zxid_seen).counter() == 0 {
-            connection.zxid_floor = request.last_zxid_seen.max(0);
+            connection.handshake.zxid_floor = request.last_zxid_seen.max(0);
         }
         let timeout_ms =
             request.timeout_ms.clamp(self.settings.min_session_timeout_ms, self.settings.max_session_timeout_ms);
@@ -68,14 +101,16 @@ impl Reactor {
             }
             session => Wanted::Resume { session, password: request.password.map(Into::into), timeout_ms },
         };
-        connection.asked_ms = (request.session_id == 0).then_some(now_ms);
-        // The disk or an election may take their time, and the client waits.
-        connection.timeout_ms = timeout_ms;
+        connection.handshake.is_new_session = request.session_id == 0;
+        connection.handshake.requested_ms = now_ms;
+        // The idle limit uses this timeout from now on, because the client may have to wait for the disk or an
+        // election.
+        connection.handshake.timeout_ms = timeout_ms;
         connection.state = State::Connecting;
         turn.submissions.push(Submission { connection: ConnectionKey { reactor: self.id, number }, what });
     }
 
-    /// True when the connection is still there.
+    /// Completes the handshake with a ConnectResponse. Returns false if the connection no longer exists.
     pub(super) fn session_opened(
         &mut self,
         number: Number,
@@ -85,34 +120,36 @@ impl Reactor {
         behind: bool,
         now_ms: i64,
     ) -> bool {
-        let Some(connection) = self.connections.get_mut(&number) else { return false };
-        connection.timeout_ms = timeout_ms;
+        let Some(connection) = self.connections.get_mut(number) else { return false };
+        connection.handshake.timeout_ms = timeout_ms;
         touch.client.set_address(connection.remote);
         connection.state = State::Open { session, touch };
         if behind {
-            connection.lane.push_back(Waiting::Place);
-            connection.writes_in_flight += 1;
+            connection.queue.push_barrier();
         }
         connection.put_connect_response(timeout_ms, session, password(session));
-        match connection.asked_ms {
-            Some(since_ms) => {
-                let latency = connection.replied(OpCode::CREATE_SESSION, -1, 0, since_ms, now_ms);
-                self.stats.count(latency);
-                self.readings.record(metrics::UPDATELATENCY, latency);
-                super::statistics::count_operation(&mut self.readings, OpCode::CREATE_SESSION);
-            }
-            // An old one that is back is no request (`ZooKeeperServer.finishSessionInit`).
-            None => {
-                connection.stats.sent += 1;
-                self.stats.sent += 1;
-            }
+        if connection.handshake.is_new_session {
+            let since_ms = connection.handshake.requested_ms;
+            let latency = connection.replied(OpCode::CREATE_SESSION, -1, 0, since_ms, now_ms);
+            self.stats.count(latency);
+            self.readings.record(metrics::UPDATELATENCY, latency);
+            super::statistics::count_operation(&mut self.readings, OpCode::CREATE_SESSION);
+        } else {
+            // Resuming a session does not count as a request (`ZooKeeperServer.finishSessionInit`).
+            connection.stats.sent += 1;
+            self.stats.sent += 1;
         }
         true
+    }
+
+    /// Whether read-only mode has begun or ended since the ConnectRequest of a connection was checked.
+    pub(super) fn has_mode_changed(&self, number: Number) -> bool {
+        self.connections.get(number).is_some_and(|it| it.handshake.read_only != self.mode.is_read_only())
     }
 }
 
 impl Connection {
-    /// The answer that tells a client that its session has expired.
+    /// Sends the ConnectResponse that means "session expired", and marks the connection as closing.
     pub(super) fn refuse_session(&mut self) {
         self.put_connect_response(0, 0, [0; PASSWORD_LEN]);
         self.state = State::Closing;
@@ -123,14 +160,14 @@ impl Connection {
         let frame = out.len();
         out.extend_from_slice(&[0; 4]);
         ConnectResponse { protocol_version: 0, timeout_ms, session_id, password: Some(&password) }.encode(out);
-        if self.knows_read_only {
-            self.read_only.encode(out);
+        if self.handshake.has_read_only_field {
+            self.handshake.read_only.encode(out);
         }
         end_reply(out, frame);
     }
 }
 
-/// What a stranger probably wanted.
+/// Guesses the protocol of a peer whose first four bytes are not a valid frame length.
 pub(super) fn hint_of(head: &[u8; 4]) -> &'static str {
     match head {
         b"GET " | b"POST" | b"HEAD" | b"PUT " => "this looks like HTTP",

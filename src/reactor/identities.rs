@@ -1,17 +1,64 @@
-//! Who a connection is: the packets auth and sasl, which the reactor answers itself. What an identity may do is decided in
-//! `auth`.
+//! Authenticates connections. The reactor answers auth and SASL packets itself, without the member core.
+//! `security::auth` checks the credentials and defines the permissions of an identity.
 
+use super::client_log::Topic;
 use super::read::{begin_reply, end_reply};
 use super::{Number, Reactor, Turn};
+use crate::policy::guard::Rate;
 use crate::security::auth::sasl::Step;
 use crate::security::auth::{AuthOutcome, key};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::ErrorCode;
+use crate::wire::proto::acl::Id;
 use crate::wire::proto::records::{AuthPacket, SaslToken};
+use std::sync::Arc;
+
+/// The identities of a connection, with the name and the rate limit that follow from them. It is immutable:
+/// authentication replaces it as a whole, and queued requests keep the identities that they were sent with.
+#[derive(Debug)]
+pub(super) struct Principal {
+    ids: Arc<[Id]>,
+    name: Arc<str>,
+    rate: Option<Arc<Rate>>,
+}
+
+impl Principal {
+    pub(super) fn ids(&self) -> &Arc<[Id]> {
+        &self.ids
+    }
+
+    /// The name for logs and top talkers. It contains neither the address nor a password digest.
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(super) fn rate(&self) -> Option<&Rate> {
+        self.rate.as_deref()
+    }
+}
 
 impl Reactor {
+    pub(super) fn principal_of(&self, ids: Arc<[Id]>) -> Principal {
+        let authenticated = ids.iter().filter(|id| id.scheme != "ip");
+        let names: Vec<String> = authenticated.map(|id| self.settings.policy.public_name(id)).collect();
+        let rate = self.settings.rates.as_ref().and_then(|rates| {
+            let address = ids.iter().find(|id| id.scheme == "ip")?;
+            rates.of(&format!("ip:{}", address.id), &names)
+        });
+        Principal { ids, name: self.talkers.label(&names), rate }
+    }
+
+    fn add_identities(&mut self, number: Number, new: Vec<Id>) {
+        let Some(connection) = self.connections.get(number) else { return };
+        let principal = self.principal_of(connection.principal.ids.iter().cloned().chain(new).collect());
+        let Some(connection) = self.connections.get_mut(number) else { return };
+        // The load up to now is attributed to the previous name.
+        self.talkers.collect(connection);
+        connection.principal = principal;
+    }
+
     pub(super) fn authenticate(
         &mut self,
         tree: &Tree,
@@ -21,21 +68,21 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) {
-        let Some(connection) = self.connections.get(&number) else { return };
+        let Some(connection) = self.connections.get(number) else { return };
         let packet = AuthPacket::decode(&mut Reader::new(body, self.settings.field_max));
-        let Ok(AuthPacket { scheme, auth, .. }) = packet else { return self.hang_up(number, turn) };
+        let Ok(AuthPacket { scheme, auth, .. }) = packet else { return self.disconnect(number, turn) };
         let policy = &self.settings.policy;
         let outcome = match scheme.as_deref() {
             Some(key::SCHEME) if self.has_key_scheme => {
-                key::authenticate(tree.get(key::NODE).and_then(|node| node.data()), auth, &connection.identities)
+                key::authenticate(tree.get(key::NODE).and_then(|node| node.data()), auth, connection.principal.ids())
             }
-            scheme => Some(policy.authenticate(scheme, auth, connection.remote.ip(), &connection.identities)),
+            scheme => Some(policy.authenticate(scheme, auth, connection.remote.ip(), connection.principal.ids())),
         };
         let Some(outcome) = outcome else {
             return self.refuse_identity(number, xid, (key::SCHEME, &"wrong key"), now_ms, turn);
         };
         if scheme.as_deref() == Some("ensemble") {
-            // As `EnsembleAuthenticationProvider` does.
+            // The same metrics as in `EnsembleAuthenticationProvider`.
             let skips = auth.is_none_or(<[u8]>::is_empty) || policy.ensemble_names.is_none();
             match outcome {
                 AuthOutcome::Accepted(_) if skips => self.readings.add(metrics::ENSEMBLE_AUTH_SKIP, 1),
@@ -46,11 +93,11 @@ impl Reactor {
         }
         match outcome {
             AuthOutcome::Accepted(ids) => {
-                let new: Vec<_> = ids.into_iter().filter(|id| !connection.identities.contains(id)).collect();
+                let new: Vec<_> = ids.into_iter().filter(|id| !connection.principal.ids().contains(id)).collect();
                 if !new.is_empty() {
-                    self.identify(number, new);
+                    self.add_identities(number, new);
                 }
-                let Some(connection) = self.connections.get_mut(&number) else { return };
+                let Some(connection) = self.connections.get_mut(number) else { return };
                 connection.output.reply(xid, 0, ErrorCode::OK);
                 connection.stats.sent += 1;
                 self.stats.sent += 1;
@@ -61,10 +108,10 @@ impl Reactor {
             }
             AuthOutcome::WrongEnsemble => {
                 self.stats.identities_refused += 1;
-                if let Some(withheld) = self.complaints.ensemble.pass(now_ms) {
+                if let Some(withheld) = self.log.pass(Topic::WrongEnsemble, now_ms) {
                     tracing::warn!(peer = %connection.remote, withheld, "closing the connection: the client expects another ensemble (ensembleAuthName)");
                 }
-                self.hang_up(number, turn);
+                self.disconnect(number, turn);
             }
         }
     }
@@ -78,52 +125,52 @@ impl Reactor {
         turn: &mut Turn,
     ) {
         self.stats.identities_refused += 1;
-        if let Some(connection) = self.connections.get(&number)
-            && let Some(withheld) = self.complaints.identity.pass(now_ms)
+        if let Some(connection) = self.connections.get(number)
+            && let Some(withheld) = self.log.pass(Topic::AuthFailed, now_ms)
         {
             tracing::warn!(peer = %connection.remote, scheme, %why, withheld, "authentication failed");
         }
-        self.last_words(number, xid, 0, ErrorCode::AUTH_FAILED, turn);
+        self.close_with_error(number, xid, 0, ErrorCode::AUTH_FAILED, turn);
     }
 
     pub(super) fn sasl(&mut self, number: Number, xid: i32, body: &[u8], now_ms: i64, turn: &mut Turn) {
-        let Some(connection) = self.connections.get_mut(&number) else { return };
-        // Java trips over a null token, and closes.
+        let Some(connection) = self.connections.get_mut(number) else { return };
+        // Apache ZooKeeper throws an exception on a null token, and closes the connection.
         let packet = SaslToken::decode(&mut Reader::new(body, self.settings.field_max));
-        let Ok(SaslToken { token: Some(token) }) = packet else { return self.hang_up(number, turn) };
-        // Without logins the original answers every token with none, and nothing is proven.
-        let Some(logins) = self.settings.sasl.clone() else { return self.say_token(number, xid, None, turn) };
+        let Ok(SaslToken { token: Some(token) }) = packet else { return self.disconnect(number, turn) };
+        // Without a SASL configuration, Apache ZooKeeper replies with a null token and adds no identity.
+        let Some(logins) = self.settings.sasl.clone() else { return self.send_token(number, xid, None, turn) };
         match logins.receive(&mut connection.sasl, token, [u64::from(self.id), number]) {
-            Ok(Step::Challenge(challenge)) => self.say_token(number, xid, Some(&challenge), turn),
+            Ok(Step::Challenge(challenge)) => self.send_token(number, xid, Some(&challenge), turn),
             Ok(Step::Proven(last, user)) => {
                 let ids = self.settings.policy.sasl_ids(&user);
-                let new: Vec<_> = ids.into_iter().filter(|id| !connection.identities.contains(id)).collect();
-                self.identify(number, new);
-                self.say_token(number, xid, last.as_deref(), turn);
+                let new: Vec<_> = ids.into_iter().filter(|id| !connection.principal.ids().contains(id)).collect();
+                self.add_identities(number, new);
+                self.send_token(number, xid, last.as_deref(), turn);
             }
             Err(why) => {
                 self.stats.identities_refused += 1;
-                if let Some(withheld) = self.complaints.sasl.pass(now_ms) {
+                if let Some(withheld) = self.log.pass(Topic::SaslFailed, now_ms) {
                     tracing::warn!(peer = %connection.remote, %why, withheld, "SASL authentication failed");
                 }
                 let required = self.settings.policy.requires_sasl();
                 if logins.tolerant && !required {
-                    return self.say_token(number, xid, None, turn);
+                    return self.send_token(number, xid, None, turn);
                 }
                 let error = if required { ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH } else { ErrorCode::AUTH_FAILED };
                 self.put_token(number, xid, error, None);
-                self.end_behind_output(number, turn);
+                self.flush_and_close(number, turn);
             }
         }
     }
 
-    fn say_token(&mut self, number: Number, xid: i32, token: Option<&[u8]>, turn: &mut Turn) {
+    fn send_token(&mut self, number: Number, xid: i32, token: Option<&[u8]>, turn: &mut Turn) {
         self.put_token(number, xid, ErrorCode::OK, token);
         turn.flush.push(number);
     }
 
     fn put_token(&mut self, number: Number, xid: i32, error: ErrorCode, token: Option<&[u8]>) {
-        let Some(connection) = self.connections.get_mut(&number) else { return };
+        let Some(connection) = self.connections.get_mut(number) else { return };
         let out = connection.output.end();
         let frame = begin_reply(out, xid, 0, error);
         SaslToken { token }.encode(out);

@@ -1,5 +1,6 @@
-//! Logs replies and watch events that a Java client with the default `jute.maxbuffer` refuses. Such a client disconnects at every
-//! retry, and its error does not name the znode (`ClientCnxnSocket.readLength`). Must not change what is sent.
+//! Logs replies and watch events that a Java client with the default `jute.maxbuffer` refuses. Such a client
+//! disconnects at every retry, and its error does not name the znode (`ClientCnxnSocket.readLength`). Must not change
+//! what is sent.
 
 use super::Connection;
 use super::watches::hash_of;
@@ -7,10 +8,10 @@ use crate::wire::proto::OpCode;
 
 /// The longest frame that the client accepts, with its length in front.
 const FRAME_BYTES_MAX: usize = 0xfffff + size_of::<i32>();
-/// In each interval, a reactor logs an operation on a path once, and at most [`LINES_MAX`] of them.
+/// In each interval, a reactor logs at most [`LINES_MAX`] lines, and only one for the same operation and path.
 const INTERVAL_MS: i64 = 60_000;
 const LINES_MAX: usize = 10;
-/// A longer path is cut.
+/// A longer path is truncated in the log.
 const PATH_BYTES_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
@@ -21,7 +22,8 @@ pub(super) struct LargeReplies {
 }
 
 impl LargeReplies {
-    /// `op` is `None` for a watch event. The path of a multi is that of its first operation.
+    /// Logs a frame if it is too large. `op` is `None` for a watch event. The path of a multi is that of its first
+    /// operation.
     #[inline]
     pub(super) fn check<'a>(
         &mut self,

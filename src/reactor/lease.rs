@@ -3,20 +3,35 @@
 
 use super::connection::State;
 use super::{Number, Reactor, Turn};
+use std::collections::BTreeSet;
+
+/// The connections whose output waits for a lease.
+#[derive(Debug, Default)]
+pub(super) struct Withheld {
+    connections: BTreeSet<Number>,
+}
+
+impl Withheld {
+    /// Lets a closing connection send its remaining output, which would otherwise be dropped.
+    pub(super) fn release(&mut self, number: Number) {
+        self.connections.remove(&number);
+    }
+}
 
 impl Reactor {
-    /// The driver asks this before it writes to a connection's socket. After a refusal, the connection is flushed again
-    /// whenever the reactor is woken.
+    /// Whether the driver may write to a connection's socket now. If not, the connection is flushed again whenever the
+    /// reactor is woken.
     #[inline]
     pub(crate) fn may_send(&mut self, number: Number, now_ms: impl FnOnce() -> i64) -> bool {
         if !self.settings.ensemble {
             return true;
         }
-        // A proof may take effect after its leader is lost. What waited for it then waits for the next leader (F1).
-        let is_held = self.is_paused() && self.withheld.contains(&number);
-        let Some(connection) = self.connections.get_mut(&number) else { return true };
+        // A lease may be renewed after the leader is lost. Output that is already withheld must still wait for the next
+        // leader (F1).
+        let is_held = self.mode.is_paused() && self.withheld.connections.contains(&number);
+        let Some(connection) = self.connections.get_mut(number) else { return true };
         let State::Open { touch, .. } = &connection.state else {
-            if self.withheld.remove(&number) {
+            if self.withheld.connections.remove(&number) {
                 connection.output.clear();
             }
             return true;
@@ -24,18 +39,18 @@ impl Reactor {
         let may_send = !is_held && touch.is_leased(now_ms());
         if may_send {
             touch.set_answered();
-            self.withheld.remove(&number);
+            self.withheld.connections.remove(&number);
         } else {
-            self.withheld.insert(number);
+            self.withheld.connections.insert(number);
         }
         may_send
     }
 
-    /// The core closes a connection. Without a lease, its remaining output is dropped.
+    /// Closes a connection at the core's request. If its session has no lease, the remaining output is dropped.
     pub(super) fn close_for_core(&mut self, number: Number, now_ms: i64, turn: &mut Turn) {
-        if let Some(connection) = self.connections.get_mut(&number) {
+        if let Some(connection) = self.connections.get_mut(number) {
             if matches!(&connection.state, State::Open { touch, .. } if !touch.is_leased(now_ms)) {
-                self.withheld.insert(number);
+                self.withheld.connections.insert(number);
             }
             connection.state = State::Closing;
             turn.close.push(number);
@@ -43,7 +58,7 @@ impl Reactor {
     }
 
     pub(super) fn flush_withheld(&mut self, turn: &mut Turn) {
-        self.withheld.retain(|number| self.connections.contains_key(number));
-        turn.flush.extend(&self.withheld);
+        self.withheld.connections.retain(|number| self.connections.get(*number).is_some());
+        turn.flush.extend(&self.withheld.connections);
     }
 }

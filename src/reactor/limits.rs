@@ -1,52 +1,51 @@
-//! The limits on what clients make a reactor hold (BOUNDED), and which client pays when one is reached.
+//! Limits the memory and work that clients can tie up in a reactor (BOUNDED), and decides which connection waits or is
+//! closed when a limit is reached.
 //!
-//! Small requests and replies always pass. A large reply, a large request and an expensive write each need room in a pool; without
-//! room, that connection waits and the others go on. While any connection waits, those that hold room and make no progress are
-//! closed. Watches cannot wait, so the connection with the most is closed. Watch events are bounded in `events`.
+//! Small requests and replies always pass. A large reply, a large request and an expensive write each need space in a
+//! pool. If the pool is full, only that connection waits. While any connection waits, those that hold space and make no
+//! progress are closed. Watches and watch events cannot wait, so a connection that has too many is closed.
 
+use super::client_log::Topic;
 use super::connection::{Connection, State};
 use super::pool::{Backlog, Pool};
 use super::work::{HEAVY_MS, HEAVY_WORK};
+use super::{Buffer, Number, Reactor, Turn};
 use super::{EVENTS_MAX, EVENTS_OF_ALL_MAX, INPUT_MAX, INPUT_OF_ALL_MAX, LANE_BYTES_MAX, OUTPUT_SOFT_MAX};
-use super::{Number, Reactor, Turn};
 use crate::policy::guard::Shortage;
 
-/// Large replies that wait for their sockets, on the whole server. Large requests have a pool of the same size.
+/// The pool for large unsent replies, for the whole server. Large requests have a pool of the same size.
 pub(crate) const POOL_BYTES: usize = 16 << 20;
-/// The least part of it that a reactor gets.
+/// The smallest share of [`POOL_BYTES`] that a reactor gets.
 const POOL_BYTES_MIN: usize = 4 << 20;
-/// It takes this many connections to fill one of these two pools.
+/// It takes at least this many connections to fill the pool for replies or for requests.
 const POOL_HOLDERS_MIN: usize = 3;
 /// A reply up to this size never waits for the pool.
 pub(crate) const SMALL_REPLY: usize = 48 << 10;
 /// A request up to this size never waits for the pool.
-pub(super) const SMALL_REQUEST: usize = 32 << 10;
-/// Work of a reactor's writes in flight. A write waits for all writes in front of it.
+const SMALL_REQUEST: usize = 32 << 10;
+/// The pool for the work of a reactor's writes in flight. It bounds latency, as a write waits for all earlier ones.
 pub(crate) const WRITE_WORK_MAX: usize = 8 << 20;
-/// The same on the whole server. It also bounds what a follower has queued for the leader.
+/// The limit on that work for the whole server. It also bounds the requests that a follower queues for the leader.
 const WRITE_WORK_OF_ALL_MAX: usize = 4 * WRITE_WORK_MAX;
-/// Work of one connection's writes in flight that never waits for that pool.
+/// A connection whose writes in flight have at most this much work never waits for the pool.
 const SMALL_WRITES: usize = 32 << 10;
-/// Estimated replies of the reads that travel with one connection's writes.
+/// The limit on the estimated replies to the reads that one connection's writes carry.
 const CARRIED_BYTES_MAX: usize = 256 << 10;
-/// Replaces that and [`OUTPUT_SOFT_MAX`] while unsent replies take half of their pool.
+/// Replaces [`CARRIED_BYTES_MAX`] and [`OUTPUT_SOFT_MAX`] while unsent replies take half of their pool.
 const TIGHT_OUTPUT: usize = 8 << 10;
 /// Replaces [`LANE_BYTES_MAX`] and the size of a socket read while unprocessed requests take half of their pool.
 pub(super) const TIGHT_INPUT: usize = 8 << 10;
-/// A connection that moves fewer bytes than this in [`STALL_MS`] is stalled.
-const PROGRESS_MIN: usize = 32 << 10;
-pub(crate) const STALL_MS: i64 = 1_000;
-/// The watches of one connection: about two million with short paths.
+/// The memory for the watches of one connection: about two million watches with short paths.
 const WATCH_BYTES_MAX: usize = 512 << 20;
-/// Entries for which the journal of watched paths keeps its memory.
+/// The capacity that the journal of watched paths keeps, in entries.
 const JOURNAL_KEPT: usize = 1_024;
 
-/// What a connection may have to wait for.
+/// The resources that have a pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Resource {
-    /// Bytes of replies that the socket has not taken.
+    /// Bytes of unsent replies.
     Output,
-    /// Bytes of requests that are partly received or wait in the lane.
+    /// Bytes of requests that are partly received or queued.
     Input,
     /// Work of writes in flight.
     Writes,
@@ -54,6 +53,66 @@ pub(super) enum Resource {
 
 impl Resource {
     const ALL: [Resource; 3] = [Resource::Output, Resource::Input, Resource::Writes];
+}
+
+/// One connection's part of the totals in [`Limits`], and its reservations.
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    /// The amount that is counted in each pool, indexed by [`Resource`].
+    held: [usize; 3],
+    /// Whether the connection is in the queue of each pool.
+    is_queued: [bool; 3],
+    /// The space that the next request waits for.
+    waits_for: Option<(Resource, usize)>,
+    /// The space that is reserved for the next request, after its wait.
+    granted: Option<(Resource, usize)>,
+    frame_reserved: usize,
+    /// Bytes of input that were read while replies wait for the client.
+    read_ahead: usize,
+    /// An upper bound on the bytes of watch events in the output.
+    events_waiting: usize,
+    /// Bytes of events that were added since the full socket last accepted any output.
+    events_stalled: usize,
+}
+
+impl Usage {
+    /// Whether the next request waits for space in a pool.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.waits_for.is_some()
+    }
+
+    /// Returns whether a request was waiting. The connection keeps its position in the pool's queue.
+    pub(super) fn cancel_wait(&mut self) -> bool {
+        self.waits_for.take().is_some()
+    }
+
+    pub(super) fn has_grant(&self) -> bool {
+        self.granted.is_some()
+    }
+
+    /// Ends the reservation, once the request that waited for it has been processed.
+    pub(super) fn consume_grant(&mut self) {
+        self.granted = None;
+    }
+
+    /// The size of the large frame that the connection may receive now, or 0.
+    pub(super) fn frame_reserved(&self) -> usize {
+        self.frame_reserved
+    }
+
+    pub(super) fn release_frame(&mut self) {
+        self.frame_reserved = 0;
+    }
+
+    /// Whether further input counts against a limit, as part of a reserved frame or as read-ahead.
+    pub(super) fn covers_input(&self) -> bool {
+        self.frame_reserved > 0 || self.read_ahead > 0
+    }
+
+    /// Whether the connection counts against no limit.
+    pub(super) fn is_zero(&self) -> bool {
+        self.held == [0; 3] && [self.read_ahead, self.events_waiting, self.events_stalled] == [0; 3]
+    }
 }
 
 /// The limits of one reactor, and how much of each is used.
@@ -64,16 +123,16 @@ pub(super) struct Limits {
     /// The memory that the server may use.
     memory: usize,
     /// Bytes in the input buffers of all connections.
-    pub input: usize,
-    /// Those of them that were read while replies wait for the client.
-    pub read_ahead: Backlog,
+    input: usize,
+    /// The part of `input` that was read while replies wait for the client.
+    read_ahead: Backlog,
     /// Watch events that clients have not read.
-    pub events: Backlog,
-    /// Those of them that were added since the client's socket last took anything.
-    pub stalled_events: Backlog,
+    events: Backlog,
+    /// The part of `events` that was added since the client's full socket last accepted any output.
+    stalled_events: Backlog,
     /// Memory for the watches of the other reactors.
     other_watches: usize,
-    /// Memory for this reactor's watches, as the others know it.
+    /// Memory for this reactor's watches, as last published to the other reactors.
     published_watches: usize,
 }
 
@@ -106,6 +165,12 @@ impl Limits {
         pool.total > pool.max / 2
     }
 
+    /// Whether unsent replies exceed both their pool and its reserve.
+    pub(super) fn is_output_overrun(&self) -> bool {
+        let pool = self.pool(Resource::Output);
+        pool.total > 2 * pool.max
+    }
+
     pub(super) fn is_input_tight(&self) -> bool {
         let pool = self.pool(Resource::Input);
         self.input + pool.total > pool.max / 2
@@ -121,7 +186,7 @@ impl Limits {
         if self.is_output_tight() { TIGHT_OUTPUT } else { CARRIED_BYTES_MAX }
     }
 
-    pub(super) fn lane_bytes_max(&self) -> usize {
+    pub(super) fn queue_bytes_max(&self) -> usize {
         if self.is_input_tight() { TIGHT_INPUT } else { LANE_BYTES_MAX }
     }
 
@@ -142,12 +207,12 @@ impl Limits {
         backlog.limit(self.pool(Resource::Input).max, self.scaled(most), self.reactors)
     }
 
-    /// Whether a connection has to be closed for its unread events. One that keeps up does not pay for those that do not: a single
-    /// transaction may have a million events.
+    /// Whether a connection has to be closed for its unread events. A client that is reading gets a higher limit than a
+    /// stalled one, because a single transaction may cause a million events.
     pub(super) fn has_too_many_events(&mut self, connection: &Connection) -> bool {
-        let (unread, stalled) = (connection.events_waiting, connection.events_stalled);
+        let (unread, stalled) = (connection.usage.events_waiting, connection.usage.events_stalled);
         let of_all = self.scaled(EVENTS_OF_ALL_MAX);
-        let most = if connection.backlog { of_all } else { 2 * of_all };
+        let most = if connection.is_socket_full { of_all } else { 2 * of_all };
         unread > self.scaled(EVENTS_MAX)
             || self.events.bytes > most && unread > of_all / self.events.clients.max(1)
             || stalled > 0
@@ -155,12 +220,12 @@ impl Limits {
     }
 
     /// Whether a connection may exceed its allowance now.
-    pub(super) fn is_open(&self, connection: &Connection, resource: Resource) -> bool {
-        self.pool(resource).is_open() || connection.granted.is_some_and(|(granted, _)| granted == resource)
+    fn is_open(&self, connection: &Connection, resource: Resource) -> bool {
+        self.pool(resource).is_open() || connection.usage.granted.is_some_and(|(granted, _)| granted == resource)
     }
 
-    /// The largest reply that a connection may get now. A request with nothing behind it may use a reserve of the pool's size, so that
-    /// a client that waits for each reply does not queue behind clients that never read theirs.
+    /// The largest reply that a connection may get now. A request with nothing behind it may use a reserve of the
+    /// pool's size, so that a client that waits for each reply does not queue behind clients that never read theirs.
     pub(super) fn reply_max(&self, connection: &Connection, is_last: bool) -> usize {
         let pool = self.pool(Resource::Output);
         let has_reserve = is_last && connection.output.is_empty() && pool.used < 2 * pool.max;
@@ -169,7 +234,7 @@ impl Limits {
 
     /// Whether a write may be submitted now. If not, the connection waits.
     pub(super) fn admit_write(&mut self, number: Number, connection: &mut Connection, work: usize) -> bool {
-        let held = connection.write_work.saturating_add(work);
+        let held = connection.queue.write_work().saturating_add(work);
         if held <= SMALL_WRITES || self.is_open(connection, Resource::Writes) {
             return true;
         }
@@ -177,90 +242,138 @@ impl Limits {
         false
     }
 
-    /// The connection waits until the pool has room for this much.
-    pub(super) fn wait(&mut self, number: Number, connection: &mut Connection, resource: Resource, wanted: usize) {
+    /// Queues a connection until the pool has space. `needed` is then reserved for it.
+    pub(super) fn wait(&mut self, number: Number, connection: &mut Connection, resource: Resource, needed: usize) {
         let pool = &mut self.pools[resource as usize];
-        connection.waits_for = Some((resource, pool.capped(wanted)));
-        pool.enqueue(number, &mut connection.shares[resource as usize]);
+        connection.usage.waits_for = Some((resource, pool.capped(needed)));
+        pool.enqueue(number, &mut connection.usage.is_queued[resource as usize]);
     }
 
-    /// Updates the sums with what a connection holds now.
+    /// Reserves space for a large frame that is partly received, or makes the connection wait for it. The whole frame
+    /// is reserved at once, because frames with partial reservations could deadlock.
+    pub(super) fn reserve_frame(&mut self, number: Number, connection: &mut Connection, length: usize) {
+        if length <= SMALL_REQUEST || connection.usage.frame_reserved > 0 {
+            return;
+        }
+        if self.is_open(connection, Resource::Input) {
+            (connection.usage.frame_reserved, connection.usage.granted) = (4 + length, None);
+            connection.activity.assume_progress();
+        } else {
+            self.wait(number, connection, Resource::Input, length);
+        }
+    }
+
+    /// Takes the input buffer out of a connection, and stops counting it.
+    pub(super) fn take_input(&mut self, connection: &mut Connection) -> Buffer {
+        self.input -= connection.input.len();
+        std::mem::take(&mut connection.input)
+    }
+
+    /// Returns the unprocessed rest of [`Limits::take_input`] to the connection.
+    pub(super) fn keep_input(&mut self, connection: &mut Connection, input: Buffer) {
+        assert_eq!(connection.input.len(), 0, "ORDER-2: buffered requests would be overwritten");
+        self.input += input.len();
+        connection.input = input;
+    }
+
+    /// Counts a watch event that is about to be appended to a connection's output.
+    pub(super) fn count_event(&mut self, connection: &mut Connection, bytes: usize) {
+        // Replies do not count: the client requested them, and they may be large. The earlier events that are still
+        // unsent cannot exceed the length of the output.
+        let events = connection.usage.events_waiting.min(connection.output.len()) + bytes;
+        self.events.set(&mut connection.usage.events_waiting, events);
+        if connection.is_socket_full {
+            let stalled = connection.usage.events_stalled + bytes;
+            self.stalled_events.set(&mut connection.usage.events_stalled, stalled);
+        }
+    }
+
+    /// Updates the totals after `bytes` have left a connection's output.
+    pub(super) fn count_sent(&mut self, connection: &mut Connection, bytes: usize) {
+        let events = connection.usage.events_waiting.min(connection.output.len());
+        self.events.set(&mut connection.usage.events_waiting, events);
+        if bytes > 0 {
+            self.stalled_events.set(&mut connection.usage.events_stalled, 0);
+        }
+        self.account(connection);
+    }
+
+    /// Updates the totals with a connection's current usage.
     pub(super) fn account(&mut self, connection: &mut Connection) {
-        // Events have their own limits, and so has the answer to a four-letter word, whose connection has no timeout.
-        let unsent = if connection.timeout_ms > 0 { connection.output.footprint() } else { 0 };
-        let replies = unsent.saturating_sub(2 * connection.events_waiting);
+        // Events have their own limits. So has the response to a four-letter word, whose connection has no session
+        // timeout.
+        let unsent = if connection.timeout_ms() > 0 { connection.output.footprint() } else { 0 };
+        let replies = unsent.saturating_sub(2 * connection.usage.events_waiting);
         let mut held = [
-            replies + connection.carried_bytes,
-            connection.frame_reserved + connection.lane_bytes,
-            connection.write_work,
+            replies + connection.queue.carried_bytes(),
+            connection.usage.frame_reserved + connection.queue.read_bytes(),
+            connection.queue.write_work(),
         ];
-        if let Some((resource, amount)) = connection.granted {
+        if let Some((resource, amount)) = connection.usage.granted {
             held[resource as usize] += amount;
         }
-        for ((pool, share), held) in self.pools.iter_mut().zip(&mut connection.shares).zip(held) {
+        for ((pool, share), held) in self.pools.iter_mut().zip(&mut connection.usage.held).zip(held) {
             pool.set(share, held);
         }
         let is_ahead = connection.input.len() > TIGHT_INPUT && self.is_backed_up(connection);
-        self.read_ahead.set(&mut connection.read_ahead, if is_ahead { connection.input.len() } else { 0 });
+        self.read_ahead.set(&mut connection.usage.read_ahead, if is_ahead { connection.input.len() } else { 0 });
     }
 
-    /// Frees the buffers of a connection that ends.
+    /// Frees the buffers and reservations of a closing connection.
     pub(super) fn release(&mut self, connection: &mut Connection) {
-        self.input -= connection.input.len();
-        connection.input.clear();
-        (connection.frame_reserved, connection.waits_for, connection.granted) = (0, None, None);
+        drop(self.take_input(connection));
+        (connection.usage.frame_reserved, connection.usage.waits_for, connection.usage.granted) = (0, None, None);
         self.drop_replies(connection);
     }
 
     /// Frees the output and the queued reads of a connection that gets no more replies.
     pub(super) fn drop_replies(&mut self, connection: &mut Connection) {
         connection.output.clear();
-        connection.drop_reads();
-        self.events.set(&mut connection.events_waiting, 0);
-        self.stalled_events.set(&mut connection.events_stalled, 0);
+        connection.queue.drop_reads();
+        self.events.set(&mut connection.usage.events_waiting, 0);
+        self.stalled_events.set(&mut connection.usage.events_stalled, 0);
         self.account(connection);
     }
 }
 
 impl Reactor {
-    /// Sets how many reactors share the server's limits, and the memory that the process may use where `memoryBudgetInMb` is
-    /// higher or not set. Called before the first connection.
+    /// Sets how many reactors share the server's limits, and the memory that the process may use where
+    /// `memoryBudgetInMb` is higher or not set. Called before the first connection.
     pub(crate) fn share_limits(&mut self, reactors: usize, memory: Option<u64>) {
         let memory = memory.into_iter().chain(self.settings.budget.memory()).min();
         self.limits = Limits::new(reactors, memory.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX));
     }
 
-    /// Whether another step is due without any input: a pool has room for a waiting connection, watches are left to remove, or events
-    /// are left to send.
+    /// Whether another iteration is due without any input: a pool has space for a waiting connection, watches are left
+    /// to remove, or events are left to send.
     pub(crate) fn needs_step(&self) -> bool {
         self.limits.pools.iter().any(Pool::has_next) || self.watches.has_closed() || !self.send_queue.is_empty()
     }
 
-    /// Whether a connection's turns have been expensive lately.
+    /// Whether a connection has recently needed much work in one iteration.
     pub(crate) fn is_heavy(&self, number: Number, now_ms: impl FnOnce() -> i64) -> bool {
-        let until_ms = self.connections.get(&number).and_then(|connection| connection.heavy_until_ms);
-        until_ms.is_some_and(|until_ms| now_ms() < until_ms)
+        self.connections.get(number).is_some_and(|connection| connection.activity.is_heavy(now_ms))
     }
 
     /// Whether a connection has requests that wait for a pool, or writes in flight that count against one.
     pub(crate) fn is_pooled(&self, number: Number) -> bool {
-        let open = self.connections.get(&number).filter(|connection| !matches!(connection.state, State::Closing));
-        open.is_some_and(|connection| connection.waits_for.is_some() || connection.write_work > SMALL_WRITES)
+        let open = self.connections.get(number).filter(|connection| !matches!(connection.state, State::Closing));
+        open.is_some_and(|connection| connection.usage.is_waiting() || connection.queue.write_work() > SMALL_WRITES)
     }
 
-    /// The work of all turns so far. It wraps around.
+    /// The work of all iterations so far. It wraps around.
     pub(crate) fn work_done(&self) -> usize {
-        self.work_done
+        self.work.total()
     }
 
-    /// Reserves room for waiting connections and has them resumed.
+    /// Reserves free pool space for waiting connections, and has the driver resume them.
     pub(super) fn admit_waiting(&mut self, turn: &mut Turn) {
         for resource in Resource::ALL {
             while let Some(number) = self.limits.pools[resource as usize].next() {
-                let Some(connection) = self.connections.get_mut(&number) else { continue };
-                connection.shares[resource as usize].queued = false;
-                if let Some(wanted) = connection.waits_for.take_if(|(wanted, _)| *wanted == resource) {
-                    connection.granted = Some(wanted);
+                let Some(connection) = self.connections.get_mut(number) else { continue };
+                connection.usage.is_queued[resource as usize] = false;
+                if let Some(needed) = connection.usage.waits_for.take_if(|(needed, _)| *needed == resource) {
+                    connection.usage.granted = Some(needed);
                     self.limits.account(connection);
                     turn.flush.push(number);
                 }
@@ -268,66 +381,64 @@ impl Reactor {
         }
     }
 
-    /// Ends a connection's part of a turn, which began when the turn's work was `work_before`.
+    /// Charges a connection with the work since the meter showed `work_before`, and updates its usage.
     pub(super) fn charge(&mut self, number: Number, work_before: usize, now_ms: i64, turn: &mut Turn) {
-        let work = self.work - work_before;
-        self.work_done = self.work_done.wrapping_add(work);
-        let Some(connection) = self.connections.get_mut(&number) else { return };
-        if work >= HEAVY_WORK || work > 0 && (connection.held_back || connection.waits_for.is_some()) {
-            connection.heavy_until_ms = Some(now_ms + HEAVY_MS);
+        let work = self.work.charge_since(work_before);
+        let Some(connection) = self.connections.get_mut(number) else { return };
+        if work >= HEAVY_WORK || work > 0 && (connection.backpressure.is_held_back() || connection.usage.is_waiting()) {
+            connection.activity.mark_heavy(now_ms + HEAVY_MS);
         }
-        // The room was for the request that waited.
+        // A grant is valid only for the request that waited for it.
         if work > 0 {
-            connection.granted = None;
+            connection.usage.consume_grant();
         }
         self.limits.account(connection);
-        if std::mem::take(&mut self.watches_grew) {
+        if self.watches.take_grown() {
             self.limit_watches(now_ms, turn);
         }
     }
 
-    /// To be called once a second: closes the stalled connections that hold what others wait for. `other_watches` is
-    /// the memory for the watches of the other reactors.
+    /// To be called once a second: closes the stalled connections that hold space for which others wait.
+    /// `other_watches` is the memory for the watches of the other reactors.
     pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
         self.limits.other_watches = other_watches;
-        let (is_paused, limits, mut stalled) = (self.is_paused(), &self.limits, Vec::new());
-        for (number, connection) in &mut self.connections {
+        let (is_paused, limits, mut stalled) = (self.mode.is_paused(), &self.limits, Vec::new());
+        for (number, connection) in self.connections.iter_mut() {
             let blocks = |resource: Resource| {
                 let pool = limits.pool(resource);
-                pool.has_waiting() && connection.shares[resource as usize].held > pool.allowance
+                pool.has_waiting() && connection.usage.held[resource as usize] > pool.allowance
             };
             let reason = match () {
                 () if blocks(Resource::Output) => Some("it does not read its replies"),
                 () if blocks(Resource::Input) => Some("it does not complete a large request"),
-                () if connection.read_ahead > 0 && limits.is_read_ahead_full() => {
+                () if connection.usage.read_ahead > 0 && limits.is_read_ahead_full() => {
                     Some("it sends requests without reading its replies")
                 }
                 () => None,
             };
-            // A blocked connection gets no steps, but has not become cheap: all of them may continue at once.
-            if connection.backlog {
-                connection.heavy_until_ms = Some(now_ms + 2 * HEAVY_MS);
+            // A connection with a full socket does no work, but counts as heavy: many may become writable at once.
+            if connection.is_socket_full {
+                connection.activity.mark_heavy(now_ms + 2 * HEAVY_MS);
             }
-            let waits = connection.waits_for.or(connection.granted).is_some();
-            let is_servers_move = !connection.backlog && (waits || connection.held_back || !connection.lane.is_empty());
-            if connection.moved >= PROGRESS_MIN || is_servers_move {
-                (connection.moved, connection.progress_ms) = (0, now_ms);
-            } else if now_ms - connection.progress_ms >= STALL_MS {
-                stalled.extend(reason.map(|reason| (*number, reason)));
+            let waits = connection.usage.waits_for.or(connection.usage.granted).is_some();
+            let waits_for_server = !connection.is_socket_full
+                && (waits || connection.backpressure.is_held_back() || !connection.queue.is_empty());
+            if connection.activity.check_stalled(waits_for_server, now_ms) {
+                stalled.extend(reason.map(|reason| (number, reason)));
             }
-            // Its pings are not read while it waits.
-            let is_unread = is_servers_move && (waits || connection.held_back && !is_paused);
+            // The server is not reading this client's pings, so the session must not expire for lack of them.
+            let is_unread = waits_for_server && (waits || connection.backpressure.is_held_back() && !is_paused);
             if let (true, State::Open { touch, .. }) = (is_unread, &connection.state) {
                 touch.touch(now_ms);
-                connection.heard_ms = connection.heard_ms.max(now_ms);
+                connection.activity.mark_active(connection.activity.last_active_ms().max(now_ms));
             }
         }
         stalled.into_iter().for_each(|(number, reason)| self.evict(number, reason, now_ms, turn));
         self.limit_watches(now_ms, turn);
     }
 
-    /// All watches together may take half of the memory. Those of one connection may take a quarter, and an eighth once the memory
-    /// budget is used up.
+    /// All watches together may take half of the memory. Those of one connection may take a quarter, and an eighth once
+    /// the memory budget is used up.
     fn limit_watches(&mut self, now_ms: i64, turn: &mut Turn) {
         let Limits { memory, reactors, other_watches, .. } = self.limits;
         let is_short = self.settings.budget.shortages().any(|shortage| shortage == Shortage::Memory);
@@ -345,24 +456,24 @@ impl Reactor {
     pub(super) fn evict(&mut self, number: Number, reason: &str, now_ms: i64, turn: &mut Turn) {
         let watch_bytes = self.watches.bytes_of(number);
         self.watches.close(number);
-        let Some(connection) = self.connections.get_mut(&number) else { return };
-        if let Some(withheld) = self.complaints.evicted.pass(now_ms) {
+        let Some(connection) = self.connections.get_mut(number) else { return };
+        if let Some(withheld) = self.log.pass(Topic::Evicted, now_ms) {
             tracing::warn!(
                 peer = %connection.remote,
                 session = format_args!("0x{:x}", connection.session().unwrap_or(0)),
                 reply_bytes = connection.output.len(),
-                request_bytes = connection.input.len() + connection.lane_bytes,
+                request_bytes = connection.input.len() + connection.queue.read_bytes(),
                 watch_bytes,
                 withheld,
                 "closing a client connection to free memory: {reason}"
             );
         }
         self.limits.release(connection);
-        self.end_behind_output(number, turn);
+        self.flush_and_close(number, turn);
     }
 
-    /// Reports changes of the watches, if there were any: the hashes of the paths that got their first data watcher (true) or lost
-    /// their last, and the memory for all of this reactor's watches.
+    /// Reports changes of the watches, if there were any: the hashes of the paths that got their first data watcher
+    /// (true) or lost their last, and the memory for all of this reactor's watches.
     pub(crate) fn publish_watches(&mut self, publish: impl FnOnce(&[(u64, bool)], usize)) {
         let bytes = self.watches.bytes();
         let journal = self.watches.journal();
@@ -371,5 +482,26 @@ impl Reactor {
             journal.clear();
             journal.shrink_to(JOURNAL_KEPT);
         }
+    }
+
+    /// Pretends that other connections have buffered `bytes` of input. Returns the total of all connections.
+    #[cfg(test)]
+    pub fn keep_for_others(&mut self, bytes: usize) -> usize {
+        self.limits.read_ahead.bytes += bytes;
+        self.limits.input += bytes;
+        self.limits.input
+    }
+
+    /// Pretends that `clients` other connections have `bytes` of unread events in total.
+    #[cfg(test)]
+    pub fn leave_unread(&mut self, bytes: usize, clients: usize) {
+        self.limits.events.bytes += bytes;
+        self.limits.events.clients += clients;
+    }
+
+    /// The bytes of unread events, and the number of connections that have any.
+    #[cfg(test)]
+    pub fn unread(&self) -> (usize, usize) {
+        (self.limits.events.bytes, self.limits.events.clients)
     }
 }

@@ -1,6 +1,7 @@
-//! Linearizable reads (`linearizableReads.prefixes`): such a read waits behind a sync whose reply the client does not get.
+//! Linearizable reads (`linearizableReads.prefixes`): such a read waits behind a sync whose reply the client does not
+//! get.
 
-use super::connection::Waiting;
+use super::queue::PendingWrite;
 use super::{HEADER, Number, Reactor, Submission, Turn, Wanted};
 use crate::state::tree::Tree;
 use crate::telemetry::talkers::path_bytes;
@@ -71,23 +72,22 @@ impl Reactor {
             Ok(charge) => charge,
             Err(why) => return self.refuse_large(number, why, now_ms, turn),
         };
-        let Some(connection) = self.connections.get_mut(&number) else { return };
-        let (reads, identities) = (connection.send_reads_ahead(), connection.identities.clone());
-        let (place, path, audited) = (None, None, None);
-        let sync = Waiting::Write {
+        let Some(connection) = self.connections.get_mut(number) else { return };
+        let (reads, identities) = (connection.queue.carry_reads(), connection.principal.ids().clone());
+        let (prefix, path, audited) = (None, None, None);
+        let sync = PendingWrite {
             op: OpCode::SYNC,
             since_ms: now_ms,
             charge,
-            place,
+            prefix,
             path,
             audited,
             work: 0,
             is_hidden: true,
         };
-        connection.put_write(sync, HEADER);
-        self.work += connection.put_off(tree, xid, op, body, None, now_ms).min(super::work::HEAVY_WORK / 4);
-        let reading = reads.iter().filter(|read| read.refused.is_none());
-        reading.for_each(|read| self.count_request(read.op, &read.body, read.body.len()));
+        connection.queue.push_write(sync, HEADER);
+        self.work.add(connection.enqueue_read(tree, xid, op, body, None, now_ms).min(super::work::HEAVY_WORK / 4));
+        self.talkers.reads_carried(&reads);
         let what = Wanted::Write { session, xid, op: OpCode::SYNC, body: SYNC_ROOT.into(), identities, reads };
         turn.submissions.push(Submission { connection: self.key(number), what });
     }

@@ -1,13 +1,14 @@
-//! Answers to getChildren of large nodes, encoded once and sent many times. A list is known by its node's birth, its
-//! counters and its length; any change of the children moves one of them, so an entry can be stale but never wrong.
+//! Caches the encoded child lists of znodes with many children, for getChildren. An entry is used only while the
+//! znode's czxid, pzxid, cversion and child count match. Any change of the children alters one of these, so a stale
+//! entry is never served.
 
 use crate::state::tree::{Node, NodeId, Tree};
 use crate::wire::jute::{put_length, put_text};
 use hashbrown::HashMap;
 
-/// Lists shorter than this are as quickly encoded as found.
+/// Shorter lists are not cached, because encoding them is as fast as a lookup.
 const CHILDREN_MIN: usize = 32;
-/// Bytes of all lists; above, the cache starts over.
+/// The cache is cleared when its lists would exceed this size.
 const BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +24,7 @@ struct State {
 pub struct Listings {
     lists: HashMap<NodeId, (State, Box<[u8]>)>,
     bytes: usize,
-    /// Lists that were found, since the start.
+    /// The number of cache hits.
     pub found: u64,
 }
 
@@ -36,8 +37,8 @@ impl Listings {
         }
         let stat = &node.stat;
         let state = State { czxid: stat.czxid, pzxid: stat.pzxid, cversion: stat.cversion, children };
-        if let Some((known, bytes)) = self.lists.get(&id)
-            && *known == state
+        if let Some((cached, bytes)) = self.lists.get(&id)
+            && *cached == state
         {
             self.found += 1;
             return out.extend_from_slice(bytes);
@@ -74,7 +75,7 @@ mod tests {
     use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
 
     #[test]
-    fn a_list_is_sent_from_memory_until_any_child_comes_or_goes() {
+    fn a_list_is_cached_until_a_child_is_created_or_deleted() {
         let mut tree = Tree::new(OwnerRules::default(), false);
         let mut zxid = 0;
         let mut apply = |tree: &mut Tree, op: OpCode, txn: Txn<'_>| {
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_is_too_long_to_keep_leaves_the_others() {
+    fn a_list_that_is_too_long_to_cache_evicts_no_other() {
         let mut tree = Tree::new(OwnerRules::default(), false);
         let mut zxid = 0;
         let mut create = |path: String| {

@@ -1,9 +1,9 @@
-//! What a reactor and its shell tell each other: submissions to the engine, deliveries of what was committed, and what a
-//! turn asks for.
+//! The messages between a reactor, its driver and the member core: submissions to the core, deliveries from the core,
+//! and the outputs of an iteration.
 
 use super::limits::{POOL_BYTES, SMALL_REPLY};
 use super::listing::Listings;
-use super::read::{Progress, Room, execute_within};
+use super::read::{Progress, ReadLimits, execute_within};
 use super::{Number, ReadRequest, WaitingRead, WatchAction};
 use crate::security::auth::Policy;
 use crate::state::engine::{ConnectionKey, Touch};
@@ -15,61 +15,61 @@ use crate::wire::proto::{OpCode, Zxid};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Something for the engine.
+/// A request from a reactor to the member core.
 #[derive(Debug)]
 pub struct Submission {
-    /// Who asks.
+    /// The connection that gets the reply.
     pub connection: ConnectionKey,
-    /// What for.
+    /// The request and its arguments.
     pub what: Wanted,
 }
 
-/// What a connection wants of the engine.
+/// The requests that a reactor cannot serve itself.
 #[derive(Debug)]
 pub enum Wanted {
-    /// A new session.
+    /// Create a session.
     NewSession {
         /// Negotiated timeout.
         timeout_ms: i32,
     },
-    /// An old session back.
+    /// Resume an existing session on this connection.
     Resume {
-        /// Which.
+        /// The session id from the ConnectRequest.
         session: SessionId,
-        /// Proof.
+        /// The session password from the ConnectRequest.
         password: Option<Box<[u8]>>,
         /// Negotiated timeout.
         timeout_ms: i32,
     },
-    /// A transaction.
+    /// A write, a closeSession or a sync.
     Write {
-        /// Session.
+        /// The session that sent the request.
         session: SessionId,
-        /// The client's number.
+        /// The request id that the client chose.
         xid: i32,
-        /// Operation.
+        /// The request's opcode.
         op: OpCode,
-        /// Encoded record.
+        /// The encoded request, without its header.
         body: Box<[u8]>,
-        /// Who asks.
+        /// The client's identities, for the ACL check.
         identities: Arc<[Id]>,
         /// Reads of the same connection that must see the state right before this write.
         reads: Vec<WaitingRead>,
     },
 }
 
-/// What the committing side tells a reactor, in the order of application.
+/// A batch of results from the member core to one reactor.
 #[derive(Debug, Default)]
 pub struct Delivery {
-    /// In order.
+    /// The results, in the order in which the transactions were applied.
     pub items: Vec<Item>,
     /// Reply frames that the items point into.
     pub bytes: Vec<u8>,
 }
 
 impl Delivery {
-    /// A read that waits in front of a write of its connection sees the state before that (ORDER-2). True when it asks
-    /// something of the watch tables: the reactor has to hear of the changes from here on.
+    /// Executes a read that a write has carried, before that write is applied (ORDER-2). Returns true if the read uses
+    /// the watch tables, in which case the reactor must be sent all later changes.
     pub fn read_ahead(
         &mut self,
         tree: &Tree,
@@ -78,12 +78,12 @@ impl Delivery {
         since_ms: i64,
         request: &ReadRequest<'_>,
     ) -> bool {
-        self.put_read(Room::whole(self.reply_max(0)), tree, policy, number, since_ms, request)
+        self.put_read(ReadLimits::whole(self.reply_max(0)), tree, policy, number, since_ms, request)
     }
 
-    /// The same for a queued `read`, with `undelivered` bytes of replies that the reactor has not taken yet. Only reads with small replies travel with a
-    /// write, but another client may have enlarged the node since. The read cannot wait, so where such replies have piled up, its
-    /// connection is closed (BOUNDED).
+    /// Like [`Delivery::read_ahead`], with `undelivered` bytes of replies already in the reactor's mailbox. A write
+    /// carries only reads with small replies, but another client may have enlarged the znode since. The read cannot
+    /// wait, so a large reply closes its connection if too many bytes are undelivered (BOUNDED).
     pub(crate) fn read_ahead_behind(
         &mut self,
         undelivered: usize,
@@ -93,8 +93,8 @@ impl Delivery {
         read: &WaitingRead,
         request: &ReadRequest<'_>,
     ) -> bool {
-        let room = Room::whole(self.reply_max(undelivered));
-        self.put_read(room, tree, policy, number, read.since_ms, request)
+        let limits = ReadLimits::whole(self.reply_max(undelivered));
+        self.put_read(limits, tree, policy, number, read.since_ms, request)
     }
 
     fn reply_max(&self, undelivered: usize) -> usize {
@@ -103,7 +103,7 @@ impl Delivery {
 
     fn put_read(
         &mut self,
-        room: Room<'_>,
+        limits: ReadLimits<'_>,
         tree: &Tree,
         policy: &Policy,
         number: Number,
@@ -111,109 +111,109 @@ impl Delivery {
         request: &ReadRequest<'_>,
     ) -> bool {
         let (start, mut actions) = (self.bytes.len(), Vec::new());
-        // A reactor remembers large listings; here they are rare.
+        // Carried reads rarely list many children, so they need no lasting cache.
         let listings = &mut Listings::default();
-        if execute_within(tree, policy, request, room, listings, &mut self.bytes, &mut actions).0 != Progress::Done {
+        if execute_within(tree, policy, request, limits, listings, &mut self.bytes, &mut actions).0 != Progress::Done {
             self.items.push(Item::Close { number });
             return false;
         }
-        let (bytes, asks) = (start..self.bytes.len(), !actions.is_empty());
+        let (bytes, uses_watches) = (start..self.bytes.len(), !actions.is_empty());
         let (op, xid, zxid) = (request.op, request.xid, tree.zxid());
         self.items.push(Item::Read { number, bytes, op, xid, zxid, since_ms, actions });
-        asks
+        uses_watches
     }
 
-    /// A write is done, behind the changes it made.
+    /// Appends the reply to a write. The write's changes must have been appended first (WATCH-1).
     pub fn written(&mut self, number: Number, reply: &[u8], xid: i32, zxid: Zxid, close: bool) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(reply);
         self.items.push(Item::Written { number, bytes: start..self.bytes.len(), xid, zxid, close });
     }
 
-    /// A write has failed because its client is said to be elsewhere. The error may be of an older request that looks the same: what was
-    /// read ahead for this one has yet to wait for others, and is not told.
+    /// Closes a connection whose write has failed with SessionMoved, and drops the replies to the reads that the write
+    /// carried. The error may belong to an older request that looks the same, in which case those reads ran too early.
     pub fn moved(&mut self, number: Number) {
         while self.items.pop_if(|item| matches!(item, Item::Read { number: of, .. } if *of == number)).is_some() {}
         self.items.push(Item::Close { number });
     }
 }
 
-/// One thing that happened.
+/// One result in a [`Delivery`].
 #[derive(Debug)]
 pub enum Item {
     /// A node changed.
     Change(Arc<Change>),
-    /// A write of a connection is done.
+    /// The reply to a connection's oldest write.
     Written {
-        /// Connection.
+        /// The connection that sent the write.
         number: Number,
-        /// Reply frame.
+        /// The position of the reply frame in [`Delivery::bytes`].
         bytes: Range<usize>,
-        /// The client's number.
+        /// The request id that the client chose.
         xid: i32,
         /// The zxid of the reply.
         zxid: Zxid,
-        /// It was the session's end: close after sending.
+        /// The write closed the session, so the connection is closed after the reply.
         close: bool,
     },
-    /// A read in front of a write is done.
+    /// The reply to a read that a write has carried.
     Read {
-        /// Connection.
+        /// The connection that sent the read.
         number: Number,
-        /// Reply frame; empty when a watch table has to answer.
+        /// The position of the reply frame in [`Delivery::bytes`]; empty for a [`WatchAction::Find`].
         bytes: Range<usize>,
-        /// Operation.
+        /// The request's opcode.
         op: OpCode,
-        /// The client's number.
+        /// The request id that the client chose.
         xid: i32,
-        /// The zxid it read at.
+        /// The tree's zxid when the read was executed.
         zxid: Zxid,
-        /// When it was received, ms.
+        /// When the read was received, ms.
         since_ms: i64,
-        /// What it asks of the watch tables.
+        /// The watches that the reactor has to add, check or remove.
         actions: Vec<WatchAction>,
     },
-    /// The session is there.
+    /// A session was created or resumed.
     SessionOpened {
-        /// Connection.
+        /// The connection that sent the ConnectRequest.
         number: Number,
-        /// Session.
+        /// The session id for the ConnectResponse.
         session: SessionId,
         /// Negotiated timeout.
         timeout_ms: i32,
-        /// What to touch.
+        /// The handle through which the reactor keeps the session alive.
         touch: Arc<Touch>,
-        /// Writes that the session asked for by another connection are on their way: reads wait for `CaughtUp`.
+        /// Writes from the session's previous connection are still in flight, so reads wait for [`Item::CaughtUp`].
         behind: bool,
     },
-    /// What a session that came back had asked for before is done.
+    /// The writes from a resumed session's previous connection have been applied.
     CaughtUp {
-        /// Connection.
+        /// The session's new connection.
         number: Number,
     },
-    /// There is no such session, or not for this client.
+    /// The session does not exist, or the password is wrong.
     SessionRefused {
-        /// Connection.
+        /// The connection that sent the ConnectRequest.
         number: Number,
     },
-    /// Sessions cannot be made while there is no leader.
+    /// The session cannot be created in read-only mode.
     NotReadOnly {
-        /// Connection.
+        /// The connection that sent the ConnectRequest.
         number: Number,
     },
-    /// This server serves nobody any more.
+    /// The server has stopped serving clients, so all connections are closed.
     CloseAll,
-    /// The session has ended or moved.
+    /// Closes one connection, for example because its session has ended or moved.
     Close {
-        /// Connection.
+        /// The connection to close.
         number: Number,
     },
 }
 
-/// What a turn asks of the shell. Kept and drained by the shell, so that nothing is allocated for each turn.
+/// The outputs of an event-loop iteration. The driver drains and reuses it, so that an iteration need not allocate.
 #[derive(Debug, Default)]
 pub struct Turn {
-    /// For the engine, in order.
+    /// Requests for the member core, in order.
     pub submissions: Vec<Submission>,
     /// Connections with output, or that may be read again.
     pub flush: Vec<Number>,
@@ -221,6 +221,6 @@ pub struct Turn {
     pub close: Vec<Number>,
     /// Connections that sent a four-letter word (and, for `stmk`, its argument).
     pub words: Vec<(Number, [u8; 4], Vec<u8>)>,
-    /// For the audit log, in order.
+    /// Events for the audit log, in order.
     pub audited: Vec<audit::Event>,
 }

@@ -1,5 +1,5 @@
-//! What waits for the sockets. The shell sends it and says how much was taken; what comes into it is written everywhere else in
-//! this room.
+//! The driver's access to the output buffers: it writes them to the sockets, and reports how much was written or that
+//! the client has disconnected.
 
 use super::connection::{Connection, State};
 use super::read::{begin_reply, end_reply};
@@ -9,7 +9,7 @@ use crate::wire::proto::ErrorCode;
 use crate::wire::proto::records::ReplyHeader;
 
 impl Buffer {
-    /// Appends a reply without a record, and says how long it is.
+    /// Appends a reply that has only a header, and returns its length.
     pub(super) fn reply(&mut self, xid: i32, zxid: i64, error: ErrorCode) -> usize {
         let bytes = self.end();
         let frame = begin_reply(bytes, xid, zxid, error);
@@ -19,72 +19,67 @@ impl Buffer {
 }
 
 impl Connection {
-    /// Appends a reply without a record, and returns its length.
+    /// Appends a reply that has only a header, with at least the zxid floor. Returns its length.
     pub(super) fn reply(&mut self, xid: i32, zxid: i64, error: ErrorCode) -> usize {
-        self.output.reply(xid, zxid.max(self.zxid_floor), error)
+        self.output.reply(xid, zxid.max(self.handshake.zxid_floor()), error)
     }
 
-    /// Appends a reply from the committing thread, which does not know the connection's zxid floor.
+    /// Appends a reply that the member core has encoded, and raises its zxid to the connection's floor (MONOTONE).
     pub(super) fn put_reply(&mut self, reply: &[u8]) {
-        if self.zxid_floor == 0 || reply.is_empty() || matches!(self.state, State::Closing) {
+        if self.handshake.zxid_floor() == 0 || reply.is_empty() || matches!(self.state, State::Closing) {
             return self.put(reply);
         }
         let mut reader = Reader::unlimited(&reply[size_of::<i32>()..]);
         let ReplyHeader { xid, zxid, err } = ReplyHeader::decode(&mut reader).expect("a reply starts with its header");
         let bytes = self.output.end();
-        let frame = begin_reply(bytes, xid, zxid.max(self.zxid_floor), ErrorCode(err));
+        let frame = begin_reply(bytes, xid, zxid.max(self.handshake.zxid_floor()), ErrorCode(err));
         bytes.extend_from_slice(reader.rest());
         end_reply(bytes, frame);
     }
 }
 
 impl Reactor {
-    /// Output to send; [`Reactor::sent`] says what the socket took.
+    /// The output to write to the socket. The driver then reports the result with [`Reactor::sent`].
     pub fn output(&mut self, number: Number) -> Option<&mut Buffer> {
-        let output = &mut self.connections.get_mut(&number)?.output;
+        let output = &mut self.connections.get_mut(number)?.output;
         // The caller needs the shared frames too.
         output.end();
         Some(output)
     }
 
-    /// The client is gone: nothing is read for it any more, and nobody takes what is said. What it still wants done waits for nothing, or
-    /// it would be lost: often the end of its session. But not if it was far ahead of its answers: all of that would be done at once (BOUNDED).
+    /// Records that the client has disconnected, and drops its reads and replies. Its remaining writes, often a
+    /// closeSession, bypass backpressure so that they are not lost. A large input buffer is dropped instead, because
+    /// all its writes would be submitted at once (BOUNDED).
     pub fn left(&mut self, number: Number) {
-        let is_paused = self.is_paused();
-        if let Some(connection) = self.connections.get_mut(&number) {
-            connection.left = true;
-            // After a pause, its session may be on another member.
+        let is_paused = self.mode.is_paused();
+        if let Some(connection) = self.connections.get_mut(number) {
+            connection.is_disconnected = true;
+            // By the end of a pause, the session may have moved to another member.
             if connection.waits_in_pause(is_paused) || connection.input.len() > self.settings.frame_max + LANE_BYTES_MAX
             {
                 connection.state = State::Closing;
             }
-            connection.held_back |= connection.stalled_ms.take().is_some() | connection.waits_for.take().is_some();
+            connection.stop_waiting();
             self.limits.drop_replies(connection);
         }
     }
 
-    /// The socket took so many bytes of the output. Returns whether some are left.
+    /// Records that `count` bytes of the output were written to the socket. Returns whether output is left.
     ///
-    /// Behind a backlog nothing that a client says is looked at, and not all of it is read: it lives as long as it works that off. For
-    /// one that is dead, the socket takes no more once it has left something.
+    /// While output is backed up, the client's pings are not processed. So progress on a socket that was full touches
+    /// the session. A dead client makes no such progress, because its socket stays full.
     pub fn sent(&mut self, number: Number, count: usize, now_ms: impl FnOnce() -> i64) -> bool {
-        let Some(connection) = self.connections.get_mut(&number) else { return false };
-        connection.output.took(count);
-        connection.receipts.sent_bytes = connection.receipts.sent_bytes.saturating_add(count);
-        let events = connection.events_waiting.min(connection.output.len());
-        self.limits.events.set(&mut connection.events_waiting, events);
-        if count > 0 {
-            self.limits.stalled_events.set(&mut connection.events_stalled, 0);
-            connection.moved = connection.moved.saturating_add(count);
+        let Some(connection) = self.connections.get_mut(number) else { return false };
+        connection.output.consume(count);
+        connection.receipts.sent(count);
+        connection.activity.count_transfer(count);
+        self.limits.count_sent(connection, count);
+        if connection.is_socket_full && count > 0 {
+            let now_ms = now_ms();
+            connection.activity.mark_active(now_ms);
+            connection.touch_session(now_ms);
         }
-        self.limits.account(connection);
-        if connection.backlog && count > 0 {
-            connection.heard_ms = now_ms();
-            if let State::Open { touch, .. } = &connection.state {
-                touch.touch(connection.heard_ms);
-            }
-        }
-        connection.backlog = !connection.output.is_empty();
-        connection.backlog
+        connection.is_socket_full = !connection.output.is_empty();
+        connection.is_socket_full
     }
 }

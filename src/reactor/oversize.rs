@@ -1,7 +1,8 @@
-//! Requests above `jute.maxbuffer`. With `oversizeRequest.reply`, such a request is discarded as it arrives, and then fails in its turn
-//! like any other. The reply waits for the last byte, because a client expects none for a request that it is still writing.
-//! Must not depend on the body of a request.
+//! Requests above `jute.maxbuffer`. With `oversizeRequest.reply`, such a request is discarded as it arrives, and gets
+//! an error reply in request order. The reply waits for the last byte, because a client expects none for a request that
+//! it is still writing. Must not depend on the body of a request.
 
+use super::client_log::Topic;
 use super::input::Frame;
 use super::set_watches::is_set_watches;
 use super::work::REQUEST_WORK;
@@ -9,7 +10,8 @@ use super::{Number, Reactor, Turn, op_of};
 use crate::state::tree::Tree;
 use crate::wire::proto::{ErrorCode, OpCode};
 
-/// A request that exceeds `jute.maxbuffer` by more than this closes its connection in any case. Its length is probably garbage.
+/// A request that exceeds `jute.maxbuffer` by more than this closes its connection in any case. Its length is probably
+/// garbage.
 const EXCESS_MAX: usize = 64 << 20;
 
 /// The longest frames above `jute.maxbuffer` that do not close their connection.
@@ -19,7 +21,7 @@ pub(super) struct LengthLimits {
     discarded: usize,
 }
 
-/// What becomes of a frame above `jute.maxbuffer`.
+/// How to handle a frame above `jute.maxbuffer`.
 pub(super) enum Verdict {
     Accept,
     AwaitHeader,
@@ -34,7 +36,7 @@ impl Verdict {
             _ if !has_session => Verdict::Close,
             None if length <= limits.set_watches.max(limits.discarded) => Verdict::AwaitHeader,
             Some(op) if is_set_watches(op) && length <= limits.set_watches => Verdict::Accept,
-            // A client would not notice that these have failed, and would go on without its watches or its identity.
+            // A client would not notice that these have failed, and would continue without its watches or its identity.
             Some(OpCode::SET_WATCHES | OpCode::SET_WATCHES2 | OpCode::AUTH | OpCode::SASL) => Verdict::Close,
             Some(_) if (size_of::<Header>()..=limits.discarded).contains(&length) => Verdict::Discard,
             _ => Verdict::Close,
@@ -54,7 +56,7 @@ pub(super) struct Oversize {
 }
 
 impl Oversize {
-    /// For a frame of this length, which begins with `received`.
+    /// Starts to discard a frame of `length` bytes. `received` must contain its header.
     pub(super) fn new(length: usize, received: &[u8]) -> Box<Self> {
         Box::new(Oversize { header: *received.first_chunk().expect("the operation is known"), length, left: length })
     }
@@ -68,13 +70,13 @@ impl Reactor {
 
     /// Discards the part of `bytes` that belongs to the connection's oversize request, and returns its length.
     pub(super) fn discard(&mut self, tree: &Tree, number: Number, bytes: &[u8], now_ms: i64, turn: &mut Turn) -> usize {
-        let connection = self.connections.get_mut(&number).expect("the caller has found it");
-        let oversize = connection.oversize.as_mut().expect("the caller has found it");
+        let connection = self.connections.get_mut(number).expect("the caller has looked up the connection");
+        let oversize = connection.oversize.as_mut().expect("the caller has checked for an oversize request");
         let count = oversize.left.min(bytes.len());
         oversize.left -= count;
         connection.tally.bytes += count as u64;
         let Some(oversize) = connection.oversize.take_if(|oversize| oversize.left == 0) else { return count };
-        if let Some(withheld) = self.complaints.oversize.pass(now_ms) {
+        if let Some(withheld) = self.log.pass(Topic::Oversize, now_ms) {
             tracing::warn!(
                 peer = %connection.remote,
                 session = format_args!("0x{:x}", connection.session().unwrap_or(0)),
@@ -85,12 +87,12 @@ impl Reactor {
                 "rejecting a request with BadArguments: its length exceeds jute.maxbuffer"
             );
         }
-        self.work += REQUEST_WORK;
+        self.work.add(REQUEST_WORK);
         self.stats.received += 1;
         connection.stats.received += 1;
         connection.tally.requests += 1;
         let (refused, is_last) = (Some(ErrorCode::BAD_ARGUMENTS), count == bytes.len());
-        self.request(tree, number, &Frame { bytes: &oversize.header, refused, is_last, write_work: 0 }, now_ms, turn);
+        self.dispatch(tree, number, &Frame { bytes: &oversize.header, refused, is_last, write_work: 0 }, now_ms, turn);
         count
     }
 }

@@ -1,45 +1,42 @@
-//! While a member has no leader, its sessions' requests wait unread, because the tree may hold transactions that are not
-//! committed. A little input is still taken, so that a client that leaves is noticed.
+//! Pauses the requests of held connections while the member has no leader, because the tree may contain uncommitted
+//! transactions. A little input is still read, so that the driver notices when a client disconnects.
 
 use super::connection::{Connection, State};
 use super::{Listings, Reactor, Turn};
 
 impl Reactor {
-    /// `changes` is how often the reactors have been paused or resumed. The caller holds the tree's read lock from before
-    /// it reads that number until [`Reactor::run`] has returned.
+    /// `changes` is how often the reactors have been paused or resumed. The caller holds the tree's read lock from
+    /// before it reads that number until [`Reactor::run`] has returned.
     #[inline]
     pub(crate) fn set_pause_changes(&mut self, changes: u64, turn: &mut Turn) {
-        if self.pause_changes != changes {
-            self.pause_changes = changes;
+        if self.mode.update_pause(changes) {
             self.pause_changed(turn);
         }
     }
 
     fn pause_changed(&mut self, turn: &mut Turn) {
-        // The tree may have been loaded again, with other numbers for its nodes.
+        // The tree may have been reloaded, with different node ids.
         self.listings = Listings::default();
-        let is_paused = self.is_paused();
-        for (number, connection) in &mut self.connections {
-            if connection.left {
-                // Its session may be on another member by now.
+        let is_paused = self.mode.is_paused();
+        for (number, connection) in self.connections.iter_mut() {
+            if connection.is_disconnected {
+                // The session may have moved to another member, so the remaining writes must not be submitted.
                 connection.state = State::Closing;
-                turn.close.push(*number);
+                turn.close.push(number);
             } else if !is_paused {
-                turn.flush.push(*number);
-                self.free.extend((connection.held_back || connection.reads_wait()).then_some((*number, false)));
+                turn.flush.push(number);
+                if connection.backpressure.is_held_back() || connection.queue.has_ready_read() {
+                    self.unblocked.push((number, false));
+                }
             }
         }
-        // The order of a hash table must not reach the outputs.
-        self.free.sort_unstable();
-    }
-
-    pub(super) fn is_paused(&self) -> bool {
-        self.pause_changes % 2 == 1
+        // The output must be deterministic, and the iteration order of a hash table is not.
+        self.unblocked.sort_unstable();
     }
 }
 
 impl Connection {
-    /// Handshakes and four-letter words do not wait.
+    /// Whether a pause blocks this connection. Handshakes and four-letter words are still processed.
     pub(super) fn waits_in_pause(&self, is_paused: bool) -> bool {
         is_paused && matches!(self.state, State::Open { .. })
     }

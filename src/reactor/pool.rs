@@ -1,31 +1,24 @@
-//! Two ways to bound what the connections of a reactor hold together. A [`Pool`] is for what can wait: a connection that needs
-//! more than its allowance queues while the pool is full. A [`Backlog`] is for what cannot. `limits` applies them.
+//! Two ways to bound the total usage of a reactor's connections. A [`Pool`] is for requests that can wait: a connection
+//! that needs more than its allowance queues while the pool is full. A [`Backlog`] is for bytes that cannot be
+//! deferred, such as watch events. `limits` applies both.
 
 use super::Number;
 use std::collections::VecDeque;
 
-/// A bound on the sum of what connections hold above their allowance.
+/// Bounds the total usage of the connections that exceed their allowance.
 #[derive(Debug)]
 pub(super) struct Pool {
     pub max: usize,
-    /// What any connection may hold without asking.
+    /// The amount that a connection may hold even when the pool is full.
     pub allowance: usize,
     /// One connection counts for no more than this, so that it cannot fill the pool by itself.
     largest: usize,
-    /// Everything that is held, allowances included.
+    /// The usage of all connections, including those within their allowance.
     pub total: usize,
-    /// What counts against `max`.
+    /// The part of `total` that counts against `max`.
     pub used: usize,
     waiting: VecDeque<Number>,
     newest_is_next: bool,
-}
-
-/// What one connection holds of a pool.
-#[derive(Debug, Default)]
-pub(super) struct Share {
-    pub held: usize,
-    /// It is in the pool's queue.
-    pub queued: bool,
 }
 
 impl Pool {
@@ -35,17 +28,18 @@ impl Pool {
         Pool { max, allowance, largest, total: 0, used: 0, waiting: VecDeque::new(), newest_is_next: false }
     }
 
-    /// What to reserve for a connection that wants this much.
+    /// The amount to reserve for a connection that needs `amount`.
     pub(super) fn capped(&self, amount: usize) -> usize {
         amount.min(self.largest)
     }
 
-    pub(super) fn set(&mut self, share: &mut Share, held: usize) {
-        if held != share.held {
+    /// Changes a connection's `share` of the pool to `held`.
+    pub(super) fn set(&mut self, share: &mut usize, held: usize) {
+        if held != *share {
             let counted = |held| if held > self.allowance { self.capped(held) } else { 0 };
-            self.used = self.used + counted(held) - counted(share.held);
-            self.total = self.total + held - share.held;
-            share.held = held;
+            self.used = self.used + counted(held) - counted(*share);
+            self.total = self.total + held - *share;
+            *share = held;
         }
     }
 
@@ -63,14 +57,14 @@ impl Pool {
         self.has_waiting() && self.used < self.max
     }
 
-    pub(super) fn enqueue(&mut self, number: Number, share: &mut Share) {
-        if !std::mem::replace(&mut share.queued, true) {
+    pub(super) fn enqueue(&mut self, number: Number, is_queued: &mut bool) {
+        if !std::mem::replace(is_queued, true) {
             self.waiting.push_back(number);
         }
     }
 
-    /// The next connection for which there is room. The oldest and the newest alternate: none starves, and a client that arrives
-    /// behind a thousand bad ones does not wait for all of them.
+    /// Dequeues a waiting connection if the pool has space. The oldest and the newest alternate: none starves, and a
+    /// client that arrives behind a thousand misbehaving ones does not wait for all of them.
     pub(super) fn next(&mut self) -> Option<Number> {
         if !self.has_next() {
             return None;
@@ -83,19 +77,19 @@ impl Pool {
 /// Up to this many clients, a backlog has its full limit.
 const FEW: usize = 4;
 
-/// Bytes that pile up for clients, and for how many.
+/// The bytes that are buffered for slow clients, and the number of those clients.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     pub bytes: usize,
     pub clients: usize,
-    /// The most clients since there were none. Closing some must not raise the limit for the rest.
+    /// The most clients since the backlog was last empty. Closing some must not raise the limit for the rest.
     peak: usize,
-    /// The limit was exceeded since there were none.
+    /// The limit has been exceeded since the backlog was last empty.
     overrun: bool,
 }
 
 impl Backlog {
-    /// A client's part changes from `held` to `now`.
+    /// Changes a client's part from `held` to `now`.
     pub(super) fn set(&mut self, held: &mut usize, now: usize) {
         if now != *held {
             self.bytes = self.bytes + now - *held;
@@ -106,17 +100,18 @@ impl Backlog {
         }
     }
 
-    /// Whether a client that holds this much has more than its share of a limit that was exceeded. That lasts while the crowd does:
-    /// otherwise the clients that are left would fill the room of each one that is closed.
+    /// Whether the limit has been exceeded and `held` is more than an equal share of it. The shares apply until the
+    /// backlog is empty. Otherwise the remaining clients would fill the space of each one that is closed.
     pub(super) fn is_over_share(&mut self, held: usize, limit: usize) -> bool {
         self.overrun |= self.bytes > limit;
         self.overrun && held > limit / self.peak.max(1)
     }
 
-    /// The limit for all clients together. A few clients with a large backlog are normal; a crowd of them is a fault or an attack.
-    /// So the limit falls from `most` to `least` as their number grows.
+    /// The limit for all clients together. A few clients with a large backlog are normal, but many indicate a fault or
+    /// an attack. So the limit falls from `most` to `least` as their number grows.
     ///
-    /// A crowd is spread over all reactors, so each of them takes its own clients for a sample and gets its part of the limit.
+    /// Clients are spread over all reactors. Each reactor extrapolates the server's count from its own, and gets an
+    /// equal part of the limit.
     pub(super) fn limit(&self, least: usize, most: usize, reactors: usize) -> usize {
         if self.peak <= FEW { most.max(least) } else { (most / (self.peak * reactors) * FEW / reactors).max(least) }
     }

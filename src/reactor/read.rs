@@ -1,6 +1,6 @@
-//! Operations that read: look up, check the ACL, encode the reply, say which watch to leave. A pure function of the tree at
-//! one zxid, so that the reactor and the committing thread (for reads that wait in front of a write of their session)
-//! run the same code.
+//! The read operations. Each looks up a znode, checks its ACL, encodes the reply and returns the watch to register.
+//! They are pure functions of the tree at one zxid, so the reactor and the member core, which executes the reads that a
+//! write carries, run the same code.
 
 use super::catch_up::{Batch, End};
 use super::listing::Listings;
@@ -19,31 +19,31 @@ use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{ErrorCode, OpCode};
 use std::cell::Cell;
 
-/// The original's watch tables take a null path like any other; no node ever matches it. A text that nobody sends.
+/// Stands for a null path, which Apache ZooKeeper's watch tables accept like any other. It matches no znode.
 pub(super) const NULL_PATH: &str = "\u{0}\u{fffe}null";
 
-/// The longest reply to getEphemerals, unless longer requests are allowed. It can be far larger than the data in the tree, because
-/// it repeats a long parent path. A client accepts 1 MB by default.
+/// The longest reply to getEphemerals, unless longer requests are allowed. It can be far larger than the data in the
+/// tree, because it repeats a long parent path. A client accepts 1 MB by default.
 const REPLY_MAX: usize = 16 << 20;
 /// getEphemerals sorts up to this many paths. The protocol promises no order, and sorting would dominate a long list.
 const SORTED_MAX: usize = 1_000;
 
-/// Java's `trim`: everything up to the blank goes, control characters included.
+/// Java's `String.trim`, which strips spaces and all control characters below U+0020.
 fn trimmed(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }
 
-/// Event types of the wire.
+/// The wire values of `Watcher.Event.EventType`.
 pub mod event {
     use crate::state::tree::ChangeKind;
 
-    /// A node came.
+    /// `NodeCreated`: the znode was created.
     pub const CREATED: i32 = 1;
-    /// A node went.
+    /// `NodeDeleted`: the znode was deleted.
     pub const DELETED: i32 = 2;
-    /// Its data was set.
+    /// `NodeDataChanged`: the znode's data was set.
     pub const DATA_CHANGED: i32 = 3;
-    /// Its list of children changed.
+    /// `NodeChildrenChanged`: a child was created or deleted.
     pub const CHILDREN_CHANGED: i32 = 4;
 
     /// The event of a changed node.
@@ -56,45 +56,45 @@ pub mod event {
     }
 }
 
-/// A frame's request, ready to execute.
+/// A read request, with the context that is needed to execute it.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadRequest<'a> {
-    /// The client's number.
+    /// The request id that the client chose.
     pub xid: i32,
-    /// Operation.
+    /// The request's opcode.
     pub op: OpCode,
-    /// Encoded record.
+    /// The encoded request, without its header.
     pub body: &'a [u8],
-    /// Session.
+    /// The session that sent the request.
     pub session: SessionId,
     /// Identities of the connection.
     pub identities: &'a [Id],
     /// Longest string or buffer.
     pub field_max: usize,
-    /// Nothing is read: this is the answer.
+    /// If set, the request is not executed, and gets this error.
     pub refused: Option<ErrorCode>,
 }
 
-/// What a read asks of the watch tables.
+/// An operation on the watch tables that a read leaves to the reactor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchAction {
-    /// Leave a watch.
+    /// Register a watch on this path.
     Add(Box<str>, WatchKind),
-    /// Answer whether there is such a watch, and remove it if asked: only the tables know.
+    /// checkWatches or removeWatches. The reactor encodes the reply, which depends on its watch tables.
     Find {
-        /// Path.
+        /// The watched path.
         path: Box<str>,
-        /// Which.
+        /// The type of watch to look for.
         kind: WatcherType,
-        /// Remove it.
+        /// True for removeWatches.
         remove: bool,
-        /// The client's number, for the reply.
+        /// The request id, for the reply.
         xid: i32,
     },
 }
 
-/// Executes a read: appends the whole reply frame to `out` (for setWatches with the events in front), except for
-/// [`WatchAction::Find`], which is answered by who owns the tables.
+/// Executes a read and appends its reply frame to `out`, after any events of a setWatches. If the read results in a
+/// [`WatchAction::Find`], the owner of the watch tables has to reply instead.
 pub fn execute(
     tree: &Tree,
     policy: &Policy,
@@ -103,14 +103,14 @@ pub fn execute(
     out: &mut Vec<u8>,
     actions: &mut Vec<WatchAction>,
 ) {
-    execute_within(tree, policy, request, Room::whole(usize::MAX), listings, out, actions);
+    execute_within(tree, policy, request, ReadLimits::whole(usize::MAX), listings, out, actions);
 }
 
 /// `multiRead.maxOps` and `multiRead.maxResponseBytes`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MultiReadLimits {
     ops_max: usize,
-    /// Of the data, and of the child names with their lengths.
+    /// Counts the data, and the child names with their length prefixes.
     bytes_max: usize,
 }
 
@@ -119,31 +119,32 @@ impl MultiReadLimits {
     /// The length of a frame has 31 bits.
     const BYTES_MAX: usize = 1 << 30;
 
-    /// A limit of 0 or less is none.
+    /// A value of 0 or less disables that limit.
     pub(crate) fn new(ops_max: i64, bytes_max: i64) -> Self {
         let limit = |limit| usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         MultiReadLimits { ops_max: limit(ops_max), bytes_max: limit(bytes_max).min(Self::BYTES_MAX) }
     }
 }
 
-/// What one call may use.
-pub(super) struct Room<'a> {
+/// The limits for one call of [`execute_within`].
+pub(super) struct ReadLimits<'a> {
     /// The largest reply.
     pub reply_max: usize,
     /// The lowest zxid that the reply header may have.
     pub zxid_floor: i64,
-    /// For a setWatches: this batch, and where the last one ended. Without it, the request is one batch and does not catch up.
+    /// For a setWatches: this batch, and where the last one ended. Without it, the request is one batch and does not
+    /// catch up.
     pub batch: Option<(Batch<'a>, &'a mut Option<Box<Cursor>>)>,
     pub multi_read: MultiReadLimits,
 }
 
-impl Room<'_> {
+impl ReadLimits<'_> {
     pub(super) fn whole(reply_max: usize) -> Self {
-        Room { reply_max, zxid_floor: i64::MIN, batch: None, multi_read: MultiReadLimits::DEFAULT }
+        ReadLimits { reply_max, zxid_floor: i64::MIN, batch: None, multi_read: MultiReadLimits::DEFAULT }
     }
 }
 
-/// How far a read has come.
+/// The result of one call of [`execute_within`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Progress {
     Done,
@@ -158,12 +159,12 @@ pub(super) fn execute_within(
     tree: &Tree,
     policy: &Policy,
     request: &ReadRequest<'_>,
-    room: Room<'_>,
+    limits: ReadLimits<'_>,
     listings: &mut Listings,
     out: &mut Vec<u8>,
     actions: &mut Vec<WatchAction>,
 ) -> (Progress, usize) {
-    let zxid = tree.zxid().0.max(room.zxid_floor);
+    let zxid = tree.zxid().0.max(limits.zxid_floor);
     if let Some(error) = request.refused {
         let frame = begin_reply(out, request.xid, zxid, error);
         end_reply(out, frame);
@@ -175,11 +176,11 @@ pub(super) fn execute_within(
         policy,
         request,
         verdicts: Verdicts::default(),
-        reply_max: room.reply_max,
-        multi_read: room.multi_read,
+        reply_max: limits.reply_max,
+        multi_read: limits.multi_read,
         nodes: Cell::new(0),
     };
-    let restored = if is_set_watches { read.set_watches(room, out, actions) } else { Ok(true) };
+    let restored = if is_set_watches { read.set_watches(limits, out, actions) } else { Ok(true) };
     let work = |out: &[u8]| out.len() - start + read.nodes.get() * NODE_WORK;
     if matches!(restored, Ok(false)) {
         return (Progress::Partial, work(out));
@@ -193,7 +194,7 @@ pub(super) fn execute_within(
         return (Progress::Done, work);
     }
     if let Err(failure) = result {
-        // An exists on a missing node fails and still leaves its watch; so does what a setWatches had armed already.
+        // An exists on a missing znode fails but still sets its watch. A failed setWatches keeps those set so far.
         if request.op != OpCode::EXISTS && !is_set_watches {
             actions.truncate(before);
         }
@@ -214,7 +215,7 @@ pub(super) fn execute_within(
     (Progress::Done, work)
 }
 
-/// Starts a reply frame; returns where its length stands.
+/// Starts a reply frame. Returns the offset of its length prefix, for [`end_reply`].
 pub fn begin_reply(out: &mut Vec<u8>, xid: i32, zxid: i64, err: ErrorCode) -> usize {
     let frame = out.len();
     out.extend_from_slice(&[0; 4]);
@@ -238,9 +239,9 @@ pub fn put_event(out: &mut Vec<u8>, zxid: i64, kind: i32, path: &str) {
 enum Failure {
     Code(ErrorCode),
     Decode,
-    /// MarshallingError, and what was encoded until then stays behind it: a multiRead that stumbled on its way.
+    /// A multiRead failed part-way. The reply has MarshallingError, followed by the results encoded so far.
     Midway,
-    /// The reply needs this many bytes, more than there is room for.
+    /// The reply needs this many bytes, which exceeds `reply_max`.
     TooLarge(usize),
 }
 
@@ -276,7 +277,7 @@ impl<'a> Read<'_, 'a> {
         if bytes > self.reply_max { Err(Failure::TooLarge(bytes)) } else { Ok(()) }
     }
 
-    /// The same for a part of a reply whose whole size is not known yet.
+    /// Like `fits`, for a part of a reply whose whole size is not known yet.
     fn part_fits(&self, bytes: usize) -> Result<(), Failure> {
         self.fits(bytes).map_err(|_| Failure::TooLarge(usize::MAX))
     }
@@ -294,7 +295,7 @@ impl<'a> Read<'_, 'a> {
     }
 
     fn put_data(&self, node: &Node, out: &mut Vec<u8>) {
-        // The length and the stat too: otherwise the stat would double a large buffer.
+        // Includes the length prefix and the `Stat`. Otherwise appending the `Stat` would double a large buffer.
         out.reserve(node.data_len() + 72);
         GetDataResponse { data: node.data(), stat: self.tree.stat(node) }.encode(out);
     }
@@ -316,9 +317,14 @@ impl<'a> Read<'_, 'a> {
     }
 
     /// Processes a batch. Returns whether it was the last.
-    fn set_watches(&self, room: Room<'_>, out: &mut Vec<u8>, actions: &mut Vec<WatchAction>) -> Result<bool, Failure> {
+    fn set_watches(
+        &self,
+        limits: ReadLimits<'_>,
+        out: &mut Vec<u8>,
+        actions: &mut Vec<WatchAction>,
+    ) -> Result<bool, Failure> {
         let mut unsaved = None;
-        let (batch, saved) = room.batch.unzip();
+        let (batch, saved) = limits.batch.unzip();
         let (work_max, saved) = saved.map_or((usize::MAX, &mut unsaved), |saved| (TURN_WORK, saved));
         let mut cursor = match saved.take() {
             Some(cursor) => cursor,
@@ -423,7 +429,7 @@ impl<'a> Read<'_, 'a> {
                 let PathRequest { path } = self.decode()?;
                 let path = path.ok_or(Failure::Decode)?;
                 let (id, _) = self.readable(&path)?;
-                // By its empty name the root counts itself, under its other name.
+                // Apache ZooKeeper stores the root as both "" and "/", and counts "/" as a descendant of "".
                 let count = self.tree.descendant_count(id) + usize::from(path.is_empty());
                 (count as i32).encode(out);
                 Ok(())
@@ -485,7 +491,7 @@ impl<'a> Read<'_, 'a> {
         }
     }
 
-    /// A well-formed multi that holds writes only.
+    /// Whether the request is a well-formed multi that contains only writes.
     fn is_multi_of_writes(&self) -> bool {
         crate::state::engine::is_multi_of_writes(self.request.body, self.request.field_max)
     }
@@ -509,7 +515,7 @@ impl<'a> Read<'_, 'a> {
         }
     }
 
-    /// Parts fail one by one; only what is no record of a multi of reads fails as a whole.
+    /// Each operation succeeds or fails by itself. The whole request fails only if it is malformed or exceeds a limit.
     fn multi_read(&self, listings: &mut Listings, out: &mut Vec<u8>) -> Result<(), Failure> {
         let mut reader = Reader::new(self.request.body, self.request.field_max);
         let mut parts = Vec::new();
@@ -523,7 +529,7 @@ impl<'a> Read<'_, 'a> {
                 if !parts.is_empty() || !self.is_multi_of_writes() {
                     return Err(Failure::Decode);
                 }
-                // Writes are decodable, and refused at the first: with an empty result behind the error.
+                // Apache ZooKeeper decodes the writes and fails at the first, so an empty result follows the error.
                 MULTI_END.encode(out);
                 return Err(Failure::Midway);
             }

@@ -1,22 +1,23 @@
-//! Infers up to which zxid a client that only listens has received its watch events. Must not depend on which watches it has.
+//! Infers up to which zxid a client that only listens has received its watch events. Must not depend on which watches
+//! it has.
 //!
-//! Clients ignore the zxids of pings and events, and acknowledge nothing. But a client that receives nothing disconnects after
-//! two thirds of its session timeout, in which it pings at most twice. So if it sends [`PINGS`] more pings after a ping's reply,
-//! it has received that reply, and all events up to its zxid (WATCH-3). Pings are counted because a stalled link or a frozen
-//! process can delay them, but cannot add any. A slow link keeps a client alive with old bytes, so the count starts only when a
-//! link of [`BYTES_PER_MS`] would have delivered the reply.
+//! Clients ignore the zxids of pings and events, and acknowledge nothing. But a client that receives nothing
+//! disconnects after two thirds of its session timeout, in which it pings at most twice. So if it sends [`PINGS`] more
+//! pings after a ping's reply, it has received that reply, and all events up to its zxid (WATCH-3). Pings are counted
+//! because a stalled link or a frozen process can delay them, but cannot add any. A slow link keeps a client alive with
+//! old bytes, so the count starts only when a link of [`BYTES_PER_MS`] would have delivered the reply.
 
 use super::connection::{Connection, State};
 use crate::wire::proto::{OpCode, Zxid};
 use std::collections::VecDeque;
 
-/// Twice as many as the argument needs. The rest is the allowance for the link's delay.
+/// Twice the two pings that a client can send without receiving anything. The margin covers the link's delay.
 const PINGS: u8 = 4;
-/// The slowest link that is allowed for.
+/// The throughput of the slowest link that is assumed.
 const BYTES_PER_MS: usize = 8;
 /// The most that socket buffers and proxies are assumed to hold.
 const IN_TRANSIT_BYTES_MAX: usize = 16 << 20;
-/// Further replies are not tracked, which only delays a receipt.
+/// The most ping replies that are tracked. Skipping a reply only delays a confirmation.
 const MARKS_MAX: usize = 16;
 
 /// A reply to a ping.
@@ -24,28 +25,33 @@ const MARKS_MAX: usize = 16;
 struct Mark {
     zxid: Zxid,
     sent_ms: i64,
-    /// When the slowest link has delivered it, and the pings since then.
+    /// When the slowest link would have delivered the reply. `pings` counts from then on.
     delivered_ms: i64,
     pings: u8,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
-    /// What the socket has taken since the last ping.
-    pub sent_bytes: usize,
-    /// When the slowest link has delivered everything before that.
+    /// Bytes written to the socket since the last ping.
+    sent_bytes: usize,
+    /// When the slowest link would have delivered all output up to the last ping.
     drained_ms: i64,
     marks: VecDeque<Mark>,
 }
 
 impl Receipts {
-    fn count_sent(&mut self, now_ms: i64) {
+    /// Records bytes that were written to the socket.
+    pub(super) fn sent(&mut self, bytes: usize) {
+        self.sent_bytes = self.sent_bytes.saturating_add(bytes);
+    }
+
+    fn update_drain_time(&mut self, now_ms: i64) {
         let ms = |bytes: usize| (bytes.min(IN_TRANSIT_BYTES_MAX) / BYTES_PER_MS) as i64;
         let drained_ms = self.drained_ms.max(now_ms) + ms(std::mem::take(&mut self.sent_bytes));
         self.drained_ms = drained_ms.min(now_ms + ms(IN_TRANSIT_BYTES_MAX));
     }
 
-    /// A ping is answered at `zxid`. Returns the zxid that it confirms.
+    /// Records a ping that is answered at `zxid`. Returns the zxid of the newest earlier reply that the ping confirms.
     fn ping(&mut self, zxid: Zxid, timeout_ms: i32, now_ms: i64) -> Option<Zxid> {
         for mark in self.marks.iter_mut().filter(|mark| mark.delivered_ms < now_ms) {
             mark.pings = mark.pings.saturating_add(1);
@@ -64,15 +70,17 @@ impl Connection {
     /// A ping has arrived, and the tree is at `zxid`. The connection `is_subscriber` if it has a persistent watch.
     pub(super) fn pinged(&mut self, zxid: Zxid, is_subscriber: bool, now_ms: i64) {
         let State::Open { touch, .. } = &self.state else { return };
-        self.receipts.count_sent(now_ms);
+        self.receipts.update_drain_time(now_ms);
         // The tree of a read-only server may have transactions that are not committed.
-        let listens = is_subscriber && self.lane.is_empty() && !(self.backlog || self.left || self.read_only);
+        let listens = is_subscriber
+            && self.queue.is_empty()
+            && !(self.is_socket_full || self.is_disconnected || self.handshake.is_read_only());
         if !listens || self.stats.last_op != Some(OpCode::PING) {
             self.receipts.marks.clear();
         }
         if listens
             && self.output.is_empty()
-            && let Some(confirmed) = self.receipts.ping(zxid, self.timeout_ms, now_ms)
+            && let Some(confirmed) = self.receipts.ping(zxid, self.handshake.timeout_ms(), now_ms)
         {
             touch.client.confirm(confirmed);
         }

@@ -39,7 +39,7 @@ fn put_part(out: &mut Vec<u8>, op: OpCode, part: &Outcome<'_>) {
             code.0.encode(out);
         }
         Outcome::Created { path, stat } => {
-            // Every create but the first kind answers as create2.
+            // In a multi, the results of createContainer and createTTL have the opcode of create2.
             let shown = if op == OpCode::CREATE { op } else { OpCode::CREATE2 };
             MultiHeader { op: shown.0, done: false, err: 0 }.encode(out);
             put_text(out, path);

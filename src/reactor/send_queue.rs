@@ -1,6 +1,6 @@
-//! Spreads the socket writes for watch events over several steps, so that an event for thousands of connections does not delay the
-//! replies to other clients. An event is appended to a connection's output at once, which keeps its order (WATCH-1); only the write
-//! is deferred. This module decides when to write, and must not depend on what the events say.
+//! Spreads the socket writes for watch events over several iterations, so that an event for thousands of connections
+//! does not delay the replies to other clients. An event is appended to a connection's output at once, which keeps its
+//! order (WATCH-1); only the write is deferred. This module must not depend on the contents of the events.
 
 use super::connection::Connection;
 use super::limits::Resource;
@@ -16,13 +16,28 @@ enum Entry {
     Resume(Number),
 }
 
+/// The entries that one connection has in the [`SendQueue`]: at most one of each kind.
+#[derive(Debug, Default)]
+pub(super) struct SendSlot {
+    /// Bytes of the connection's queued events; 0 if it has no [`Entry::Send`].
+    bytes: usize,
+    awaits_resume: bool,
+}
+
+impl SendSlot {
+    /// Whether the connection's next request waits until the events of its last write have left the queue.
+    pub(super) fn blocks_requests(&self) -> bool {
+        self.awaits_resume
+    }
+}
+
 /// The connections whose events have not been offered to their sockets yet, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct SendQueue {
     entries: VecDeque<Entry>,
     /// Bytes of those events.
     bytes: usize,
-    /// The part of them that this step has added.
+    /// The part of `bytes` that was added in this iteration.
     added: usize,
 }
 
@@ -33,49 +48,52 @@ impl SendQueue {
 
     /// Notes an event of this size in a connection's output.
     pub(super) fn push(&mut self, number: Number, connection: &mut Connection, bytes: usize) {
-        if connection.queued_events == 0 {
+        if connection.send_slot.bytes == 0 {
             self.entries.push_back(Entry::Send(number));
         }
-        connection.queued_events += bytes;
+        connection.send_slot.bytes += bytes;
         self.bytes += bytes;
         self.added += bytes;
     }
 
-    /// Notes a completed write. After an expensive one, its client waits for the events that are queued by now (BOUNDED).
+    /// Notes a completed write. After an expensive one, its client waits for the events that are queued by now
+    /// (BOUNDED).
     pub(super) fn write_done(&mut self, number: Number, connection: &mut Connection, work: usize) {
-        if work > TURN_WORK && !self.is_empty() && !std::mem::replace(&mut connection.behind_events, true) {
+        if work > TURN_WORK && !self.is_empty() && !std::mem::replace(&mut connection.send_slot.awaits_resume, true) {
             self.entries.push_back(Entry::Resume(number));
         }
     }
 
     /// Stops counting a connection's events, and returns their bytes.
     pub(super) fn forget(&mut self, connection: &mut Connection) -> usize {
-        self.bytes -= connection.queued_events;
-        std::mem::take(&mut connection.queued_events)
+        let bytes = std::mem::take(&mut connection.send_slot.bytes);
+        assert!(bytes <= self.bytes, "BOUNDED: a connection has {bytes} of {} queued bytes", self.bytes);
+        self.bytes -= bytes;
+        bytes
     }
 }
 
 impl Reactor {
-    /// Moves one step's share of the send queue to `turn.flush`.
+    /// Moves one iteration's share of the send queue to `turn.flush`.
     pub(super) fn flush_events(&mut self, turn: &mut Turn) {
         let queue = &mut self.send_queue;
         let added = std::mem::take(&mut queue.added);
-        // Writers on other reactors and servers do not wait for this queue. Once it is long, it must not grow any further, or
-        // clients would be closed for events that they were never offered.
+        // Writers on other reactors and servers do not wait for this queue. Once it is long, it must not grow any
+        // further, or clients would be closed for events that they were never offered.
         let is_long = queue.bytes - added > self.limits.pool(Resource::Output).max;
         let (mut due, mut work) = (if is_long { added } else { 0 }, 0);
         while (work < TURN_WORK || due > 0 || !self.is_scheduled)
             && let Some(entry) = queue.entries.pop_front()
         {
             let (Entry::Send(number) | Entry::Resume(number)) = entry;
-            let Some(connection) = self.connections.get_mut(&number) else { continue };
+            let Some(connection) = self.connections.get_mut(number) else { continue };
             match entry {
                 Entry::Send(_) => {
                     let bytes = queue.forget(connection);
                     work += SOCKET_WORK + bytes;
                     due = due.saturating_sub(bytes);
                 }
-                Entry::Resume(_) => connection.behind_events = false,
+                Entry::Resume(_) => connection.send_slot.awaits_resume = false,
             }
             turn.flush.push(number);
         }

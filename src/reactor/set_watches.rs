@@ -1,7 +1,9 @@
-//! setWatches: a client that reconnects is told at once what it has missed since its zxid, in front of the reply, and its other
-//! watches are registered again (`DataTree.setWatches`). Some clients send all their watches in one request, so it may exceed
-//! `jute.maxbuffer` (a client whose request is refused repeats it for ever) and is processed in batches.
-//! Each path is compared with the tree of its own batch, so no change is missed. A request with persistent watches first catches up.
+//! setWatches: a client that reconnects gets the events that it has missed since its zxid, before the reply, and its
+//! other watches are registered again (`DataTree.setWatches`).
+//!
+//! Some clients send all their watches in one request, and retry forever if it is refused. So the request may exceed
+//! `jute.maxbuffer`, and is processed in batches. Each path is compared with the tree at the time of its batch, so no
+//! change is missed. A request with persistent watches first runs `catch_up`.
 
 use super::catch_up::{Batch, CatchUp, End, REQUEST_BYTES_MAX, Replay, Restored, WATCHES_MAX};
 use super::read::{NULL_PATH, ReadRequest, WatchAction, event, put_event};
@@ -15,7 +17,7 @@ use crate::wire::proto::{OpCode, Zxid};
 
 /// An event takes at most this many times the bytes that its path takes in the request.
 pub(super) const EVENT_GROWTH: usize = 8;
-/// A parent with an exhausted sequence counter and more children than this counts as changed, without a look at each.
+/// A parent with an exhausted sequence counter and more children than this is assumed to have changed.
 const EXAMINED_CHILDREN_MAX: usize = 1_000;
 
 pub(super) fn is_set_watches(op: OpCode) -> bool {
@@ -51,7 +53,7 @@ pub(super) struct Cursor {
     since: i64,
     /// The current list and those behind it.
     lists: &'static [List],
-    /// Paths left in the current list; `None` in front of its count.
+    /// Paths left in the current list; `None` until its length has been read.
     left: Option<i32>,
     /// Position in the request.
     at: usize,
@@ -60,11 +62,11 @@ pub(super) struct Cursor {
     catch_up: Option<CatchUp>,
     /// For each path, whether the catch-up has used up its one-time watch.
     fired: Vec<bool>,
-    /// Paths that are done.
+    /// The number of paths processed.
     position: usize,
 }
 
-/// All watches of a request that may catch up. It must not have a null list or path.
+/// Decodes all watches for the catch-up. Returns `None` if the request is too large, or has a null list or path.
 fn restored<'a>(request: &ReadRequest<'a>) -> Option<Restored<'a>> {
     let body = request.body.get(size_of::<i64>()..).filter(|_| request.body.len() <= REQUEST_BYTES_MAX)?;
     let (mut reader, mut watches) = (Reader::new(body, request.field_max), Vec::new());
@@ -97,7 +99,8 @@ impl Cursor {
         Ok(Cursor { since, lists, left: None, at: size_of::<i64>(), is_behind, catch_up: None, fired, position: 0 })
     }
 
-    /// Runs a batch of the catch-up, if one is due. Returns how it has ended, and its work. [`Cursor::run`] follows the last one.
+    /// Runs a batch of the catch-up, if one is due. Returns how it has ended, and its work. [`Cursor::run`] follows the
+    /// last one.
     pub(super) fn catch_up(
         &mut self,
         tree: &Tree,
@@ -129,9 +132,9 @@ impl Cursor {
         self.lists.is_empty()
     }
 
-    /// Processes paths until the request ends or `work_max` is used. A null list or path fails the request where it stands; what came
-    /// before it is done. Events carry zxid -1. As in ZooKeeper 3.9.7, an event for a node that the client may not read is dropped, and
-    /// its watch is used up.
+    /// Processes paths until the request ends or `work_max` is used. A null list or path fails the request, but the
+    /// paths before it keep their effect. Events carry zxid -1. As in ZooKeeper 3.9.7, an event for a node that the
+    /// client may not read is dropped, and its watch is used up.
     pub(super) fn run(
         &mut self,
         tree: &Tree,
@@ -170,7 +173,7 @@ impl Cursor {
                 (List::Data | List::Child, None) => Some(event::DELETED),
                 (List::Data, Some(node)) => is_new(node.stat.mzxid).then_some(event::DATA_CHANGED),
                 (List::Exist, node) => node.map(|_| event::CREATED),
-                // Its pzxid shows only deletions.
+                // Once the sequence counter is exhausted, only deletions update the pzxid.
                 (List::Child, Some(node)) if is_sequence_exhausted(&node.stat) && !is_new(node.stat.pzxid) => {
                     let children = node.children();
                     work += NODE_WORK * children.len().min(EXAMINED_CHILDREN_MAX);

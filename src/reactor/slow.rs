@@ -1,15 +1,15 @@
-//! The log of slow requests: those that waited too long, for the disk or behind others, and those that kept this reactor
-//! busy too long. A line each, a few lines a second at most.
+//! The rate-limited log of slow requests. A request is slow if it waited too long, for the disk or behind other
+//! requests, or if it blocked the event loop for too long.
 
 use super::{Connection, Number, Reactor, Settings};
 use crate::policy::throttle::LogLimiter;
 use crate::wire::proto::OpCode;
 use compact_str::CompactString;
 
-/// Between two lines of a reactor.
+/// The shortest time between two messages of a reactor.
 const INTERVAL_MS: i64 = 200;
 
-/// The heaviest read of a turn.
+/// The read with the largest reply in the current iteration.
 #[derive(Debug)]
 struct Heaviest {
     number: Number,
@@ -20,21 +20,21 @@ struct Heaviest {
 }
 
 #[derive(Debug)]
-pub(super) struct Slow {
+pub(super) struct SlowRequests {
     limiter: LogLimiter,
     heaviest: Option<Heaviest>,
 }
 
-impl Default for Slow {
+impl Default for SlowRequests {
     fn default() -> Self {
-        Slow { limiter: LogLimiter::new(INTERVAL_MS), heaviest: None }
+        SlowRequests { limiter: LogLimiter::new(INTERVAL_MS), heaviest: None }
     }
 }
 
-impl Slow {
-    /// A reply was made so long after its request had come.
+impl SlowRequests {
+    /// Logs a request whose latency has reached the threshold.
     #[allow(clippy::too_many_arguments)]
-    pub(super) fn waited(
+    pub(super) fn check_latency(
         &mut self,
         settings: &Settings,
         connection: &Connection,
@@ -57,7 +57,7 @@ impl Slow {
         }
     }
 
-    /// A read of this turn.
+    /// Remembers a read if its reply is the largest of this iteration so far.
     pub(super) fn read(&mut self, number: Number, op: OpCode, xid: i32, path: Option<&str>, bytes: usize) {
         if self.heaviest.as_ref().is_none_or(|heaviest| heaviest.bytes < bytes) {
             self.heaviest = Some(Heaviest { number, op, xid, path: path.unwrap_or("").into(), bytes });
@@ -68,26 +68,26 @@ impl Slow {
     fn log(&mut self, of: &Connection, op: OpCode, xid: i32, path: &str, ms: i64, now_ms: i64, what: &str) {
         if let Some(withheld) = self.limiter.pass(now_ms) {
             let session = format!("0x{:x}", of.session().unwrap_or(0));
-            tracing::warn!(session, peer = %of.remote, user = &*of.name, %op, path, xid, ms, withheld, "{what}");
+            tracing::warn!(session, peer = %of.remote, user = of.principal.name(), %op, path, xid, ms, withheld, "{what}");
         }
     }
 }
 
 impl Reactor {
-    /// Whether somebody wants to know how long a turn took.
+    /// Whether the driver has to time each iteration for [`Reactor::settle`].
     pub fn wants_time(&self) -> bool {
-        self.ledger.is_some() || self.settings.slow_request_ms > 0
+        self.ledger().is_some() || self.settings.slow_request_ms > 0
     }
 
-    /// A turn is over; names its heaviest read when it took too long.
-    pub(super) fn tell_slow_turn(&mut self, spent_us: u64, now_ms: i64) {
-        let Some(Heaviest { number, op, xid, path, .. }) = self.slow.heaviest.take() else { return };
+    /// Logs the heaviest read of the iteration that has just ended, if the iteration took too long.
+    pub(super) fn log_slow_iteration(&mut self, spent_us: u64, now_ms: i64) {
+        let Some(Heaviest { number, op, xid, path, .. }) = self.log.slow.heaviest.take() else { return };
         let spent_ms = i64::try_from(spent_us / 1_000).unwrap_or(i64::MAX);
         if spent_ms >= self.settings.slow_request_ms
-            && let Some(connection) = self.connections.get(&number)
+            && let Some(connection) = self.connections.get(number)
         {
             let what = "slow request: it blocked the event loop";
-            self.slow.log(connection, op, xid, &path, spent_ms, now_ms, what);
+            self.log.slow.log(connection, op, xid, &path, spent_ms, now_ms, what);
         }
     }
 }

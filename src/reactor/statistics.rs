@@ -1,5 +1,5 @@
-//! What a reactor counts for metrics, at the places where the original does. Plain additions to its own readings: nobody else
-//! looks at them before the reactor is asked.
+//! A reactor's statistics and metrics, counted at the same points as in Apache ZooKeeper. They need no atomics, because
+//! other threads get them only by querying the reactor.
 
 use super::connection::{Connection, ConnectionStats, State};
 use super::{Reactor, ReadRequest, Submission, Wanted};
@@ -11,18 +11,19 @@ use std::net::SocketAddr;
 
 /// Bytes of a reply frame in front of its record: length, xid, zxid and error.
 const HEADER: usize = 20;
-/// Bytes of an encoded `Stat`; the original adds as many to every read of a namespace (`DataTree.STAT_OVERHEAD_BYTES`).
+/// Bytes of an encoded `Stat`. Apache ZooKeeper adds them to every read of a namespace
+/// (`DataTree.STAT_OVERHEAD_BYTES`).
 const STAT: usize = 68;
 
-/// Sizes of what was sent to clients, bytes (`BufferStats`).
+/// The last, smallest and largest of a series of packet sizes, in bytes (`BufferStats`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sizes {
-    /// The last, with the time it was sent, the least and the greatest; `None` before the first.
+    /// The time of the last packet, then the last, smallest and largest size; `None` before the first packet.
     seen: Option<(i64, i64, i64, i64)>,
 }
 
 impl Sizes {
-    /// Takes a size at a time, ms.
+    /// Records the size of a packet.
     pub fn count(&mut self, size: i64, now_ms: i64) {
         let (least, greatest) =
             self.seen.map_or((size, size), |(_, _, least, greatest)| (least.min(size), greatest.max(size)));
@@ -39,19 +40,19 @@ impl Sizes {
         };
     }
 
-    /// Last, least, greatest; -1 before the first.
+    /// The last, smallest and largest size; all -1 before the first packet.
     pub fn shown(&self) -> [i64; 3] {
         self.seen.map_or([-1; 3], |(_, last, least, greatest)| [last, least, greatest])
     }
 }
 
 impl Submission {
-    /// Whether it becomes a request; an old session that is wanted back does not.
+    /// Whether the submission counts as a request. Resuming a session does not.
     pub fn is_request(&self) -> bool {
         !matches!(self.what, Wanted::Resume { .. })
     }
 
-    /// For a client that connects: whether it wants an old session back.
+    /// For a handshake, whether it resumes an existing session. `None` for a write.
     pub fn connects(&self) -> Option<bool> {
         match self.what {
             Wanted::NewSession { .. } => Some(false),
@@ -62,7 +63,7 @@ impl Submission {
 }
 
 impl Reactor {
-    /// Forgets sums and latencies (`srst`), but for what Prometheus counts: that never goes back.
+    /// Resets totals and latencies (`srst`), except for Prometheus counters, which must never decrease.
     pub fn reset_statistics(&mut self) {
         self.readings.reset();
         let ReactorStats { plain_local, plain_remote, .. } = self.stats;
@@ -74,33 +75,34 @@ impl Reactor {
         self.stats = ReactorStats { plain_local, plain_remote, ..self.stats };
     }
 
-    /// Clients are served anew, by what is another server to the original: its `ServerStats` begin with it.
+    /// Resets the statistics when the member starts to serve in a new role. Apache ZooKeeper then creates a new
+    /// `ZooKeeperServer`, with new `ServerStats`.
     pub fn begin_term(&mut self) {
         let ReactorStats { bytes_received, identities_refused, refused, refused_for_rate, .. } = self.stats;
         let stats = ReactorStats { bytes_received, identities_refused, ..ReactorStats::default() };
         self.stats = ReactorStats { refused, refused_for_rate, ..stats };
     }
 
-    /// Forgets the numbers of each connection (`crst`).
+    /// Resets the statistics of each connection (`crst`).
     pub fn reset_connections(&mut self) {
-        for connection in self.connections.values_mut() {
+        for (_, connection) in self.connections.iter_mut() {
             let established_ms = connection.stats.established_ms;
             connection.stats =
                 ConnectionStats { established_ms, last_cxid: -1, last_zxid: -1, ..ConnectionStats::default() };
         }
     }
 
-    /// A turn is over and took so long, ms: its reads shared it. Only members of an ensemble are asked, as the original's
-    /// standalone server has no `CommitProcessor`.
+    /// Divides the duration of an iteration among its reads. Only members of an ensemble record this metric, because a
+    /// standalone Apache ZooKeeper has no `CommitProcessor`.
     pub fn count_reads(&mut self, took_ms: impl FnOnce() -> i64) {
-        if self.reads > 0 {
-            self.readings.record_shared(metrics::READ_FINAL_PROC_TIME_MS, took_ms(), self.reads);
-            self.reads = 0;
+        let reads = self.work.take_reads();
+        if reads > 0 {
+            self.readings.record_shared(metrics::READ_FINAL_PROC_TIME_MS, took_ms(), reads);
         }
     }
 }
 
-/// The frames behind each other in `output`.
+/// Splits `output` into its frames.
 fn frames(mut output: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = output.split_first_chunk::<4>()?;
@@ -111,8 +113,9 @@ fn frames(mut output: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Counts an answer: frames of events in front, then the reply (`FinalRequestProcessor`, `NIOServerCnxn.process`).
-pub(super) fn count_answer(
+/// Counts the output of a read: any events of a setWatches, then the reply (`FinalRequestProcessor`,
+/// `NIOServerCnxn.process`).
+pub(super) fn count_read_output(
     readings: &mut Readings,
     stats: &mut ReactorStats,
     op: OpCode,
@@ -138,8 +141,8 @@ pub(super) fn count_answer(
     count_operation(readings, op);
 }
 
-/// Counts an operation that was executed for a client of this server. As in Apache ZooKeeper 3.10, that includes failed reads
-/// and failed multis, and no other failed write.
+/// Counts an operation that was executed for a client of this server. As in Apache ZooKeeper 3.10, that includes failed
+/// reads and failed multis, and no other failed write.
 pub(super) fn count_operation(readings: &mut Readings, op: OpCode) {
     let counter = match op {
         OpCode::ADD_WATCH => metrics::OP_COUNT_ADD_WATCH,
@@ -179,7 +182,7 @@ pub(super) fn count_events(readings: &mut Readings, stats: &mut ReactorStats, ev
     }
 }
 
-/// Counts a reply whose frame has so many bytes.
+/// Counts a reply of `frame` bytes, including its length prefix.
 pub(super) fn count_reply(
     readings: &mut Readings,
     stats: &mut ReactorStats,
@@ -190,7 +193,7 @@ pub(super) fn count_reply(
 ) {
     let size = frame.saturating_sub(4) as i64;
     stats.responses.count(size, now_ms);
-    // The original forgets the pings here.
+    // Apache ZooKeeper does not count ping replies in this metric.
     if op != OpCode::PING {
         readings.add(metrics::RESPONSE_BYTES, size);
     }
@@ -205,25 +208,25 @@ pub(super) fn count_event(readings: &mut Readings, stats: &mut ReactorStats, fra
     readings.add(metrics::WATCH_BYTES, size);
 }
 
-/// Whether a reply frame tells of success.
-pub(super) fn is_good(reply: &[u8]) -> bool {
+/// Whether a reply frame has the error code OK.
+pub(super) fn is_success(reply: &[u8]) -> bool {
     reply.get(HEADER - 4..HEADER) == Some(&[0; 4])
 }
 
-/// Whether a frame is a request that the throttle sees: not a handshake, and not what a connection answers itself.
+/// Whether a frame is subject to the request throttle. Handshakes, auth packets and SASL packets are not.
 pub(super) fn passes_the_throttle(connection: &Connection, frame: &[u8]) -> bool {
     let op = frame.get(4..8).and_then(|op| op.try_into().ok()).map(i32::from_be_bytes);
     matches!(connection.state, State::Open { .. }) && !matches!(op.map(OpCode), Some(OpCode::AUTH | OpCode::SASL))
 }
 
-/// Counts what a read has read of its namespace, by the request and the frame of its reply (`DataTree.updateReadStat`).
-/// Bytes of names and data; the original counts UTF-16 units of names, which is the same for ASCII.
+/// Adds the bytes of names and data in a reply to the metric of the read's top-level znode (`DataTree.updateReadStat`).
+/// Apache ZooKeeper counts names in UTF-16 units, which is the same for ASCII.
 pub fn count_namespace(readings: &mut Readings, request: &ReadRequest<'_>, reply: &[u8]) {
     let counted = matches!(
         request.op,
         OpCode::GET_DATA | OpCode::EXISTS | OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::MULTI_READ
     );
-    if !counted || !is_good(reply) {
+    if !counted || !is_success(reply) {
         return;
     }
     if request.op == OpCode::MULTI_READ {
@@ -266,22 +269,22 @@ fn count_parts(
     request: &ReadRequest<'_>,
     answer: &[u8],
 ) -> Result<(), crate::wire::jute::DecodeError> {
-    let (mut asked, mut answered) = (Reader::new(request.body, request.field_max), Reader::unlimited(answer));
-    while !MultiHeader::decode(&mut asked)?.done {
-        let path = PathWatchRequest::decode(&mut asked)?.path.unwrap_or_default();
-        match OpCode(MultiHeader::decode(&mut answered)?.op) {
+    let (mut requests, mut results) = (Reader::new(request.body, request.field_max), Reader::unlimited(answer));
+    while !MultiHeader::decode(&mut requests)?.done {
+        let path = PathWatchRequest::decode(&mut requests)?.path.unwrap_or_default();
+        match OpCode(MultiHeader::decode(&mut results)?.op) {
             OpCode::GET_DATA => {
-                let data = GetDataResponse::decode(&mut answered)?.data;
+                let data = GetDataResponse::decode(&mut results)?.data;
                 count_path(readings, path.as_bytes(), data.map_or(0, <[u8]>::len));
             }
             OpCode::GET_CHILDREN => {
                 let mut bytes = 0;
-                for _ in 0..answered.int()? {
-                    bytes += answered.buffer()?.map_or(0, <[u8]>::len);
+                for _ in 0..results.int()? {
+                    bytes += results.buffer()?.map_or(0, <[u8]>::len);
                 }
                 count_path(readings, path.as_bytes(), bytes);
             }
-            _ => drop(answered.int()?),
+            _ => drop(results.int()?),
         }
     }
     Ok(())
@@ -302,24 +305,24 @@ pub struct ReactorStats {
     pub max_latency_ms: i64,
     /// Sum of latencies, ms.
     pub latency_sum_ms: i64,
-    /// Latencies summed.
+    /// The number of latencies in that sum.
     pub latency_count: i64,
-    /// Identities that clients could not prove.
+    /// Failed authentication attempts.
     pub identities_refused: u64,
-    /// Connections to the plain port that have come from this machine.
+    /// Connections to the plaintext port from a loopback address.
     pub plain_local: u64,
-    /// The same, from others.
+    /// Connections to the plaintext port from other addresses.
     pub plain_remote: u64,
-    /// Requests refused for a budget or a rate.
+    /// Requests that a budget or a rate limit has refused.
     pub refused: u64,
-    /// Of these, for a rate.
+    /// The part of `refused` that is due to rate limits.
     pub refused_for_rate: u64,
     /// Sizes of replies and events.
     pub responses: Sizes,
 }
 
 impl ReactorStats {
-    /// Counts a connection that has come.
+    /// Counts a new connection.
     pub fn arrived(&mut self, remote: SocketAddr, secure: bool) {
         match remote.ip().is_loopback() {
             _ if secure => {}
@@ -328,7 +331,7 @@ impl ReactorStats {
         }
     }
 
-    /// Adds another reactor's.
+    /// Adds the statistics of another reactor.
     pub fn merge(&mut self, other: &ReactorStats) {
         self.received += other.received;
         self.sent += other.sent;
@@ -359,12 +362,12 @@ mod tests {
     use super::*;
     use crate::telemetry::metrics::{Counter, Summary};
 
-    fn counted(readings: &Readings, wanted: Counter) -> i64 {
-        readings.counters().find(|(counter, ..)| *counter == wanted).map_or(0, |(.., events)| events)
+    fn counted(readings: &Readings, metric: Counter) -> i64 {
+        readings.counters().find(|(counter, ..)| *counter == metric).map_or(0, |(.., events)| events)
     }
 
-    fn summed(readings: &Readings, wanted: Summary, of: &str) -> (u64, i64) {
-        let found = readings.summaries().find(|(summary, key, _)| *summary == wanted && *key == of);
+    fn summed(readings: &Readings, metric: Summary, of: &str) -> (u64, i64) {
+        let found = readings.summaries().find(|(summary, key, _)| *summary == metric && *key == of);
         found.map_or((0, 0), |(.., values)| (values.count(), values.sum()))
     }
 
@@ -376,7 +379,7 @@ mod tests {
     fn events_in_front_of_a_reply_are_events() {
         let (mut readings, mut stats) = (Readings::new(Provider::Default), ReactorStats::default());
         let answer = [frame(&[0; 30]), frame(&[0; 31]), frame(&[0; 16])].concat();
-        count_answer(&mut readings, &mut stats, OpCode::SET_WATCHES, &answer, 3, 9);
+        count_read_output(&mut readings, &mut stats, OpCode::SET_WATCHES, &answer, 3, 9);
         assert_eq!((counted(&readings, metrics::WATCH_BYTES), counted(&readings, metrics::RESPONSE_BYTES)), (61, 16));
         assert_eq!(summed(&readings, metrics::READLATENCY, ""), (1, 3));
         assert_eq!(stats.responses.shown(), [16, 16, 31]);
@@ -391,7 +394,7 @@ mod tests {
         }
         assert_eq!(summed(&readings, metrics::READLATENCY, ""), (2, 2));
         assert_eq!(summed(&readings, metrics::UPDATELATENCY, ""), (2, 2));
-        assert_eq!(counted(&readings, metrics::RESPONSE_BYTES), 48, "the original forgets the ping");
+        assert_eq!(counted(&readings, metrics::RESPONSE_BYTES), 48, "Apache ZooKeeper does not count pings");
     }
 
     #[test]

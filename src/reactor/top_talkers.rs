@@ -1,72 +1,133 @@
-//! What the reactor tells its ledger of who loads the server, and when. The figures and their promises are in `talkers`.
+//! Records the load of each client in the top-talkers ledger. `telemetry::talkers` defines the figures and their
+//! accuracy.
 
-use super::{HEADER, Number, Reactor};
-use crate::telemetry::talkers::{Ledger, Tally, path_bytes};
+use super::{Connection, HEADER, Number, Reactor, WaitingRead};
+use crate::telemetry::talkers::{Ledger, Place, Settings, Tally, path_bytes};
 use crate::wire::proto::OpCode;
-use crate::wire::proto::acl::Id;
 use std::sync::Arc;
 
-/// Who has proven nothing, as access lists call everybody.
-pub(super) const ANYONE: &str = "world:anyone";
+/// The name of an unauthenticated client, as in ACLs.
+const ANYONE: &str = "world:anyone";
 
-impl Reactor {
-    /// What was counted so far, for whoever shows it.
-    pub fn ledger(&self) -> Option<&Ledger> {
-        self.ledger.as_deref()
+/// Attributes requests to clients and path prefixes. Counts nothing if top talkers are disabled.
+#[derive(Debug)]
+pub(super) struct TopTalkers {
+    ledger: Option<Box<Ledger>>,
+    /// [`ANYONE`], allocated once because most connections have this name.
+    anyone: Arc<str>,
+}
+
+impl TopTalkers {
+    pub(super) fn new(settings: Option<Settings>) -> Self {
+        // The monotonic clock is 0 when the server starts.
+        TopTalkers { ledger: settings.map(|settings| Box::new(Ledger::new(settings, 0))), anyone: ANYONE.into() }
     }
 
-    /// To be called once a second: connections tell what they cost, and the past fades.
-    pub fn count_talkers(&mut self, now_ms: i64) {
+    /// The single name under which a client with these authenticated names is counted.
+    pub(super) fn label(&self, names: &[String]) -> Arc<str> {
+        if names.is_empty() { self.anyone.clone() } else { names.join(",").into() }
+    }
+
+    /// Moves a connection's tally into the ledger.
+    pub(super) fn collect(&mut self, connection: &mut Connection) {
         let Some(ledger) = &mut self.ledger else { return };
-        ledger.fade(now_ms);
-        for connection in self.connections.values_mut() {
-            connection.fold(ledger);
-            connection.tally = Tally::default();
+        let tally = std::mem::take(&mut connection.tally);
+        if tally != Tally::default() {
+            ledger.fold(connection.session(), connection.remote.ip(), connection.principal.name(), tally);
         }
     }
 
-    /// To be called after a turn that took `spent_us`: its reads share that time.
-    pub fn settle(&mut self, spent_us: u64, now_ms: i64) {
-        self.tell_slow_turn(spent_us, now_ms);
-        let Some(ledger) = &mut self.ledger else { return };
-        let connections = &mut self.connections;
-        ledger.settle(spent_us, |number, time_us| {
-            if let Some(connection) = connections.get_mut(&number) {
-                connection.tally.time_us += time_us;
-            }
-        });
+    /// Counts a local read and its reply.
+    #[inline]
+    pub(super) fn read_executed(
+        &mut self,
+        number: Number,
+        connection: &mut Connection,
+        op: OpCode,
+        body: &[u8],
+        reply_bytes: usize,
+    ) {
+        if let Some(ledger) = &mut self.ledger {
+            connection.tally.bytes += reply_bytes as u64;
+            ledger.read(number, op, path_bytes(op, body), HEADER + body.len() + reply_bytes);
+        }
     }
 
-    /// A request that is not read from the tree at once has come.
-    pub(super) fn count_request(&mut self, op: OpCode, body: &[u8], bytes: usize) {
+    /// Counts a request that is neither a local read nor a submitted write.
+    pub(super) fn request_received(&mut self, op: OpCode, body: &[u8], bytes: usize) {
         if let Some(ledger) = &mut self.ledger {
             ledger.came(op, path_bytes(op, body), HEADER + bytes);
         }
     }
 
-    /// The identities of a connection under one name: what it proved beyond its address. Digests of passwords stay out.
-    pub(super) fn name_of(&self, identities: &[Id]) -> Arc<str> {
-        let names = self.names_of(identities);
-        if names.is_empty() { self.anyone.clone() } else { names.join(",").into() }
-    }
-
-    /// What a connection has proven, as anybody may see it.
-    pub(super) fn names_of(&self, identities: &[Id]) -> Vec<String> {
-        let proven = identities.iter().filter(|id| id.scheme != "ip");
-        proven.map(|id| self.settings.policy.public_name(id)).collect()
-    }
-
-    /// A connection has proven more.
-    pub(super) fn identify(&mut self, number: Number, new: Vec<Id>) {
-        let Some(connection) = self.connections.get(&number) else { return };
-        let identities: Arc<[Id]> = connection.identities.iter().cloned().chain(new).collect();
-        let (name, rate) = (self.name_of(&identities), self.rate_of(&identities));
-        let Some(connection) = self.connections.get_mut(&number) else { return };
-        // What it cost so far, it cost as who it was.
-        if let Some(ledger) = &mut self.ledger {
-            connection.fold(ledger);
-            connection.tally = Tally::default();
+    /// Counts the reads that a write carries, except refused requests, which were counted on arrival.
+    pub(super) fn reads_carried(&mut self, reads: &[WaitingRead]) {
+        for read in reads.iter().filter(|read| read.refused.is_none()) {
+            self.request_received(read.op, &read.body, read.body.len());
         }
-        (connection.identities, connection.name, connection.rate) = (identities, name, rate);
+    }
+
+    /// Counts only the reply, because [`TopTalkers::reads_carried`] has counted the request.
+    pub(super) fn carried_read_replied(&mut self, connection: &mut Connection, op: OpCode, reply_bytes: usize) {
+        if let Some(ledger) = &mut self.ledger {
+            let tally = Tally { requests: 0, bytes: reply_bytes as u64, time_us: 0 };
+            connection.tally.add(tally);
+            ledger.answered(op, tally);
+        }
+    }
+
+    /// Counts a write. The ledger keeps the returned prefix until the write is answered or abandoned.
+    pub(super) fn write_submitted(&mut self, op: OpCode, body: &[u8], bytes: usize) -> Option<Place> {
+        self.ledger.as_mut()?.went(op, path_bytes(op, body), bytes)
+    }
+
+    pub(super) fn write_replied(
+        &mut self,
+        connection: &mut Connection,
+        op: OpCode,
+        prefix: Option<Place>,
+        reply_bytes: usize,
+        latency_ms: i64,
+    ) {
+        if let Some(ledger) = &mut self.ledger {
+            let tally = Tally { requests: 0, bytes: reply_bytes as u64, time_us: latency_ms.unsigned_abs() * 1_000 };
+            connection.tally.add(tally);
+            ledger.came_back(op, prefix, tally);
+        }
+    }
+
+    pub(super) fn write_abandoned(&mut self, prefix: Option<Place>) {
+        if let (Some(ledger), Some(prefix)) = (&mut self.ledger, prefix) {
+            ledger.abandoned(prefix);
+        }
+    }
+}
+
+impl Reactor {
+    /// The top-talkers ledger, unless top talkers are disabled.
+    pub fn ledger(&self) -> Option<&Ledger> {
+        self.talkers.ledger.as_deref()
+    }
+
+    /// To be called once a second: decays the ledger's figures, and adds the recent load of each connection.
+    pub fn count_talkers(&mut self, now_ms: i64) {
+        let Some(ledger) = &mut self.talkers.ledger else { return };
+        ledger.fade(now_ms);
+        for (_, connection) in self.connections.iter_mut() {
+            self.talkers.collect(connection);
+        }
+    }
+
+    /// To be called after an iteration that took `spent_us`. Divides the time among its reads, and logs a slow
+    /// iteration.
+    pub fn settle(&mut self, spent_us: u64, now_ms: i64) {
+        self.log_slow_iteration(spent_us, now_ms);
+        let Some(ledger) = &mut self.talkers.ledger else { return };
+        let connections = &mut self.connections;
+        ledger.settle(spent_us, |number, time_us| {
+            if let Some(connection) = connections.get_mut(number) {
+                connection.tally.time_us += time_us;
+            }
+        });
     }
 }

@@ -1,5 +1,5 @@
-//! The paths that one connection watches. A large set is split into shards, so that no insertion or removal rehashes all of it.
-//! Must not depend on the kinds of watches.
+//! The paths that one connection watches. A large set is split into shards, so that no insertion or removal rehashes
+//! all of it. Must not depend on the kinds of watches.
 
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
@@ -12,7 +12,8 @@ const SPLIT_PATHS: usize = 4096;
 
 /// The shard of a path's hash. A hash table uses the lowest and the highest bits itself.
 ///
-/// The first shard gets twice as many paths as the last. Shards of equal size would all have to grow at the same moment.
+/// The first shard gets twice as many paths as the last. Shards of equal size would all have to grow at the same
+/// moment.
 pub(crate) fn watch_shard(hash: u64) -> usize {
     const ONE: u64 = 1 << 16;
     let x = (hash >> 32) % ONE;

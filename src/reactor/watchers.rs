@@ -65,7 +65,7 @@ impl Watchers {
     }
 
     /// The connections that have one of these modes.
-    pub(super) fn with(&self, wanted: u8) -> impl Iterator<Item = Number> {
-        self.iter().filter(move |(_, modes)| modes & wanted != 0).map(|(number, _)| number)
+    pub(super) fn with(&self, mask: u8) -> impl Iterator<Item = Number> {
+        self.iter().filter(move |(_, modes)| modes & mask != 0).map(|(number, _)| number)
     }
 }

@@ -1,10 +1,10 @@
-//! The watches of one reactor's connections (`org.apache.zookeeper.server.watch.WatchManager`). A path has data watchers,
-//! which are notified of the node itself, and child watchers, which are notified of its list of children. A persistent watch
-//! is both; a persistent recursive watch is a data watch that also covers everything below. There is no lock: only the reactor
-//! registers watches and matches changes, in zxid order (WATCH-2).
+//! The watches of one reactor's connections (`org.apache.zookeeper.server.watch.WatchManager`). A path has data
+//! watchers, which are notified of the node itself, and child watchers, which are notified of its list of children. A
+//! persistent watch is both; a persistent recursive watch is a data watch that also covers everything below. There is
+//! no lock: only the reactor registers watches and matches changes, in zxid order (WATCH-2).
 //!
-//! No operation visits all watches at once: counts are kept incrementally, a listing takes one shard at a time, and the watches
-//! of a closed connection are removed in batches.
+//! No operation visits all watches at once: counts are kept incrementally, a listing takes one shard at a time, and the
+//! watches of a closed connection are removed in batches.
 
 use super::watched_paths::{IntoPaths, WATCH_SHARDS, WatchedPaths, shrink, watch_shard};
 use super::watchers::Watchers;
@@ -15,24 +15,24 @@ use hashbrown::{HashMap, HashTable};
 use std::hash::Hasher;
 use std::sync::Arc;
 
-/// A connection of this reactor.
+/// Identifies a connection within its reactor.
 pub type Number = u64;
 
-/// Bits of what a connection wants at a path; they are independent of each other.
+/// The watch modes that a connection can have on a path, as independent bits.
 const STANDARD: u8 = 1;
 const PERSISTENT: u8 = 2;
 const RECURSIVE: u8 = 4;
 const ANY: u8 = STANDARD | PERSISTENT | RECURSIVE;
 
-/// Memory that a connection's watches on one path take in addition to the path, about.
+/// The approximate memory for a connection's watches on one path, without the path itself.
 const WATCH_BYTES: usize = 200;
 
-/// What to watch.
+/// The kinds of watch that a client can register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatchKind {
-    /// exists and getData: once.
+    /// The one-time watch of exists and getData.
     Data,
-    /// getChildren: once.
+    /// The one-time watch of getChildren.
     Child,
     /// addWatch mode 0.
     Persistent,
@@ -46,7 +46,7 @@ impl WatchKind {
     }
 }
 
-/// What checkWatches and removeWatches ask about (`org.apache.zookeeper.Watcher.WatcherType`).
+/// The watches that checkWatches and removeWatches select (`org.apache.zookeeper.Watcher.WatcherType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatcherType {
     /// Standard child watches.
@@ -62,7 +62,7 @@ pub enum WatcherType {
 }
 
 impl WatcherType {
-    /// By its number on the wire.
+    /// Decodes the wire value. Returns `None` for an unknown one.
     pub fn from_wire(number: i32) -> Option<Self> {
         Some(match number {
             1 => WatcherType::Children,
@@ -75,11 +75,13 @@ impl WatcherType {
     }
 }
 
-/// The hashes of the ancestors of a path and of the path itself, each with its length. Each hash continues from the one before,
-/// because the client decides how deep a path is. All reactors of a process compute the same hashes; clients cannot predict them.
+/// The hashes of the ancestors of a path and of the path itself, each with its length. Each hash continues from the one
+/// before, because the client decides how deep a path is. All reactors of a process compute the same hashes; clients
+/// cannot predict them.
 pub(super) fn prefixes(path: &str) -> impl Iterator<Item = (usize, u64)> {
     let mut hasher = FoldHasher::with_seed(0, SharedSeed::global_random());
-    // Makes the state random. While it is zero, the length of a path does not count, and leading zero bytes cancel the rest.
+    // Makes the state random. While it is zero, the length of a path does not count, and leading zero bytes cancel the
+    // rest.
     hasher.write(b"watched path");
     // The root keeps its slash; every other prefix ends in front of one.
     let slashes = path.bytes().enumerate().skip(2).filter(|(_, byte)| *byte == b'/').map(|(at, _)| at);
@@ -120,12 +122,12 @@ struct Owned {
 pub struct Watches {
     shards: Vec<HashTable<Watched>>,
     by_connection: HashMap<Number, Owned>,
-    /// Paths in the data table of each connection. As in the original, one whose watches have all fired stays listed,
-    /// with 0, until it closes; one that removed its last watch does not.
+    /// The number of paths on which each connection has a data watch. As in Apache ZooKeeper, a connection whose
+    /// watches have all fired stays listed, with 0, until it closes; one that removed its last watch does not.
     data_paths: HashMap<Number, usize>,
     /// Watches of closed connections that are still in the shards.
     closed: Vec<(Number, IntoPaths)>,
-    /// Work of the watches that were added since the last batch of those was removed.
+    /// The work of the watches that were added since the last call of `remove_closed`.
     added_work: usize,
     data_count: usize,
     child_count: usize,
@@ -136,6 +138,7 @@ pub struct Watches {
     bytes: usize,
     /// Hashes of the paths that got their first data watcher (true) or lost their last, if the server collects them.
     journal: Option<Vec<(u64, bool)>>,
+    has_grown: bool,
 }
 
 impl Default for Watches {
@@ -152,6 +155,7 @@ impl Default for Watches {
             subscribers: 0,
             bytes: 0,
             journal: None,
+            has_grown: false,
         }
     }
 }
@@ -169,6 +173,12 @@ impl Watches {
             self.added_work += WATCH_WORK + path.len();
         }
         self.update(number, path, hash_of(path), |modes| (modes.0 | data, modes.1 | child));
+        self.has_grown = true;
+    }
+
+    /// Whether a watch was added since the last call, so that the memory limit has to be checked.
+    pub(super) fn take_grown(&mut self) -> bool {
+        std::mem::take(&mut self.has_grown)
     }
 
     /// Whether a connection has such a watch.
@@ -178,16 +188,17 @@ impl Watches {
         watched.is_some_and(|watched| watched.data.get(number) & data != 0 || watched.child.get(number) & child != 0)
     }
 
-    /// Whether a persistent watch of a connection hears the events of a node, or those of its list of children.
+    /// Whether a connection has a persistent watch that covers a znode's own events or, with `of_children`, its
+    /// NodeChildrenChanged events.
     pub(super) fn is_subscribed(&self, number: Number, path: &str, of_children: bool) -> bool {
         let recursive = if of_children { 0 } else { RECURSIVE };
-        let hears = |(length, hash)| {
+        let covers = |(length, hash)| {
             let modes = if length == path.len() { PERSISTENT | recursive } else { recursive };
-            let is_it =
+            let is_match =
                 |it: &Watched| it.hash == hash && it.data.get(number) & modes != 0 && *it.path == path[..length];
-            self.shards[watch_shard(hash)].find(hash, is_it).is_some()
+            self.shards[watch_shard(hash)].find(hash, is_match).is_some()
         };
-        self.is_subscriber(number) && prefixes(path).any(hears)
+        self.is_subscriber(number) && prefixes(path).any(covers)
     }
 
     /// Whether a connection has a persistent watch.
@@ -208,7 +219,7 @@ impl Watches {
         true
     }
 
-    /// Forgets a connection.
+    /// Removes all watches of a connection at once.
     pub fn remove_connection(&mut self, number: Number) {
         self.close(number);
         self.remove_closed(usize::MAX);
@@ -229,7 +240,8 @@ impl Watches {
         !self.closed.is_empty()
     }
 
-    /// Removes a batch of them: `work_max`, and twice what was added since the last batch, so they cannot pile up.
+    /// Removes a batch of the watches of closed connections. Its budget is `work_max` plus twice the work of the
+    /// watches added since the last batch, so removal outpaces registration.
     pub(super) fn remove_closed(&mut self, work_max: usize) {
         let (mut work, work_max) = (0, work_max.saturating_add(2 * std::mem::take(&mut self.added_work)));
         while work < work_max
@@ -245,43 +257,45 @@ impl Watches {
         }
     }
 
-    /// The watchers of a change of the node itself, recursive watchers above included, each once. Standard watches are used up.
-    pub fn trigger_data(&mut self, path: &str, told: &mut Vec<Number>) {
-        told.clear();
+    /// Fills `watchers` with the connections that watch this znode, or an ancestor recursively, each once. Removes the
+    /// one-time watches among them.
+    pub fn trigger_data(&mut self, path: &str, watchers: &mut Vec<Number>) {
+        watchers.clear();
         let mut own = 0;
         for (length, hash) in prefixes(path) {
             own = hash;
             if self.recursive_count == 0 || length == path.len() {
                 continue;
             }
-            // Comparing the path comes last: a connection that watches every ancestor of a deep path must not cost its square.
-            let adds = |above: &Watched| above.data.with(RECURSIVE).any(|number| told.binary_search(&number).is_err());
-            let is_it = |it: &Watched| it.hash == hash && it.recursive > 0 && adds(it) && *it.path == path[..length];
-            if let Some(above) = self.shards[watch_shard(hash)].find(hash, is_it) {
-                told.extend(above.data.with(RECURSIVE));
-                told.sort_unstable();
-                told.dedup();
+            // The path is compared last. Otherwise watching every ancestor of a deep path would take quadratic time.
+            let adds =
+                |above: &Watched| above.data.with(RECURSIVE).any(|number| watchers.binary_search(&number).is_err());
+            let is_match = |it: &Watched| it.hash == hash && it.recursive > 0 && adds(it) && *it.path == path[..length];
+            if let Some(above) = self.shards[watch_shard(hash)].find(hash, is_match) {
+                watchers.extend(above.data.with(RECURSIVE));
+                watchers.sort_unstable();
+                watchers.dedup();
             }
         }
         let Some(watched) = self.find(path, own) else { return };
-        told.extend(watched.data.with(ANY));
-        told.sort_unstable();
-        told.dedup();
+        watchers.extend(watched.data.with(ANY));
+        watchers.sort_unstable();
+        watchers.dedup();
         for number in watched.data.with(STANDARD).collect::<Vec<_>>() {
             self.update(number, path, own, |(data, child)| (data & !STANDARD, child));
         }
     }
 
-    /// The watchers of a change of the children of `path`. Standard watches are used up.
-    pub fn trigger_child(&mut self, path: &str, told: &mut Vec<Number>) {
-        told.clear();
+    /// Fills `watchers` with the connections that watch the children of `path`, and removes their one-time watches.
+    pub fn trigger_child(&mut self, path: &str, watchers: &mut Vec<Number>) {
+        watchers.clear();
         if self.child_count == 0 {
             return;
         }
         let hash = hash_of(path);
         let Some(watched) = self.find(path, hash) else { return };
-        told.extend(watched.child.with(ANY));
-        told.sort_unstable();
+        watchers.extend(watched.child.with(ANY));
+        watchers.sort_unstable();
         for number in watched.child.with(STANDARD).collect::<Vec<_>>() {
             self.update(number, path, hash, |(data, child)| (data, child & !STANDARD));
         }
@@ -353,7 +367,7 @@ impl Watches {
         }
     }
 
-    /// No watch at all: changes need not be told.
+    /// Whether no open connection has a watch, so that the reactor needs no changes delivered.
     pub fn is_empty(&self) -> bool {
         self.by_connection.is_empty()
     }
@@ -388,7 +402,8 @@ impl Watches {
         self.by_connection.iter().max_by_key(|(number, owned)| (owned.bytes, **number)).map(|(number, _)| *number)
     }
 
-    /// The hashes of paths that got their first data watcher (true) or lost their last. Recording begins with the first call.
+    /// The hashes of paths that got their first data watcher (true) or lost their last. Recording begins with the first
+    /// call.
     pub(super) fn journal(&mut self) -> &mut Vec<(u64, bool)> {
         let watched = self.shards.iter().flatten().filter(|watched| !watched.data.is_empty());
         self.journal.get_or_insert_with(|| watched.map(|watched| (watched.hash, true)).collect())
@@ -409,7 +424,7 @@ impl Watches {
         (0..WATCH_SHARDS).flat_map(|shard| self.data_watches_in(shard)).map(|(path, numbers)| (&**path, numbers))
     }
 
-    /// Those of one shard.
+    /// The data watches of one shard.
     pub(crate) fn data_watches_in(
         &self,
         shard: usize,
@@ -420,7 +435,7 @@ impl Watches {
 }
 
 impl WatcherType {
-    /// The data and child modes that it names.
+    /// The data and child modes that this type selects.
     fn modes(self) -> (u8, u8) {
         match self {
             WatcherType::Children => (0, STANDARD),
@@ -447,9 +462,9 @@ mod tests {
     use super::*;
 
     fn data(watches: &mut Watches, path: &str) -> Vec<Number> {
-        let mut told = Vec::new();
-        watches.trigger_data(path, &mut told);
-        told
+        let mut watchers = Vec::new();
+        watches.trigger_data(path, &mut watchers);
+        watchers
     }
 
     #[test]
@@ -463,25 +478,25 @@ mod tests {
     }
 
     #[test]
-    fn recursive_hears_everything_below_once_each_time() {
+    fn a_recursive_watch_fires_once_for_each_change_below_it() {
         let mut watches = Watches::default();
         watches.add(1, "/", WatchKind::PersistentRecursive);
         watches.add(1, "/a/b", WatchKind::Data);
         watches.add(2, "/a", WatchKind::PersistentRecursive);
-        // No path, and above none.
+        // The empty string is not a valid path, and is no znode's ancestor.
         watches.add(3, "", WatchKind::PersistentRecursive);
         assert_eq!(data(&mut watches, "/a/b"), [1, 2]);
         assert_eq!(data(&mut watches, "/a/b"), [1, 2]);
         assert_eq!(data(&mut watches, "/ab"), [1]);
         assert_eq!(data(&mut watches, "/"), [1]);
-        let mut told = Vec::new();
-        watches.trigger_child("/a", &mut told);
-        assert!(told.is_empty());
+        let mut watchers = Vec::new();
+        watches.trigger_child("/a", &mut watchers);
+        assert!(watchers.is_empty());
     }
 
-    /// A path of 1 MB is below half a million others: to look up each of them would take minutes.
+    /// A path of 1 MB has half a million ancestors. Hashing each from its start would take minutes.
     #[test]
-    fn who_watches_above_a_deep_path_is_found_at_once() {
+    fn recursive_watchers_of_a_deep_path_are_found_in_linear_time() {
         let mut watches = Watches::default();
         watches.add(1, "/a/a/a", WatchKind::PersistentRecursive);
         watches.add(2, "/a/b/a", WatchKind::PersistentRecursive);
@@ -512,7 +527,7 @@ mod tests {
         assert_eq!(std::collections::BTreeSet::from(paths.map(hash_of)).len(), paths.len());
     }
 
-    /// What the Java server answers to `wchs` after the same steps.
+    /// The expected values are the Java server's answers to `wchs` after the same steps.
     #[test]
     fn a_connection_counts_until_it_closes_or_removes_its_last_data_watch() {
         let mut watches = Watches::default();
@@ -539,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_connection_takes_its_watches_along() {
+    fn closing_a_connection_removes_its_watches() {
         let mut watches = Watches::default();
         watches.add(1, "/a", WatchKind::PersistentRecursive);
         watches.add(1, "/b", WatchKind::Child);

@@ -1,6 +1,6 @@
-//! Work: the one measure that bounds how long a client keeps the others waiting. One unit is one byte copied, about a nanosecond.
-//! It is counted and never timed, so the reactor stays deterministic. A read is charged after it ran; a write is estimated before it
-//! is submitted, because it runs elsewhere.
+//! Work: the one measure that bounds how long a client keeps the others waiting. One unit is one byte copied, about a
+//! nanosecond. It is counted and never timed, so the reactor stays deterministic. A read is charged after it ran; a
+//! write is estimated before it is submitted, because it runs elsewhere.
 
 use super::watches::Watches;
 use crate::wire::jute::{Decode, DecodeError, Reader};
@@ -8,18 +8,19 @@ use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::records::MultiHeader;
 
-/// Work after which the next request waits for another turn. A turn holds the tree's read lock.
+/// The work after which the next request waits for another iteration. An iteration holds the tree's read lock.
 pub(crate) const TURN_WORK: usize = 512 << 10;
-/// The same for a connection that is not known to be heavy. A crowd of them may become readable at once, and all of them get a turn
-/// before the next client does.
-pub(super) const PROBE_WORK: usize = 8 << 10;
-/// The system calls of a turn.
+/// The lower budget for a connection that is not known to be heavy. Many of them may become readable at once, and each
+/// gets an iteration before the next client does.
+const PROBE_WORK: usize = 8 << 10;
+/// The system calls of an iteration.
 pub(super) const SOCKET_WORK: usize = 16 << 10;
-/// A connection that uses this much in one turn, or leaves requests for the next, is heavy: its turns queue behind those of the others.
+/// A connection that uses this much in one iteration, or leaves requests for the next, is *heavy*: the driver serves it
+/// after the other connections.
 pub(super) const HEAVY_WORK: usize = 64 << 10;
-/// How long it then counts as heavy, ms.
+/// How long a connection counts as heavy.
 pub(super) const HEAVY_MS: i64 = 1_000;
-/// Any request.
+/// The fixed cost of a request.
 pub(super) const REQUEST_WORK: usize = 128;
 /// Visiting a node, or sending an event.
 pub(super) const NODE_WORK: usize = 64;
@@ -27,19 +28,80 @@ pub(super) const NODE_WORK: usize = 64;
 pub(super) const WATCH_WORK: usize = 512;
 /// A byte of a write that is not node data: paths and ACLs are decoded, validated and hashed several times.
 const STRUCTURE_WORK: usize = 32;
-/// The path and ACL of an ordinary write. `globalOutstandingLimit` bounds those.
+/// This many bytes are not charged: the path and ACL of an ordinary write, which `globalOutstandingLimit` bounds.
 const STRUCTURE_FREE: usize = 128;
-/// With no more subscribers than this, the events of a write cost less than looking them up.
+/// Up to this many connections with persistent watches, the events of a write cost less than estimating them.
 const SUBSCRIBERS_FREE: usize = 16;
-/// With no more bytes of identities than this, an `auth` entry grows too little to look for it.
+/// Up to this many bytes of identities, the expansion of an ACL's `auth` entries is negligible.
 const IDENTITY_BYTES_FREE: usize = 256;
+
+/// Counts a reactor's work. An iteration has one budget for the requests that its deliveries unblock, and another for
+/// its input.
+#[derive(Debug, Default)]
+pub(super) struct WorkMeter {
+    used: usize,
+    budget: usize,
+    /// The work that was charged to connections in all iterations. It wraps around.
+    total: usize,
+    /// Reads whose processing time has not been recorded yet.
+    reads: u32,
+}
+
+impl WorkMeter {
+    pub(super) fn begin_deliveries(&mut self) {
+        (self.used, self.budget) = (0, TURN_WORK);
+    }
+
+    /// Starts the budget for `bytes` of input. With `is_probe`, the requests get only [`PROBE_WORK`].
+    pub(super) fn begin_input(&mut self, bytes: usize, is_probe: bool) {
+        self.used = SOCKET_WORK + bytes.min(TURN_WORK / 2);
+        self.budget = if is_probe { self.used + PROBE_WORK } else { TURN_WORK };
+    }
+
+    pub(super) fn add(&mut self, work: usize) {
+        self.used += work;
+    }
+
+    pub(super) fn used(&self) -> usize {
+        self.used
+    }
+
+    pub(super) fn remaining(&self) -> usize {
+        self.budget.saturating_sub(self.used)
+    }
+
+    /// Whether the next request has to wait for another iteration.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.used >= self.budget
+    }
+
+    /// Returns the work since [`WorkMeter::used`] was `before`, and adds it to the total.
+    pub(super) fn charge_since(&mut self, before: usize) -> usize {
+        let work = self.used - before;
+        self.total = self.total.wrapping_add(work);
+        work
+    }
+
+    pub(super) fn total(&self) -> usize {
+        self.total
+    }
+
+    pub(super) fn count_read(&mut self) {
+        self.reads += 1;
+    }
+
+    /// The number of reads since the last call.
+    pub(super) fn take_reads(&mut self) -> u32 {
+        std::mem::take(&mut self.reads)
+    }
+}
 
 /// The bytes that these identities take in a reply or an ACL.
 pub(super) fn identity_bytes(identities: &[Id]) -> usize {
     identities.iter().map(|id| 12 + id.scheme.len() + id.id.len()).sum()
 }
 
-/// The work of an auth or SASL packet: the credentials are hashed, and a new identity renames the connection.
+/// The work of an auth or SASL packet: hashing the credentials, and rebuilding the connection's `Principal`.
 pub(super) fn of_authentication(body: &[u8], identities: &[Id]) -> usize {
     STRUCTURE_WORK * (body.len() + identity_bytes(identities))
 }
@@ -54,7 +116,7 @@ pub(super) fn of_write(op: OpCode, body: &[u8], identities: &[Id], watches: &Wat
         expansion: 0,
         events: 0,
     };
-    // What cannot be decoded counts as structure.
+    // Bytes that cannot be decoded are charged at `STRUCTURE_WORK`.
     let _ = estimate.request(op, &mut Reader::unlimited(body));
     let structure = (body.len() - estimate.data).saturating_add(estimate.expansion).saturating_sub(STRUCTURE_FREE);
     // A follower sends the identities to the leader with each write.
@@ -64,7 +126,7 @@ pub(super) fn of_write(op: OpCode, body: &[u8], identities: &[Id], watches: &Wat
 
 struct Estimate<'a> {
     watches: Option<&'a Watches>,
-    /// What one `auth` entry of an ACL expands to.
+    /// The size to which one `auth` entry of an ACL expands.
     auth_bytes: usize,
     data: usize,
     expansion: usize,

@@ -1,0 +1,172 @@
+//! Processes what the member core delivers: changes of the tree, replies to writes and carried reads, and the results
+//! of handshakes. Then resumes the connections that waited for them.
+
+use super::auditing::OrphanedWrites;
+use super::connection::State;
+use super::limits::SMALL_REPLY;
+use super::queue::PendingWrite;
+use super::work::TURN_WORK;
+use super::{Delivery, Item, Listings, Number, Reactor, Turn, statistics};
+use crate::state::tree::Tree;
+use crate::telemetry::metrics;
+use crate::wire::proto::{ErrorCode, Zxid};
+
+impl Reactor {
+    /// Processes the deliveries of the member core, which must be complete up to the tree's zxid. A read behind a
+    /// completed write sees the current tree, so it is executed only after the last delivery (WATCH-1).
+    pub fn deliver(
+        &mut self,
+        tree: &Tree,
+        deliveries: impl IntoIterator<Item = Delivery>,
+        load: usize,
+        now_ms: i64,
+        turn: &mut Turn,
+    ) {
+        self.watches.remove_closed(if self.is_scheduled { 0 } else { TURN_WORK });
+        deliveries.into_iter().for_each(|delivery| self.process_delivery(tree, delivery, now_ms, turn));
+        self.fan_out.forget_verdicts();
+        self.flush_events(turn);
+        self.work.begin_deliveries();
+        let mut unblocked = std::mem::take(&mut self.unblocked);
+        for (number, behind_write) in unblocked.drain(..) {
+            if self.connections.active(number).is_none() {
+                continue;
+            }
+            let work_before = self.work.used();
+            let reads = self.execute_queued_reads(tree, number, now_ms, turn);
+            if behind_write && self.settings.ensemble {
+                self.readings.record(metrics::READS_AFTER_WRITE_IN_SESSION_QUEUE, reads);
+                self.readings.record(metrics::READS_ISSUED_FROM_SESSION_QUEUE, reads);
+                self.readings.record(metrics::SESSION_QUEUES_DRAINED, 1);
+            }
+            self.process_input(tree, number, &[], load, now_ms, turn);
+            self.charge(number, work_before, now_ms, turn);
+        }
+        self.unblocked = unblocked;
+        self.admit_waiting(turn);
+    }
+
+    fn process_delivery(&mut self, tree: &Tree, delivery: Delivery, now_ms: i64, turn: &mut Turn) {
+        for item in delivery.items {
+            match item {
+                Item::Change(change) => self.notify(tree, &change, now_ms, turn),
+                Item::Written { number, bytes, xid, zxid, close } => {
+                    self.complete_write(number, (xid, zxid, &delivery.bytes[bytes]), close, now_ms, turn);
+                }
+                Item::Read { number, bytes, op, xid, zxid, since_ms, actions } => {
+                    let Some(connection) = self.connections.get_mut(number) else { continue };
+                    let answer = &delivery.bytes[bytes];
+                    self.talkers.carried_read_replied(connection, op, answer.len());
+                    let estimate = connection.queue.complete_carried_read();
+                    connection.put_reply(answer);
+                    self.limits.account(connection);
+                    let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
+                    self.stats.count(latency);
+                    self.log.slow.check_latency(&self.settings, connection, op, xid, None, latency, now_ms);
+                    self.log.large_replies.check(connection, Some(op), answer.len(), || None, now_ms);
+                    if !answer.is_empty() {
+                        statistics::count_read_output(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
+                    }
+                    turn.flush.push(number);
+                    self.apply_watch_actions(number, zxid, actions, now_ms);
+                    // The znode has grown since the read was admitted, and the pool has no space for the difference.
+                    if answer.len() > estimate + SMALL_REPLY && self.limits.is_output_overrun() {
+                        self.evict(number, "the replies to its pipelined reads are too large", now_ms, turn);
+                    }
+                }
+                Item::SessionOpened { number, .. } if self.has_mode_changed(number) => {
+                    self.disconnect(number, turn);
+                }
+                Item::SessionOpened { number, session, timeout_ms, touch, behind } => {
+                    if self.session_opened(number, session, timeout_ms, touch, behind, now_ms) {
+                        turn.flush.push(number);
+                        self.unblocked.push((number, false));
+                    }
+                }
+                Item::CaughtUp { number } => {
+                    if self.connections.get_mut(number).is_some_and(|connection| connection.queue.pop_barrier()) {
+                        // Requests that the client has sent in the meantime may still be in its socket.
+                        turn.flush.push(number);
+                        self.unblocked.push((number, false));
+                    }
+                }
+                Item::SessionRefused { number } => {
+                    if let Some(connection) = self.connections.get_mut(number) {
+                        connection.refuse_session();
+                        self.stats.sent += 1;
+                        turn.flush.push(number);
+                        turn.close.push(number);
+                    }
+                }
+                Item::NotReadOnly { number } => {
+                    self.close_with_error(number, 0, tree.zxid().0, ErrorCode::NOT_READ_ONLY, turn);
+                }
+                Item::CloseAll => self.close_all(now_ms, turn),
+                Item::Close { number } => self.close_for_core(number, now_ms, turn),
+            }
+        }
+    }
+
+    /// Replies to the oldest write of a connection, and then closes or unblocks the connection.
+    fn complete_write(
+        &mut self,
+        number: Number,
+        (xid, zxid, reply): (i32, Zxid, &[u8]),
+        close: bool,
+        now_ms: i64,
+        turn: &mut Turn,
+    ) {
+        let Some(connection) = self.connections.get_mut(number) else {
+            self.readings.add(metrics::STALE_REPLIES, i64::from(!close));
+            self.orphaned_writes.complete(&self.settings, number, reply, turn);
+            return;
+        };
+        turn.flush.push(number);
+        let write = connection.queue.pop_write();
+        if let Some(PendingWrite { is_hidden: true, .. }) = write {
+            self.unblocked.push((number, true));
+            return;
+        }
+        connection.put_reply(reply);
+        if self.settings.ensemble {
+            self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.queue.len() as i64 + 1);
+        }
+        if let Some(PendingWrite { op, since_ms, charge, prefix, path, audited, work, .. }) = write {
+            self.settings.large.release(charge);
+            self.send_queue.write_done(number, connection, work);
+            let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
+            self.stats.count(latency);
+            statistics::count_reply(&mut self.readings, &mut self.stats, op, reply.len(), latency, now_ms);
+            if statistics::is_success(reply) {
+                statistics::count_operation(&mut self.readings, op);
+            }
+            self.talkers.write_replied(connection, op, prefix, reply.len(), latency);
+            if let Some(audited) = audited {
+                audited.record(&self.settings, reply, turn);
+            }
+            self.log.slow.check_latency(&self.settings, connection, op, xid, path.as_deref(), latency, now_ms);
+            self.log.large_replies.check(connection, Some(op), reply.len(), || path.as_deref(), now_ms);
+        }
+        if close {
+            self.withheld.release(number);
+            connection.state = State::Closing;
+            turn.close.push(number);
+        } else {
+            self.unblocked.push((number, true));
+        }
+    }
+
+    fn close_all(&mut self, now_ms: i64, turn: &mut Turn) {
+        self.mode.next_generation();
+        // Later changes may be uncommitted. No client may see them, not even in this iteration.
+        for number in Vec::from_iter(self.connections.iter().map(|(number, _)| number)) {
+            self.close_for_core(number, now_ms, turn);
+        }
+        turn.submissions.clear();
+        self.unblocked.clear();
+        // The tree may be replaced by one that uses the same node ids for other znodes.
+        self.listings = Listings::default();
+        // The core no longer replies to the writes in flight.
+        self.orphaned_writes = OrphanedWrites::default();
+    }
+}

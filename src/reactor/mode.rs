@@ -1,0 +1,76 @@
+//! The reactor's view of its member's role: whether and how it serves clients.
+
+use super::Reactor;
+use crate::wire::proto::Zxid;
+
+#[derive(Debug)]
+pub(super) struct Mode {
+    read_only: bool,
+    epoch_start: Zxid,
+    /// How many members share `globalOutstandingLimit`.
+    outstanding_divisor: i32,
+    /// The number of `Item::CloseAll` that were delivered.
+    generation: u64,
+    /// How often the reactors were paused or resumed. Unlike a flag, a count reveals a pause that began and ended
+    /// between two iterations.
+    pause_changes: u64,
+}
+
+impl Default for Mode {
+    fn default() -> Self {
+        Mode { read_only: false, epoch_start: Zxid::ZERO, outstanding_divisor: 1, generation: 0, pause_changes: 0 }
+    }
+}
+
+impl Mode {
+    pub(super) fn is_read_only(&self) -> bool {
+        self.read_only
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.pause_changes % 2 == 1
+    }
+
+    /// Returns whether the reactors were paused or resumed since the last call.
+    pub(super) fn update_pause(&mut self, changes: u64) -> bool {
+        std::mem::replace(&mut self.pause_changes, changes) != changes
+    }
+
+    pub(super) fn next_generation(&mut self) {
+        self.generation += 1;
+    }
+
+    /// The highest zxid that a connecting client may have seen, if the tree is at `applied` (MONOTONE). A server
+    /// without a database is at -1, which refuses every client.
+    pub(super) fn seen_zxid_max(&self, applied: Zxid) -> Zxid {
+        if applied < Zxid::ZERO { applied } else { applied.max(self.epoch_start) }
+    }
+}
+
+impl Reactor {
+    /// Enters or leaves read-only mode.
+    pub fn set_read_only(&mut self, read_only: bool) {
+        self.mode.read_only = read_only;
+    }
+
+    /// Sets how many members share `globalOutstandingLimit`.
+    pub fn set_sharers(&mut self, members: i32) {
+        self.mode.outstanding_divisor = members;
+    }
+
+    /// Sets the zxid at which the current epoch starts. A leader reports it to clients before the epoch's first
+    /// transaction, so a client that has seen it is not ahead of this server.
+    pub fn set_begun(&mut self, epoch_start: Zxid) {
+        self.mode.epoch_start = epoch_start;
+    }
+
+    /// How often the core has made this reactor disconnect all clients.
+    pub(crate) fn generation(&self) -> u64 {
+        self.mode.generation
+    }
+
+    /// This member's part of `globalOutstandingLimit`.
+    pub(super) fn outstanding_max(&self) -> i32 {
+        self.settings.outstanding_max / self.mode.outstanding_divisor
+    }
+}
