@@ -4,7 +4,6 @@
 
 pub mod auth;
 pub(crate) mod digest_nonce;
-mod hash;
 pub(crate) mod jaas;
 pub(crate) mod kerberos;
 pub(crate) mod logins;

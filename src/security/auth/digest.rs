@@ -1,11 +1,9 @@
 //! The `digest` scheme: `user:base64(hash("user:password"))`. It supports the hash functions and JCA names of Java 17's
 //! default provider. Must not depend on connections.
 
-use crate::security::hash::sha1;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use md5::Digest as _;
-use openssl::hash::MessageDigest;
+use sha2::Digest as _;
 
 /// A hash function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -73,37 +71,26 @@ impl Algorithm {
     pub fn parse(name: &str) -> Result<Self, UnknownAlgorithm> {
         let plain = name.get(..4).filter(|start| start.eq_ignore_ascii_case("OID.")).map_or(name, |_| &name[4..]);
         let found = NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(plain));
-        let available = found.map(|(_, algorithm)| *algorithm).filter(|algorithm| algorithm.try_hash(b"").is_some());
-        available.ok_or_else(|| UnknownAlgorithm(name.to_owned()))
+        found.map(|(_, algorithm)| *algorithm).ok_or_else(|| UnknownAlgorithm(name.to_owned()))
     }
 
     /// The hash of some bytes.
-    ///
-    /// # Panics
-    ///
-    /// If OpenSSL's configuration disables the function. [`Self::parse`] never returns such a function.
     pub fn hash(self, bytes: &[u8]) -> Vec<u8> {
-        self.try_hash(bytes).expect("OpenSSL's default and FIPS providers have SHA-2 and SHA-3")
-    }
-
-    fn try_hash(self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let name = match self {
-            // OpenSSL is usually built without MD2, and its FIPS provider lacks MD5.
-            Algorithm::Md2 => return Some(md2::Md2::digest(bytes).to_vec()),
-            Algorithm::Md5 => return Some(md5::Md5::digest(bytes).to_vec()),
-            Algorithm::Sha1 => return Some(sha1(&[bytes]).to_vec()),
-            Algorithm::Sha224 => "SHA224",
-            Algorithm::Sha256 => "SHA256",
-            Algorithm::Sha384 => "SHA384",
-            Algorithm::Sha512 => "SHA512",
-            Algorithm::Sha512Over224 => "SHA512-224",
-            Algorithm::Sha512Over256 => "SHA512-256",
-            Algorithm::Sha3Of224 => "SHA3-224",
-            Algorithm::Sha3Of256 => "SHA3-256",
-            Algorithm::Sha3Of384 => "SHA3-384",
-            Algorithm::Sha3Of512 => "SHA3-512",
-        };
-        Some(openssl::hash::hash(MessageDigest::from_name(name)?, bytes).ok()?.to_vec())
+        match self {
+            Algorithm::Md2 => md2::Md2::digest(bytes).to_vec(),
+            Algorithm::Md5 => md5::Md5::digest(bytes).to_vec(),
+            Algorithm::Sha1 => sha1::Sha1::digest(bytes).to_vec(),
+            Algorithm::Sha224 => sha2::Sha224::digest(bytes).to_vec(),
+            Algorithm::Sha256 => sha2::Sha256::digest(bytes).to_vec(),
+            Algorithm::Sha384 => sha2::Sha384::digest(bytes).to_vec(),
+            Algorithm::Sha512 => sha2::Sha512::digest(bytes).to_vec(),
+            Algorithm::Sha512Over224 => sha2::Sha512_224::digest(bytes).to_vec(),
+            Algorithm::Sha512Over256 => sha2::Sha512_256::digest(bytes).to_vec(),
+            Algorithm::Sha3Of224 => sha3::Sha3_224::digest(bytes).to_vec(),
+            Algorithm::Sha3Of256 => sha3::Sha3_256::digest(bytes).to_vec(),
+            Algorithm::Sha3Of384 => sha3::Sha3_384::digest(bytes).to_vec(),
+            Algorithm::Sha3Of512 => sha3::Sha3_512::digest(bytes).to_vec(),
+        }
     }
 
     /// The identity for `user:password`. Without a colon, the whole text is the user name.

@@ -3,7 +3,7 @@
 use super::digest_md5::{self, CLIENTS};
 use super::kerberos::{self, Surroundings};
 use super::names::NameRules;
-use crate::security::hash::sha256;
+use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
@@ -129,8 +129,9 @@ impl Logins {
 
 fn nonce(seed: &[u8; 32], connection: [u64; 2]) -> String {
     use base64::Engine as _;
-    let hash = sha256(&[seed, &connection[0].to_be_bytes(), &connection[1].to_be_bytes()]);
-    base64::engine::general_purpose::STANDARD.encode(&hash[..30])
+    let hash = Sha256::new().chain_update(seed);
+    let hash = connection.iter().fold(hash, |hash, part| hash.chain_update(part.to_be_bytes()));
+    base64::engine::general_purpose::STANDARD.encode(&hash.finalize()[..30])
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Reads Java's JKS format (`sun.security.provider.JavaKeyStore`): unencrypted certificates, password-protected keys,
 //! and a checksum of the whole file.
 
-use crate::security::hash::sha1;
+use sha1::{Digest as _, Sha1};
 use x509_parser::asn1_rs::{Any, FromDer};
 
 const MAGIC: u32 = 0xfeed_feed;
@@ -79,7 +79,7 @@ pub fn read(file: &[u8], password: Option<&str>) -> Result<Vec<Entry>, Error> {
         return Err(Error::NotJks);
     }
     if let Some(password) = password {
-        let sum = sha1(&[&utf16(password), WHITENER, body]);
+        let sum = Sha1::new().chain_update(utf16(password)).chain_update(WHITENER).chain_update(body).finalize();
         if sum[..] != file[body.len()..] {
             return Err(Error::Password);
         }
@@ -112,10 +112,10 @@ pub fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, Error> {
     let password = utf16(password);
     let (mut link, mut key) = (salt.to_vec(), Vec::with_capacity(ciphertext.len()));
     for part in ciphertext.chunks(HASH) {
-        link = sha1(&[&password, &link]).to_vec();
+        link = Sha1::new().chain_update(&password).chain_update(&link).finalize().to_vec();
         key.extend(part.iter().zip(&link).map(|(ciphertext, mask)| ciphertext ^ mask));
     }
-    let found = sha1(&[&password, &key]);
+    let found = Sha1::new().chain_update(&password).chain_update(&key).finalize();
     if found[..] == sum[..] { Ok(key) } else { Err(Error::Password) }
 }
 

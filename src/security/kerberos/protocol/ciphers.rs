@@ -1,159 +1,132 @@
-//! The encryption types. AES with SHA-1 (RFC 3962) and AES with SHA-2 (RFC 8009) are composed here from OpenSSL's AES
-//! with ciphertext stealing and its HMAC.
+//! The encryption types. AES with SHA-1 (RFC 3962) comes from `picky-krb`. AES with SHA-2 (RFC 8009) is composed here
+//! from the crates for AES, ciphertext stealing and HMAC.
 
 use super::{RC4_HMAC, rc4_hmac};
-use crate::security::hash::{constant_time_eq, hmac};
-use openssl::cipher_ctx::CipherCtx;
-use openssl::hash::MessageDigest;
-use openssl::symm::Mode;
+use crate::security::auth::digest_md5::same;
+use aes::{Aes128, Aes256};
+use cts::{CbcCs3, Decrypt, Encrypt, KeyIvInit};
+use hmac::{EagerHash, Hmac, KeyInit, Mac};
+use picky_krb::crypto::CipherSuite;
+use sha2::{Sha256, Sha384};
+
+/// An HMAC of a key and the parts of a text.
+type Hash = fn(&[u8], &[&[u8]]) -> Vec<u8>;
 
 const BLOCK: usize = 16;
-const ZERO_IV: &[u8] = &[0; BLOCK];
+/// What keys are derived for, behind the number of their use.
+const SEALING: u8 = 0xaa;
+const CHECKING: u8 = 0x55;
+const SIGNING: u8 = 0x99;
 
-/// The purpose of a derived key. Its value follows the key usage in the input of the derivation (RFC 3961, 5.3).
-#[derive(Clone, Copy)]
-enum Purpose {
-    Encryption = 0xaa,
-    Integrity = 0x55,
-    Checksum = 0x99,
-    /// Not in the RFC. The receiver discards the confounder, so it never needs this key.
-    Confounder = 0xc0,
-}
-
-/// An encryption type, with its checksum type.
+/// A cipher with its checksum.
 pub enum Cipher {
-    Aes(Aes),
+    /// aes128-cts-hmac-sha1-96, aes256-cts-hmac-sha1-96.
+    Sha1(CipherSuite),
+    /// aes128-cts-hmac-sha256-128, aes256-cts-hmac-sha384-192: the length of the key and that of a checksum, bytes.
+    Sha2(Hash, usize, usize),
     Rc4,
 }
 
-/// The parameters of an AES encryption type.
-pub struct Aes {
-    hash: MessageDigest,
-    key_bytes: usize,
-    mac_bytes: usize,
-    checksum_kind: i64,
-}
-
 impl Cipher {
-    /// The encryption type with this number, if it is supported.
+    /// By the number that Kerberos has for it.
     pub fn of(kind: i64) -> Option<Cipher> {
-        Some(Cipher::Aes(match kind {
-            17 => Aes { hash: MessageDigest::sha1(), key_bytes: 16, mac_bytes: 12, checksum_kind: 15 },
-            18 => Aes { hash: MessageDigest::sha1(), key_bytes: 32, mac_bytes: 12, checksum_kind: 16 },
-            19 => Aes { hash: MessageDigest::sha256(), key_bytes: 16, mac_bytes: 16, checksum_kind: 19 },
-            20 => Aes { hash: MessageDigest::sha384(), key_bytes: 32, mac_bytes: 24, checksum_kind: 20 },
-            RC4_HMAC => return Some(Cipher::Rc4),
-            _ => return None,
-        }))
+        match kind {
+            17 => Some(Cipher::Sha1(CipherSuite::Aes128CtsHmacSha196)),
+            18 => Some(Cipher::Sha1(CipherSuite::Aes256CtsHmacSha196)),
+            19 => Some(Cipher::Sha2(mac::<Sha256>, 16, 16)),
+            20 => Some(Cipher::Sha2(mac::<Sha384>, 32, 24)),
+            RC4_HMAC => Some(Cipher::Rc4),
+            _ => None,
+        }
     }
 
-    /// The number of the checksum type.
+    /// The number that Kerberos has for its checksums.
     pub fn checksum_kind(&self) -> i64 {
         match self {
-            Cipher::Aes(aes) => aes.checksum_kind,
+            Cipher::Sha1(CipherSuite::Aes128CtsHmacSha196) => 15,
+            Cipher::Sha1(_) => 16,
+            Cipher::Sha2(_, 16, _) => 19,
+            Cipher::Sha2(..) => 20,
             Cipher::Rc4 => -138,
         }
     }
 
-    /// Returns `None` unless the message is intact, and was encrypted with this key and key usage.
+    /// Opens what was sealed with this key for this use.
     pub fn decrypt(&self, key: &[u8], usage: i32, encrypted: &[u8]) -> Option<Vec<u8>> {
-        let Cipher::Aes(aes) = self else { return rc4_hmac::decrypt(key, usage, encrypted) };
-        let (ciphertext, mac) = encrypted.split_at(encrypted.len().checked_sub(aes.mac_bytes)?);
-        let mut plaintext = aes_cts(Mode::Decrypt, &aes.derive(key, usage, Purpose::Encryption)?, ciphertext)?;
-        let expected = aes.integrity_mac(key, usage, &plaintext, ciphertext)?;
-        constant_time_eq(&expected, mac).then(|| plaintext.split_off(BLOCK))
-    }
-
-    /// Returns `None` if the key has the wrong length.
-    pub fn encrypt(&self, key: &[u8], usage: i32, text: &[u8]) -> Option<Vec<u8>> {
-        let Cipher::Aes(aes) = self else { return Some(rc4_hmac::encrypt(key, usage, text)) };
-        // A random confounder would hide that two plaintexts are equal. Ours contain the time and never repeat, so the
-        // confounder can be derived.
-        let confounder = hmac(aes.hash, &aes.derive(key, usage, Purpose::Confounder)?, &[text])?;
-        let plaintext = [&confounder[..BLOCK], text].concat();
-        let ciphertext = aes_cts(Mode::Encrypt, &aes.derive(key, usage, Purpose::Encryption)?, &plaintext)?;
-        let mac = aes.integrity_mac(key, usage, &plaintext, &ciphertext)?;
-        Some([ciphertext, mac].concat())
-    }
-
-    /// The keyed checksum of `text`.
-    pub fn sign(&self, key: &[u8], usage: i32, text: &[u8]) -> Option<Vec<u8>> {
-        match self {
-            Cipher::Aes(aes) => aes.mac(&aes.derive(key, usage, Purpose::Checksum)?, &[text]),
-            Cipher::Rc4 => Some(rc4_hmac::sign(key, usage, text)),
-        }
-    }
-}
-
-impl Aes {
-    fn uses_sha1(&self) -> bool {
-        self.hash == MessageDigest::sha1()
-    }
-
-    fn mac(&self, key: &[u8], parts: &[&[u8]]) -> Option<Vec<u8>> {
-        Some(hmac(self.hash, key, parts)?[..self.mac_bytes].to_vec())
-    }
-
-    /// RFC 3962 authenticates the plaintext, and RFC 8009 the ciphertext.
-    fn integrity_mac(&self, key: &[u8], usage: i32, plaintext: &[u8], ciphertext: &[u8]) -> Option<Vec<u8>> {
-        let key = self.derive(key, usage, Purpose::Integrity)?;
-        if self.uses_sha1() { self.mac(&key, &[plaintext]) } else { self.mac(&key, &[ZERO_IV, ciphertext]) }
-    }
-
-    /// `DK` (RFC 3961, 5.1) or `KDF-HMAC-SHA2` (RFC 8009, 3).
-    fn derive(&self, key: &[u8], usage: i32, purpose: Purpose) -> Option<Vec<u8>> {
-        if key.len() != self.key_bytes {
+        let (hash, length, checksum) = match self {
+            Cipher::Sha1(suite) => return suite.cipher().decrypt(key, usage, encrypted).ok(),
+            Cipher::Rc4 => return rc4_hmac::decrypt(key, usage, encrypted),
+            Cipher::Sha2(hash, length, checksum) => (*hash, *length, *checksum),
+        };
+        let (encrypted, check) = encrypted.split_at_checked(encrypted.len().checked_sub(checksum)?)?;
+        let expected = tag(hash, &derive(hash, key, usage, CHECKING, checksum), &[&[0; BLOCK], encrypted], checksum);
+        if encrypted.len() < BLOCK || key.len() != length || !same(&expected, check) {
             return None;
         }
-        if self.uses_sha1() {
-            let mut derived = aes_cts(Mode::Encrypt, key, &n_fold(usage, purpose))?;
-            if self.key_bytes > BLOCK {
-                derived.extend(aes_cts(Mode::Encrypt, key, &derived)?);
+        let mut decrypted = decrypt(&derive(hash, key, usage, SEALING, length), encrypted.to_vec())?;
+        decrypted.drain(..BLOCK);
+        Some(decrypted)
+    }
+
+    /// Seals with this key for this use.
+    pub fn encrypt(&self, key: &[u8], usage: i32, text: &[u8]) -> Option<Vec<u8>> {
+        let (hash, length, checksum) = match self {
+            Cipher::Sha1(suite) => return suite.cipher().encrypt(key, usage, text).ok(),
+            Cipher::Rc4 => return Some(rc4_hmac::encrypt(key, usage, text)),
+            Cipher::Sha2(hash, length, checksum) => (*hash, *length, *checksum),
+        };
+        let checking = derive(hash, key, usage, CHECKING, checksum);
+        // What comes first hides whether two texts are the same. No two are: they tell the time.
+        let first = tag(hash, &checking, &[text], BLOCK);
+        let mut encrypted = encrypt(&derive(hash, key, usage, SEALING, length), [&first, text].concat())?;
+        let check = tag(hash, &checking, &[&[0; BLOCK], &encrypted], checksum);
+        encrypted.extend(check);
+        Some(encrypted)
+    }
+
+    /// The checksum of a text with this key for this use.
+    pub fn sign(&self, key: &[u8], usage: i32, text: &[u8]) -> Option<Vec<u8>> {
+        match self {
+            Cipher::Sha1(suite) => suite.cipher().checksum_type().hasher().checksum(key, usage, text).ok(),
+            Cipher::Rc4 => Some(rc4_hmac::sign(key, usage, text)),
+            Cipher::Sha2(hash, _, length) => {
+                Some(tag(*hash, &derive(*hash, key, usage, SIGNING, *length), &[text], *length))
             }
-            return Some(derived);
         }
-        let length = if matches!(purpose, Purpose::Encryption) { self.key_bytes } else { self.mac_bytes };
-        let bits = (length as u32 * 8).to_be_bytes();
-        let derived = hmac(self.hash, key, &[&1u32.to_be_bytes(), &usage.to_be_bytes(), &[purpose as u8, 0], &bits])?;
-        Some(derived[..length].to_vec())
     }
 }
 
-/// Stretches the 40 bits of the usage and the purpose to one block (RFC 3961, 5.1). Sixteen copies, each rotated right
-/// by another 13 bits, fill five blocks, which are added in ones' complement.
-fn n_fold(usage: i32, purpose: Purpose) -> [u8; BLOCK] {
-    let (mut bits, mut copies) = (u64::from(usage as u32) << 8 | purpose as u64, Vec::new());
-    for _ in 0..BLOCK {
-        copies.extend_from_slice(&bits.to_be_bytes()[3..]);
-        bits = bits >> 13 | (bits & 0x1fff) << 27;
-    }
-    let add = |sum: u128, block: &[u8; BLOCK]| {
-        let (sum, carry) = sum.overflowing_add(u128::from_be_bytes(*block));
-        sum + u128::from(carry)
+pub(super) fn mac<D: EagerHash>(key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
+    let mut mac = Hmac::<D>::new_from_slice(key).expect("HMAC takes a key of any length");
+    parts.iter().for_each(|part| mac.update(part));
+    mac.finalize().into_bytes().to_vec()
+}
+
+fn tag(hash: Hash, key: &[u8], parts: &[&[u8]], length: usize) -> Vec<u8> {
+    hash(key, parts)[..length].to_vec()
+}
+
+/// `KDF-HMAC-SHA2` (RFC 8009, section 3).
+fn derive(hash: Hash, key: &[u8], usage: i32, purpose: u8, length: usize) -> Vec<u8> {
+    let bits = (length as u32 * 8).to_be_bytes();
+    tag(hash, key, &[&1u32.to_be_bytes(), &usage.to_be_bytes(), &[purpose, 0], &bits], length)
+}
+
+/// AES in CBC mode with ciphertext stealing, from a block of zeros.
+fn encrypt(key: &[u8], mut text: Vec<u8>) -> Option<Vec<u8>> {
+    let done = match key.len() {
+        16 => CbcCs3::<Aes128>::new_from_slices(key, &[0; BLOCK]).ok()?.encrypt(&mut text),
+        _ => CbcCs3::<Aes256>::new_from_slices(key, &[0; BLOCK]).ok()?.encrypt(&mut text),
     };
-    copies.as_chunks().0.iter().fold(0, add).to_be_bytes()
+    done.ok().map(|()| text)
 }
 
-/// AES-CBC with ciphertext stealing, for at least one block. OpenSSL's bindings offer only the variant CS1. Kerberos
-/// uses CS3, which swaps the last two blocks of the ciphertext.
-fn aes_cts(mode: Mode, key: &[u8], input: &[u8]) -> Option<Vec<u8>> {
-    let last_two = input.len().checked_sub(BLOCK)?.saturating_sub(1) / BLOCK * BLOCK;
-    let cipher = openssl::cipher::Cipher::fetch(None, &format!("AES-{}-CBC-CTS", key.len() * 8), None).ok()?;
-    let (mut context, mut output) = (CipherCtx::new().ok()?, Vec::new());
-    match mode {
-        Mode::Encrypt => {
-            context.encrypt_init(Some(&cipher), Some(key), Some(ZERO_IV)).ok()?;
-            context.cipher_update_vec(input, &mut output).ok()?;
-            output[last_two..].rotate_right(BLOCK);
-        }
-        Mode::Decrypt => {
-            let mut input = input.to_vec();
-            input[last_two..].rotate_left(BLOCK);
-            context.decrypt_init(Some(&cipher), Some(key), Some(ZERO_IV)).ok()?;
-            context.cipher_update_vec(&input, &mut output).ok()?;
-        }
-    }
-    Some(output)
+fn decrypt(key: &[u8], mut text: Vec<u8>) -> Option<Vec<u8>> {
+    let done = match key.len() {
+        16 => CbcCs3::<Aes128>::new_from_slices(key, &[0; BLOCK]).ok()?.decrypt(&mut text),
+        _ => CbcCs3::<Aes256>::new_from_slices(key, &[0; BLOCK]).ok()?.decrypt(&mut text),
+    };
+    done.ok().map(|()| text)
 }
 
 #[cfg(test)]
@@ -169,16 +142,15 @@ mod tests {
     fn keys_are_derived_as_the_standard_shows() {
         let short = bytes("3705D96080C17728A0E800EAB6E0D23C");
         let long = bytes("6D404D37FAF79F9DF0D33568D320669800EB4836472EA8A026D16B7182460C52");
-        for (kind, key, purpose, expected) in [
-            (19, &short, Purpose::Checksum, "B31A018A48F54776F403E9A396325DC3"),
-            (19, &short, Purpose::Encryption, "9B197DD1E8C5609D6E67C3E37C62C72E"),
-            (19, &short, Purpose::Integrity, "9FDA0E56AB2D85E1569A688696C26A6C"),
-            (20, &long, Purpose::Checksum, "EF5718BE86CC84963D8BBB5031E9F5C4BA41F28FAF69E73D"),
-            (20, &long, Purpose::Encryption, "56AB22BEE63D82D7BC5227F6773F8EA7A5EB1C825160C38312980C442E5C7E49"),
-            (20, &long, Purpose::Integrity, "69B16514E3CD8E56B82010D5C73012B622C4D00FFC23ED1F"),
+        for (hash, key, purpose, expected) in [
+            (mac::<Sha256> as Hash, &short, SIGNING, "B31A018A48F54776F403E9A396325DC3"),
+            (mac::<Sha256>, &short, SEALING, "9B197DD1E8C5609D6E67C3E37C62C72E"),
+            (mac::<Sha256>, &short, CHECKING, "9FDA0E56AB2D85E1569A688696C26A6C"),
+            (mac::<Sha384>, &long, SIGNING, "EF5718BE86CC84963D8BBB5031E9F5C4BA41F28FAF69E73D"),
+            (mac::<Sha384>, &long, SEALING, "56AB22BEE63D82D7BC5227F6773F8EA7A5EB1C825160C38312980C442E5C7E49"),
+            (mac::<Sha384>, &long, CHECKING, "69B16514E3CD8E56B82010D5C73012B622C4D00FFC23ED1F"),
         ] {
-            let Some(Cipher::Aes(aes)) = Cipher::of(kind) else { panic!("{kind} is an AES type") };
-            assert_eq!(aes.derive(key, 2, purpose), Some(bytes(expected)));
+            assert_eq!(derive(hash, key, 2, purpose, expected.len() / 2), bytes(expected));
         }
     }
 
@@ -191,31 +163,6 @@ mod tests {
             ("84D7F30754ED987BAB0BF3506BEB09CFB55402CEF7E6877CE99E247E52D16ED4421DFDF8976C", "000102030405"),
         ] {
             assert_eq!(Cipher::of(19).unwrap().decrypt(&key, 2, &bytes(encrypted)), Some(bytes(text)));
-        }
-    }
-
-    /// The ciphertexts and checksums were computed by another implementation, picky-krb 0.13.
-    #[test]
-    fn the_sha1_types_agree_with_another_implementation() {
-        for (kind, key, text, encrypted, checksum) in [
-            (
-                17,
-                &[5; 16][..],
-                &[7; 6][..],
-                "544D2697B1F29E10E8C46BCF4751F21790274E31F109872326A49932927921B4008C",
-                "F13C56EB7837CECADA2EE656",
-            ),
-            (
-                18,
-                &[5; 32],
-                &[7; 16],
-                "217B5C01FC7DD0FCAC809158C3BDEF5B7A9F8959719D1C565CF11626E42D7A86DF90BE178014DD5AA1A4FEBC",
-                "6B9A50842D4424AE9B7779C1",
-            ),
-        ] {
-            let cipher = Cipher::of(kind).unwrap();
-            assert_eq!(cipher.decrypt(key, 12, &bytes(encrypted)).as_deref(), Some(text));
-            assert_eq!(cipher.sign(key, 12, text), Some(bytes(checksum)));
         }
     }
 

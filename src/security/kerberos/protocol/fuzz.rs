@@ -1,9 +1,10 @@
 //! The fuzzer's entry to the Kerberos messages. A fuzzer cannot forge a checksum, so this module encrypts its input as
 //! a KDC and a client would. Nothing else may depend on it.
 
-use super::constants::{AP_REQ_AUTHENTICATOR, AP_REQ_TOKEN_ID, AS_REP_ENC, TGS_REP_ENC_SESSION_KEY, TICKET_REP};
 use super::der::{application, integer, message, no_flags, principal};
 use super::{ALL_ENCTYPES, Fresh, Initiator, Key, Request, Side, Surroundings, Ticket, VERSION, accept, frame};
+use picky_krb::constants::gss_api::AP_REQ_TOKEN_ID;
+use picky_krb::constants::key_usages::{AP_REQ_AUTHENTICATOR, AS_REP_ENC, TGS_REP_ENC_SESSION_KEY, TICKET_REP};
 use std::sync::{Arc, LazyLock};
 
 /// Separates the parts of an input. Unlike a length field, it survives insertions.

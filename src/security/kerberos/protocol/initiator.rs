@@ -1,9 +1,10 @@
 //! The client side of GSSAPI. Like Java's, it does not request mutual authentication. The offer of security layers
 //! authenticates the server anyway: it is signed with a subkey that the server learns only by decrypting the ticket.
 
-use super::constants::{AP_REQ_AUTHENTICATOR, AP_REQ_TOKEN_ID};
 use super::der::{integer, message, no_flags, octets, principal, record, time};
 use super::{Key, NO_LAYER, Refusal, Side, VERSION, frame};
+use picky_krb::constants::gss_api::AP_REQ_TOKEN_ID;
+use picky_krb::constants::key_usages::AP_REQ_AUTHENTICATOR;
 
 /// The type of the name of a user or a program (`NT-PRINCIPAL`).
 pub(super) const CLIENT: i64 = 1;

@@ -2,15 +2,16 @@
 //! to obtain a ticket-granting ticket. The TGS exchange uses that ticket to obtain a service ticket.
 
 use super::ciphers::Cipher;
-use super::constants::{
-    AS_REP_ENC, AS_REQ_TIMESTAMP, TGS_REP_ENC_SESSION_KEY, TGS_REQ_AUTHENTICATOR, TGS_REQ_CHECKSUM,
-};
 use super::der::{
     application, content, elements, integer, list, message, no_flags, number, octets, principal, record,
     referral_flags, sequence, time,
 };
 use super::initiator::{CLIENT, Fresh, Ticket};
 use super::{AES_ENCTYPES, Fields, Key, VERSION};
+use picky_krb::constants::key_usages::{
+    AS_REP_ENC, AS_REQ_TIMESTAMP, TGS_REP_ENC_SESSION_KEY, TGS_REQ_PA_DATA_AP_REQ_AUTHENTICATOR as PROOF,
+    TGS_REQ_PA_DATA_AP_REQ_AUTHENTICATOR_CKSUM as CHECKSUM,
+};
 
 /// The type of the name of a service (`NT-SRV-INST`).
 const SERVICE: i64 = 2;
@@ -156,9 +157,9 @@ impl Request {
         let (session, nonce) = (&granting.session, fresh.small_number());
         let body = body(&if refers { referral_flags() } else { no_flags() }, &[], service, nonce, kinds);
         let cipher = Cipher::of(session.kind).ok_or(Denial::OldCipher)?;
-        let checksum = cipher.sign(&session.bytes, TGS_REQ_CHECKSUM, &body).ok_or(Denial::Malformed)?;
+        let checksum = cipher.sign(&session.bytes, CHECKSUM, &body).ok_or(Denial::Malformed)?;
         let proof = granting
-            .ap_request(TGS_REQ_AUTHENTICATOR, (cipher.checksum_kind(), &checksum), None, fresh)
+            .ap_request(PROOF, (cipher.checksum_kind(), &checksum), None, fresh)
             .map_err(|_| Denial::Malformed)?;
         let message = request(TGS_REQ, Some((PA_TGS_REQ, proof)), &body);
         // A KDC without a direct trust to the wanted realm grants a ticket for a realm on the way.

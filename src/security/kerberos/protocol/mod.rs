@@ -3,7 +3,6 @@
 //! messages that obtain tickets. Must not use I/O, clocks or randomness.
 
 mod ciphers;
-mod constants;
 mod der;
 pub(crate) mod fuzz;
 mod initiator;
@@ -13,14 +12,13 @@ mod rc4_hmac;
 pub use initiator::{Fresh, Initiator, Ticket};
 pub use kdc::{Denial, Request};
 
+use crate::security::auth::digest_md5::same;
 use crate::security::auth::sasl::Refusal;
-use crate::security::hash::{constant_time_eq, sha256};
 use ciphers::Cipher;
-use constants::{
-    ACCEPTOR_SEAL, AP_REP_ENC, AP_REP_TOKEN_ID, AP_REQ_AUTHENTICATOR, AP_REQ_TOKEN_ID, INITIATOR_SEAL, TICKET_REP,
-    WRAP_TOKEN_ID,
-};
 use der::{Fields, application, content, integer, message, number, octets, record, tagged, untagged};
+use picky_krb::constants::gss_api::{AP_REP_TOKEN_ID, AP_REQ_TOKEN_ID, WRAP_TOKEN_ID};
+use picky_krb::constants::key_usages::{ACCEPTOR_SEAL, AP_REP_ENC, AP_REQ_AUTHENTICATOR, INITIATOR_SEAL, TICKET_REP};
+use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::sync::Arc;
 
@@ -134,7 +132,7 @@ fn read(token: &[u8], world: &dyn Surroundings) -> Result<Option<(Context, Vec<u
     if now_s > until + skew_s || now_s < from - skew_s {
         return Err(Refusal::Kerberos("the ticket has expired or is not yet valid"));
     }
-    if !world.is_new(sha256(&[proof])) {
+    if !world.is_new(Sha256::digest(proof).into()) {
         return Err(Refusal::Kerberos("the authenticator is a replay"));
     }
     // A client requests mutual authentication in the AP options, or in the flags that follow the channel binding in the
@@ -225,7 +223,7 @@ impl Key {
         let signature = body.split_off(body.len() - signed);
         let mut header = *header;
         header[4..8].fill(0);
-        if !constant_time_eq(&self.sign(side, &body, header)?, &signature) {
+        if !same(&self.sign(side, &body, header)?, &signature) {
             return Err(Refusal::Unproven);
         }
         Ok(body)
