@@ -3,9 +3,10 @@
 
 use crate::config::{Config, LoginModule, SystemProperties};
 use crate::security::auth::digest_md5::{self, CLIENTS};
+use crate::security::digest_nonce::nonce;
 use crate::security::jaas;
 use crate::security::kerberos::protocol::{Initiator, Ticket};
-use crate::security::kerberos::{Kdcs, Keytab, Krb5Conf, Krb5Source, TicketCache, fresh, nonce, now_s, realm_of};
+use crate::security::kerberos::{Kdcs, Keytab, Krb5Conf, Krb5Source, TicketCache, fresh, now_s, realm_of};
 use std::collections::HashMap;
 use std::fmt;
 use std::io::{self, Write};

@@ -37,7 +37,7 @@ pub(crate) struct Response {
     /// 0 if the response is not HTTP.
     pub status: u16,
     /// The status line, or a note that the response is not HTTP. For error messages.
-    pub whole: Vec<u8>,
+    pub status_line: Vec<u8>,
     body: Vec<u8>,
 }
 
@@ -59,12 +59,12 @@ impl AdminUrl {
         match self.exchange(request) {
             Ok(response) => Ok(Response {
                 status: response.status().as_u16(),
-                whole: format!("{:?} {}", response.version(), response.status()).into(),
+                status_line: format!("{:?} {}", response.version(), response.status()).into(),
                 body: response.into_body(),
             }),
             Err(error) => {
                 let note = error.downcast::<NotHttp>()?.to_string();
-                Ok(Response { status: 0, whole: note.into(), body: Vec::new() })
+                Ok(Response { status: 0, status_line: note.into(), body: Vec::new() })
             }
         }
     }

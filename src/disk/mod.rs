@@ -48,10 +48,4 @@ pub use procedures::supersede::{
 pub(crate) use procedures::truncate::truncate_served;
 pub use procedures::truncate::{Truncated, base_snapshot, truncate};
 
-// Former module paths.
-pub(crate) use fs as disk;
-pub(crate) use fs::process_scan as holder;
-#[cfg(any(test, feature = "simulation"))]
-pub(crate) use fs::sim_disk;
-#[cfg(test)]
-pub(crate) use tests::{golden as golden_tests, naive_tree};
+pub(crate) use fs::process_scan;

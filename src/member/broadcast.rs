@@ -189,10 +189,10 @@ impl<S: SharedTree> Step<'_, S> {
         // A voter that has decided to stay out votes with -1, and still has that history.
         let is_known = |last: Zxid| foreign.get(&member).is_some_and(|known| last == *known || last == Zxid(-1));
         match vote {
-            Some(vote) if is_known(vote.zxid) => leader.tell_epoch(link, now_ms, &mut out),
+            Some(vote) if is_known(vote.zxid) => leader.send_leader_info(link, now_ms, &mut out),
             Some(vote) if leader.epoch() < Some(vote.epoch) || leader.never_proposed(vote.zxid) => {
                 foreign.insert(member, vote.zxid);
-                leader.keep_out(link, now_ms, &mut out);
+                leader.reject_foreign_voter(link, now_ms, &mut out);
             }
             _ => leader.outrun(link, accepted, None, now_ms, &mut out),
         }

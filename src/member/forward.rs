@@ -10,7 +10,7 @@ use super::requests::Write;
 use super::role::Role;
 use super::{SharedTree, Step};
 use crate::consensus::zab::{LEADER, Packet, kind};
-use crate::state::engine::{Before, unfit};
+use crate::state::engine::{Before, forwarding_error};
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
@@ -70,13 +70,14 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.engine.local_sessions.set_closing(session);
             return self.member.role.as_learner().forwarding.defer_local_close(session, requester);
         }
-        let packet = match if requester.opens.is_some() { None } else { unfit(op, &requester.body, field_max) } {
-            None => ForwardedRequest { session, xid, op, body: &requester.body }.packet(&requester.identities),
-            Some(error) => {
-                requester.error = Some(error);
-                ForwardedRequest::placeholder(session, xid).packet(&[])
-            }
-        };
+        let packet =
+            match if requester.opens.is_some() { None } else { forwarding_error(op, &requester.body, field_max) } {
+                None => ForwardedRequest { session, xid, op, body: &requester.body }.packet(&requester.identities),
+                Some(error) => {
+                    requester.error = Some(error);
+                    ForwardedRequest::placeholder(session, xid).packet(&[])
+                }
+            };
         self.send(LEADER, packet.encode());
         let learning = self.member.role.as_learner();
         learning.forwarding.sent(session, requester, learning.learner.last_made());

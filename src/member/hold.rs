@@ -72,7 +72,7 @@ impl<S: SharedTree> Step<'_, S> {
         unfinished.sort_unstable();
         unfinished.into_iter().for_each(|(session, connection)| self.drop_client(session, connection));
         if let Role::Leading(leading) = &mut self.member.role {
-            leading.leader.take_unrefused().into_iter().for_each(|client| self.refuse_session(client, false));
+            leading.leader.take_waiting_clients().into_iter().for_each(|client| self.refuse_session(client, false));
         }
 
         let engine = &self.member.engine;
@@ -190,7 +190,7 @@ impl<S: SharedTree> Step<'_, S> {
             "resuming the clients that waited for a leader"
         );
         if self.member.mode().forwards() {
-            self.member.role.as_learner().learner.note_made(position.proposed);
+            self.member.role.as_learner().learner.note_leader_zxid(position.proposed);
             self.report_sessions(self.member.role.history().last());
         }
         self.requests(self.member.generation, self.now.us, resubmitted);

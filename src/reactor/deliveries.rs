@@ -5,7 +5,7 @@ use super::auditing::OrphanedWrites;
 use super::connection::State;
 use super::limits::SMALL_REPLY;
 use super::queue::PendingWrite;
-use super::work::TURN_WORK;
+use super::work::ITERATION_WORK;
 use super::{Delivery, Item, Listings, Number, Reactor, Turn, statistics};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -22,7 +22,7 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) {
-        self.watches.remove_closed(if self.is_scheduled { 0 } else { TURN_WORK });
+        self.watches.remove_closed(if self.is_scheduled { 0 } else { ITERATION_WORK });
         deliveries.into_iter().for_each(|delivery| self.process_delivery(tree, delivery, now_ms, turn));
         self.fan_out.forget_verdicts();
         self.flush_events(turn);

@@ -5,7 +5,7 @@ use super::connection::{Connection, State};
 use super::limits::{Limits, TIGHT_INPUT};
 use super::oversize::{Oversize, Verdict};
 use super::set_watches::is_set_watches;
-use super::work::{self, REQUEST_WORK, TURN_WORK};
+use super::work::{self, ITERATION_WORK, REQUEST_WORK};
 use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, is_submitted, op_of, statistics};
 use crate::policy::throttle::{Entry, RequestThrottle, WaitingRequest, pauses_reading};
 use crate::state::tree::Tree;
@@ -115,7 +115,7 @@ impl Reactor {
             Some((number, bytes)) => self.receive(tree, number, bytes, load, now_ms, turn),
             // Only in an iteration without input. Otherwise each ready connection would wait for one batch.
             None => {
-                self.watches.remove_closed(TURN_WORK);
+                self.watches.remove_closed(ITERATION_WORK);
                 self.flush_withheld(turn);
             }
         }
@@ -329,7 +329,7 @@ impl Reactor {
                 self.readings.add(metrics::STALE_REQUESTS, i64::from(stale));
             }
             used += 4 + length;
-            self.work.add(REQUEST_WORK + length.max(write_work.min(TURN_WORK)));
+            self.work.add(REQUEST_WORK + length.max(write_work.min(ITERATION_WORK)));
             connection.usage.release_frame();
             self.stats.received += 1;
             connection.stats.received += 1;

@@ -4,7 +4,7 @@
 use super::catch_up::Batch;
 use super::limits::{Resource, SMALL_REPLY};
 use super::read::{Progress, ReadLimits, execute_within};
-use super::work::{REQUEST_WORK, TURN_WORK, WATCH_WORK};
+use super::work::{ITERATION_WORK, REQUEST_WORK, WATCH_WORK};
 use super::{Number, Reactor, ReadRequest, Turn, WaitingRead, WatchAction, buffer, statistics};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics::{
@@ -80,7 +80,7 @@ impl Reactor {
                 }
                 _ => {
                     statistics::count_events(&mut self.readings, &mut self.stats, answer, now_ms);
-                    self.work.add(TURN_WORK);
+                    self.work.add(ITERATION_WORK);
                 }
             }
             self.apply_watch_actions(number, tree.zxid(), actions.drain(..), now_ms);

@@ -69,7 +69,7 @@ pub(crate) use limits::{POOL_BYTES, WRITE_WORK_MAX};
 pub(crate) use linearizable::Linearizable;
 pub(crate) use read::MultiReadLimits;
 pub(crate) use watched_paths::{WATCH_SHARDS, watch_shard};
-pub(crate) use work::TURN_WORK;
+pub(crate) use work::ITERATION_WORK;
 
 use crate::policy::guard::{Budget, PrefixRates, Rates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};

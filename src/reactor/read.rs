@@ -6,7 +6,7 @@ use super::catch_up::{Batch, End};
 use super::listing::Listings;
 use super::set_watches::{Cursor, is_set_watches};
 use super::watches::{WatchKind, WatcherType};
-use super::work::{NODE_WORK, TURN_WORK};
+use super::work::{ITERATION_WORK, NODE_WORK};
 use crate::security::auth::{self, Policy, Verdicts};
 use crate::state::tree::{CONTAINER_OWNER, Node, NodeId, Owner, TTL_MAX_MS, TTL_OWNER, Tree};
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_length, put_text};
@@ -325,7 +325,7 @@ impl<'a> Read<'_, 'a> {
     ) -> Result<bool, Failure> {
         let mut unsaved = None;
         let (batch, saved) = limits.batch.unzip();
-        let (work_max, saved) = saved.map_or((usize::MAX, &mut unsaved), |saved| (TURN_WORK, saved));
+        let (work_max, saved) = saved.map_or((usize::MAX, &mut unsaved), |saved| (ITERATION_WORK, saved));
         let mut cursor = match saved.take() {
             Some(cursor) => cursor,
             None => Box::new(Cursor::begin(self.request)?),

@@ -4,7 +4,7 @@
 
 use super::connection::Connection;
 use super::limits::Resource;
-use super::work::{SOCKET_WORK, TURN_WORK};
+use super::work::{ITERATION_WORK, SOCKET_WORK};
 use super::{Number, Reactor, Turn};
 use std::collections::VecDeque;
 
@@ -59,7 +59,10 @@ impl SendQueue {
     /// Notes a completed write. After an expensive one, its client waits for the events that are queued by now
     /// (BOUNDED).
     pub(super) fn write_done(&mut self, number: Number, connection: &mut Connection, work: usize) {
-        if work > TURN_WORK && !self.is_empty() && !std::mem::replace(&mut connection.send_slot.awaits_resume, true) {
+        if work > ITERATION_WORK
+            && !self.is_empty()
+            && !std::mem::replace(&mut connection.send_slot.awaits_resume, true)
+        {
             self.entries.push_back(Entry::Resume(number));
         }
     }
@@ -82,7 +85,7 @@ impl Reactor {
         // further, or clients would be closed for events that they were never offered.
         let is_long = queue.bytes - added > self.limits.pool(Resource::Output).max;
         let (mut due, mut work) = (if is_long { added } else { 0 }, 0);
-        while (work < TURN_WORK || due > 0 || !self.is_scheduled)
+        while (work < ITERATION_WORK || due > 0 || !self.is_scheduled)
             && let Some(entry) = queue.entries.pop_front()
         {
             let (Entry::Send(number) | Entry::Resume(number)) = entry;

@@ -9,7 +9,7 @@ use crate::wire::proto::acl::Id;
 use crate::wire::proto::records::MultiHeader;
 
 /// The work after which the next request waits for another iteration. An iteration holds the tree's read lock.
-pub(crate) const TURN_WORK: usize = 512 << 10;
+pub(crate) const ITERATION_WORK: usize = 512 << 10;
 /// The lower budget for a connection that is not known to be heavy. Many of them may become readable at once, and each
 /// gets an iteration before the next client does.
 const PROBE_WORK: usize = 8 << 10;
@@ -49,13 +49,13 @@ pub(super) struct WorkMeter {
 
 impl WorkMeter {
     pub(super) fn begin_deliveries(&mut self) {
-        (self.used, self.budget) = (0, TURN_WORK);
+        (self.used, self.budget) = (0, ITERATION_WORK);
     }
 
     /// Starts the budget for `bytes` of input. With `is_probe`, the requests get only [`PROBE_WORK`].
     pub(super) fn begin_input(&mut self, bytes: usize, is_probe: bool) {
-        self.used = SOCKET_WORK + bytes.min(TURN_WORK / 2);
-        self.budget = if is_probe { self.used + PROBE_WORK } else { TURN_WORK };
+        self.used = SOCKET_WORK + bytes.min(ITERATION_WORK / 2);
+        self.budget = if is_probe { self.used + PROBE_WORK } else { ITERATION_WORK };
     }
 
     pub(super) fn add(&mut self, work: usize) {

@@ -4,12 +4,13 @@
 
 use super::admin::http::AdminServer;
 use super::admin::scrape;
-use super::net::addresses::{look_up, socket_at};
+use super::net::addresses::socket_at;
 use super::net::endpoint::Endpoint;
 use super::{ServerError, check, clients, peers, start};
 use crate::config::{Config, Member};
 use crate::disk::procedures::Storage;
-use crate::disk::{Disk, DryDisk, StoreError, holder};
+use crate::disk::{Disk, DryDisk, StoreError, process_scan};
+use crate::os::resolver::look_up;
 use crate::wire::proto::Zxid;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -27,7 +28,7 @@ pub(crate) struct DataSummary {
 
 /// Loads the keys, the stores and the logins, and tries the ports and the audit log. `is_in_use`: a server runs on the
 /// data directory, and will free its ports.
-pub(crate) fn rehearse_settings(config: &Config, is_in_use: bool) -> Result<(), ServerError> {
+pub(crate) fn dry_run_settings(config: &Config, is_in_use: bool) -> Result<(), ServerError> {
     check(config)?;
     start::Security::load(config)?;
     if let Some(path) = config.audit_file.as_ref().filter(|_| config.audit_enable) {
@@ -49,7 +50,7 @@ pub(crate) fn rehearse_settings(config: &Config, is_in_use: bool) -> Result<(), 
 }
 
 /// Loads the data and chooses the membership.
-pub(crate) fn rehearse_recovery(config: &Config, is_in_use: bool) -> Result<DataSummary, ServerError> {
+pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataSummary, ServerError> {
     let attempt = || {
         let disk = DryDisk::default();
         let storage = Storage::new(disk.clone(), config, || 0);
@@ -103,8 +104,8 @@ fn try_ports(endpoints: &[Endpoint], is_in_use: bool) -> Result<(), ServerError>
 /// Binds without listening, which fails on a port in use and disturbs no other program.
 fn try_port(address: SocketAddr, is_in_use: bool) -> io::Result<()> {
     match socket_at(address) {
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => match holder::listener(address.port()) {
-            owner if is_in_use && owner.is_none_or(holder::is_server) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => match process_scan::listener(address.port()) {
+            owner if is_in_use && owner.is_none_or(process_scan::is_server) => Ok(()),
             Some(pid) => Err(io::Error::other(format!("{error}, by process {pid}"))),
             None => Err(io::Error::other(format!(
                 "{error}; if it is another user's server on this data, run the check as that user"
@@ -179,7 +180,7 @@ pub(super) fn assert_dry_run_fails_too(config: &Config, refusal: Option<&ServerE
     let dirs = crate::disk::Dirs::new(&config.data_dir, Some(&config.data_log_dir));
     // `oxkeeper check` accepts a locked directory, because it assumes that the running server will be stopped first.
     if let Some(refusal) = refusal.filter(|_| !crate::disk::FolderLock::is_taken(&dirs.snapshots)) {
-        let result = rehearse_recovery(config, false).and_then(|data| rehearse_settings(&data.config, false));
+        let result = dry_run_recovery(config, false).and_then(|data| dry_run_settings(&data.config, false));
         assert!(result.is_err(), "oxkeeper check accepts what a start refuses: {refusal}");
     }
 }

@@ -10,7 +10,7 @@ mod disk_threads;
 mod driver;
 mod dry_run;
 mod full_disk;
-pub(crate) mod net;
+mod net;
 mod pause_monitor;
 mod peers;
 #[cfg(test)]
@@ -23,12 +23,13 @@ mod tree_lock;
 
 pub use admin::http::AdminRefused;
 pub use disk_threads::restart::start_over;
-pub(crate) use dry_run::{rehearse_recovery, rehearse_settings};
+pub(crate) use dry_run::{dry_run_recovery, dry_run_settings};
 pub use full_disk::wait_for_space;
 
 use crate::config::Config;
 use crate::disk::{FolderLock, StoreError};
 use crate::os::clock::Clock;
+use crate::os::locked;
 use crate::telemetry::audit::{Operation, Result as AuditResult};
 use crate::telemetry::metrics::Provider;
 use admin::http::AdminServer;
@@ -37,7 +38,7 @@ use disk_threads::lost_files::Rescue;
 use driver::Driver;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 /// An error that keeps a server from starting, or stops it.
@@ -189,10 +190,6 @@ fn provider_of(config: &Config) -> Provider {
         Some("NullMetricsProvider") => Provider::None,
         _ => Provider::Default,
     }
-}
-
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn thread<R: Send + 'static>(

@@ -97,7 +97,10 @@ pub(super) struct Security {
 
 impl Security {
     pub(super) fn load(config: &Config) -> Result<Security, ServerError> {
-        Ok(Security { policy: Arc::new(policy_of(config)?), logins: logins::of_clients(config)? })
+        Ok(Security {
+            policy: Arc::new(policy_of(config)?),
+            logins: logins::of_clients(config).map_err(|error| ServerError::Unsupported(error.0))?,
+        })
     }
 }
 

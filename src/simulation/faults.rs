@@ -4,7 +4,7 @@ use super::coverage::Fault;
 use super::driver::{Death, Task};
 use super::world::{Event, World};
 use crate::consensus::zab::ServerId;
-use crate::disk::sim_disk::Faults as DiskFaults;
+use crate::disk::fs::sim_disk::Faults as DiskFaults;
 use crate::member::Mode;
 
 /// A kind of fault. Each run has a random subset.

@@ -9,7 +9,7 @@ use super::driver::{Node, Task};
 use super::ensemble::{Part, first, members};
 use super::network::{Ballot, Wire};
 use super::plan::{GROWN_VOTERS, Plan};
-use crate::disk::sim_disk::Faults as DiskFaults;
+use crate::disk::fs::sim_disk::Faults as DiskFaults;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::cmp::Ordering;

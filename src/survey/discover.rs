@@ -11,7 +11,7 @@ use super::probe::{Prober, timed_out};
 use super::report::{Report, Role};
 use super::status::{Observation, Status};
 use crate::config::{Config, Ensemble, Member, SystemProperties};
-use crate::disk::holder;
+use crate::disk::process_scan;
 
 /// How long the other named servers are waited for once one has supplied the server list.
 const GRACE: Duration = Duration::from_millis(100);
@@ -168,7 +168,8 @@ impl Prober {
     /// Finds the client port of a member on this host, from the zoo.cfg on its process's command line. Members that
     /// share a host have different client ports, so the seed's port cannot be assumed.
     fn local_port(&self, member: &Member) -> Option<u16> {
-        let arguments = holder::command_lines().filter(|(pid, _)| holder::is_server(*pid)).flat_map(|(_, line)| line);
+        let arguments =
+            process_scan::command_lines().filter(|(pid, _)| process_scan::is_server(*pid)).flat_map(|(_, line)| line);
         let files = arguments.filter(|argument| argument.ends_with(".cfg") || argument.ends_with(".properties"));
         let mut configs = files.filter_map(|file| Config::load(Path::new(&file), &SystemProperties::default()).ok());
         let config = configs.find(|config| {

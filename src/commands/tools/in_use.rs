@@ -7,12 +7,15 @@
 use std::path::Path;
 
 use super::output::Failure;
-use crate::disk::{Dirs, FolderLock, RealDisk, folder_of, holder as processes, markers};
+use crate::disk::{Dirs, FolderLock, RealDisk, folder_of, markers, process_scan};
 
 /// Describes the evidence that the directories are in use; `None` if there is none.
 pub fn evidence(dirs: &Dirs) -> Option<String> {
     let locked = [&dirs.snapshots, &dirs.logs].into_iter().find_map(|dir| locked(dir));
-    locked.or_else(|| pid_file(dirs)).or_else(|| processes::writer(dirs)).or_else(|| processes::apache_server(dirs))
+    locked
+        .or_else(|| pid_file(dirs))
+        .or_else(|| process_scan::writer(dirs))
+        .or_else(|| process_scan::apache_server(dirs))
 }
 
 /// Locks the directories for a tool that changes them. Fails if a server is using them.
@@ -40,5 +43,5 @@ fn locked(dir: &Path) -> Option<String> {
 fn pid_file(dirs: &Dirs) -> Option<String> {
     let path = folder_of(&dirs.snapshots).join("zookeeper_server.pid");
     let pid: u32 = std::fs::read_to_string(&path).ok()?.trim().parse().ok()?;
-    processes::is_server(pid).then(|| format!("{} names the running process {pid}", path.display()))
+    process_scan::is_server(pid).then(|| format!("{} names the running process {pid}", path.display()))
 }

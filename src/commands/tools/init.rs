@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::in_use;
 use super::output::{Failure, Output};
-use crate::disk::disk::replace_small;
+use crate::disk::fs::replace_small;
 use crate::disk::{Dirs, Disk, RealDisk};
 
 /// Arguments of `init`.

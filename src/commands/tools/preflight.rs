@@ -14,8 +14,8 @@ use super::in_use;
 use super::log_check::{Finding, Level};
 use super::output::{Failure, Output};
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
-use crate::disk::{Dirs, holder};
-use crate::server::{rehearse_recovery, rehearse_settings};
+use crate::disk::{Dirs, process_scan};
+use crate::server::{dry_run_recovery, dry_run_settings};
 use crate::wire::printable;
 
 /// The systemd unit reads this file, and runs a configuration below [`SERVICE_CONFIG_DIR`].
@@ -76,7 +76,7 @@ pub(super) fn examine(file: &Path, properties: &[String], loads_data: bool) -> V
     findings.extend(exposures(&config));
     // The data may hold a newer membership, with other ports.
     let effective = loads_data.then(|| data(&config, user.is_some(), &mut findings)).flatten();
-    let (settings, logged) = with_warnings(|| rehearse_settings(effective.as_ref().unwrap_or(&config), user.is_some()));
+    let (settings, logged) = with_warnings(|| dry_run_settings(effective.as_ref().unwrap_or(&config), user.is_some()));
     findings.extend(logged.into_iter().map(|text| Finding::new(Level::Warning, text)));
     findings.extend(settings.err().map(|error| Finding::new(Level::Risk, error.to_string())));
     findings.sort_by_key(|finding| finding.level);
@@ -96,7 +96,7 @@ fn finding_of(remark: &Note) -> Option<Finding> {
 fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option<Config> {
     let progress = indicatif::ProgressBar::new_spinner().with_message("loading the data");
     progress.enable_steady_tick(std::time::Duration::from_millis(200));
-    let (loaded, mut logged) = with_warnings(|| rehearse_recovery(config, is_in_use));
+    let (loaded, mut logged) = with_warnings(|| dry_run_recovery(config, is_in_use));
     progress.finish_and_clear();
     // A file that a running server is still writing looks like the remains of a crash.
     let is_unfinished =
@@ -130,7 +130,7 @@ fn own_properties(file: &Path, properties: &[String]) -> SystemProperties {
 
 /// The settings that the running Java server has from its command line and environment, and Oxkeeper would lack.
 fn java_differences(file: &Path, config: &Config, system: &SystemProperties, dirs: &Dirs) -> Vec<Finding> {
-    let Some((pid, arguments)) = holder::apache_process(dirs) else { return Vec::new() };
+    let Some((pid, arguments)) = process_scan::apache_process(dirs) else { return Vec::new() };
     let environment = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     let environment = String::from_utf8_lossy(&environment);
     // The JVM reads these itself; zkServer.sh has put the other variables on the command line.

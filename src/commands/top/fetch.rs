@@ -45,7 +45,7 @@ pub fn admin(server: &str, authorization: Option<&str>, tls: Option<&Dialler>) -
     let sent = AdminUrl::parse(server).send(&request);
     match sent.map_err(|error| FetchError::Connection { server: server.into(), error })? {
         response if response.status == 200 => parse(server, response.body()),
-        response => Err(FetchError::Response { server: server.into(), text: beginning(&response.whole) }),
+        response => Err(FetchError::Response { server: server.into(), text: beginning(&response.status_line) }),
     }
 }
 

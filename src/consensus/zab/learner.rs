@@ -198,7 +198,7 @@ impl Learner {
     }
 
     /// Takes over [`Learner::last_made`] of an earlier connection.
-    pub(crate) fn note_made(&mut self, zxid: Zxid) {
+    pub(crate) fn note_leader_zxid(&mut self, zxid: Zxid) {
         self.leader_zxid = self.leader_zxid.max(zxid);
     }
 
@@ -513,7 +513,7 @@ impl Learner {
             kind::PING => out.push(Output::Pong(zxid)),
             kind::SYNC => out.push(Output::Synced),
             kind::REVALIDATE => {
-                self.note_made(zxid);
+                self.note_leader_zxid(zxid);
                 out.push(Output::Revalidated(data));
             }
             // Unknown packet types are ignored, as in Java.

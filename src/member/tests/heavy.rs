@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::policy::guard::{Budget, Budgets, Usage};
-use crate::reactor::{POOL_BYTES, STALL_MS, TURN_WORK, WRITE_WORK_MAX, event};
+use crate::reactor::{ITERATION_WORK, POOL_BYTES, STALL_MS, WRITE_WORK_MAX, event};
 use crate::wire::proto::acl::READ;
 
 const MB: usize = 1 << 20;
@@ -373,7 +373,7 @@ fn bounded_the_events_of_a_write_count_as_its_work() {
     world.settle();
     world.take(a);
     world.offer(a, &write_of("/a", 0).repeat(900));
-    assert!(world.outstanding() * 200 * 64 <= WRITE_WORK_MAX + TURN_WORK);
+    assert!(world.outstanding() * 200 * 64 <= WRITE_WORK_MAX + ITERATION_WORK);
 }
 
 #[test]
@@ -382,7 +382,7 @@ fn a_set_watches_above_the_packet_limit_is_processed_in_batches() {
     let paths: Vec<_> = (0..12_000).map(|n| format!("/{n:099}")).collect();
     let (b, mut turns) = (world.connect(1), 0);
     world.turn(0, Some((a.number, &[set_watches(&[], &paths, &[]), read_of(OpCode::EXISTS, "/a")].concat())));
-    assert!((1..TURN_WORK / 500).contains(&world.reactors[0].watches().count()));
+    assert!((1..ITERATION_WORK / 500).contains(&world.reactors[0].watches().count()));
     // One node that is watched by now and one that is not yet.
     [&paths[0], &paths[11_999]].into_iter().for_each(|path| world.create(b, 1, path, 0));
     world.settle();

@@ -10,7 +10,6 @@ pub(crate) mod service;
 mod ticket_cache;
 mod transport;
 
-pub(crate) use super::digest_nonce::nonce;
 pub(crate) use kdc::{Failure, Kdcs};
 pub(crate) use keytab::Keytab;
 #[cfg(test)]

@@ -5,9 +5,10 @@ use super::HttpEndpoint;
 use super::command_runner::Output;
 use super::monitor::Monitor;
 use crate::config::Config;
-use crate::server::net::addresses::{bind, look_up, place_of};
+use crate::os::resolver::look_up;
+use crate::server::net::addresses::{bind, configured_address};
 use crate::server::net::endpoint::Endpoint;
-use crate::server::net::limits::{Callers, Connections};
+use crate::server::net::limits::{Connections, PortKind};
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::Https;
 use crate::server::{ServerError, thread};
@@ -81,7 +82,7 @@ pub fn listen(config: &Config) -> Result<Option<Vec<Port>>, ServerError> {
 fn open(host: &str, address: SocketAddr, https: Option<Arc<Https>>) -> Result<Port, ServerError> {
     let open = || {
         let listener = bind(address)?;
-        let address = place_of(&listener, address.ip())?;
+        let address = configured_address(&listener, address.ip())?;
         Ok(Port(NamedPort::new(listener, host, bind)?, address, https))
     };
     open().map_err(|error| ServerError::Listen { address, error })
@@ -111,7 +112,7 @@ async fn accept(mut listener: NamedPort, https: Option<Arc<Https>>, monitor: Arc
                 continue;
             }
         };
-        let Some(permit) = limits.admit(peer.ip()).filter(|_| Callers::Pages.may_keep(&socket)) else {
+        let Some(permit) = limits.admit(peer.ip()).filter(|_| PortKind::Http.may_keep(&socket)) else {
             tracing::debug!(%peer, "too many connections to the metrics port");
             continue;
         };

@@ -3,7 +3,7 @@
 
 use crate::config::{ClientAddress, Config};
 use crate::server::ServerError;
-use crate::server::net::addresses::{place_of, socket_at};
+use crate::server::net::addresses::{configured_address, socket_at};
 use crate::server::net::named_port::{NamedPort, can_move};
 use crate::server::net::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, client_hosts, is_foreign, is_name};
 use crate::server::net::port_moves::Moves;
@@ -44,7 +44,7 @@ impl ClientPort {
             tracing::info!("binding to port {address} for TLS");
             let failed = |error| ServerError::Listen { address, error };
             let listener = listen_on(address, port.backlog, port.keep_alive).map_err(failed)?;
-            port.at = Some(place_of(&listener, address.ip()).map_err(failed)?);
+            port.at = Some(configured_address(&listener, address.ip()).map_err(failed)?);
             port.serve(listener).map_err(failed)?;
         }
         let address = port.at;
@@ -67,7 +67,7 @@ impl ClientPort {
         let listener = listen_on(address, port.backlog, port.keep_alive)
             .map_err(|error| ServerError::Listen { address, error })?;
         let address = match config.client_port_address {
-            Some(written) => place_of(&listener, written),
+            Some(written) => configured_address(&listener, written),
             None => listener.local_addr(),
         };
         let address = address.map_err(|error| ServerError::System { what: "address", error })?;

@@ -1,7 +1,6 @@
 //! Binds and connects sockets. Must not depend on a protocol.
 
 use crate::os::resolver::is_link_local;
-pub(in crate::server) use crate::os::resolver::{look_up, look_up_quickly};
 use crate::server::thread;
 use socket2::{Domain, Socket, Type};
 use std::io;
@@ -52,7 +51,7 @@ pub(in crate::server) fn socket_at(address: SocketAddr) -> io::Result<Socket> {
 }
 
 /// The configured IP address of a listener, with the port that it is bound to.
-pub(in crate::server) fn place_of(listener: &TcpListener, written: IpAddr) -> io::Result<SocketAddr> {
+pub(in crate::server) fn configured_address(listener: &TcpListener, written: IpAddr) -> io::Result<SocketAddr> {
     listener.local_addr().map(|bound| SocketAddr::new(written, bound.port()))
 }
 

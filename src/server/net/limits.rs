@@ -15,21 +15,21 @@ const SPARES_MAX: usize = 64;
 /// logs and snapshots, because the server stops if it cannot open a log. Members have the next priority, then the HTTP
 /// ports, which an operator needs for diagnosis.
 #[derive(Debug, Clone, Copy)]
-pub enum Callers {
+pub enum PortKind {
     Clients,
     /// Connections to the admin server and to the metrics port.
-    Pages,
+    Http,
     /// Connections to the quorum and election ports.
     Members,
 }
 
-impl Callers {
+impl PortKind {
     /// The number of descriptors that this kind must leave free.
     const fn reserved(self) -> u64 {
         match self {
-            Callers::Clients => 160,
-            Callers::Pages => 128,
-            Callers::Members => 64,
+            PortKind::Clients => 160,
+            PortKind::Http => 128,
+            PortKind::Members => 64,
         }
     }
 
@@ -140,9 +140,9 @@ mod tests {
 
     #[test]
     fn descriptors_are_reserved_for_files_and_higher_priorities() {
-        let last = |callers: Callers| (0..1024).rfind(|descriptor| callers.may_take(*descriptor, Some(1024)));
-        assert_eq!([Callers::Clients, Callers::Pages, Callers::Members].map(last), [Some(863), Some(895), Some(959)]);
-        assert!(Callers::Clients.may_take(i32::MAX, None));
+        let last = |kind: PortKind| (0..1024).rfind(|descriptor| kind.may_take(*descriptor, Some(1024)));
+        assert_eq!([PortKind::Clients, PortKind::Http, PortKind::Members].map(last), [Some(863), Some(895), Some(959)]);
+        assert!(PortKind::Clients.may_take(i32::MAX, None));
     }
 
     #[test]

@@ -7,11 +7,3 @@ pub(super) mod limits;
 pub(super) mod named_port;
 pub(super) mod own_names;
 pub(super) mod port_moves;
-
-pub(super) use crate::os::{log_limit, resolver as names};
-
-impl From<crate::security::logins::LoginError> for super::ServerError {
-    fn from(error: crate::security::logins::LoginError) -> Self {
-        Self::Unsupported(error.0)
-    }
-}

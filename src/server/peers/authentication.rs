@@ -3,9 +3,10 @@
 
 use crate::config::Config;
 use crate::security::auth::digest_md5::{self, MEMBERS};
+use crate::security::digest_nonce::nonce;
+use crate::security::kerberos::fresh;
 use crate::security::kerberos::protocol::{self as kerberos, Initiator, Surroundings};
 use crate::security::kerberos::service::{Tickets, canonical};
-use crate::security::kerberos::{fresh, nonce};
 use crate::security::logins::{self, Admission, Identity};
 use crate::server::ServerError;
 use crate::server::tls::Members;
@@ -59,7 +60,8 @@ impl Credentials {
         let sasl = match config.quorum_auth_enable_sasl {
             false => None,
             true => {
-                let (admission, identity) = logins::of_members(config)?;
+                let (admission, identity) =
+                    logins::of_members(config).map_err(|error| ServerError::Unsupported(error.0))?;
                 Some(Sasl {
                     admission,
                     identity,

@@ -1,9 +1,9 @@
 //! Limits what unauthenticated connections to the election or quorum port can cost: a few handshakes at once, and one
 //! log line a minute for each address. Must not depend on a protocol.
 
+use crate::os::log_limit::LogLimit;
 use crate::server::locked;
-use crate::server::net::limits::Callers;
-use crate::server::net::log_limit::LogLimit;
+use crate::server::net::limits::PortKind;
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, Shutdown, TcpStream};
@@ -30,7 +30,7 @@ pub(super) struct Permit<'a> {
 impl Handshakes {
     /// Whether file descriptors allow this socket. If not, the oldest handshake is closed, so that a retry succeeds.
     pub fn may_keep(&self, socket: &TcpStream) -> bool {
-        if Callers::Members.may_keep(socket) {
+        if PortKind::Members.may_keep(socket) {
             return true;
         }
         let from = socket.peer_addr().ok().map(|peer| peer.ip());

@@ -5,8 +5,9 @@ use super::link::{Link, PacketReader, ends_batch};
 use super::{Peers, millis};
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::member::{Disconnect, Port};
-use crate::server::net::addresses::{connect_to_any, look_up_quickly};
-use crate::server::net::names;
+use crate::os::resolver;
+use crate::os::resolver::look_up_quickly;
+use crate::server::net::addresses::connect_to_any;
 use crate::server::{ServerError, thread};
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -31,7 +32,7 @@ pub(in crate::server) fn dial(
 ) -> Result<(), ServerError> {
     let peers = peers.clone();
     let run = move || {
-        let reason = match connect(&peers, to, port, millis(timeout_ms)).inspect(names::connected) {
+        let reason = match connect(&peers, to, port, millis(timeout_ms)).inspect(resolver::connected) {
             Ok(socket) => authenticate(&peers, link, to, socket).map_or_else(disconnect, |link| read(&peers, &link)),
             Err(error) => Disconnect::Unreachable(error.to_string()),
         };

@@ -20,12 +20,12 @@ pub(super) use link::Link;
 pub(super) use ports::endpoints;
 
 use super::ServerError;
-use super::net::log_limit::LogLimit;
 use crate::config::Config;
 use crate::consensus::election::Notification;
 use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::{Disconnect, Transfer};
+use crate::os::log_limit::LogLimit;
 use address_book::AddressBook;
 use authentication::Credentials;
 use link::Backlog;

@@ -4,9 +4,10 @@ use super::address_book::{AddressBook, HostPort};
 use crate::config::Config;
 use crate::consensus::zab::ServerId;
 use crate::member::Port;
-use crate::server::net::addresses::{anywhere, look_up, look_up_quickly};
+use crate::os::resolver;
+use crate::os::resolver::{look_up, look_up_quickly};
+use crate::server::net::addresses::anywhere;
 use crate::server::net::endpoint::Endpoint;
-use crate::server::net::names;
 use std::net::SocketAddr;
 
 /// The election ports, of which one must be open. The empty host stands for all addresses of this machine.
@@ -46,7 +47,7 @@ pub(super) fn learners(config: &Config, address_book: &AddressBook, me: ServerId
 /// The host's current and previous IP addresses. A learner whose resolver is stale or down dials a previous one.
 fn current_and_previous(host: &str, port: u16) -> Vec<SocketAddr> {
     let mut addresses = look_up_quickly(host, port);
-    addresses.extend(names::previous(host).into_iter().filter(|address| !address.ip().is_unspecified()));
+    addresses.extend(resolver::previous(host).into_iter().filter(|address| !address.ip().is_unspecified()));
     addresses.iter_mut().for_each(|address| address.set_port(port));
     addresses
 }

@@ -2,9 +2,9 @@
 
 use super::reload;
 use crate::config::Config;
+use crate::os::log_limit::LogLimit;
 use crate::security::tls::{Flaw, HANDSHAKE, Settings, explain};
 use crate::server::locked;
-use crate::server::net::log_limit::LogLimit;
 use rustls::ServerConfig;
 use std::io;
 use std::net::IpAddr;

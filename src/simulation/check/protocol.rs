@@ -13,7 +13,7 @@ use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Process};
 use crate::simulation::network::LEARNER;
 use crate::simulation::world::World;
-use crate::state::engine::unfit;
+use crate::state::engine::forwarding_error;
 use crate::wire::jute::Reader;
 use crate::wire::proto::{JUTE_MAX_BUFFER, OpCode, Zxid};
 use bytes::Bytes;
@@ -444,7 +444,7 @@ impl World {
     fn check_forwarded(&mut self, n: usize, data: &[u8]) {
         let mut reader = Reader::unlimited(data);
         let op = reader.long().and_then(|_| reader.int()).and_then(|_| reader.int()).expect("the core has encoded it");
-        if let Some(error) = unfit(OpCode(op), reader.rest(), JUTE_MAX_BUFFER) {
+        if let Some(error) = forwarding_error(OpCode(op), reader.rest(), JUTE_MAX_BUFFER) {
             self.fail(n, format_args!("forwards a request of type {op} that is unfit: {error:?}"));
         }
     }

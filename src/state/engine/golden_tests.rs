@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::Replay;
-use crate::disk::golden_tests::{Dump, DumpNode, check_all};
+use crate::disk::tests::golden::{Dump, DumpNode, check_all};
 use crate::state::tree::{NodeId, OwnerRules, Tree, Walk};
 use crate::wire::proto::acl::Acl;
 

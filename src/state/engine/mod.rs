@@ -15,7 +15,7 @@ mod replay;
 mod sessions;
 
 pub use prepare::{Configurations, Prepared, Request};
-pub(crate) use prepare::{is_multi_of_writes, unfit};
+pub(crate) use prepare::{forwarding_error, is_multi_of_writes};
 pub use reaper::{Reaper, ReaperRules};
 pub(crate) use replay::Divergence;
 pub use replay::Replay;

@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use super::Replay;
 use super::golden_tests::dump;
-use crate::disk::golden_tests::{Dump, dump_naive};
-use crate::disk::naive_tree::NaiveTree;
+use crate::disk::tests::golden::{Dump, dump_naive};
+use crate::disk::tests::naive_tree::NaiveTree;
 use crate::disk::{
     Compression, Dirs, LogOptions, LogWriter, RecoverOptions, Restore, SimDisk, SnapshotWriter, encode_node, recover,
 };

@@ -13,7 +13,7 @@ use super::log_end::{committed_by, end_of};
 use super::manifest::{Manifest, dirs_of};
 use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
 use crate::commands::tools::{in_use, parse_zxid, refuse_without_log, resolve_dirs};
-use crate::disk::disk::FileStream;
+use crate::disk::fs::FileStream;
 use crate::disk::{
     Decompress, Dirs, Disk, EpochFile, FolderLock, NodeRefused, RealDisk, Restore, SnapshotName, SnapshotNode,
     StoreError, base_snapshot, looks_whole, read_epoch, read_snapshot, replace_small,

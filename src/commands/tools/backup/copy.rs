@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 
 use crate::commands::tools::OWNERS;
 use crate::commands::tools::output::{Failure, bar};
-use crate::disk::disk::FileStream;
+use crate::disk::fs::FileStream;
 use crate::disk::{
     ACCEPT_DAMAGE, Decompress, Dirs, Disk, LogOptions, LogReader, LogWriter, ReadOptions, RealDisk, RecoverOptions,
     Restore, SnapshotName, StoreError, examine, read_snapshot,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::tools::output::Failure;
-use crate::disk::disk::{read_small, replace_small};
+use crate::disk::fs::{read_small, replace_small};
 use crate::disk::{Dirs, RealDisk};
 use crate::wire::proto::Zxid;
 

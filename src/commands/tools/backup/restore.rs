@@ -12,7 +12,7 @@ use super::log_end::end_of;
 use super::manifest::Manifest;
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
 use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, resolve_dirs};
-use crate::disk::disk::FileStream;
+use crate::disk::fs::FileStream;
 use crate::disk::markers::MARKERS;
 use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, FolderLock, LogReader, ReadOptions, RealDisk,

@@ -1,7 +1,7 @@
 //! Reads every snapshot of a data directory to its end, to validate it and to find its latest change.
 
 use crate::commands::tools::output::{Failure, ProgressReader, bar};
-use crate::disk::disk::FileStream;
+use crate::disk::fs::FileStream;
 use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, NodeRefused, RealDisk, Restore, SnapshotNode, read_snapshot,
 };

@@ -9,7 +9,7 @@ use super::scan::{is_within, operations, scan};
 use crate::commands::tools::OWNERS;
 use crate::commands::tools::backup::base_for;
 use crate::commands::tools::output::{Failure, rfc3339};
-use crate::disk::disk::FileStream;
+use crate::disk::fs::FileStream;
 use crate::disk::{Decompress, Dirs, Disk, NodeRefused, RealDisk, Restore, SnapshotNode, StoreError, read_snapshot};
 use crate::state::engine::Replay;
 use crate::state::tree::{Node, Owner, Tree};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::commands::tools::OWNERS;
 use crate::commands::tools::output::{Failure, ProgressReader, bar};
-use crate::disk::disk::FileStream;
+use crate::disk::fs::FileStream;
 use crate::disk::markers::Markers;
 use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, ReadOptions,

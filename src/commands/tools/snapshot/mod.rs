@@ -11,7 +11,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 
 use super::output::{Failure, Output, ProgressReader, bar};
-use crate::disk::disk::FileStream;
+use crate::disk::fs::FileStream;
 use crate::disk::{
     BadSnapshot, Compression, Decompress, Disk, DiskFile, RealDisk, Restore, SnapshotName, SnapshotSummary,
     read_snapshot,

@@ -66,7 +66,7 @@ impl Leader {
         } else if accepted > self.epoch && is_near && !observer && self.active.voters.contains(member) {
             out.push(Output::Outrun { link: id, member, accepted });
         } else {
-            self.tell_epoch(id, now_ms, out);
+            self.send_leader_info(id, now_ms, out);
         }
         Ok(())
     }
@@ -78,7 +78,7 @@ impl Leader {
     pub fn outrun(&mut self, id: LinkId, accepted: i64, current: Option<i64>, now_ms: i64, out: &mut Vec<Output>) {
         let Some(member) = self.member(id) else { return };
         if current.is_some_and(|current| current > self.epoch) {
-            self.keep_out(id, now_ms, out);
+            self.reject_foreign_voter(id, now_ms, out);
         } else {
             out.push(Output::WriteEpoch(EpochFile::Accepted, accepted));
             self.end(
@@ -94,14 +94,14 @@ impl Leader {
     }
 
     /// Refuses a voter whose data would win the next election, by sending it an epoch that it cannot accept.
-    pub(crate) fn keep_out(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
+    pub(crate) fn reject_foreign_voter(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
         tracing::error!(
             member = self.member(id),
             "a member cannot join: it has data of a later epoch than the ensemble, or transactions that this leader has \
              not proposed. Either its data belongs to another ensemble, or a quorum of this one has lost data. Stop that \
              member until you know which data is right: it would win the next election"
         );
-        self.tell_epoch(id, now_ms, out);
+        self.send_leader_info(id, now_ms, out);
     }
 
     /// Chooses the new epoch once a quorum has reported its accepted epochs (`Leader.getEpochToPropose`). The epoch is
@@ -135,7 +135,7 @@ impl Leader {
         let waiting: Vec<LinkId> =
             self.links.iter().filter(|(_, link)| link.step == Step::Waiting).map(|(id, _)| *id).collect();
         for link in waiting {
-            self.tell_epoch(link, now_ms, out);
+            self.send_leader_info(link, now_ms, out);
         }
         if late {
             out.push(Output::WriteEpoch(EpochFile::Accepted, self.epoch));
@@ -162,7 +162,7 @@ impl Leader {
             && self.earlier_voters_agree(counts)
     }
 
-    pub(crate) fn tell_epoch(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
+    pub(crate) fn send_leader_info(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {
         let link = self.links.get_mut(&id).expect("the caller checked that the link exists");
         link.step = Step::Accepting;
         link.deadline_ms = now_ms + self.times.init_ms;

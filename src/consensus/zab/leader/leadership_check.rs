@@ -113,7 +113,7 @@ impl Leader {
     }
 
     /// Takes the clients that still wait for [`Output::Refuse`].
-    pub(crate) fn take_unrefused(&mut self) -> Vec<Client> {
+    pub(crate) fn take_waiting_clients(&mut self) -> Vec<Client> {
         self.checks.clients.drain(..).map(|(_, client, _)| client).collect()
     }
 

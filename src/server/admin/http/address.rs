@@ -1,7 +1,7 @@
 //! Binds the admin server's port.
 
 use super::Bound;
-use crate::server::net::addresses::{bind as listen, place_of};
+use crate::server::net::addresses::{bind as listen, configured_address};
 use crate::server::net::endpoint::Endpoint;
 use crate::server::net::named_port::NamedPort;
 use std::io;
@@ -19,7 +19,7 @@ pub struct Refused {
 pub(super) fn bind(endpoint: &Endpoint, host: &str) -> Result<Bound, Refused> {
     let open = |address: SocketAddr| -> io::Result<Bound> {
         let listener = listen(address)?;
-        let address = place_of(&listener, address.ip())?;
+        let address = configured_address(&listener, address.ip())?;
         Ok((NamedPort::new(listener, host, listen)?, address))
     };
     endpoint.open(open).map_err(|error| Refused { name: endpoint.name.clone(), error })

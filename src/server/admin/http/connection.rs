@@ -1,7 +1,7 @@
 //! Accepts the connections of the admin server, and limits their number, their header size and their idle time.
 
 use super::routes::Peer;
-use crate::server::net::limits::{Callers, Connections};
+use crate::server::net::limits::{Connections, PortKind};
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::{Https, Stream};
 use axum::body::Body;
@@ -47,7 +47,7 @@ pub async fn accept(
                 continue;
             }
         };
-        let Some(permit) = limits.admit(peer.ip()).filter(|_| Callers::Pages.may_keep(&socket)) else {
+        let Some(permit) = limits.admit(peer.ip()).filter(|_| PortKind::Http.may_keep(&socket)) else {
             tracing::debug!(%peer, "too many connections to the admin server");
             continue;
         };

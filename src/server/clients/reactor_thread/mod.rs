@@ -9,13 +9,13 @@ use super::over_limit;
 use super::secure_port::SecurePort;
 use crate::member::Input;
 use crate::policy::throttle::LogLimiter;
-use crate::reactor::{Linearizable, Number, Reactor, Settings, TURN_WORK};
+use crate::reactor::{ITERATION_WORK, Linearizable, Number, Reactor, Settings};
 use crate::security::auth::Policy;
 use crate::server::admin::command_runner::{CommandRunner, Viewer};
 use crate::server::driver::Arrival;
 use crate::server::driver::Driver;
 use crate::server::locked;
-use crate::server::net::limits::{Admitted, Callers, Connections};
+use crate::server::net::limits::{Admitted, Connections, PortKind};
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::TlsSession;
 use crate::telemetry::admin::memory::Memory;
@@ -42,7 +42,7 @@ const LOG_INTERVAL_MS: i64 = 10_000;
 /// How long a closing connection waits for its client to read more of the remaining output.
 const LINGER: Duration = Duration::from_secs(5);
 /// Work of heavy connections after which the thread polls its sockets again.
-const SLICE_WORK: usize = 2 * TURN_WORK;
+const SLICE_WORK: usize = 2 * ITERATION_WORK;
 /// After this many connections have turned out to be heavy, others with much input queue for their first step.
 const NEWLY_HEAVY_MAX: usize = 16;
 /// Unsent bytes that the kernel keeps for a connection (`TCP_NOTSENT_LOWAT`). By default it takes megabytes for each
@@ -99,7 +99,7 @@ impl ReactorShared {
     /// A permit for a new connection, if the limits allow one. Otherwise the socket is reset when it is dropped.
     pub fn admit(&self, limits: &Connections, socket: &TcpStream, peer: SocketAddr) -> Option<Admitted> {
         let from = peer.ip();
-        let permit = Callers::Clients
+        let permit = PortKind::Clients
             .may_keep(socket)
             .then(|| limits.admit(from).or_else(|| limits.admit_spare(from)))
             .flatten();
@@ -113,7 +113,7 @@ impl ReactorShared {
     pub fn reject(&self, socket: &TcpStream, peer: SocketAddr) {
         if let Some(withheld) = self.may_log(&self.log_limits.refused) {
             let from = peer.ip();
-            if Callers::Clients.may_keep(socket) {
+            if PortKind::Clients.may_keep(socket) {
                 tracing::warn!(
                     withheld,
                     "Too many connections from {from} (maxClientCnxns, maxCnxns): closing the new one"
@@ -310,7 +310,7 @@ impl EventLoop {
                 let before = sockets.reactor.work_done();
                 sockets.step(None);
                 queries.into_iter().for_each(|query| query(&mut sockets.reactor));
-                sockets.needs_step() || sockets.reactor.work_done().wrapping_sub(before) >= TURN_WORK
+                sockets.needs_step() || sockets.reactor.work_done().wrapping_sub(before) >= ITERATION_WORK
             });
             if is_busy {
                 tokio::task::yield_now().await;

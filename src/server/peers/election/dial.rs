@@ -4,8 +4,9 @@
 use super::{HostPort, Shared, bracketed, millis};
 use crate::consensus::election::Greeting;
 use crate::consensus::zab::ServerId;
-use crate::server::net::addresses::{connect_to_any, look_up};
-use crate::server::net::names;
+use crate::os::resolver;
+use crate::os::resolver::look_up;
+use crate::server::net::addresses::connect_to_any;
 use crate::server::thread;
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::HashSet;
@@ -118,7 +119,7 @@ impl Shared {
             let mut seen = HashSet::new();
             found.retain(|address| seen.insert(*address));
             found.truncate(ADDRESSES_MAX);
-            connect_to_any(found, millis(self.peers.config.cnx_timeout_ms.into())).inspect(names::connected)
+            connect_to_any(found, millis(self.peers.config.cnx_timeout_ms.into())).inspect(resolver::connected)
         };
         let socket = connect(&mut configured.iter()).or_else(|error| match elsewhere.is_empty() {
             true => Err(error),

@@ -4,11 +4,12 @@
 
 use super::{HostPort, Shared, bracketed, invalid};
 use crate::consensus::election::Greeting;
+use crate::os::log_limit::LogLimit;
+use crate::os::resolver;
 use crate::security::tls::HANDSHAKE;
 use crate::server::net::addresses::bind;
-use crate::server::net::log_limit::LogLimit;
+use crate::server::net::named_port;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
-use crate::server::net::{named_port, names};
 use crate::server::peers::ports;
 use crate::server::{ServerError, locked, thread};
 use crate::telemetry::log_output;
@@ -216,7 +217,7 @@ impl Shared {
         }
         // The peer may have moved, and the resolver may be down by the time this server has to dial it.
         for (host, _) in self.peers.address_book.election_ports(peer).iter().filter(|(host, _)| is_name(host)) {
-            names::refresh(host);
+            resolver::refresh(host);
         }
         self.prepare(&wire, Some(peer))?;
         socket.set_read_timeout(None)?;

@@ -14,7 +14,7 @@ use crate::consensus::election::{NOTIFICATION_MAX, Notification};
 use crate::consensus::extension::Extension;
 use crate::consensus::zab::ServerId;
 use crate::member::Configuration;
-use crate::server::net::log_limit::LogLimit;
+use crate::os::log_limit::LogLimit;
 use crate::server::{ServerError, thread};
 use listen::Listeners;
 use std::io::{self, Read};

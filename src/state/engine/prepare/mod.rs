@@ -82,7 +82,7 @@ struct TxnContext<'a> {
 
 /// The error for a request that must not be forwarded to a Java leader. An undecodable request consumes a zxid there
 /// without a transaction, after which nothing commits. Some other requests crash all Java servers.
-pub(crate) fn unfit(op: OpCode, body: &[u8], field_max: usize) -> Option<ErrorCode> {
+pub(crate) fn forwarding_error(op: OpCode, body: &[u8], field_max: usize) -> Option<ErrorCode> {
     let request = Request { session: 0, xid: 0, op, body, identities: &[], time_ms: 0, field_max };
     let decoded = match op {
         OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => {

@@ -1,7 +1,7 @@
 //! Tests of closeSession, of requests that crash Java servers, and of transactions that grow beyond the length that
 //! other members and the next start can read.
 
-use super::{Prepared, Request, unfit};
+use super::{Prepared, Request, forwarding_error};
 use crate::security::auth::Policy;
 use crate::state::engine::{Engine, Rules, SessionTable};
 use crate::state::tree::{OwnerRules, Tree};
@@ -237,7 +237,7 @@ fn requests_fatal_to_java_are_recognized_before_forwarding() {
         (OpCode::CLOSE_SESSION, Vec::new(), None),
         (OpCode::SYNC, vec![0; 3], None),
     ] {
-        assert_eq!(unfit(op, &body, MAX), expected, "{op}");
+        assert_eq!(forwarding_error(op, &body, MAX), expected, "{op}");
     }
 }
 
