@@ -12,12 +12,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    ignore_system_openssl_config();
     match texts(std::env::args_os()) {
         Ok(arguments) => oxkeeper::run_command_line(&arguments, serve),
         Err(why) => {
             log_output::print_error(&why);
             ExitCode::from(2)
         }
+    }
+}
+
+/// The system's `openssl.cnf` can disable algorithms, and so reject certificates that the Java server accepts.
+/// `OPENSSL_CONF` still applies. This must precede any other use of OpenSSL; the `openssl` crate has no wrapper for it.
+#[expect(unsafe_code)]
+fn ignore_system_openssl_config() {
+    const OPENSSL_INIT_NO_LOAD_CONFIG: u64 = 0x80;
+    // As in the `openssl` crate: other threads may still use the library while the process exits.
+    const OPENSSL_INIT_NO_ATEXIT: u64 = 0x8_0000;
+    unsafe extern "C" {
+        fn OPENSSL_init_crypto(options: u64, settings: *const std::ffi::c_void) -> std::ffi::c_int;
+    }
+    if std::env::var_os("OPENSSL_CONF").is_none() {
+        // SAFETY: the declaration is that of <openssl/crypto.h>, which allows null settings.
+        let result =
+            unsafe { OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, std::ptr::null()) };
+        assert_eq!(result, 1, "OpenSSL reads no input here, so only a lack of memory can fail its initialization");
     }
 }
 
