@@ -13,10 +13,11 @@ ARG BINARY=source
 
 FROM ${BUILD_IMAGE} AS build-source
 ARG OXKEEPER_REVISION=unknown
-ARG PROFILE=release
+ARG PROFILE=production
 WORKDIR /source
 COPY . .
-RUN OXKEEPER_REVISION=${OXKEEPER_REVISION} cargo build --profile ${PROFILE} --locked --bin oxkeeper && strip --strip-debug -o /oxkeeper target/${PROFILE}/oxkeeper
+RUN OXKEEPER_REVISION=${OXKEEPER_REVISION} cargo build --profile ${PROFILE} --locked --features vendored-openssl --bin oxkeeper \
+ && strip --strip-debug -o /oxkeeper target/${PROFILE}/oxkeeper
 
 FROM ${RUNTIME_IMAGE} AS build-prebuilt
 COPY target/release/oxkeeper /oxkeeper
@@ -27,7 +28,7 @@ FROM ${RUNTIME_IMAGE}
 LABEL org.opencontainers.image.title="Oxkeeper" \
       org.opencontainers.image.description="A drop-in replacement for the Apache ZooKeeper server" \
       org.opencontainers.image.licenses="Apache-2.0"
-# Existing probes use these tools, because the official image has them.
+# Existing probes use these tools, because the official image has them. curl brings the OpenSSL 3 that a prebuilt binary may need.
 RUN apt-get update -q && apt-get install -y -q --no-install-recommends curl netcat-openbsd wget && rm -rf /var/lib/apt/lists/* /var/cache/apt/*
 ENV ZOO_CONF_DIR=/conf \
     ZOO_DATA_DIR=/data \

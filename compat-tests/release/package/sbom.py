@@ -12,7 +12,7 @@ assert bom["bomFormat"] == "CycloneDX", bom["bomFormat"]
 assert bom["metadata"]["component"]["name"] == "oxkeeper"
 tree = subprocess.run(
     ["cargo", "tree", "--locked", "--edges", "normal,build", "--target", "x86_64-unknown-linux-gnu", "--prefix", "none",
-     "--format", "{p}"], cwd=sys.argv[2], capture_output=True, text=True, check=True).stdout
+     "--features", "vendored-openssl", "--format", "{p}"], cwd=sys.argv[2], capture_output=True, text=True, check=True).stdout
 wanted = {tuple(line.split()[:2]) for line in tree.splitlines() if line.strip()}
 wanted = {f"{name}@{version[1:]}" for name, version in wanted if name != "oxkeeper"}
 locked = re.findall(r'^name = "(.*)"\nversion = "(.*)"', open(sys.argv[2] + "/Cargo.lock").read(), re.MULTILINE)
