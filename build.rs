@@ -10,6 +10,12 @@ fn main() {
     println!("cargo:rerun-if-env-changed=SOURCE_DATE_EPOCH");
     // A flag that scripts/compile gives to rustc, of which Cargo would not know.
     println!("cargo:rerun-if-env-changed=OXKEEPER_GUIDE");
+    // scripts/simulate leaves out the server and the commands. A Cargo feature must not remove items, so this is not one.
+    println!("cargo:rustc-check-cfg=cfg(simulator_only)");
+    println!("cargo:rerun-if-env-changed=OXKEEPER_SIMULATOR_ONLY");
+    if std::env::var_os("OXKEEPER_SIMULATOR_ONLY").is_some() {
+        println!("cargo:rustc-cfg=simulator_only");
+    }
     let revision = std::env::var("OXKEEPER_REVISION").ok().or_else(git_revision).unwrap_or_else(|| "unknown".into());
     println!("cargo:rustc-env=OXKEEPER_REVISION={revision}");
     println!("cargo:rustc-env=OXKEEPER_BUILT_ON={} UTC", minute(seconds()));

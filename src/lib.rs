@@ -38,7 +38,9 @@
 //! ```
 //!
 #![doc = include_str!("ARCHITECTURE.md")]
+#![cfg_attr(simulator_only, allow(dead_code, unused_imports))]
 
+#[cfg(not(simulator_only))]
 mod commands;
 pub mod config;
 mod consensus;
@@ -49,6 +51,7 @@ pub mod mutant;
 mod os;
 mod policy;
 pub mod reactor;
+#[cfg(not(simulator_only))]
 pub mod server;
 #[cfg(any(test, feature = "simulation"))]
 #[doc(hidden)]
@@ -62,10 +65,13 @@ mod wire;
 
 // The layers are private. These are the public paths of their modules.
 #[doc(hidden)]
+#[cfg(not(simulator_only))]
 pub use commands::command_line::run as run_command_line;
+#[cfg(not(simulator_only))]
 pub use commands::{bench, cli, client, dev, tools, top};
 pub use consensus::{membership, quorum, zab};
 #[doc(hidden)]
+#[cfg(not(simulator_only))]
 pub use login::fuzz_logins;
 pub use os::{clock, signals, tls};
 pub use policy::{auth, guard, throttle};
