@@ -19,29 +19,6 @@ fn seeds_of_the_short_run_hold() {
     );
 }
 
-/// Only bugs that a few seeds find. `scripts/simulate --mutants` looks for all.
-#[test]
-fn reintroduced_bugs_are_found() {
-    for mutant in [
-        Mutant::AckBeforeSync,
-        Mutant::NewLeaderAckBeforeLog,
-        Mutant::ForwardingLate,
-        Mutant::LogsBeforeCopyStay,
-        Mutant::LogNameNotSynced,
-        Mutant::UncommittedTreeKept,
-        Mutant::SnapshotNamedLate,
-        Mutant::EphemeralsSurvive,
-        Mutant::ExpiredBeforeClose,
-        Mutant::DamagedMemberVotes,
-        Mutant::HeldPastExpiry,
-        Mutant::UncommittedResultsDelivered,
-    ] {
-        let mut seeds = 0..100;
-        let found = seeds.any(|seed| run(seed, Options { mutant: Some(mutant), ..Options::default() }).is_err());
-        assert!(found, "scripts/simulate --mutant {mutant:?} --seeds 100 holds: {}", mutant.text());
-    }
-}
-
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in 1000..1003 {

@@ -13,6 +13,23 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// In a run of this many seeds, every fault and every situation must occur.
 const SEEDS_WITH_EVERYTHING: u64 = 1000;
 
+/// The bugs that [`QUICK_SEEDS`] seeds must find.
+const QUICK_MUTANTS: &[Mutant] = &[
+    Mutant::AckBeforeSync,
+    Mutant::NewLeaderAckBeforeLog,
+    Mutant::ForwardingLate,
+    Mutant::LogsBeforeCopyStay,
+    Mutant::LogNameNotSynced,
+    Mutant::UncommittedTreeKept,
+    Mutant::SnapshotNamedLate,
+    Mutant::EphemeralsSurvive,
+    Mutant::ExpiredBeforeClose,
+    Mutant::DamagedMemberVotes,
+    Mutant::HeldPastExpiry,
+    Mutant::UncommittedResultsDelivered,
+];
+const QUICK_SEEDS: u64 = 100;
+
 /// Simulates whole ensembles, one for each seed.
 #[derive(Parser)]
 #[command(name = "simulate")]
@@ -29,6 +46,9 @@ struct Arguments {
     /// Puts each of the historical bugs back and looks how many seeds it takes to find it; fails if one is not found.
     #[arg(long)]
     mutants: bool,
+    /// With --mutants: only the bugs that are easy to find, each within 100 seeds.
+    #[arg(long, requires = "mutants")]
+    quick: bool,
     /// Puts one bug back.
     #[arg(long)]
     mutant: Option<String>,
@@ -214,7 +234,8 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
 
 fn mutants(arguments: &Arguments, options: Options) -> bool {
     let mut survivors = 0;
-    for mutant in Mutant::ALL {
+    let mutants = if arguments.quick { QUICK_MUTANTS } else { Mutant::ALL };
+    for mutant in mutants {
         let started = Instant::now();
         let end = Some(started + Duration::from_secs(arguments.patience));
         let (mut found, mut seeds) = (None, 0u64);
@@ -222,7 +243,7 @@ fn mutants(arguments: &Arguments, options: Options) -> bool {
             seeds += 1;
             // Others may end well beside it, and later.
             found = found.take().or(result.err());
-            found.is_none()
+            found.is_none() && !(arguments.quick && seeds >= QUICK_SEEDS)
         });
         let took = started.elapsed().as_secs_f64();
         match found {
@@ -233,7 +254,6 @@ fn mutants(arguments: &Arguments, options: Options) -> bool {
             }
         }
     }
-    let all = Mutant::ALL.len();
-    println!("{} passed, {survivors} failed, 0 skipped", all - survivors);
+    println!("{} passed, {survivors} failed, 0 skipped", mutants.len() - survivors);
     survivors == 0
 }
