@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs ensemble scenarios several at a time, each in its own process and with its own range of ports.
+"""Runs ensemble scenarios several at a time, each in its own process and with its own ports.
 
   parallel.py OXKEEPER JAVA_SERVER scenario:ox-members,java-leads peers ...
 
@@ -9,17 +9,14 @@ The last line is 'N passed, N failed, N skipped'. ENSEMBLE_JOBS is the number of
 """
 
 import os
-import queue
 import re
 import subprocess
 import sys
+import tempfile
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.append(str(HERE.parent / "lib"))
-from free_ports import LANES
-
 SUMMARY = re.compile(r"^(\d+) passed, (\d+) failed, (\d+) skipped\n", re.MULTILINE)
 Counts = tuple[int, int, int]
 
@@ -32,13 +29,8 @@ def commands(servers: list[str], selection: str) -> list[list[str]]:
     return [[*program, name] for name in chosen]
 
 
-def run(command: list[str], lanes: queue.Queue[int]) -> tuple[str, Counts]:
-    lane = lanes.get()
-    try:
-        done = subprocess.run(command, env={**os.environ, "TEST_PORT_LANE": str(lane)}, check=False,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
-    finally:
-        lanes.put(lane)
+def run(command: list[str]) -> tuple[str, Counts]:
+    done = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     output, summary = SUMMARY.sub("", done.stdout), SUMMARY.search(done.stdout)
     if summary is None or (done.returncode and summary[2] == "0"):
         return f"{output}FAILED  {command[-1]}: ended with exit code {done.returncode}\n", (0, 1, 0)
@@ -50,17 +42,13 @@ def main() -> int:
     jobs = os.environ.get("ENSEMBLE_JOBS", "2")
     if not selections:
         sys.exit(__doc__)
-    if not jobs.isdecimal() or not 0 < int(jobs) < LANES:
-        sys.exit(f"ENSEMBLE_JOBS is {jobs!r}: set it to a number from 1 to {LANES - 1}")
+    if not jobs.isdecimal() or int(jobs) == 0:
+        sys.exit(f"ENSEMBLE_JOBS is {jobs!r}: set it to a positive number")
     scenarios = [command for selection in selections for command in commands(servers, selection)]
-    # Lane 0 belongs to the steps that scripts/test runs in the background.
-    lanes: queue.Queue[int] = queue.Queue()
-    for lane in range(1, LANES):
-        lanes.put(lane)
     results = []
     pool = ThreadPoolExecutor(int(jobs))
     try:
-        for future in as_completed([pool.submit(run, command, lanes) for command in scenarios]):
+        for future in as_completed([pool.submit(run, command) for command in scenarios]):
             output, counts = future.result()
             print(output, end="", flush=True)
             results.append(counts)
@@ -72,4 +60,6 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    with tempfile.NamedTemporaryFile(prefix="oxkeeper-ports.") as ports:
+        os.environ.setdefault("TEST_PORTS_FILE", ports.name)
+        sys.exit(main())

@@ -6,10 +6,9 @@
 use oxkeeper::client::{Client, Options};
 use std::fs::{self, File};
 use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_oxkeeper");
@@ -17,9 +16,14 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// A free port below the ephemeral range, so that no outgoing connection takes it before the server does.
 pub fn free_port() -> u16 {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    let next = || 20_000 + ((std::process::id() % 120 * 100 + TAKEN.fetch_add(1, Ordering::Relaxed)) % 12_000) as u16;
-    std::iter::repeat_with(next).find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()).unwrap()
+    let reserve = |port| {
+        // The UDP port of the same number stays bound, and tells other tests and processes that the TCP port is taken.
+        let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
+        std::mem::forget(reservation);
+        Some(port)
+    };
+    (12_500..14_500).find_map(reserve).unwrap()
 }
 
 /// Runs a command that must succeed.

@@ -97,12 +97,12 @@ fn cli(servers: &str, words: &[&str]) -> String {
 
 /// The first of many ports in a row, below those that the system gives away by itself.
 fn ports() -> u16 {
-    let from = 10_000 + (std::process::id() % 1_500) as u16 * 10;
+    let from = 10_000 + (std::process::id() % 50) as u16 * 10;
     let free = |port: &u16| {
         let all = [0, 707, 1707, 5899].into_iter().flat_map(|offset| (0..8).map(move |at| port + offset + at));
         all.map(|port| TcpListener::bind(("127.0.0.1", port))).all(|listener| listener.is_ok())
     };
-    (from..26_000).step_by(10).find(free).unwrap()
+    (from..10_690).step_by(10).find(free).unwrap()
 }
 
 #[test]

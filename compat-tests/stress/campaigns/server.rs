@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// A server ends within this after SIGTERM.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Below the range the kernel takes for outgoing connections, so that nobody is given the port of a stopped server.
-const PORTS: std::ops::Range<u16> = 12_000..31_000;
+const PORTS: std::ops::Range<u16> = 14_500..15_800;
 
 /// What the campaign knows of a server and its files.
 pub struct Place {

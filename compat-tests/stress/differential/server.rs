@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// Longest time a server may take to serve, or to end.
 const PATIENCE: Duration = Duration::from_secs(40);
 /// Below the range the kernel takes for outgoing connections, so that nobody is given the port of a stopped server.
-const PORTS: std::ops::Range<u16> = 12_000..31_000;
+const PORTS: std::ops::Range<u16> = 16_600..18_000;
 
 /// Logging of a Java server: errors, without those that tell of odd requests.
 const LOGBACK: &str = r#"<configuration>

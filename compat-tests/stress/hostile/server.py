@@ -1,28 +1,23 @@
 """A server as a process, and a client that may send anything. Knows no cases; those are in hostile.py and lifecycle.py."""
 
 import os
-import random
 import shutil
 import socket
 import struct
 import subprocess
+import sys
 import tempfile
 import time
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+from free_ports import free_ports  # noqa: E402
 
 PATIENCE = 30
 
 
 def free_port():
     """A port nobody listens on, below the range that the kernel takes for outgoing connections."""
-    for _ in range(500):
-        port = random.randrange(12000, 31000)
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                pass
-    raise RuntimeError("no free port")
+    return free_ports(1)[0]
 
 
 class Server:
