@@ -1,5 +1,5 @@
 //! Crash campaigns: `kill9`, `handover` between Oxkeeper and Java, `powercut` on a real file system, `diskfull`.
-//! scripts/campaign-* start it. What must hold is in `campaign`, what a session expects in `model`.
+//! scripts/campaign starts it. What must hold is in `campaign`, what a session expects in `model`.
 
 mod campaign;
 mod disks;
