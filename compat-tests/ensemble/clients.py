@@ -169,6 +169,7 @@ scenario.SCENARIOS = [
     ("migration", migration, JAVA3),
     ("leader-changes", leader_changes, OX3),
     ("systems-leader-changes", systems_leader_changes, OX3),
+    ("kafka-leader-changes", lambda kinds: systems_leader_changes(kinds, ("kafka",)), OX3),
     ("kafka-members-die", lambda kinds: system("kafka", kinds, members_die), OX3),
     ("hbase-members-die", lambda kinds: system("hbase", kinds, members_die), OX3),
     ("kafka-flow", flow, JAVA3),

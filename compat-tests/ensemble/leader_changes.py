@@ -84,14 +84,14 @@ def connections(ensemble: Ensemble) -> set[tuple[str, str]]:
     return set(re.findall(r"/(\S+?)\[.*sid=(0x[0-9a-f]+)", word(ensemble.client(SURVIVOR), "cons")))
 
 
-def systems_leader_changes(kinds: dict[int, str]) -> str:
+def systems_leader_changes(kinds: dict[int, str], systems: tuple[str, ...] = ("kafka", "flink")) -> str:
     """Kafka moves messages and a Flink job takes checkpoints, both with their default session timeouts."""
     ensemble, admin = with_admin_servers(kinds, SESSION_TIMEOUT_MS)
     flows: dict[Path, subprocess.Popen[bytes]] = {}
     try:
         ensemble.start_led_by_3()
         environment = {**os.environ, "ZK_CONNECT": f"127.0.0.1:{ensemble.client(SURVIVOR)}", "SESSION_MS": "18000"}
-        for name in ("kafka", "flink"):
+        for name in systems:
             end = Path(ensemble.folder, name)
             with end.with_suffix(".log").open("w") as log:
                 flows[end] = subprocess.Popen([SYSTEMS / name / "flow.sh", end], stdout=log, stderr=log, env=environment)
@@ -99,7 +99,7 @@ def systems_leader_changes(kinds: dict[int, str]) -> str:
                 assert flows[end].poll() is None, end.with_suffix(".log").read_text()[-3000:]
                 time.sleep(0.2)
         before = connections(ensemble)
-        assert len(before) >= 3, f"two brokers and Flink must be connected: {before}"
+        assert len(before) > len(systems), f"two brokers and every other system must be connected: {before}"
         causes = change_leaders(ensemble, admin)
         assert before <= connections(ensemble), f"these connections were closed: {before - connections(ensemble)}"
         results = []

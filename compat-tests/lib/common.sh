@@ -57,6 +57,18 @@ compile() {
     ) 9>"$out.lock"
 }
 
+# install_kazoo: kazoo and what its tests need, once, in $CACHE/kazoo-venv.
+install_kazoo() {
+    local venv="$CACHE/kazoo-venv" requirements="$COMPAT/clients/kazoo/requirements.txt"
+    (
+        flock 9
+        cmp -s "$requirements" "$venv/.done" && exit 0
+        note "installing kazoo and what its tests need"
+        rm -rf "$venv"
+        python3 -m venv "$venv" && "$venv/bin/pip" -q install -r "$requirements" && cp "$requirements" "$venv/.done"
+    ) 9>"$venv.lock" >&2
+}
+
 # ---- verdicts ----------------------------------------------------------------------------------
 
 # Verdicts go to descriptor 8, the scenario's own standard output, also from within redirected functions.

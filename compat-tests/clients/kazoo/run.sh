@@ -5,13 +5,7 @@
 . "$(dirname "$0")/../../lib/common.sh"
 begin kazoo 1500
 VENV="$CACHE/kazoo-venv"
-REQUIREMENTS="$COMPAT/clients/kazoo/requirements.txt"
-if ! cmp -s "$REQUIREMENTS" "$VENV/.done"; then
-    note "installing kazoo and what its tests need"
-    rm -rf "$VENV"
-    { python3 -m venv "$VENV" && "$VENV/bin/pip" -q install -r "$REQUIREMENTS" && cp "$REQUIREMENTS" "$VENV/.done"; } >"$WORK/pip.log" 2>&1 ||
-        give_up "kazoo could not be installed: $(tail -n 1 "$WORK/pip.log")"
-fi
+install_kazoo || give_up "kazoo could not be installed"
 [ -n "${SERVER_CMD:-}" ] || resolve zookeeper || give_up "the jars could not be resolved"
 export KAZOO_REPORT="$WORK/report.jsonl" KAZOO_DESELECT="$COMPAT/clients/kazoo/deselected.txt" KAZOO_RACES="$COMPAT/clients/kazoo/races.txt" PYTHONPATH="$COMPAT/clients/kazoo" PATH="$LIB/shim:$PATH" TMPDIR="$WORK"
 export ZOOKEEPER_VERSION="$ZK_VERSION" ZOOKEEPER_CLASSPATH=unused ZOOKEEPER_CLUSTER_SIZE=1

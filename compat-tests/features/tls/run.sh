@@ -79,6 +79,7 @@ certificates() {
     openssl pkcs12 -export -in host-next.pem -name host -passout pass:sesame -out next.p12
 }
 # as KIND FROM TO: a store in another format.
+keytool() { command keytool "${JVM[@]/#/-J}" "$@"; }
 as() { keytool -importkeystore -srckeystore "$2" -srcstorepass sesame -destkeystore "$3" -deststoretype "$1" -deststorepass sesame -noprompt; }
 trust_stores() {
     local one

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# run.sh MODE ARGS...: starts the campaign program with the servers it needs; scripts/campaign-* call it.
+# run.sh MODE ARGS...: starts the campaign program with the servers it needs; scripts/campaign calls it.
 #   SERVER_CMD         the server under test (default: our own, built here)
 #   CAMPAIGN_PROFILE   the Cargo profile of both (default quick)
+#   CAMPAIGN_PROGRAM   the compiled example `campaign`; with it, nothing is built here
 #   CAMPAIGN_NO_JAVA=1 leaves Java out of kill9
 . "$(dirname "$0")/../../lib/common.sh"
 mode="$1"; shift
@@ -23,7 +24,7 @@ profile="${CAMPAIGN_PROFILE:-quick}" folder="${CAMPAIGN_PROFILE:-quick}"
 [ "$profile" = dev ] && folder=debug
 build=(cargo build --quiet --locked --manifest-path "$ROOT/Cargo.toml" --profile "$profile" --example campaign)
 [ -n "${SERVER_CMD:-}" ] || build+=(--bin oxkeeper)
-"${build[@]}" || exit 1
+[ -n "${CAMPAIGN_PROGRAM:-}" ] || "${build[@]}" || exit 1
 target="${CARGO_TARGET_DIR:-$ROOT/target}/$folder"
 args=(--server "${SERVER_CMD:-$target/oxkeeper server}")
 case "$mode" in
@@ -41,7 +42,7 @@ campaign() {
             *" passed, "*" skipped") read -r p _ f _ <<<"$line"; passed=$((passed + p)) failed=$((failed + ${f%%,*})) ;;
             *) printf '%s\n' "$line" ;;
         esac
-    done < <("$target/examples/campaign" "$mode" --work "$work" "${args[@]}" "$@" || touch "$work/failed")
+    done < <("${CAMPAIGN_PROGRAM:-$target/examples/campaign}" "$mode" --work "$work" "${args[@]}" "$@" || touch "$work/failed")
     if [ -e "$work/failed" ]; then
         echo "files kept in $work"
         [ $((p + f)) -gt 0 ] 2>/dev/null || { echo "FAIL $mode ended without a verdict"; failed=$((failed + 1)); }

@@ -1,0 +1,70 @@
+"""Tests of the runner in scripts/testing, and of the port reservations on which its overlapping steps rely."""
+
+import os
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from pathlib import Path
+from unittest import mock
+
+HERE = Path(__file__).resolve().parent
+sys.path.append(str(HERE.parents[1] / "scripts/testing"))
+from job import Job, is_alive
+from plan import ALONE, FAST, SLOW, Step, next_step, with_preparation
+
+
+def run(script, stop_after_output=False):
+    with tempfile.TemporaryDirectory() as logs, mock.patch("job.LOGS", Path(logs)):
+        job = Job(Step("test", load=1), ["bash", "-c", script], 0 if stop_after_output else 600)
+        while stop_after_output and not job.output():
+            time.sleep(0.01)
+        while (counts := job.poll()) is None:
+            time.sleep(0.01)
+        return counts, job.output()
+
+
+class Runner(unittest.TestCase):
+    def test_summaries_add_up(self):
+        script = "echo '3 passed, 1 failed, 2 skipped'; echo 'test result: ok. 5 passed; 0 failed; 1 ignored; 0 measured'"
+        self.assertEqual(run(script)[0], (8, 1, 3))
+
+    def test_the_exit_status_counts(self):
+        self.assertEqual(run("true")[0], (1, 0, 0))
+        self.assertEqual(run("kill -9 $$")[0], (0, 1, 0))
+        self.assertEqual(run("echo '3 passed, 0 failed, 0 skipped'; exit 1")[0], (3, 1, 0))
+
+    def test_a_timeout_fails_the_step_and_ends_its_detached_server(self):
+        script = "trap 'exit 0' TERM; sleep 600 & echo $(setsid sleep 600 >&2 & echo $!); wait"
+        counts, output = run(script, stop_after_output=True)
+        self.assertEqual(counts, (0, 1, 0))
+        self.assertFalse(is_alive(int(output.split()[0])))
+
+    def test_every_step_runs_within_the_limits(self):
+        for cores in (0, 1, 2, 64):
+            waiting, running, passed = with_preparation([step.name for step in FAST + SLOW]), [], set()
+            while waiting:
+                while step := next_step(waiting, running, passed, cores):
+                    self.assertLessEqual(set(step.after), passed)
+                    waiting.remove(step)
+                    running.append(step)
+                loads = [step.load for step in running if step.load]
+                self.assertTrue(len(loads) == 1 or sum(loads) < cores + 0.01, running)
+                self.assertTrue(ALONE not in loads or len(running) == 1, running)
+                self.assertLessEqual(sum(step.uses_cargo for step in running), 1)
+                passed.add(running.pop(0).name)
+
+    def test_processes_get_different_ports(self):
+        command = [sys.executable, "-Bc", "import random, free_ports; random.seed(1); print(*free_ports.free_ports(5))"]
+        with tempfile.NamedTemporaryFile() as file:
+            environment = {**os.environ, "TEST_PORTS_FILE": file.name}
+            ports = {port for _ in range(2) for port in subprocess.check_output(command, cwd=HERE, env=environment).split()}
+        self.assertEqual(len(ports), 10)
+
+
+if __name__ == "__main__":
+    result = unittest.main(exit=False).result
+    failed = len(result.failures) + len(result.errors)
+    print(f"{result.testsRun - failed} passed, {failed} failed, 0 skipped")
+    sys.exit(failed)

@@ -1,0 +1,99 @@
+"""The steps of scripts/test, and which of them may run at the same time. steps.sh has their commands."""
+
+from dataclasses import dataclass
+
+# The load of a step that must have the machine to itself.
+ALONE = float("inf")
+
+
+@dataclass(frozen=True)
+class Step:
+    name: str
+    # The steps that must have passed before this one starts.
+    after: tuple[str, ...] = ()
+    # The cores to reserve for a step with timeouts. A step without timeouts reserves none, and runs at a low priority.
+    load: float = 0
+    # Cargo locks its target directory, so these steps take turns.
+    uses_cargo: bool = False
+
+
+def cargo(name: str) -> Step:
+    return Step(name, ("toolchain",), uses_cargo=True)
+
+
+def scenario(name: str, load: float) -> Step:
+    return Step(name, ("install", "build"), load)
+
+
+# These run when a chosen step needs them, and count as a test only if they fail.
+PREPARATION = [Step("toolchain"), Step("install", ("toolchain",), load=1), cargo("build"), cargo("build-tests")]
+
+# Steps start in this order, so the long ones come first.
+FAST = [
+    Step("fmt", ("toolchain",)),
+    Step("lint", ("install",)),
+    Step("deny", ("install",)),
+    Step("rust", ("build-tests",), load=1, uses_cargo=True),
+    cargo("clippy"),
+    cargo("seeds"),
+    cargo("doc"),
+    scenario("kazoo", 0.2),
+    scenario("ensemble", 0.8),
+    scenario("curator", 0.2),
+    scenario("docs", 1),
+    scenario("kafka-ensemble", 1),
+    scenario("hostile", 1),
+    scenario("migration", 1),
+    scenario("web", 1),
+    scenario("tls", 0.6),
+    scenario("kerberos", 0.6),
+    scenario("image", 0.6),
+    scenario("zkcli", 0.6),
+    scenario("kill9", 1),
+    scenario("differential", 1),
+    scenario("metrics", 0.6),
+    scenario("admin", 0.6),
+    scenario("top", 0.6),
+    scenario("java-matrix", 0.3),
+    scenario("operations", 0.3),
+    scenario("operator", 0.2),
+    scenario("oxcli", 0.2),
+    scenario("interface", 0.2),
+    scenario("cclient", 0.2),
+]
+
+SLOW = [
+    Step("semver", ("toolchain",), ALONE),
+    *(scenario(name, ALONE) for name in (
+        "tls-matrix", "package", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems", "active-directory",
+        "ensemble-long", "operations-java", "clients", "differential-long", "campaigns", "faults", "partial-failures", "upgrade",
+        "saturation",
+    )),
+    Step("simulation", ("toolchain",), ALONE),
+    Step("fuzz", ("toolchain",), ALONE),
+]
+
+
+def with_preparation(names: list[str]) -> list[Step]:
+    """Returns the named steps and those that they need, in the order in which they start."""
+    steps, wanted = PREPARATION + FAST + SLOW, set(names)
+    for step in reversed(steps):
+        if step.name in wanted:
+            wanted.update(step.after)
+    return [step for step in steps if step.name in wanted]
+
+
+def next_step(waiting: list[Step], running: list[Step], passed: set[str], cores: float) -> Step | None:
+    """Returns the first waiting step that can start beside the running ones."""
+    ready = [step for step in waiting if passed.issuperset(step.after)]
+    if not running:
+        return next(iter(ready), None)
+    reserved = sum(step.load for step in running)
+    if reserved == ALONE:
+        return None
+    cargo_is_busy = any(step.uses_cargo for step in running)
+    for step in ready:
+        fits = step.load == 0 or reserved == 0 or round(reserved + step.load, 2) <= cores
+        if fits and step.load != ALONE and not (step.uses_cargo and cargo_is_busy):
+            return step
+    return None

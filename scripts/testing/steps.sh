@@ -1,0 +1,173 @@
+#!/usr/bin/env bash
+# steps.sh STEP CHOSEN...: runs one step of scripts/test. CHOSEN are all steps of the run; plan.py has their order.
+# shellcheck source=/dev/null
+set -u
+. scripts/tools.sh
+. scripts/testing/install.sh
+STEP="$1" CHOSEN=("${@:2}")
+has cargo || PATH="$HOME/.cargo/bin:$PATH"
+export CARGO_TERM_COLOR=never
+
+RELEASES=(cda12de9b3710144320af766fce68fbc9b75ba2c 23a69412ec7e4b58d88e243b31f8abc5fd1652f5)
+# All steps use one profile, so each dependency is compiled once. With dev, the server checks overflows and debug assertions.
+PROFILE="${OXKEEPER_TEST_PROFILE:-dev}"
+BUILD=(--locked --profile "$PROFILE" --features "${OXKEEPER_TEST_FEATURES:-}")
+TARGET="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
+BUILT="$TARGET/${PROFILE/#dev/debug}"
+GIVEN_SERVER="${SERVER_CMD:-}"
+JAVA_SERVER="$PWD/compat-tests/lib/java-server"
+export SERVER_CMD="${GIVEN_SERVER:-$BUILT/oxkeeper server}"
+# The scenarios would otherwise call Cargo, and wait for the step that holds its lock.
+export DIFFERENTIAL_PROGRAM="$BUILT/examples/differential" CAMPAIGN_PROGRAM="$BUILT/examples/campaign"
+
+skip_step() { echo "SKIP $STEP: $*"; echo "0 passed, 0 failed, 1 skipped"; exit 0; }
+only_oxkeeper() { [[ $SERVER_CMD == *oxkeeper\ server ]] || skip_step "${SERVER_CMD%% *} is not Oxkeeper"; }
+# is_chosen REGEX: whether the run has such a step.
+is_chosen() { [[ " ${CHOSEN[*]} " =~ \ ($1)\  ]]; }
+
+# ---- preparation -------------------------------------------------------------------------------
+
+needs_build() { [ -z "$GIVEN_SERVER" ] || is_chosen 'differential|differential-long|kill9|campaigns'; }
+step_toolchain() {
+    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|package|formats|crate|docker|upgrade|saturation|simulation|fuzz'; then
+        need_rust
+    fi
+}
+# Runs beside the build, and before any server. After a failure here, the step that is affected tries again and reports it.
+step_install() {
+    local step
+    for step in "${CHOSEN[@]}"; do
+        install_required "$step" && install_optional "$step"
+    done
+    return 0
+}
+# With the examples, Cargo selects the same features as for the tests, which then reuse this library.
+step_build() { if needs_build; then cargo build "${BUILD[@]}" --bins --examples; fi; }
+step_build-tests() { cargo test "${BUILD[@]}" --no-run; }
+
+# ---- the source code ---------------------------------------------------------------------------
+
+step_fmt() { cargo fmt --check; }
+step_clippy() {
+    cargo clippy "${BUILD[@]}" --all-targets -- -D warnings || return 1
+    # The fuzz targets are a package of their own. A check links nothing, so an empty archive saves compiling its C libraries.
+    local empty="$TARGET/libempty.a"
+    [ -f "$empty" ] || ar cr "$empty"
+    JEMALLOC_OVERRIDE="$empty" CUSTOM_LIBFUZZER_PATH="$empty" CARGO_TARGET_DIR="$TARGET" \
+        cargo check --locked --examples --manifest-path compat-tests/stress/fuzz/Cargo.toml
+}
+step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --no-deps --lib; }
+step_lint() { scripts/lint && python3 -B compat-tests/lib/runner_test.py; }
+step_rust() { cargo test "${BUILD[@]}" --no-fail-fast; }
+step_seeds() { scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mutants --quick; }
+step_simulation() {
+    scripts/simulate --model --seeds "${SIMULATION_SEEDS:-50000}" --from "${SIMULATION_FROM:-0}" --threads "$(nproc)" &&
+        scripts/simulate --mutants --threads "$(nproc)"
+}
+step_fuzz() { scripts/fuzz; }
+# The tool treats a hidden item as removed, so the current code shows its internal modules. No release needs its own OpenSSL here.
+step_semver() {
+    local tool release failed=0
+    tool="$(cargo_semver_checks)" || return 1
+    for release in "${RELEASES[@]}"; do
+        OPENSSL_NO_VENDOR=1 "$tool" semver-checks --package oxkeeper --default-features --current-features internal-docs \
+            --release-type minor --baseline-rev "$release" || failed=$((failed + 1))
+    done
+    echo "$((${#RELEASES[@]} - failed)) passed, $failed failed, 0 skipped"
+    [ $failed = 0 ]
+}
+# Licenses, bans and sources of the dependencies; advisories if their database is reachable.
+step_deny() {
+    local deny passed=0 failed=0 skipped=0 check
+    deny="$(cargo_deny)" || return 1
+    for check in licenses bans sources; do
+        if "$deny" --locked check --hide-inclusion-graph "$check"; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
+    done
+    if ! timeout 120 "$deny" fetch db >"$LOGS/advisories.log" 2>&1; then
+        skipped=1
+        echo "SKIP advisories: their database cannot be fetched: $(grep -E '^fatal:|error' "$LOGS/advisories.log" | tail -n 1)"
+    elif "$deny" --locked check --disable-fetch advisories; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
+    echo "$passed passed, $failed failed, $skipped skipped"
+    [ $failed = 0 ]
+}
+
+# ---- servers and clients -----------------------------------------------------------------------
+
+step_interface() { only_oxkeeper; compat-tests/release/interface/check.py "${SERVER_CMD% server}"; }
+step_operations() { only_oxkeeper; compat-tests/tools/operations.py "${SERVER_CMD% server}"; }
+step_operations-java() { only_oxkeeper; compat-tests/tools/operations.py "${SERVER_CMD% server}" --java; }
+step_top() { only_oxkeeper; compat-tests/tools/top/picture --check "${SERVER_CMD% server}"; }
+step_tls() { compat-tests/run tls openssl-conf; }
+step_kerberos() {
+    compat-tests/run kerberos && compat-tests/ensemble/tickets.py "$SERVER_CMD" "$JAVA_SERVER" \
+        ox-leads-kerberos java-leads-kerberos ox-kdc-is-away ox-kdc-trickles ox-keys-change ox-strangers-with-tickets
+}
+step_systems() { compat-tests/run pulsar hadoop solr clickhouse helix storm; }
+step_differential() { compat-tests/stress/differential/run --ops 20000; }
+step_differential-long() { compat-tests/stress/differential/run --ops 1000000; }
+step_hostile() { HOSTILE_CONNECTIONS="${HOSTILE_CONNECTIONS:-3000}" compat-tests/run hostile; }
+ensembles() { compat-tests/ensemble/parallel.py "$SERVER_CMD" "$JAVA_SERVER" "$@"; }
+step_ensemble() {
+    ensembles scenario:ox-members,ox-leader-dies,ox-leader-stops,mixed-leader-stops,ox-everybody-dies,ox-empty-member \
+        scenario:java-leads,ox-leads,mixed-leader-dies,ox-leads-java38,ox-leads-java310,java-holds-its-folder \
+        reconfig:ox-1-3-5-3,ox-roles-change,mixed-1-3-5-3-ox-first,ox-joins-while-proposed,java-joins-while-proposed \
+        reconfig:java-hears-a-modest-vote,ox-hears-a-modest-vote,ox-misses-the-hand-over,ox-stops-while-proposed \
+        reconfig:java-is-to-come,ox-is-to-come-before-all-have-heard \
+        sessions:ox-read-only,ox-unsure-leader,ox-lone-writer,ox-quiet-term,mixed-local-upgrading \
+        sessions:ox-leads-late-handshake,ox-leads-long-farewell \
+        mixed:java-leads-log-is-cut,ox-leads-everything-is-copied,java-leads-watches-move,java-leads-unfit-requests \
+        mixed:ox-leads-quotas-and-reaping,ox-leads-syncs-between-writes,java-observes-observer-master \
+        addresses:ox-address-changes,ox-own-name-is-unknown,ox-all-addresses-of-ipv6 \
+        disks:ox-disk-of-the-leader-hangs,ox-copy-does-not-fit \
+        secure:ox-leads-tls-and-sasl,java-leads-tls,ox-certificates-are-renewed \
+        healing:ox-damaged-log-snapshot-epoch,ox-wiped-and-lagging,ox-lost-quorum \
+        answers peers failover
+}
+step_ensemble-long() { ensembles scenario reconfig sessions mixed folders healing disks addresses peers secure tickets answers failover; }
+step_migration() { compat-tests/ensemble/clients.sh migration leader-changes; }
+step_kafka-ensemble() { compat-tests/ensemble/clients.sh kafka-leader-changes; }
+step_clients() {
+    compat-tests/ensemble/clients.sh systems-leader-changes kafka-flow kafka-secure-flow kafka-migration kafka-members-die hbase-members-die
+}
+step_kill9() { scripts/campaign kill9 --rounds 10 --java-every 5; }
+step_campaigns() {
+    local campaign failed=0
+    for campaign in diskfull handover kill9 powercut; do
+        echo "-- $campaign"
+        scripts/campaign "$campaign" || { failed=1; [ "$KEEP_GOING" = 1 ] || break; }
+    done
+    return $failed
+}
+step_faults() { scripts/campaign faults --minutes 4 --linearizable-reads; }
+step_partial-failures() { compat-tests/stress/partial/run.sh kafka curator; }
+step_upgrade() { compat-tests/stress/partial/run.sh rolling-upgrade; }
+step_saturation() { compat-tests/stress/partial/run.sh saturation; }
+
+# ---- the release -------------------------------------------------------------------------------
+
+step_docs() {
+    local failed=0
+    compat-tests/release/docs/log_lines.py || failed=1
+    compat-tests/release/docs/run.sh || failed=1
+    return $failed
+}
+step_image() { compat-tests/release/image/run.sh build; }
+step_docker() { compat-tests/release/image/run.sh compile; }
+# packaged SCRIPT ARGS...: packages hold an optimized binary with its own OpenSSL, whatever the other steps test.
+packaged() {
+    cargo build --locked --profile quick --features vendored-openssl --bins --examples &&
+        OXKEEPER="$TARGET/quick/oxkeeper" RELEASE_PROFILE=quick "$@"
+}
+step_package() { packaged compat-tests/release/package/run.sh static; }
+step_formats() { packaged compat-tests/release/package/formats.sh x86_64 aarch64; }
+step_crate() { compat-tests/release/package/crate.sh build; }
+step_helm() { compat-tests/release/helm/run.sh; }
+
+# The lock keeps two steps from running apt or Maven at the same time.
+{
+    flock 7
+    install_required "$STEP" 7>&- || exit 1
+    install_optional "$STEP" 7>&- || skip_step "its packages cannot be installed: $(tail -n 1 "$LOGS/apt.log")"
+} 7>"$LOGS/install.lock"
+# A step without a function is the scenario of the same name.
+if declare -F "step_$STEP" >/dev/null; then "step_$STEP"; else compat-tests/run "$STEP"; fi
