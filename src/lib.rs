@@ -37,9 +37,15 @@
 //! }
 //! ```
 //!
-#![doc = include_str!("ARCHITECTURE.md")]
+//! The internal modules are public too, and keep their released paths. To see them and the architecture page, run
+//! `cargo doc --features internal-docs`.
+//!
+#![cfg_attr(feature = "internal-docs", doc = include_str!("ARCHITECTURE.md"))]
+#![cfg_attr(simulator_only, allow(dead_code, unused_imports))]
 
+#[cfg(not(simulator_only))]
 pub mod client;
+#[cfg(not(simulator_only))]
 mod commands;
 pub mod config;
 mod consensus;
@@ -49,34 +55,43 @@ mod member;
 pub mod mutant;
 mod os;
 mod policy;
+#[cfg_attr(not(feature = "internal-docs"), doc(hidden))]
 pub mod reactor;
 mod security;
+#[cfg(not(simulator_only))]
 pub mod server;
 #[cfg(any(test, feature = "simulation"))]
 #[doc(hidden)]
 pub mod simulation;
 mod state;
+#[cfg_attr(not(feature = "internal-docs"), doc(hidden))]
 pub mod store;
 mod survey;
 mod telemetry;
 mod wire;
 
 // The layers are private. These are the public paths of their modules.
-#[doc(hidden)]
-pub use commands::command_line::run as run_command_line;
-pub use commands::{bench, cli, dev, tools, top};
-pub use consensus::{election as quorum, membership, zab};
-pub use os::{clock, signals};
-pub use policy::{guard, throttle};
-#[doc(hidden)]
-pub use security::kerberos::fuzz_logins;
-pub use security::{auth, tls};
-pub use state::{engine, tree};
-#[doc(hidden)]
-pub use telemetry::log_output;
+pub use security::tls;
 pub use telemetry::logging::log_to_stdout;
-pub use telemetry::{admin, audit, metrics, talkers};
 pub use wire::{jute, proto};
+
+#[cfg(not(simulator_only))]
+#[cfg_attr(not(feature = "internal-docs"), doc(hidden))]
+pub use commands::{bench, cli, dev, tools, top};
+#[cfg_attr(not(feature = "internal-docs"), doc(hidden))]
+pub use {
+    consensus::{election as quorum, membership, zab},
+    os::{clock, signals},
+    policy::{guard, throttle},
+    security::auth,
+    state::{engine, tree},
+    telemetry::{admin, audit, metrics, talkers},
+};
+
+// For the program and the fuzz targets.
+#[cfg(not(simulator_only))]
+#[doc(hidden)]
+pub use {commands::command_line::run as run_command_line, security::kerberos::fuzz_logins, telemetry::log_output};
 
 #[cfg(test)]
 mod tidy;
