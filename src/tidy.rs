@@ -7,22 +7,25 @@ use source::{Module, identifier, modules};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
 
-/// Every module in the order of its layer, with the modules or whole layers that it may import. A layer may import only
-/// from the layers above it. A rule covers submodules too.
+/// The modules from the lowest to the highest, each with the modules that it may import. A rule covers submodules too,
+/// unless they have a rule of their own, and it allows only modules that come before it.
 const RULES: &[(&str, &str)] = &[
     ("mutant", ""),
     ("wire::jute", ""),
     ("wire::printable", ""),
     ("wire::proto", "wire::jute"),
     ("config", "wire"),
-    ("os::clock", ""),
-    ("os::memory", ""),
-    ("os::signals", ""),
-    ("security::tls", "wire::printable config"),
-    ("security::auth", "wire"),
+    ("os", "config"),
     ("policy::guard", "wire"),
     ("policy::throttle", "wire"),
-    ("store", "mutant wire config"),
+    ("disk::fs", "mutant wire config"),
+    ("disk::format", "mutant wire disk::fs"),
+    // The items that disk/mod.rs re-exports. None of them depends on the tree or on consensus.
+    ("disk", "disk::fs disk::format"),
+    ("store", "disk"),
+    ("security::tls", "wire::printable config os"),
+    ("security::kerberos::protocol", ""),
+    ("security::auth", "wire security::kerberos::protocol"),
     ("telemetry::audit", "wire"),
     ("telemetry::metrics", "wire"),
     ("telemetry::talkers", "wire"),
@@ -31,45 +34,43 @@ const RULES: &[(&str, &str)] = &[
     ("telemetry::log_queue", ""),
     ("telemetry::log_output", "telemetry::log_queue"),
     ("telemetry::logging", "wire::printable telemetry::log_filter telemetry::log_output"),
-    ("login", "config security::auth telemetry::admin"),
-    ("consensus::zab", "mutant wire config store"),
+    // JAAS files, keytabs and KDCs.
+    ("security", "config os telemetry::admin"),
+    ("client", "wire config security"),
+    ("consensus::zab", "mutant wire config disk"),
     ("consensus::election", "mutant wire config consensus::zab"),
     ("consensus::extension", "wire consensus::zab consensus::election"),
-    ("consensus::membership", "mutant wire config store consensus::zab"),
-    ("survey", "config security::tls store wire"),
+    ("consensus::membership", "mutant wire config disk consensus::zab"),
+    ("survey", "config security::tls disk wire"),
     ("state::tree", "wire security::auth"),
     (
         "state::engine",
-        "mutant wire config security::auth policy::throttle store telemetry::metrics consensus::zab consensus::election state::tree",
+        "mutant wire config security::auth policy::throttle disk telemetry::metrics consensus::zab consensus::election state::tree",
     ),
-    ("reactor", "mutant wire policy telemetry::audit telemetry::metrics telemetry::talkers state"),
-    ("member", "mutant wire config policy store telemetry consensus state reactor"),
-    ("storage", "mutant wire config os::memory policy store telemetry consensus state reactor member"),
-    ("server", "mutant wire config os policy store telemetry login consensus survey state reactor member storage"),
-    ("simulation", "mutant wire config policy store telemetry consensus state reactor member storage"),
+    ("reactor", "mutant wire policy security::auth telemetry::audit telemetry::metrics telemetry::talkers state"),
+    ("member", "mutant wire config policy security::auth disk telemetry consensus state reactor"),
+    ("disk::procedures", "mutant wire config os disk consensus state"),
+    ("server", "mutant wire config os policy security disk telemetry consensus survey state reactor member"),
+    ("simulation", "mutant wire config policy security::auth disk telemetry consensus state reactor member"),
     ("commands::terminal", "wire::printable"),
-    ("client", "wire config security::tls security::auth login"),
     ("commands::bench", "wire config client"),
     ("commands::subtree", "wire client"),
-    (
-        "commands::cli",
-        "wire config os::clock security::tls telemetry::admin commands::terminal client commands::subtree",
-    ),
+    ("commands::cli", "wire config os security::tls telemetry::admin commands::terminal client commands::subtree"),
     ("commands::connect", "config security::tls client commands::cli"),
-    ("commands::http", "security::tls"),
+    ("commands::http", "os security::tls"),
     (
         "commands::top",
         "wire commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
     ),
-    ("commands::dev", "wire config os::signals server commands::cli"),
+    ("commands::dev", "wire config os server commands::cli"),
     (
         "commands::tools",
-        "wire config store telemetry::admin consensus::membership state storage server commands::terminal client \
+        "wire config disk telemetry::admin consensus::membership state server commands::terminal client \
          commands::subtree commands::cli commands::connect",
     ),
     (
         "commands::ensemble",
-        "wire config store survey commands::terminal client commands::connect commands::http commands::tools",
+        "wire config disk survey commands::terminal client commands::connect commands::http commands::tools",
     ),
     (
         "commands::command_line",
@@ -78,7 +79,8 @@ const RULES: &[(&str, &str)] = &[
 ];
 
 /// The modules and layers that run unchanged in the simulator.
-const PURE: &str = "wire policy telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::election \
+const PURE: &str = "wire policy security::auth security::kerberos::protocol \
+                    telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::election \
                     consensus::extension state reactor member";
 
 /// The parts of `std` that a pure module must not use. Atomic counters are allowed.
@@ -106,9 +108,6 @@ fn assert_none(violations: impl IntoIterator<Item = String>) {
 
 #[test]
 fn the_rules_allow_imports_only_from_above() {
-    let mut layers: Vec<&str> = RULES.iter().map(|(module, _)| identifier(module)).collect();
-    layers.dedup();
-    assert_eq!(layers.len(), layers.iter().collect::<HashSet<_>>().len(), "the rules of a layer must be adjacent");
     for (at, (module, allowed)) in RULES.iter().enumerate() {
         for import in allowed.split_whitespace() {
             let is_layer_above = |other: &str| identifier(other) == import && identifier(module) != import;
@@ -118,9 +117,14 @@ fn the_rules_allow_imports_only_from_above() {
     }
 }
 
+/// The index of the most specific rule that covers `path`.
+fn rule_of(path: &[String]) -> Option<usize> {
+    (0..RULES.len()).filter(|at| is_in(path, RULES[*at].0)).max_by_key(|at| RULES[*at].0.len())
+}
+
 fn import_violations(module: &Module) -> Vec<String> {
     let file = module.file.display();
-    let Some((own, allowed)) = RULES.iter().find(|(own, _)| is_in(&module.path, own)) else {
+    let Some(at) = rule_of(&module.path) else {
         // The crate root and the mod.rs of a layer only declare and re-export modules.
         let is_layer = RULES.iter().any(|(own, _)| module.path == [identifier(own)]);
         return match module.path.is_empty() || is_layer && module.text().trim().is_empty() {
@@ -128,8 +132,10 @@ fn import_violations(module: &Module) -> Vec<String> {
             false => vec![format!("{file}: no rule covers this module; add one to RULES")],
         };
     };
+    let (own, allowed) = RULES[at];
+    let is_allowed = |path: &[String]| (is_in(path, own) || is_in(path, allowed)) && rule_of(path) <= Some(at);
     // `crate::jute` alone is the macro. Other re-exports of lib.rs would hide the layer, so no rule allows them.
-    let forbidden = |path: &Vec<String>| !is_in(path, own) && !is_in(path, allowed) && *path != ["jute"];
+    let forbidden = |path: &Vec<String>| !is_allowed(path) && *path != ["jute"];
     let imports = module.imports().into_iter().filter(forbidden);
     imports.map(|path| format!("{file}: {own} must not import crate::{}", path.join("::"))).collect()
 }
@@ -206,8 +212,9 @@ fn the_checks_find_violations() {
     for (path, text) in [
         ("wire::unknown", ""),
         ("wire", "fn misplaced() {}"),
-        ("disk::log", "use crate::{wire::proto::Zxid, server::Server};"),
-        ("disk::log", "use crate::proto::Zxid;"),
+        ("disk::format::log", "use crate::{wire::proto::Zxid, server::Server};"),
+        ("disk::format::log", "use crate::proto::Zxid;"),
+        ("member", "use crate::disk::procedures::Storage;"),
         ("state::tree::node", "use super::super::engine::Engine;"),
     ] {
         assert_eq!(import_violations(&module(path, text)).len(), 1, "{path}: {text}");
@@ -248,7 +255,7 @@ fn every_supported_configuration_key_is_read() {
 #[test]
 fn the_log_keeps_the_phrases_that_scripts_match() {
     let modules = modules();
-    let shipped = modules.iter().filter(|module| is_in(&module.path, "store member storage server"));
+    let shipped = modules.iter().filter(|module| is_in(&module.path, "disk member server"));
     let code: String = shipped.map(Module::text).collect();
     for phrase in [
         "binding to port ",

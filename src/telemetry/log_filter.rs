@@ -5,9 +5,9 @@
 
 const CRATE: &str = "oxkeeper::";
 
-/// A released module path, and the module that contains its log statements now. A row also covers submodules that kept
-/// their names. A module that was split has one row for each part.
-const MOVED: &[(&str, &str)] = &[
+/// A module path of release `cda12de`, and the module with its log statements in `23a6941`. A row also covers
+/// submodules that kept their names. A module that was split has one row for each part.
+const MOVED_AFTER_CDA12DE: &[(&str, &str)] = &[
     ("admin", "telemetry::admin"),
     ("audit", "telemetry::audit"),
     ("auth", "policy::auth"),
@@ -84,9 +84,47 @@ const MOVED: &[(&str, &str)] = &[
     ("zab", "consensus::zab"),
 ];
 
+/// The same from release `23a6941` to the current code.
+const MOVED_AFTER_23A6941: &[(&str, &str)] = &[
+    ("commands::client", "client"),
+    ("consensus::quorum", "consensus::election"),
+    ("login::jaas", "security::jaas"),
+    ("login::keytab", "security::kerberos::keytab"),
+    ("member::expiry", "member::containers"),
+    ("member::expiry", "member::session_expiry"),
+    ("os::tls", "security::tls"),
+    ("policy::auth", "security::auth"),
+    ("reactor::complaints", "reactor::client_log"),
+    ("server::admin::words", "server::admin::command_runner"),
+    ("server::disk", "server::disk_threads"),
+    ("server::disk::give_up", "server::disk_threads::restart"),
+    ("server::disk::rescue", "server::disk_threads::lost_files"),
+    ("server::net::addresses", "os::resolver"),
+    ("server::rehearsal", "server::dry_run"),
+    ("server::security::credentials", "server::peers::authentication"),
+    ("server::security::kerberos", "security::kerberos::service"),
+    ("server::security::logins", "security::logins"),
+    ("server::security::tls", "server::tls"),
+    ("storage::load", "disk::procedures::recovery::startup"),
+    ("storage::purge", "disk::procedures::purge"),
+    ("storage::repair", "disk::procedures::recovery::self_healing"),
+    ("storage::rescue", "disk::procedures::rescue"),
+    ("storage::snapshot", "disk::procedures::snapshot"),
+    ("storage::sync", "disk::procedures::sync"),
+    ("store::dirs", "disk::fs::dirs"),
+    ("store::folder_lock", "disk::fs::directory_lock"),
+    ("store::log", "disk::format::log_writer"),
+    ("store::log_fill", "disk::format::log_preallocation"),
+    ("store::log_pages", "disk::format::log_direct_io"),
+    ("store::real_disk", "disk::fs::real_disk"),
+    ("store::recovery", "disk::procedures::recovery::replay"),
+    ("store::supersede", "disk::procedures::supersede"),
+    ("store::watermark", "disk::format::watermark"),
+];
+
 /// Returns `filter` with the directives added that its released module paths imply.
 pub(super) fn translate(filter: &str) -> String {
-    translate_with(MOVED, filter)
+    translate_with(MOVED_AFTER_23A6941, &translate_with(MOVED_AFTER_CDA12DE, filter))
 }
 
 fn translate_with(moved: &[(&str, &str)], filter: &str) -> String {
@@ -133,9 +171,21 @@ mod tests {
         levels.into_iter().find(|level| filter.would_enable(&format!("{CRATE}{module}"), level))
     }
 
+    /// The moves from a release to the current code, for each release.
+    fn moves() -> [Vec<(&'static str, String)>; 2] {
+        let current = |path: &str| {
+            let moved = |(old, new): &(&str, &str)| Some(format!("{new}{}", path.strip_prefix(old)?));
+            MOVED_AFTER_23A6941.iter().rev().find_map(moved).unwrap_or(path.to_owned())
+        };
+        [
+            MOVED_AFTER_CDA12DE.iter().map(|(old, new)| (*old, current(new))).collect(),
+            MOVED_AFTER_23A6941.iter().map(|(old, new)| (*old, new.to_string())).collect(),
+        ]
+    }
+
     #[test]
     fn every_current_path_is_a_module() {
-        for (_, new) in MOVED {
+        for (_, new) in moves().concat() {
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(new.replace("::", "/"));
             assert!(path.with_extension("rs").is_file() || path.join("mod.rs").is_file(), "{new} is not a module");
         }
@@ -143,14 +193,18 @@ mod tests {
 
     #[test]
     fn any_two_released_paths_select_what_they_selected_before() {
+        moves().iter().for_each(|moved| check_pairs_of_paths(moved));
+    }
+
+    fn check_pairs_of_paths(moved: &[(&str, String)]) {
         let others = ["server", "server::election::dial", "zab::leader", "reactor", "store", "server::lea"];
-        let paths: BTreeSet<&str> = MOVED.iter().map(|(old, _)| *old).chain(others).collect();
+        let paths: BTreeSet<&str> = moved.iter().map(|(old, _)| *old).chain(others).collect();
         for (first, second) in paths.iter().flat_map(|first| paths.iter().map(move |second| (first, second))) {
             let filter = format!("info,{CRATE}{first}=debug,{CRATE}{second}=error");
             let (before, now): (Targets, Targets) = (filter.parse().unwrap(), translate(&filter).parse().unwrap());
-            for (_, module) in MOVED.iter().filter(|(old, _)| old.starts_with(first) || old.starts_with(second)) {
+            for (_, module) in moved.iter().filter(|(old, _)| old.starts_with(first) || old.starts_with(second)) {
                 // A module that merges several released ones takes the level of one of them.
-                let mut sources = MOVED.iter().filter(|(_, new)| module.starts_with(new));
+                let mut sources = moved.iter().filter(|(_, new)| module.starts_with(new));
                 assert!(sources.any(|(old, _)| level(&before, old) == level(&now, module)), "{module} under {filter}");
             }
         }
@@ -189,7 +243,7 @@ mod tests {
     fn field_conditions_are_kept_and_other_filters_are_unchanged() {
         let filter = "oxkeeper::zab[{peer}]=debug";
         assert_eq!(translate(filter), format!("oxkeeper::consensus::zab[{{peer}}]=debug,{filter}"));
-        for filter in ["", "debug", "oxkeeper=warn,hyper=off", "oxkeeper::store=debug", "oxkeeper::", "=[,é"] {
+        for filter in ["", "debug", "oxkeeper=warn,hyper=off", "oxkeeper::config=debug", "oxkeeper::", "=[,é"] {
             assert_eq!(translate(filter), filter);
         }
     }
