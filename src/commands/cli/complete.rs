@@ -32,7 +32,7 @@ impl Completer for Completion {
 
     fn complete(&self, line: &str, at: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
         let line = line.get(..at).unwrap_or(line);
-        let start = line.rfind(char::is_whitespace).map_or(0, |space| space + 1);
+        let start = line.trim_end_matches(|letter: char| !letter.is_whitespace()).len();
         let (before, word) = line.split_at(start);
         let found = match word {
             _ if word.starts_with('/') => paths(&current(&self.sessions), word),
