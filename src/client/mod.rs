@@ -176,7 +176,7 @@ impl Client {
         for &address in addresses {
             let attempt = driver::open(address, options);
             match tokio::time::timeout(options.connect_timeout, attempt).await {
-                Ok(Ok(opened)) => return Ok(Self::start(opened, options.tls.clone())),
+                Ok(Ok(opened)) => return Ok(Self::start(opened, options)),
                 Ok(Err(Error::SessionRefused)) => return Err(Error::SessionRefused),
                 Ok(Err(Error::Io(error))) => {
                     last = Error::Io(io::Error::new(error.kind(), format!("{address}: {error}")));
@@ -228,11 +228,11 @@ impl Client {
         Ok(())
     }
 
-    fn start(opened: driver::Opened, tls: Option<Dialler>) -> (Client, Events) {
+    fn start(opened: driver::Opened, options: &Options) -> (Client, Events) {
         let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
         let (events, stream) = mpsc::channel(EVENTS_MAX);
         let (session, read_only, address) = (opened.session, opened.read_only, opened.address);
-        let last_zxid = Arc::new(AtomicI64::new(0));
+        let (tls, last_zxid) = (options.tls.clone(), Arc::new(AtomicI64::new(options.last_zxid)));
         tokio::spawn(driver::run(opened, inbox, events, last_zxid.clone()));
         (Client { requests, session, read_only, address, tls, login: None, last_zxid }, stream)
     }
