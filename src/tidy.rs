@@ -24,8 +24,9 @@ const RULES: &[(&str, &str)] = &[
     ("disk", "disk::fs disk::format"),
     ("store", "disk"),
     ("security::tls", "wire::printable config os"),
-    ("security::kerberos::protocol", ""),
-    ("security::auth", "wire security::kerberos::protocol"),
+    ("security::mechanism", ""),
+    ("security::kerberos::protocol", "security::mechanism"),
+    ("security::auth", "wire security::mechanism security::kerberos::protocol"),
     ("telemetry::audit", "wire"),
     ("telemetry::metrics", "wire"),
     ("telemetry::talkers", "wire"),
@@ -79,7 +80,7 @@ const RULES: &[(&str, &str)] = &[
 ];
 
 /// The modules and layers that run unchanged in the simulator.
-const PURE: &str = "wire policy security::auth security::kerberos::protocol \
+const PURE: &str = "wire policy security::mechanism security::auth security::kerberos::protocol \
                     telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::election \
                     consensus::extension state reactor member";
 

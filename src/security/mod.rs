@@ -7,4 +7,5 @@ pub(crate) mod digest_nonce;
 pub(crate) mod jaas;
 pub(crate) mod kerberos;
 pub(crate) mod logins;
+mod mechanism;
 pub mod tls;

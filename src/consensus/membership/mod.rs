@@ -454,8 +454,10 @@ mod tests {
     #[test]
     fn a_member_continues_with_a_read_only_configuration_directory() {
         let active = parsed(&format!("{TWO}version=5"));
-        // Not even root can create a file in /sys.
-        let mut membership = Membership::of(RealDisk, "/sys/zoo.cfg".into(), 1, true, active.clone(), active);
+        // Root ignores permissions, so a missing directory stands in for a read-only one.
+        let conf = tempfile::tempdir().unwrap();
+        let mut membership =
+            Membership::of(RealDisk, conf.path().join("missing/zoo.cfg"), 1, true, active.clone(), active);
         let continues = |membership: &Membership<_>, code| {
             membership.tolerate(Err(io::Error::from_raw_os_error(code)), Path::new("/etc/zoo.cfg")).ok() == Some(false)
         };

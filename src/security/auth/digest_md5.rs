@@ -2,10 +2,10 @@
 //! subsequent authentication. Must not depend on connections; the caller supplies the nonces.
 
 use super::sasl::Refusal;
+use crate::security::mechanism::same;
 use md5::{Digest as _, Md5};
 use std::collections::HashMap;
 use std::fmt::Write as _;
-use subtle::ConstantTimeEq as _;
 
 /// The maximum size of a message. RFC 2831 allows 2048 bytes for a challenge (2.1.1) and 4096 for a response (2.1.2).
 const MESSAGE_MAX: usize = 4096;
@@ -82,11 +82,6 @@ pub fn judge<'p>(
         return Err(Refusal::OTHER_IDENTITY);
     }
     Ok((user.to_owned(), format!("rspauth={}", proof.response(""))))
-}
-
-/// Compares without telling by its time where the difference is.
-pub(crate) fn same(one: &[u8], other: &[u8]) -> bool {
-    one.ct_eq(other).into()
 }
 
 /// The inputs of the response hash.

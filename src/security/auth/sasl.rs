@@ -8,25 +8,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Why an exchange failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// The message is invalid for the mechanism, or responds to another challenge.
-    #[error("the SASL response is malformed or does not match the challenge")]
-    Malformed,
-    /// The user is unknown, or the password is wrong.
-    #[error("unknown user or wrong password")]
-    Unproven,
-    /// Any other reason. Most are specific to Kerberos.
-    #[error("{0}")]
-    Kerberos(&'static str),
-}
-
-impl Refusal {
-    /// As in Apache ZooKeeper 3.9.7, a client cannot act as another user.
-    pub(crate) const OTHER_IDENTITY: Refusal =
-        Refusal::Kerberos("the authorization id differs from the authentication id");
-}
+pub use crate::security::mechanism::Refusal;
 
 /// The SASL mechanism. A server has only one, because ZooKeeper's protocol does not negotiate it.
 #[derive(Clone)]

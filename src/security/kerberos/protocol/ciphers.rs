@@ -2,33 +2,33 @@
 //! from the crates for AES, ciphertext stealing and HMAC.
 
 use super::{RC4_HMAC, rc4_hmac};
-use crate::security::auth::digest_md5::same;
+use crate::security::mechanism::same;
 use aes::{Aes128, Aes256};
 use cts::{CbcCs3, Decrypt, Encrypt, KeyIvInit};
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use picky_krb::crypto::CipherSuite;
 use sha2::{Sha256, Sha384};
 
-/// An HMAC of a key and the parts of a text.
+/// Computes an HMAC over the concatenated parts.
 type Hash = fn(&[u8], &[&[u8]]) -> Vec<u8>;
 
 const BLOCK: usize = 16;
-/// What keys are derived for, behind the number of their use.
-const SEALING: u8 = 0xaa;
-const CHECKING: u8 = 0x55;
-const SIGNING: u8 = 0x99;
+/// The purposes of derived keys. One follows the key usage in the input of the derivation (RFC 3961, 5.3).
+const ENCRYPTION: u8 = 0xaa;
+const INTEGRITY: u8 = 0x55;
+const CHECKSUM: u8 = 0x99;
 
-/// A cipher with its checksum.
+/// An encryption type, with its checksum type.
 pub enum Cipher {
     /// aes128-cts-hmac-sha1-96, aes256-cts-hmac-sha1-96.
     Sha1(CipherSuite),
-    /// aes128-cts-hmac-sha256-128, aes256-cts-hmac-sha384-192: the length of the key and that of a checksum, bytes.
+    /// aes128-cts-hmac-sha256-128, aes256-cts-hmac-sha384-192: the lengths of key and checksum in bytes.
     Sha2(Hash, usize, usize),
     Rc4,
 }
 
 impl Cipher {
-    /// By the number that Kerberos has for it.
+    /// The encryption type with this number, if it is supported.
     pub fn of(kind: i64) -> Option<Cipher> {
         match kind {
             17 => Some(Cipher::Sha1(CipherSuite::Aes128CtsHmacSha196)),
@@ -40,7 +40,7 @@ impl Cipher {
         }
     }
 
-    /// The number that Kerberos has for its checksums.
+    /// The number of the checksum type.
     pub fn checksum_kind(&self) -> i64 {
         match self {
             Cipher::Sha1(CipherSuite::Aes128CtsHmacSha196) => 15,
@@ -51,7 +51,7 @@ impl Cipher {
         }
     }
 
-    /// Opens what was sealed with this key for this use.
+    /// Returns `None` unless the message is intact, and was encrypted with this key and key usage.
     pub fn decrypt(&self, key: &[u8], usage: i32, encrypted: &[u8]) -> Option<Vec<u8>> {
         let (hash, length, checksum) = match self {
             Cipher::Sha1(suite) => return suite.cipher().decrypt(key, usage, encrypted).ok(),
@@ -59,38 +59,38 @@ impl Cipher {
             Cipher::Sha2(hash, length, checksum) => (*hash, *length, *checksum),
         };
         let (encrypted, check) = encrypted.split_at_checked(encrypted.len().checked_sub(checksum)?)?;
-        let expected = tag(hash, &derive(hash, key, usage, CHECKING, checksum), &[&[0; BLOCK], encrypted], checksum);
+        let expected = tag(hash, &derive(hash, key, usage, INTEGRITY, checksum), &[&[0; BLOCK], encrypted], checksum);
         if encrypted.len() < BLOCK || key.len() != length || !same(&expected, check) {
             return None;
         }
-        let mut decrypted = decrypt(&derive(hash, key, usage, SEALING, length), encrypted.to_vec())?;
+        let mut decrypted = decrypt(&derive(hash, key, usage, ENCRYPTION, length), encrypted.to_vec())?;
         decrypted.drain(..BLOCK);
         Some(decrypted)
     }
 
-    /// Seals with this key for this use.
+    /// Encrypts a message with this key and key usage.
     pub fn encrypt(&self, key: &[u8], usage: i32, text: &[u8]) -> Option<Vec<u8>> {
         let (hash, length, checksum) = match self {
             Cipher::Sha1(suite) => return suite.cipher().encrypt(key, usage, text).ok(),
             Cipher::Rc4 => return Some(rc4_hmac::encrypt(key, usage, text)),
             Cipher::Sha2(hash, length, checksum) => (*hash, *length, *checksum),
         };
-        let checking = derive(hash, key, usage, CHECKING, checksum);
-        // What comes first hides whether two texts are the same. No two are: they tell the time.
+        let checking = derive(hash, key, usage, INTEGRITY, checksum);
+        // The confounder is derived from the message. It never repeats, because every message has a timestamp.
         let first = tag(hash, &checking, &[text], BLOCK);
-        let mut encrypted = encrypt(&derive(hash, key, usage, SEALING, length), [&first, text].concat())?;
+        let mut encrypted = encrypt(&derive(hash, key, usage, ENCRYPTION, length), [&first, text].concat())?;
         let check = tag(hash, &checking, &[&[0; BLOCK], &encrypted], checksum);
         encrypted.extend(check);
         Some(encrypted)
     }
 
-    /// The checksum of a text with this key for this use.
+    /// The checksum of a message with this key and key usage.
     pub fn sign(&self, key: &[u8], usage: i32, text: &[u8]) -> Option<Vec<u8>> {
         match self {
             Cipher::Sha1(suite) => suite.cipher().checksum_type().hasher().checksum(key, usage, text).ok(),
             Cipher::Rc4 => Some(rc4_hmac::sign(key, usage, text)),
             Cipher::Sha2(hash, _, length) => {
-                Some(tag(*hash, &derive(*hash, key, usage, SIGNING, *length), &[text], *length))
+                Some(tag(*hash, &derive(*hash, key, usage, CHECKSUM, *length), &[text], *length))
             }
         }
     }
@@ -112,7 +112,7 @@ fn derive(hash: Hash, key: &[u8], usage: i32, purpose: u8, length: usize) -> Vec
     tag(hash, key, &[&1u32.to_be_bytes(), &usage.to_be_bytes(), &[purpose, 0], &bits], length)
 }
 
-/// AES in CBC mode with ciphertext stealing, from a block of zeros.
+/// AES in CBC mode with ciphertext stealing, and an IV of zeros.
 fn encrypt(key: &[u8], mut text: Vec<u8>) -> Option<Vec<u8>> {
     let done = match key.len() {
         16 => CbcCs3::<Aes128>::new_from_slices(key, &[0; BLOCK]).ok()?.encrypt(&mut text),
@@ -143,12 +143,12 @@ mod tests {
         let short = bytes("3705D96080C17728A0E800EAB6E0D23C");
         let long = bytes("6D404D37FAF79F9DF0D33568D320669800EB4836472EA8A026D16B7182460C52");
         for (hash, key, purpose, expected) in [
-            (mac::<Sha256> as Hash, &short, SIGNING, "B31A018A48F54776F403E9A396325DC3"),
-            (mac::<Sha256>, &short, SEALING, "9B197DD1E8C5609D6E67C3E37C62C72E"),
-            (mac::<Sha256>, &short, CHECKING, "9FDA0E56AB2D85E1569A688696C26A6C"),
-            (mac::<Sha384>, &long, SIGNING, "EF5718BE86CC84963D8BBB5031E9F5C4BA41F28FAF69E73D"),
-            (mac::<Sha384>, &long, SEALING, "56AB22BEE63D82D7BC5227F6773F8EA7A5EB1C825160C38312980C442E5C7E49"),
-            (mac::<Sha384>, &long, CHECKING, "69B16514E3CD8E56B82010D5C73012B622C4D00FFC23ED1F"),
+            (mac::<Sha256> as Hash, &short, CHECKSUM, "B31A018A48F54776F403E9A396325DC3"),
+            (mac::<Sha256>, &short, ENCRYPTION, "9B197DD1E8C5609D6E67C3E37C62C72E"),
+            (mac::<Sha256>, &short, INTEGRITY, "9FDA0E56AB2D85E1569A688696C26A6C"),
+            (mac::<Sha384>, &long, CHECKSUM, "EF5718BE86CC84963D8BBB5031E9F5C4BA41F28FAF69E73D"),
+            (mac::<Sha384>, &long, ENCRYPTION, "56AB22BEE63D82D7BC5227F6773F8EA7A5EB1C825160C38312980C442E5C7E49"),
+            (mac::<Sha384>, &long, INTEGRITY, "69B16514E3CD8E56B82010D5C73012B622C4D00FFC23ED1F"),
         ] {
             assert_eq!(derive(hash, key, 2, purpose, expected.len() / 2), bytes(expected));
         }

@@ -12,8 +12,8 @@ mod rc4_hmac;
 pub use initiator::{Fresh, Initiator, Ticket};
 pub use kdc::{Denial, Request};
 
-use crate::security::auth::digest_md5::same;
-use crate::security::auth::sasl::Refusal;
+use crate::security::mechanism::Refusal;
+use crate::security::mechanism::same;
 use ciphers::Cipher;
 use der::{Fields, application, content, integer, message, number, octets, record, tagged, untagged};
 use picky_krb::constants::gss_api::{AP_REP_TOKEN_ID, AP_REQ_TOKEN_ID, WRAP_TOKEN_ID};

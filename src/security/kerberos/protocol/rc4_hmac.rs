@@ -3,7 +3,7 @@
 
 use super::ciphers::mac;
 use super::{Side, frame, framed};
-use crate::security::auth::digest_md5::same;
+use crate::security::mechanism::same;
 use md5::{Digest as _, Md5};
 use rc4::{KeyInit, Rc4, StreamCipher};
 
