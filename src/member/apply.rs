@@ -157,7 +157,8 @@ impl<S: SharedTree> Step<'_, S> {
                 ReadRequest { xid, op, body: &read.body, session, identities: &read.identities, field_max, refused };
             let (start, undelivered) = (delivery.bytes.len(), self.shared.undelivered_bytes(reactor));
             if delivery.read_ahead_behind(undelivered, tree, policy, number, read, &request) {
-                // Before the changes of this very batch: the reactor registers the watch in the order of its deliveries.
+                // The read may register a watch, so the reactor must receive all later changes, including those of this
+                // batch.
                 self.shared.set_watching(reactor);
             }
             count_namespace(&mut self.member.metrics.readings, &request, &delivery.bytes[start..]);
@@ -221,7 +222,8 @@ impl<S: SharedTree> Step<'_, S> {
                 replies.send(requester, tree.zxid());
             }
         }
-        // Its own write was refused, or the session has written through another member since it was resumed here.
+        // The session has moved if a local client's write failed with SessionMoved, or if the session has written
+        // through another member since it was resumed here.
         let is_foreign = || !has_moved && !matches!(record.txn, Txn::Error { .. } | Txn::CreateSession { .. });
         if requester.map_or_else(|| is_foreign() && self.member.pending.barrier_of(session).is_none(), |_| has_moved) {
             self.member.engine.sessions.set_moved(session);
@@ -235,7 +237,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.digests.sample(record.header.zxid(), tree.digest());
         if self.member.role.learning().is_some() {
             self.member.digests.compare(record, tree, &mut self.member.metrics.readings);
-            // During a sync only its end counts.
+            // During a sync, a digest mismatch is acted on only when this member is about to serve.
             if self.member.mode().forwards() {
                 self.leave_if_diverged();
             }

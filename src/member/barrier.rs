@@ -1,5 +1,6 @@
-//! Makes the core wait for a barrier job, such as the write of an epoch. Later outputs are withheld and inputs are queued
-//! until the job is done, so no peer learns of anything that is not durable (D3, D4).
+//! Makes the core wait for a barrier job, such as the write of an epoch. Later outputs are withheld and inputs are
+//! queued until the job is done, so no peer learns of the change before it is durable (D3, D4). Client deadlines and a
+//! leader's status reports bypass the barrier.
 
 use super::{Input, Output};
 use std::collections::VecDeque;

@@ -157,7 +157,8 @@ impl<S: SharedTree> Step<'_, S> {
                 break;
             }
             if what == extension::PACKET {
-                // An observer gets its answer behind the commits too.
+                // Perform the earlier outputs first, so that a packet relayed to an observer follows the commits that
+                // preceded it.
                 self.perform(std::mem::take(&mut out));
                 self.extension_from_leader(&packet);
                 continue;
@@ -174,7 +175,8 @@ impl<S: SharedTree> Step<'_, S> {
                 self.end_role(rejection.to_string());
                 self.member.note_rejection(link, rejection);
             }
-            // Proposals and commits are performed together. An answer takes its place after what is committed by now.
+            // Proposals and commits are performed together. Any other packet ends the batch, so that a SYNC or
+            // REVALIDATE reply is ordered before later commits.
             if !matches!(what, kind::PROPOSAL | kind::COMMIT) {
                 self.perform(std::mem::take(&mut out));
             }
@@ -200,8 +202,9 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// Checks the epoch of LEADERINFO. A leader with an older epoch than this server's data may not know yet that it
-    /// was replaced. If that lasts, a quorum has agreed on other data, and would lose it in an election with this server.
-    /// An epoch that the votes do not name yet is not established, and has no data.
+    /// was replaced. If such leaders persist for `syncLimit`, a quorum has committed a different history, which it
+    /// would lose if this server won an election. An epoch that the votes do not name yet is not established, and has
+    /// no data.
     fn accepts_epoch(&mut self, epoch: i64) -> bool {
         let (now_ms, epochs) = (self.now.ms(), self.member.role.as_learner().epochs);
         let (pause_ms, sync_ms) = (self.member.settings.check_interval_ms, self.member.settings.times.sync_ms);

@@ -18,11 +18,11 @@ const SAVE_BURST: i64 = 10;
 #[derive(Default)]
 pub(super) struct Commitment {
     pub known: Committed,
-    /// When the writes so far would end if each took [`SAVE_INTERVAL_MS`].
+    /// The state of the rate limit on marker writes. Each write advances it by [`SAVE_INTERVAL_MS`].
     busy_until_ms: i64,
-    /// Since when every leader has lacked it.
+    /// When this member began to refuse leaders that lack its committed transactions.
     refusing_since_ms: Option<i64>,
-    /// That has lasted so long that this member no longer votes: it would make the others lose their data.
+    /// This member no longer votes, because the other members would lose their data if it won an election.
     pub stays_out: bool,
 }
 
@@ -63,8 +63,9 @@ fn describe(tree: &Tree) -> Committed {
     Committed { zxid: tree.zxid().0, creations: root(tree).stat.cversion, nodes, is_complete, is_lost_elsewhere: false }
 }
 
-/// Whether a fuzzy snapshot from after `known` belongs to another history. ZooKeeper has no ensemble id, so this looks
-/// for something that cannot be in one history. It never accuses a true successor, and may miss a foreign one.
+/// Whether a fuzzy snapshot from after `known` belongs to another history. ZooKeeper has no ensemble id, so this
+/// compares the top-level znodes and the root's cversion with `known`. It has no false positives, but may miss a
+/// foreign history.
 fn contradicts(known: &Committed, later: &Tree) -> bool {
     let root = &root(later).stat;
     let mut added = 0;
@@ -109,7 +110,8 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// Checks a TRUNC or SNAP to `zxid`. A true leader whose own log lags can send one that is too old, so the member
-    /// tries again. It never lags behind an earlier epoch, so that refusal is final.
+    /// tries again. A legitimate leader has all commits of earlier epochs, so the refusal is permanent if the missing
+    /// transaction is from an earlier epoch.
     pub(super) fn accepts_sync_to(&mut self, zxid: Zxid) -> bool {
         let lacks = |known: &&Committed| zxid.0 < known.zxid || known.is_lost_elsewhere;
         let Some(known) = self.protected().filter(lacks).map(|known| Zxid(known.zxid)) else { return true };

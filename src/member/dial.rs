@@ -7,7 +7,7 @@ use crate::consensus::zab::{Learner, LinkId, ServerId};
 use rand::seq::SliceRandom;
 use std::collections::VecDeque;
 
-/// How often the leader is dialled.
+/// The maximum number of attempts to connect to the leader.
 const ATTEMPTS_MAX: u32 = 25;
 /// The pause between attempts grows to at least this, even if `leaderConnectDelayDuringRetryMs` is less.
 const STEADY_PAUSE_MIN_MS: i64 = 10;
@@ -210,7 +210,8 @@ impl<S: SharedTree> Step<'_, S> {
         quorum.learner_master = master;
         let (observes, version) = (quorum.membership.observes(), quorum.membership.active().version);
         let mut learner = Learner::new(quorum.me, observes, version, history, epochs, times, self.now.ms(), &mut out);
-        // A follower may lag behind the transactions of which an incomplete snapshot holds parts, so its DIFF would not complete it.
+        // After an interrupted SNAP sync, the tree may reflect transactions that the observer master has not received.
+        // A DIFF from it could leave the tree inconsistent, so request a snapshot.
         let is_observer_master = matches!(dial.target, Target::ObserverMasters { .. });
         if self.member.quorum().wants_snapshot || is_observer_master && self.member.is_partial {
             learner.want_copy();

@@ -26,14 +26,14 @@ pub(super) struct Digests {
     repair: Repair,
 }
 
-/// The last repair in this epoch.
+/// The result of the last repair in the current role.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Repair {
     /// There was none, or digests have matched since.
     #[default]
     Effective,
     Unconfirmed,
-    /// The leader's own snapshot does not have its digests, so they say nothing about this member.
+    /// The digests still differ after a SNAP sync from this leader, so further mismatches do not trigger a repair.
     Futile,
 }
 

@@ -24,7 +24,7 @@ const SHORT_EPOCHS_MAX: u32 = 3;
 #[derive(Default)]
 pub(super) struct Silence {
     received_ms: i64,
-    /// When the last round trip ended, and the age of the leader's quorum in it.
+    /// When the last heartbeat reply arrived, and how long before that reply a quorum had last confirmed the leader.
     confirmed: (i64, i64),
     /// The sum of the flaps, less a quarter of the time between them.
     flaps_ms: i64,
@@ -44,7 +44,8 @@ impl Silence {
         self.confirmed = (now_ms, quorum_age_ms);
     }
 
-    /// Whether an answer that has just arrived, however late, came from a leader with a prompt quorum.
+    /// Whether a heartbeat reply arrived within the last `unit_ms`, from a leader that a quorum had confirmed less than
+    /// `unit_ms` before it replied.
     pub fn shows_prompt_quorum(&self, now_ms: i64, times: HealthTimes) -> bool {
         let (at_ms, quorum_age_ms) = self.confirmed;
         now_ms - at_ms < times.unit_ms && quorum_age_ms < times.unit_ms
@@ -85,7 +86,8 @@ impl Failover {
 }
 
 impl Member {
-    /// How long this member has read its links without a sign of a working leader, or as a leader of a quorum.
+    /// How long a learner has had no contact with a working leader, or a leader with a quorum. The time restarts
+    /// whenever this member was not reading its links.
     pub(super) fn silence_ms(&self, now_ms: i64) -> i64 {
         let Some(quorum) = self.quorum.as_ref().filter(|_| self.is_in_epoch()) else { return 0 };
         let last_ms = match &self.role {
@@ -202,7 +204,8 @@ impl<S: SharedTree> Step<'_, S> {
         let mut recipients = quorum.reports.take_due(&report, now_ms);
         recipients.retain(|id| sends && *id != quorum.me && quorum.membership.active().members.contains_key(id));
         for to in recipients {
-            // If Apache ZooKeeper has just taken that member's place, it ignores the notification of an observer.
+            // Use the state OBSERVING, so that the recipient counts no vote if it has just been replaced by a Java
+            // server.
             let election = &self.member.quorum().election;
             let notification = Notification::new(PeerState::Observing, election.vote(), election.membership().text());
             let extension = Some(Extension(vec![Field::Voter(report.clone())]));

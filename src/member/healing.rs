@@ -1,8 +1,8 @@
 //! Self-healing: whether this member's data can be trusted, what it may do while it cannot, and whose votes count.
 //!
-//! Zab assumes that a voter still has all that it acknowledged. One that may not, abstains in the way that Apache
-//! ZooKeeper provides for a server without a database: it reports the zxid -1. No leader then counts it, and every
-//! leader sends it a snapshot.
+//! Zab assumes that a voter still has all that it acknowledged. A voter that may have lost data abstains in the way
+//! that Apache ZooKeeper provides for a server without a database: it reports the zxid -1. No leader then counts it,
+//! and every leader sends it a snapshot.
 
 use super::guard::Guard;
 use super::lifecycle::REPORT_INTERVAL_MS;
@@ -109,7 +109,8 @@ impl Healing {
     }
 
     /// Whether this is a vote for the leader from which this member has diverged. If a majority differs from that
-    /// leader, it must not be elected again. Votes for its supporters are ignored too: those never learn that they have won.
+    /// leader, it must not be elected again. Votes for a server that supports that leader are ignored too, because it
+    /// does not vote for itself and so would never start to lead.
     pub fn shuns(&mut self, from: ServerId, notification: &Notification, now_ms: i64) -> bool {
         let (Some(Distrust::Diverged { leader, .. }), PeerState::Looking) = (&self.distrust, notification.state) else {
             return false;
@@ -253,7 +254,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    /// Zab writes an epoch. With the current one, this member has all of its leader's history.
+    /// Writes an epoch file. Zab writes `currentEpoch` only once this member has all of its leader's history.
     pub(super) fn write_epoch(&mut self, file: EpochFile, epoch: i64) {
         self.save_member_state((file == EpochFile::Accepted).then_some(epoch));
         self.emit(Output::Job(Job::WriteEpoch(file, epoch)));
@@ -330,7 +331,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    /// LEADERINFO has an acceptable epoch. Another leader has not been found to differ from this member.
+    /// LEADERINFO has an acceptable epoch. A digest mismatch with the leader of another epoch no longer applies.
     pub(super) fn epoch_offered(&mut self, offered: i64) {
         let distrust = &mut self.healing().distrust;
         distrust.take_if(|distrust| matches!(distrust, Distrust::Diverged { epoch, .. } if *epoch != offered));

@@ -90,7 +90,7 @@ impl Member {
         self.is_in_epoch() && self.quorum.as_ref().is_some_and(|quorum| quorum.vitals.behind_ms.is_some())
     }
 
-    /// For a heartbeat.
+    /// The causes of this member's own sickness, as the bit mask that a heartbeat carries.
     pub(super) fn own_causes(&self) -> i64 {
         let own = self.quorum.iter().flat_map(|quorum| quorum.vitals.logged.iter().filter(|it| it.member == quorum.me));
         own.map(|sickness| 1 << sickness.cause as u32).sum()
@@ -197,7 +197,8 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.quorum().vitals.behind_ms = Some(now_ms);
             self.disconnect_all_clients();
         }
-        // No member has a newer proof than its leader, so clients have nowhere to keep their sessions alive.
+        // While the leader cannot renew its leases, no learner can either. Clients then have no server to ping, so
+        // their sessions must not expire.
         if self.member.is_withdrawn() && self.member.role.leading().is_some() {
             self.member.engine.sessions.touch_all(now_ms);
         }

@@ -123,7 +123,8 @@ impl<S: SharedTree> Step<'_, S> {
         self.log_health();
     }
 
-    /// A barrier has ended. It may have displaced the heartbeat for which clients wait.
+    /// A barrier has ended. Heartbeats were skipped meanwhile, and clients may be waiting for one to renew their
+    /// leases.
     pub(super) fn resume_heartbeats(&mut self) {
         self.member.next_heartbeat_ms = Some(self.now.ms() + 1);
         if !self.member.is_blocked() && self.member.role.leading().is_some() && self.member.leases.proven_ms().is_none()

@@ -52,7 +52,8 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         let (member, now_ms) = (&mut *self.member, self.now.ms());
-        // The next role begins with several fsyncs, so clients reach another member sooner than a sick disk does that.
+        // The next role begins with several fsyncs. On a slow disk, these take longer than a reconnect to another
+        // member.
         let may_hold = member.settings.holds_clients && member.is_in_epoch() && !member.quorum().disk.is_sick();
         let Some(contact_ms) = member.last_contact_ms(self.now.read_until_ms).filter(|_| may_hold) else {
             return self.disconnect_all_clients();
@@ -176,7 +177,8 @@ impl<S: SharedTree> Step<'_, S> {
             deliveries.into_iter().for_each(|(reactor, delivery)| shared.deliver(reactor, delivery));
             for (session, connection) in closed {
                 self.drop_client(session, connection);
-                // A leader does not know a local session, so it could not refuse its writes once it has resumed.
+                // End a local session too. The leader does not track it, and so could not reject the writes of the old
+                // connection after the client has reconnected.
                 self.member.engine.local_sessions.remove(session);
             }
             // The deliveries may register watches.

@@ -124,7 +124,8 @@ pub enum Output {
     /// Sends bulk data to a learner, after the packets that are queued for it. Answered by [`Input::Transferred`],
     /// [`Input::TransferRefused`] or [`Input::PeerClosed`]. Nothing else is sent on the link until then.
     Transfer { link: LinkId, what: Transfer },
-    /// Gives the socket what it takes of the queued packets, and closes it. A reason is given if the peer is at fault.
+    /// Writes as much of the queued packets as the socket accepts, and closes it. A reason is given if the peer is at
+    /// fault.
     Close { link: LinkId, why: Option<String> },
     /// Appends a record to the log; answered by [`Input::Logged`]. `since_us` is when its request was taken.
     Append { zxid: Zxid, record: Bytes, since_us: i64 },

@@ -1,9 +1,10 @@
 //! How long this member may answer each of its clients (LEASE-1).
 //!
-//! A client believes that it holds its locks until its connection closes, or until it has received nothing for two thirds
-//! of its session timeout. A [`Proof`] shows that no leader can expire the session before a whole timeout has passed. The
-//! member answers only for less than the first third of that time, so the client gives up first even if the member freezes
-//! and cannot close the connection. [`super::claims`] has the leader's side, and [`super::heartbeat`] the messages.
+//! A client believes that it holds its locks until its connection closes, or until it has received nothing for two
+//! thirds of its session timeout. A [`Proof`] shows that no leader can expire the session before a whole timeout has
+//! passed. If the leader has the extension, the member answers for less than the first third of that time, so the
+//! client gives up first even if the member freezes and cannot close the connection. [`super::claims`] has the leader's
+//! side, and [`super::heartbeat`] the messages.
 
 use crate::mutant::{self, Mutant};
 use crate::state::engine::{ConnectionKey, Touch};
@@ -16,7 +17,8 @@ use std::sync::Arc;
 /// Output is withheld once the proof is older than this share of the session timeout. The rest of the third is the margin
 /// for clock drift and for the client's link.
 const ANSWER_PERCENT: i64 = 30;
-/// The connection is closed then, so that the client can still take its session to another member.
+/// The connection is closed once the proof is older than this share of the session timeout, so that the client can
+/// still take its session to another member.
 const CLOSE_PERCENT: i64 = 60;
 /// All leases are renewed when the proof has advanced by this share of the shortest session timeout.
 const RENEWAL_PERCENT: i64 = 4;
@@ -94,7 +96,8 @@ impl Lease {
 #[derive(Default)]
 pub(super) struct Leases {
     leases: HashMap<SessionId, Lease>,
-    /// The sessions that no proof of this role covers. Every heartbeat examines these, and only few examine all.
+    /// The sessions that no proof of this role covers. Each heartbeat examines these sessions. All leases are scanned
+    /// less often.
     uncovered: BTreeSet<SessionId>,
     releases: Vec<SessionId>,
     terms: Terms,

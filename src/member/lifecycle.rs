@@ -28,7 +28,8 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Runs the periodic checks of an ensemble's member.
     pub(super) fn check_timeouts(&mut self) {
-        // A leader forgets the oracle's answer whenever a link closes, so it checks its quorum right after the next one.
+        // A leader forgets the oracle's answer whenever a link closes, so it checks its quorum in `oracle_read`, right
+        // after it has read the oracle again.
         if !self.member.settings.oracle || self.member.role.leading().is_none() {
             self.check_role();
         }
@@ -193,7 +194,8 @@ impl<S: SharedTree> Step<'_, S> {
         let mut links = self.member.role.learners().map_or_else(Vec::new, |learners| learners.links().collect());
         if let Role::Learning(learning) = &self.member.role {
             links.push(learning.link);
-            // A follower whose leader waits for this very observer never serves it.
+            // If the leader needs this observer for a pending reconfiguration, no follower can serve yet. So after a
+            // failed attempt, the observer connects directly to the leader.
             let failed = learning.learner.observes() && learning.stage != Stage::Serving;
             self.member.quorum().skips_observer_masters = failed;
         }
@@ -327,8 +329,8 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    /// After one tick, the followers no longer wait for this server's disk. Once the log is written, this server
-    /// waits one tick for a quorum.
+    /// Whether the shutdown may proceed. If all proposals are committed, a leader waits for its own log until one tick
+    /// after the shutdown began. Otherwise it waits for its log, and then at most one tick for a quorum.
     fn is_drained(&mut self) -> bool {
         let (now_ms, tick_ms) = (self.now.ms(), self.member.settings.times.tick_ms);
         if let Some(learning) = self.member.role.learning() {

@@ -4,12 +4,12 @@
 //! socket, file, lock, clock or thread, and its randomness comes from a seed. It must not depend on `server`,
 //! `simulation` or `disk::procedures`. The server and the simulator are its two drivers; [`io`] has their contract.
 //!
-//! Reads never enter the core. A write passes through [`requests`], then [`propose`] on a leader or [`forward`] on a
-//! learner, then [`broadcast`], and ends in [`apply`]. A change of role passes through [`lifecycle`], [`election`] and
-//! [`dial`], and then [`sync`] on the leader and [`install`] on the learner. [`healing`] and [`committed`] protect the
-//! ensemble from members that have lost data. [`hold`] keeps clients connected between two roles, and [`handover`] is a
-//! planned change of the leader. [`heartbeat`] drives the handling of partial failures: [`lease`] and [`claims`],
-//! [`failover`], [`slow_disk`] and [`health`].
+//! A read enters the core only if a later write of its connection carries it. A write passes through [`requests`], then
+//! [`propose`] on a leader or [`forward`] on a learner, then [`broadcast`], and ends in [`apply`]. A change of role
+//! passes through [`lifecycle`], [`election`] and [`dial`], and then [`sync`] on the leader and [`install`] on the
+//! learner. [`healing`] and [`committed`] protect the ensemble from members that have lost data. [`hold`] keeps clients
+//! connected between two roles, and [`handover`] is a planned change of the leader. [`heartbeat`] drives the handling
+//! of partial failures: [`lease`] and [`claims`], [`failover`], [`slow_disk`] and [`health`].
 //!
 //! State belongs to types with private fields, such as `HeldClients`, `Forwarding`, `LearnerSessions`, `SessionExpiry` and
 //! `Leases`. The methods of [`Step`] connect these types and emit their results.
@@ -129,7 +129,7 @@ pub struct Member {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Process {
     Running,
-    /// The requests that were taken are finished.
+    /// The member accepts no new requests, and waits for the admitted ones to complete.
     Draining,
     Stopped,
 }
@@ -312,7 +312,7 @@ fn earliest(deadlines: impl IntoIterator<Item = Option<i64>>) -> Option<i64> {
     deadlines.into_iter().flatten().min()
 }
 
-/// A member with what it may use during one call of [`Member::handle`].
+/// The context of one call of [`Member::handle`]: the member, the time, the shared tree and the output buffer.
 struct Step<'a, S> {
     member: &'a mut Member,
     now: Now,

@@ -208,7 +208,8 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.role.as_leader().leader.confirm_leadership(&mut out);
         }
         self.perform(out);
-        // Work that is no transaction waits for no log if nothing precedes it.
+        // Work without a transaction, such as the close of a local session, may complete now if no transaction precedes
+        // it.
         self.apply_due();
     }
 }

@@ -1,4 +1,5 @@
-//! What a driver may ask a member, for admin commands, metrics and its disk threads. Nothing here affects a decision.
+//! What a driver may ask a member, for admin commands, metrics and its disk threads. Nothing here changes protocol
+//! state.
 
 use super::hold::HeldClients;
 use super::metrics::{LeaderCounts, ms};
@@ -74,12 +75,12 @@ impl Member {
         self.digests.samples.iter().copied().collect()
     }
 
-    /// For its session tables.
+    /// The engine, through which a driver reads the session tables.
     pub fn engine(&self) -> &Engine {
         &self.engine
     }
 
-    /// For rare events that the driver counts.
+    /// The member's metrics, in which the driver counts rare events.
     pub fn readings(&mut self) -> &mut Readings {
         &mut self.metrics.readings
     }

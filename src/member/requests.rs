@@ -165,7 +165,7 @@ impl<S: SharedTree> Step<'_, S> {
             }
             Wanted::NewSession { .. } => self.notify(reactor, Item::NotReadOnly { number }),
             // Only a leader knows whether a global session lives, so the client goes on looking for one. The session
-            // may also have been opened after what this server knows.
+            // may also have been created after this server's last transaction.
             Wanted::Resume { session, .. }
                 if !engine.opens_local_sessions()
                     || self.shared.read(|tree| tree.sessions().contains_key(&session)) =>

@@ -12,7 +12,8 @@ use crate::wire::proto::Zxid;
 
 /// A log trails if it takes this many times as long as the quorum. Group commit alone makes waits differ by a factor of two.
 const TRAILING_FACTOR: i64 = 4;
-/// The health units between two hand-overs by one member. It may be the leader's work that makes a disk slow.
+/// The minimum time between two hand-overs by one member, in multiples of `HealthTimes::unit_ms`. It may be the
+/// leader's work that makes a disk slow.
 const HAND_OVER_INTERVAL: i64 = 60;
 
 /// Measures how long transactions wait for something, one at a time.

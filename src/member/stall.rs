@@ -12,8 +12,8 @@ const STALL_MS: i64 = 100;
 const BACKLOG_MS: i64 = 1_000;
 const NEVER: i64 = i64::MAX;
 
-/// Shared by a driver's threads. All times are monotonic. The fields are ordered with nothing: a value that is read a
-/// moment late only moves a timeout by that moment.
+/// Shared by a driver's threads. All times are monotonic. The fields use relaxed atomics: a value that is read a moment
+/// late only moves a timeout by that moment.
 #[derive(Debug)]
 pub struct Stall {
     /// When the running inline write began.
@@ -22,7 +22,7 @@ pub struct Stall {
     began_ms: AtomicI64,
     length_ms: AtomicI64,
     until_ms: AtomicI64,
-    /// Since when input was unread at its end.
+    /// The time up to which input had been read when the last stall ended.
     unread_ms: AtomicI64,
 }
 
@@ -34,7 +34,7 @@ impl Default for Stall {
 }
 
 impl Stall {
-    /// A thread that reads sockets begins to wait for the disk. One at a time may.
+    /// A thread that reads sockets begins to wait for the disk. Only one thread may do so at a time.
     pub fn begins(&self, now_ms: i64) {
         self.writing_since_ms.store(now_ms, Relaxed);
     }
@@ -78,8 +78,9 @@ impl Stall {
         Some(self.writing_since_ms.load(Relaxed)).filter(|since_ms| now_ms.saturating_sub(*since_ms) >= STALL_MS)
     }
 
-    /// A stall that begins right after another one has left no time to read that one's backlog. It reaches back no
-    /// further, so sessions still expire on a server whose disk stalls again and again.
+    /// A stall that begins right after another one has left no time to read that one's backlog. Timeouts then use the
+    /// start of the previous stall, but never an earlier one, so sessions still expire on a server whose disk stalls
+    /// again and again.
     fn unread_since(&self, began_ms: i64) -> i64 {
         let follows = began_ms < self.until_ms.load(Relaxed) - BACKLOG_MS + STALL_MS;
         if follows { self.began_ms.load(Relaxed).min(began_ms) } else { began_ms }

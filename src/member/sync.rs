@@ -1,5 +1,6 @@
-//! The sending side of a sync (`LearnerHandler.syncFollower`), on a leader or an observer master. `zab::catch_up`
-//! chooses DIFF, TRUNC or SNAP; this module paces the steps and limits how many syncs run at once.
+//! The sending side of a sync (`LearnerHandler.syncFollower`), on a leader or an observer master.
+//! `zab/history/diff_trunc_snap.rs` chooses DIFF, TRUNC or SNAP, and `zab::catch_up` orders the steps; this module
+//! paces the steps and limits how many syncs run at once.
 
 use super::role::Role;
 use super::{Output, SharedTree, Step, Transfer};
@@ -16,7 +17,7 @@ const RETRY_MS: i64 = 20;
 /// The connections of the servers that learn from this one.
 #[derive(Default)]
 pub(super) struct LearnerLinks {
-    /// With whether the extension is in use.
+    /// The open links. The value is true if the link uses the peer extension.
     open: BTreeMap<LinkId, bool>,
     syncs: BTreeMap<LinkId, Sync>,
 }

@@ -71,7 +71,8 @@ impl VoterReports {
         self.recent(now_ms).any(|(id, report)| id == voter || report.receives.contains(&voter))
     }
 
-    /// The running voters to which the election link is broken, and whether these are all of them.
+    /// The running voters to which the election link is broken, and whether the links to all running voters, at least
+    /// two, are failing.
     pub fn broken_links(&self, now_ms: i64) -> (Vec<ServerId>, bool) {
         let older = |ms| self.unproven_since_ms.iter().filter(move |(_, since_ms)| now_ms - **since_ms >= ms);
         // Links that break together reach the limit a moment apart.

@@ -41,7 +41,8 @@ pub(super) struct OrphanedWrites {
     by_connection: BTreeMap<Number, VecDeque<Option<Box<Audited>>>>,
 }
 
-/// Above this many connections, the oldest is forgotten. It is more than can be closed at once.
+/// Above this many connections, the oldest is forgotten. The limit exceeds the number of connections that can close at
+/// the same time.
 const CLOSED_CONNECTIONS_MAX: usize = 1_000_000;
 
 impl OrphanedWrites {

@@ -18,7 +18,7 @@ pub(super) const WATCHES_MAX: usize = 16 << 10;
 pub(super) const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// The frame of an event, without its path.
 const EVENT_BYTES: usize = 32;
-/// A byte of a changed path is hashed and looked up by prefixes, and may be encoded.
+/// The work that is charged for each byte of a changed path. It covers hashing, prefix lookups and encoding.
 const PATH_BYTE_WORK: usize = 8;
 
 /// How many requests with persistent watches have caught up, and how many could not.

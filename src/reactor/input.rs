@@ -113,7 +113,8 @@ impl Reactor {
         }
         match input {
             Some((number, bytes)) => self.receive(tree, number, bytes, load, now_ms, turn),
-            // Only in an iteration without input. Otherwise each ready connection would wait for one batch.
+            // Remove the watches of closed connections only in an iteration without input. Otherwise each ready
+            // connection would wait for one batch of removals.
             None => {
                 self.watches.remove_closed(ITERATION_WORK);
                 self.flush_withheld(turn);

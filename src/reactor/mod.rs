@@ -103,8 +103,8 @@ pub const OUTPUT_SOFT_MAX: usize = 64 << 10;
 /// With more bytes of unread watch events than this, a connection is closed. Its persistent watches may then miss
 /// events, so the limit must exceed the events of closing a large session (a million ephemeral znodes).
 pub const EVENTS_MAX: usize = 128 << 20;
-/// The limit on unread watch events for all connections of a reactor. Above it, a connection with more than an equal
-/// share is closed.
+/// The limit on unread watch events for all connections of a reactor. Above it, a connection with a full socket and
+/// more than an equal share is closed. Above twice the limit, the socket need not be full.
 pub const EVENTS_OF_ALL_MAX: usize = 4 * EVENTS_MAX;
 
 /// The configuration of client connections.
@@ -310,8 +310,9 @@ impl Reactor {
         self.connections.iter().map(|(_, connection)| connection.queued()).sum()
     }
 
-    /// Appends the connections that have been idle for too long. The limit is `sessionless_timeout_ms` or the session
-    /// timeout, whichever is longer, and twice that once the session is open.
+    /// Appends the connections that have been idle for too long. The limit is `sessionless_timeout_ms` for a new or
+    /// closing connection. While the session is being opened, it is the longer of that and the session timeout. Once
+    /// the session is open, it is twice the longer one.
     pub fn silent(&self, now_ms: i64, out: &mut Vec<Number>) {
         for (number, connection) in self.connections.iter() {
             let least = self.settings.sessionless_timeout_ms;

@@ -2,7 +2,7 @@
 //!
 //! A write is submitted at once and stays queued until its reply is delivered. A read behind it waits in the queue. If
 //! another write follows, that write *carries* the waiting reads to the member core, which executes them just before it
-//! applies the write. So reads are only ever queued behind the last write.
+//! applies the write. So no read is ever queued in front of a write.
 
 use super::auditing::Audited;
 use super::connection::Connection;

@@ -1,5 +1,5 @@
-//! Every different message of the election that was captured between real servers of 3.8 and 3.9: read, and written
-//! again byte for byte. A line of the file is: capture, kind, bytes.
+//! Decodes each distinct election message captured between Apache ZooKeeper 3.8 and 3.9 servers, and checks that
+//! encoding it gives the same bytes. A line of the file is: capture, kind, bytes.
 
 use super::{Greeting, Notification};
 use crate::config::Member;

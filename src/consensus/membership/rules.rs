@@ -61,8 +61,9 @@ impl<D> Membership<D> {
         zab::Membership { voters: Voters::of(ensemble), text, version: ensemble.version, leads_on }
     }
 
-    /// Whether a configuration of version `found` in the data still awaits activation. If no reconfiguration is
-    /// pending, it does not: an operator has replaced the server list in the files.
+    /// Whether a configuration of version `found` in the data still awaits activation. Returns false if no
+    /// reconfiguration is pending. A higher version in the data then means that an operator has replaced the server
+    /// list in the configuration files.
     pub fn awaits(&self, found: i64) -> bool {
         self.proposes_transaction() && found > self.active.version
     }

@@ -172,8 +172,8 @@ fn rewrite_files<D: Disk + Clone>(disk: &D, config: &Config, mut adopted: Config
     Ok(adopted)
 }
 
-/// Makes this and later starts ignore the memberships up to `version`. The reset file goes last, so a crash repeats
-/// this.
+/// Makes this and later starts ignore the memberships up to `version`. The reset file is removed last, so the next
+/// start repeats the reset after a crash.
 fn discard_held(disk: &impl Disk, dirs: &Dirs, version: i64) -> Result<(), StoreError> {
     let path = dirs.snapshots.join(OVERRIDDEN_FILE);
     if version > 0 {

@@ -202,8 +202,8 @@ impl History {
         self.pending_in(self.decided, Zxid(i64::MAX))
     }
 
-    /// Marks the transactions that are committed and logged as applied, and calls `each` once for each of them. Returns
-    /// the last of them, if there is any.
+    /// Marks the committed transactions as applied, and calls `each` once for each of them. They must also be logged,
+    /// unless applying ahead of the log is allowed. Returns the last of them, if there is any.
     pub fn advance(&mut self, committed: Zxid, mut each: impl FnMut(Zxid, &Bytes)) -> Option<Zxid> {
         let logged = if self.may_apply_ahead() || mutant::is(Mutant::AppliedBeforeLogged) {
             Zxid(i64::MAX)

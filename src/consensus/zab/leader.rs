@@ -521,8 +521,8 @@ impl Leader {
         Some(plan)
     }
 
-    /// Reports that the whole sync was written to the learner's socket. Only now does `initLimit` start for the ACK of
-    /// NEWLEADER.
+    /// Reports that the last packets of the sync are queued for the learner. Only now does `initLimit` start for the
+    /// ACK of NEWLEADER.
     pub fn brought(&mut self, id: LinkId, now_ms: i64) {
         if let Some(link) = self.links.get_mut(&id).filter(|link| matches!(link.step, Step::Synchronizing(_))) {
             link.deadline_ms = now_ms + self.times.init_ms;

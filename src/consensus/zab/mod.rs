@@ -90,7 +90,7 @@ pub enum Output {
         /// The encoded header, body and digest.
         record: Bytes,
     },
-    /// Fsync the log, even if nothing was appended, and then call `logged`.
+    /// Fsync the appended records, and then call `logged`. A caller that does so after every append may ignore this.
     Flush,
     /// Apply the transactions up to this zxid to the tree.
     Apply(Zxid),

@@ -198,8 +198,8 @@ impl Watermark {
 }
 
 /// The file, held open by the log writer for the lifetime of one log. The first error is logged, and the updates
-/// continue. A lagging watermark is safe, but it would link the next epoch to a transaction before its true
-/// predecessor.
+/// continue. Stopping them would be safe, but the next epoch change would be recorded with too early a predecessor, and
+/// recovery could miss a gap there.
 pub(crate) struct OpenWatermark<F> {
     file: F,
     time_ms: i64,

@@ -14,8 +14,8 @@ impl Leader {
         self.abandoned_ms.get_or_insert(now_ms);
     }
 
-    /// Steps down if such a voter left [`ABANDONED_TIMEOUT_MS`] ago, and the voters that are connected by now cannot
-    /// establish the epoch. Returns whether it did.
+    /// Steps down if a voter that elected this leader entered another election at least [`ABANDONED_TIMEOUT_MS`] ago,
+    /// and the voters that are connected by now cannot establish the epoch. Returns whether it did.
     pub(crate) fn step_down_if_abandoned(&mut self, now_ms: i64, out: &mut Vec<Output>) -> bool {
         let is_due = self.abandoned_ms.take_if(|since| now_ms - *since >= ABANDONED_TIMEOUT_MS).is_some();
         if !is_due || self.ended || self.phase == Phase::Broadcast {
