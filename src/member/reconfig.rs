@@ -60,8 +60,9 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// On a leader: the configuration that the transaction `zxid` proposes, if it is a reconfig.
     pub(super) fn prepared_configuration(&mut self, zxid: Zxid) -> Option<zab::Membership> {
-        let next = &self.member.engine.configurations.as_ref()?.last_seen;
-        if next.version != zxid.0 {
+        let Configurations { active, last_seen: next, .. } = self.member.engine.configurations.as_ref()?;
+        // After a restore that kept the configuration files, an ordinary write can get the active version as its zxid.
+        if next.version != zxid.0 || next.version == active.version {
             return None;
         }
         // Parsed from its text, so that the leader holds exactly what its learners will.

@@ -183,3 +183,13 @@ fn connections_that_come_and_go_do_not_depose_a_leader_that_is_alone() {
         assert_eq!(world.status.mode, Mode::Leading, "after {} ms", world.now_ms);
     }
 }
+
+#[test]
+fn a_write_whose_zxid_is_the_active_configuration_version_is_no_reconfig() {
+    let mut setup = Setup::ensemble(&[1], &[]);
+    (setup.servers, setup.reconfig) = (Some(servers(&[1], &[], z(1).0)), true);
+    let mut world = setup.lead();
+    world.begin_handshake(0, 0, 0);
+    assert_eq!(world.unlogged.last().unwrap().0, z(1));
+    assert!(!world.member.role.as_leader().leader.reconfigures());
+}
