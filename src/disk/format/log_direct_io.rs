@@ -115,7 +115,8 @@ mod tests {
         let mut pages = PageWriter::new(disk, path, b"header");
         while expected.len() < (1 << 20) - 20 * PAGE {
             let longest = [10, 200, PAGE + 2, 20 * PAGE][random.random_range(0..4)];
-            let piece: Vec<u8> = (0..random.random_range(1..=longest)).map(|_| random.random()).collect();
+            let mut piece = vec![0u8; random.random_range(1..=longest)];
+            random.fill(&mut piece[..]);
             let end = expected.len() as u64;
             if random.random_bool(0.8) && pages.write(&piece, piece.len(), end).unwrap() {
                 count += 1;

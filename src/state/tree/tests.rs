@@ -285,8 +285,10 @@ fn a_walk_in_chunks_meets_parents_first_and_every_lasting_node() {
 fn a_walk_survives_the_replacement_of_the_tree() {
     let mut large = tree();
     for n in 0..5_000 {
-        apply(&mut large, n + 1, OpCode::CREATE, &create(&format!("/{n}"), b"", n as i32 + 1));
+        large.apply(&header(n + 1, OpCode::CREATE), &create(&format!("/{n}"), b"", n as i32 + 1), None);
     }
+    assert_eq!(large.digest(), large.digest_from_scratch());
+    assert_eq!(large.descendant_count(NodeId::ROOT), large.pages.len() - 1);
     let (mut walk, mut visited) = (super::Walk::default(), 0);
     assert!(walk.chunk(&large, 1, |_, _| visited += 1));
     assert!(!walk.chunk(&tree(), 10_000, |_, _| visited += 1));
