@@ -147,15 +147,11 @@ class Ensemble:
         client, out = Client(self.client(id)), []
         client.sync()
 
-        def visit(path):
-            stat = client.exists(path)
-            out.append(f"{path} {client.get(path)!r} {stat.hex()}")
-            for name in client.children(path):
-                if path != "/" or name != "zookeeper":
-                    visit(f"{path.rstrip('/')}/{name}")
-        for name in client.children("/"):
-            if name != "zookeeper":
-                visit("/" + name)
+        def visit(paths):
+            for path, (stat, data, children) in zip(paths, client.describe(paths)):
+                out.append(f"{path} {data!r} {stat.hex()}")
+                visit([f"{path}/{name}" for name in children])
+        visit(["/" + name for name in client.children("/") if name != "zookeeper"])
         client.end()
         return "\n".join(out)
 

@@ -21,6 +21,20 @@ def address(at):
     return at if isinstance(at, tuple) else ("127.0.0.1", at)
 
 
+def data_of(answer):
+    length = struct.unpack_from(">i", answer)[0]
+    return answer[4:4 + max(length, 0)]
+
+
+def names_of(answer):
+    count, at, names = struct.unpack_from(">i", answer)[0], 4, []
+    for _ in range(count):
+        length = struct.unpack_from(">i", answer, at)[0]
+        names.append(answer[at + 4:at + 4 + length].decode())
+        at += 4 + length
+    return sorted(names)
+
+
 OPEN_ACL = struct.pack(">ii", 1, 31) + text("world") + text("anyone")
 
 
@@ -58,6 +72,9 @@ class Client:
             xid = self.xid
         body = struct.pack(">ii", xid, op) + body
         self.socket.sendall(struct.pack(">i", len(body)) + body)
+        return self.reply(xid)
+
+    def reply(self, xid):
         while True:
             answer = self.frame()
             got, self.zxid, error = struct.unpack_from(">iqi", answer)
@@ -74,9 +91,7 @@ class Client:
         return answer[4:].decode()
 
     def get(self, path):
-        answer = self.call(4, text(path) + b"\0")
-        length = struct.unpack_from(">i", answer)[0]
-        return answer[4:4 + max(length, 0)]
+        return data_of(self.call(4, text(path) + b"\0"))
 
     def set(self, path, data):
         self.call(5, text(path) + text(data) + struct.pack(">i", -1))
@@ -85,13 +100,18 @@ class Client:
         self.call(2, text(path) + struct.pack(">i", -1))
 
     def children(self, path):
-        answer = self.call(8, text(path) + b"\0")
-        count, at, names = struct.unpack_from(">i", answer)[0], 4, []
-        for _ in range(count):
-            length = struct.unpack_from(">i", answer, at)[0]
-            names.append(answer[at + 4:at + 4 + length].decode())
-            at += 4 + length
-        return sorted(names)
+        return names_of(self.call(8, text(path) + b"\0"))
+
+    def describe(self, paths, batch=50):
+        """Returns the stat, data and children of each znode. The requests of a batch are pipelined."""
+        replies = []
+        for start in range(0, len(paths), batch):
+            requests = [struct.pack(">i", op) + text(path) + b"\0" for path in paths[start:start + batch] for op in (3, 4, 8)]
+            xids = range(self.xid + 1, self.xid + 1 + len(requests))
+            self.xid = xids[-1]
+            self.socket.sendall(b"".join(text(struct.pack(">i", xid) + request) for xid, request in zip(xids, requests)))
+            replies += [self.reply(xid) for xid in xids]
+        return list(zip(replies[::3], map(data_of, replies[1::3]), map(names_of, replies[2::3])))
 
     def exists(self, path):
         try:
