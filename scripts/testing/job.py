@@ -88,6 +88,9 @@ class Job:
         os.setpgid(0, 0)
         if self.step.load == 0:
             os.nice(19)
+            # With this policy, a server that wakes up preempts the step at once. Some sandboxes lack it.
+            with contextlib.suppress(OSError):
+                os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
         # The step's shell adopts detached servers, so that their CPU time counts and `stop` finds them.
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 

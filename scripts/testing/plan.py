@@ -11,14 +11,14 @@ class Step:
     name: str
     # The steps that must have passed before this one starts.
     after: tuple[str, ...] = ()
-    # The cores to reserve for a step with timeouts. A step without timeouts reserves none, and runs at a low priority.
+    # The cores to reserve. A step that reserves none gets only idle CPU time, so it must have no timeouts.
     load: float = 0
     # Cargo locks its target directory, so these steps take turns.
     uses_cargo: bool = False
 
 
-def cargo(name: str) -> Step:
-    return Step(name, ("toolchain",), uses_cargo=True)
+def cargo(name: str, load: float = 0) -> Step:
+    return Step(name, ("toolchain",), load, uses_cargo=True)
 
 
 def scenario(name: str, load: float) -> Step:
@@ -26,13 +26,13 @@ def scenario(name: str, load: float) -> Step:
 
 
 # These run when a chosen step needs them, and count as a test only if they fail.
-PREPARATION = [Step("toolchain"), Step("install", ("toolchain",), load=1), cargo("build"), cargo("build-tests")]
+PREPARATION = [Step("toolchain"), Step("install", ("toolchain",), load=0.6), cargo("build", 1), cargo("build-tests", 1)]
 
 # Steps start in this order, so the long ones come first.
 FAST = [
-    Step("fmt", ("toolchain",)),
-    Step("lint", ("install",)),
-    Step("deny", ("install",)),
+    Step("fmt", ("toolchain",), load=0.2),
+    Step("lint", ("install",), load=0.2),
+    Step("deny", ("install",), load=0.2),
     Step("rust", ("build-tests",), load=1, uses_cargo=True),
     cargo("clippy"),
     cargo("seeds"),
@@ -45,7 +45,7 @@ FAST = [
     scenario("hostile", 1),
     scenario("migration", 1),
     scenario("web", 1),
-    scenario("tls", 0.6),
+    scenario("tls", 1),
     scenario("kerberos", 0.6),
     scenario("image", 0.6),
     scenario("zkcli", 0.6),
@@ -57,9 +57,10 @@ FAST = [
     scenario("java-matrix", 0.3),
     scenario("operations", 0.3),
     scenario("operator", 0.2),
-    scenario("oxcli", 0.2),
     scenario("interface", 0.2),
     scenario("cclient", 0.2),
+    # It measures how long a command takes.
+    scenario("oxcli", ALONE),
 ]
 
 SLOW = [

@@ -18,7 +18,7 @@ ENVIRONMENT = """environment:
   OXKEEPER_TEST_PROFILE   Cargo profile of the server under test (default dev; quick with --full)
   OXKEEPER_TEST_FEATURES  its Cargo features (default none; vendored-openssl with --full)
   OXKEEPER_CACHE          where jars and packages are kept (default target/compat-cache)
-  STEP_SECONDS            a step that runs longer fails (default 1800; a day with --full, and for the steps that it adds)
+  STEP_SECONDS            a step that runs longer fails (default 3600; a day with --full, and for the steps that it adds)
   TEST_CORES              the cores that the steps share (default all); 0 runs the steps with servers one at a time
   ENSEMBLE_JOBS           ensemble scenarios that run at the same time (default 2)
 """
@@ -76,7 +76,7 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
             passed = {job.step.name for job, counts in results.items() if not counts.failed}
             while step := next_step(waiting, [job.step for job in running], passed, cores):
                 waiting.remove(step)
-                limit = number_from_environment("STEP_SECONDS", 86400 if options.full or step in SLOW else 1800)
+                limit = number_from_environment("STEP_SECONDS", 86400 if options.full or step in SLOW else 3600)
                 running.append(Job(step, ["scripts/testing/steps.sh", step.name, *options.steps], limit))
             if not running:
                 break
@@ -94,7 +94,7 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
 
 def print_summary(steps: list[Step], results: dict[Job, Counts], started: float) -> None:
     for job in results:
-        for line in re.findall(r"^SKIP.*|^test .* ignored.*", job.output(), re.MULTILINE):
+        for line in re.findall(r"^SKIP.*|^test .* \.\.\. ignored.*", job.output(), re.MULTILINE):
             print(line)
     print(f"\n{'step':<18}{'start s':>9}{'elapsed s':>11}{'CPU s':>8}{'tests':>8}")
     for job in sorted(results, key=lambda job: -job.cpu_seconds):

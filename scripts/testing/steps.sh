@@ -56,7 +56,7 @@ step_clippy() {
     JEMALLOC_OVERRIDE="$empty" CUSTOM_LIBFUZZER_PATH="$empty" CARGO_TARGET_DIR="$TARGET" \
         cargo check --locked --examples --manifest-path compat-tests/stress/fuzz/Cargo.toml
 }
-step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --no-deps --lib; }
+step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --features internal-docs --no-deps --lib; }
 step_lint() { scripts/lint && python3 -B compat-tests/lib/runner_test.py; }
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast; }
 step_seeds() { scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mutants --quick; }

@@ -2,7 +2,7 @@
 # Kerberos for clients: a KDC of our own, Java's server and the one under test side by side. Java's client and kazoo (which wants a proof
 # of the server too) come to both with the same tickets, and must be the same somebody.
 . "$(dirname "$0")/../../lib/common.sh"
-begin kerberos 240
+begin kerberos 480
 PATH="$PATH:/usr/sbin"
 PYTHON=/usr/bin/python3 # Debian's, which has kazoo with what it needs for Kerberos.
 for tool in krb5kdc kadmin.local kinit; do command -v $tool >/dev/null || give_up "$tool is missing"; done

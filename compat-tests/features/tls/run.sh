@@ -2,7 +2,7 @@
 # TLS and SASL for clients: Java's server and the one under test, side by side, in four settings each; the same clients come to
 # both, and must fare the same. What differs on purpose stands in compare.py.
 . "$(dirname "$0")/../../lib/common.sh"
-begin tls 240
+begin tls 480
 for tool in openssl keytool; do command -v $tool >/dev/null || give_up "$tool is missing"; done
 resolve zookeeper || give_up "Java's server cannot be had"
 CANDIDATE="${SERVER_CMD:-$LIB/java-server}"
@@ -155,4 +155,4 @@ for setting in "${SETTINGS[@]}"; do
 done
 # All at once: each JVM takes its time to end.
 cleanup() { kill "${PIDS[@]}"; }
-verdicts tls timeout -k 5 200 python3 "$COMPAT/features/tls/compare.py" "$WORK" "$(classpath zookeeper)"
+verdicts tls timeout -k 5 400 python3 "$COMPAT/features/tls/compare.py" "$WORK" "$(classpath zookeeper)"

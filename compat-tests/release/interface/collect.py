@@ -161,7 +161,8 @@ def client_names(program: str, server: Server) -> set[str]:
     for command in ("status", "member list", "log-level"):
         names |= json_names(command, run(program, *command.split(), "--server", address, "--json").stdout)
     names |= json_names("check", run(program, "check", server.directory / "zoo.cfg", "--json").stdout)
-    bench = ["get", "--server", address, "--pid", str(server.process.pid), "--warmup", "0", "--duration", "0.2", "--json"]
+    # The report names only the threads that have used a clock tick of CPU time.
+    bench = ["get", "--server", address, "--pid", str(server.process.pid), "--warmup", "0", "--duration", "2", "--json"]
     return names | json_names("bench", run(program, "bench", *bench, "--quiet").stdout)
 
 
