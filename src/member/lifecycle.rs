@@ -127,7 +127,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.metrics.available(mode, self.now);
         self.member.quorum().election.set_epoch(epoch);
         self.member.quorum().failover.begin_role();
-        self.member.quorum().disk.discard_samples();
+        self.member.quorum().disk.begin_role();
         self.emit(Output::Job(Job::CompleteSync));
         if mode == Mode::Following && self.member.settings.observer_masters {
             self.emit(Output::Listen(Some(Port::ObserverMaster)));

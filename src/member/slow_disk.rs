@@ -59,6 +59,12 @@ pub(super) struct DiskLag {
 }
 
 impl DiskLag {
+    /// The member begins to serve. During the sync its log also waited for barrier jobs, which does not show a slow disk.
+    pub fn begin_role(&mut self) {
+        self.discard_samples();
+        self.is_slow &= self.is_sick;
+    }
+
     /// The samples include a pause of the process, or belong to an earlier role.
     pub fn discard_samples(&mut self) {
         (self.log, self.commit) = Default::default();

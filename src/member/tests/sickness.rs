@@ -121,6 +121,23 @@ fn sick_3_a_follower_applies_commits_ahead_of_a_slow_log_and_records_nothing_ahe
 }
 
 #[test]
+fn a_long_sync_does_not_make_a_follower_apply_ahead_of_its_log() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+    world.connect_to_leader();
+    world.leader_sends(kind::LEADERINFO, z(0), &[]);
+    world.leader_sends(kind::DIFF, Zxid::ZERO, &[]);
+    world.leader_sends_create(kind::PROPOSAL, 1, 0, "/synced");
+    world.leader_sends(kind::COMMIT, z(1), &[]);
+    world.advance(400);
+    world.fsync();
+    world.finish_sync();
+    world.advance(400);
+    world.leader_sends_create(kind::PROPOSAL, 2, 0, "/unlogged");
+    world.leader_sends(kind::COMMIT, z(2), &[]);
+    assert!(world.has_node("/synced") && !world.has_node("/unlogged"));
+}
+
+#[test]
 fn a_leader_hands_over_if_its_disk_hangs_and_those_of_a_quorum_do_not() {
     for others_log in [true, false] {
         let mut world = World::leader();
