@@ -81,7 +81,7 @@ pub use commands::{bench, cli, dev, tools, top};
 #[cfg_attr(not(feature = "internal-docs"), doc(hidden))]
 pub use {
     consensus::{election as quorum, membership, zab},
-    os::{clock, signals},
+    os::{clock, signals, systemd},
     policy::{guard, throttle},
     security::auth,
     state::{engine, tree},

@@ -1,8 +1,8 @@
 //! The `oxkeeper` program: arguments, logging, signals, exit codes.
 
 use oxkeeper::config::{Config, SystemProperties};
-use oxkeeper::log_output;
 use oxkeeper::server::{Server, ServerError};
+use oxkeeper::{log_output, systemd};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -71,7 +71,7 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
         }
     };
     config.log_notes();
-    notify_systemd("STATUS=Loading the data");
+    systemd::notify("STATUS=Loading the data");
     oxkeeper::server::wait_for_space(&config);
     match Server::start(&config).and_then(|server| run(server, &shutdown)) {
         Ok(code) => ExitCode::from(code),
@@ -86,32 +86,6 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
         }
     }
 }
-
-/// Reports a state to systemd as sd_notify(3) does, if the unit asks for that.
-fn notify_systemd(state: &str) {
-    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
-    if let Err(error) = send_datagram(&socket, state) {
-        tracing::warn!(%error, ?socket, "cannot notify systemd (NOTIFY_SOCKET)");
-    }
-}
-
-/// `socket` is a path, or on Linux an abstract name after `@`.
-fn send_datagram(socket: &std::ffi::OsStr, text: &str) -> std::io::Result<usize> {
-    #[cfg(target_os = "linux")]
-    use std::os::linux::net::SocketAddrExt;
-    use std::os::unix::net::{SocketAddr, UnixDatagram};
-    let address = match socket.as_encoded_bytes().strip_prefix(b"@") {
-        #[cfg(target_os = "linux")]
-        Some(name) => SocketAddr::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(socket)?,
-    };
-    let sender = UnixDatagram::unbound()?;
-    sender.set_write_timeout(Some(NOTIFY_TIMEOUT))?;
-    sender.send_to_addr(text.as_bytes(), &address)
-}
-
-/// How long a notification may wait for systemd.
-const NOTIFY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Raises the open file limit to the hard limit, as a JVM does (`MaxFDLimit`). A shell's default is 1024, and each
 /// client connection needs one descriptor.
@@ -152,7 +126,7 @@ impl Shutdown {
             };
             let Some(close) = close else { log_output::exit(code.into()) };
             tracing::info!(code, "shutting down: rejecting new requests and flushing the transaction log");
-            notify_systemd("STOPPING=1\nSTATUS=Flushing the transaction log");
+            systemd::notify("STOPPING=1\nSTATUS=Flushing the transaction log");
             close();
             let end = move |why| {
                 tracing::warn!("{why}: exiting now; unacknowledged writes may be missing after a restart");
@@ -178,7 +152,7 @@ impl Shutdown {
 fn run(server: Server, shutdown: &Shutdown) -> Result<u8, ServerError> {
     shutdown.state().close = Some(Box::new(server.closer()));
     // A member is ready without a quorum, which cannot form before the other members have started.
-    notify_systemd("READY=1\nSTATUS=The data is loaded and the ports are open");
+    systemd::notify("READY=1\nSTATUS=The data is loaded and the ports are open");
     server.wait()?;
     Ok(shutdown.state().code)
 }

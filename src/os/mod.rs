@@ -1,4 +1,4 @@
-//! Operating system services: clocks, memory, signals, name resolution and an HTTP client.
+//! Operating system services: clocks, memory, signals, systemd, name resolution and an HTTP client.
 //!
 //! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 
@@ -8,6 +8,7 @@ pub(crate) mod log_limit;
 pub mod memory;
 pub(crate) mod resolver;
 pub mod signals;
+pub mod systemd;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
