@@ -53,6 +53,8 @@ spec:
   replicas: 3
   # Start all pods together: no pod becomes ready until a quorum is running.
   podManagementPolicy: Parallel
+  # The pause between two restarts. It must exceed the time for which the cluster's DNS caches a pod's old address.
+  minReadySeconds: 35
   # With an explicit partition, a pod that you delete during a rollout comes back with the new template.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
@@ -64,7 +66,8 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7000"
     spec:
-      terminationGracePeriodSeconds: 30
+      # The limit of the preStop hook.
+      terminationGracePeriodSeconds: 300
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
@@ -110,6 +113,17 @@ spec:
             - {name: election, containerPort: 3888}
             - {name: admin, containerPort: 8080}
             - {name: metrics, containerPort: 7000}
+          # Kubernetes restarts the next pod even if another one is down. This keeps a member running while the quorum
+          # needs it. `status` exits with 2 if there is no quorum, and the Service is gone if the ensemble is being deleted.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - |
+                    says_no() { oxkeeper status --response-timeout 3 "$@"; [ $? = 1 ]; }
+                    while getent hosts "$ZOO_SERVICE" && says_no --can-stop "$(cat /data/myid)" && says_no; do sleep 1; done >/dev/null
           startupProbe:
             exec: {command: [healthcheck.sh, alive]}
             periodSeconds: 2

@@ -158,13 +158,18 @@ class Cluster:
 
     def _files(self, volume: Manifest) -> dict[str, bytes]:
         if secret := volume.get("secret"):
-            return {item["path"]: self.secrets[secret["secretName"]][item["key"]] for item in secret["items"]}
-        return self.config_maps[volume["configMap"]["name"]] if "configMap" in volume else {}
+            entries = self._entries(self.secrets, secret["secretName"], secret)
+            return {item["path"]: entries[item["key"]] for item in secret["items"] if item["key"] in entries or not secret.get("optional")}
+        return self._entries(self.config_maps, source["name"], source) if (source := volume.get("configMap")) else {}
+
+    @staticmethod
+    def _entries(objects: dict[str, dict[str, bytes]], name: str, reference: Manifest) -> dict[str, bytes]:
+        return objects.get(name, {}) if reference.get("optional") else objects[name]
 
     def _value(self, variable: Manifest, container: Manifest) -> str:
         source = variable.get("valueFrom", {})
         if reference := source.get("secretKeyRef"):
-            return self.secrets[reference["name"]][reference["key"]].decode()
+            return self._entries(self.secrets, reference["name"], reference).get(reference["key"], b"").decode()
         if "resourceFieldRef" in source:
             limit = container["resources"]["limits"]["memory"]
             return str(int(limit[:-2]) * {"Mi": 1, "Gi": 1024}[limit[-2:]])

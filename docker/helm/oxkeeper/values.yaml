@@ -3,6 +3,13 @@
 # The number of voters, at least 3. To resize the ensemble, change it with `helm upgrade`. No running pod restarts.
 replicas: 3
 
+# The pause between two restarts. It must exceed the time for which the cluster's DNS caches a pod's old address.
+minReadySeconds: 35
+# A deleted pod keeps running for up to this long while the quorum needs it.
+terminationGracePeriodSeconds: 300
+# Lets an upgrade restart the members without proof that a quorum remains. Set it only for an upgrade that is the repair.
+restartWithoutQuorum: false
+
 image:
   # Build it from docker/Dockerfile, and push it to your registry.
   repository: oxkeeper
@@ -23,10 +30,12 @@ persistence:
 tls:
   # A Secret that turns TLS on, for clients (port 2281 instead of 2181) and between members. Choose this at installation.
   secretName: ""
-  # Its entry with the private key and the certificate, in PEM.
+  # Its entry with the private key and the certificate, in PEM. Without that entry, tls.key and tls.crt are used.
   keyStore: tls-combined.pem
   # Its entry with the CA certificates, in PEM.
   trustStore: ca.crt
+  # Another Secret from which to take that entry.
+  trustSecretName: ""
   # Whether clients must present a certificate: need, want or none.
   clientAuth: need
 
@@ -34,6 +43,15 @@ superUser:
   # A Secret whose entry `password` is that of the digest user `super`, which resizes the ensemble. By default the chart
   # generates one. Name your own if you render the chart without cluster access, as Argo CD does.
   secretName: ""
+
+backup:
+  # A PersistentVolumeClaim of yours, which turns scheduled backups on. The node of pod 0 must be able to mount it.
+  claimName: ""
+  schedule: "@hourly"
+  # The number of backups to keep.
+  keep: 24
+  # The default is that of the members. A backup needs memory for up to two trees.
+  resources: {}
 
 serviceMonitor:
   # Needs the Prometheus Operator.
@@ -60,3 +78,20 @@ nodeSelector: {}
 tolerations: []
 # The default prefers different nodes.
 affinity: {}
+# The default prefers different zones.
+topologySpreadConstraints: []
+priorityClassName: ""
+serviceAccountName: ""
+podLabels: {}
+# For the pods of the members, and for those of the jobs.
+podAnnotations: {}
+jobAnnotations: {}
+# For all pods, for example for a JAAS file.
+extraVolumes: []
+extraVolumeMounts: []
+
+# Leaves the uid and the groups, by default 1000, to the cluster. OpenShift needs this.
+arbitraryUid: false
+# Merged into the defaults, which meet the Pod Security level `restricted`.
+podSecurityContext: {}
+securityContext: {}

@@ -1,45 +1,74 @@
 #!/usr/bin/env bash
-# resize.sh shrink|grow REPLICAS: changes the voters by reconfig, one at a time. `shrink` removes those above REPLICAS
-# while their pods still run. `grow` also adds each missing one when it has caught up. Both can be run again.
+# resize.sh shrink|grow REPLICAS [REVISION]: changes the voters by reconfig, one at a time. Both steps can be run again.
+#   shrink  Before an upgrade: waits for proof that the quorum survives it, and removes the voters above REPLICAS while
+#           their pods still run. REVISION is the checksum of the new pod template; without it, a restart needs no proof.
+#   grow    After an upgrade: also adds each missing voter when it has caught up.
 set -uo pipefail
 # shellcheck source=/dev/null
 . /chart/ensemble.sh
-step="$1" replicas="$2"
-export OXKEEPER_AUTH="digest:super:$SUPER_PASSWORD"
+step="$1" replicas="$2" revision="${3:-}"
 # Below Helm's default timeout of five minutes, so that the job ends with its reason.
 SECONDS_MAX="${RESIZE_SECONDS_MAX:-270}"
 
-# has_pod ID: the headless Service lists it.
-has_pod() { getent hosts "$(host "$1")" >/dev/null; }
+# Argo CD runs pre-upgrade hooks before the first installation too. /chart belongs to the installed release.
+[ "$step" = grow ] || [ -e /chart/zoo.cfg ] || exit 0
+
+restarts_pods() { [ -n "$revision" ] && [ "$revision" != "$(cat /chart/revision 2>/dev/null)" ]; }
+
+# deletes_pods: DNS does not list a pending pod, and chart 0.1.0 has not recorded its size.
+deletes_pods() {
+    { [ -e /chart/replicas ] && [ "$(</chart/replicas)" -gt "$replicas" ]; } || getent hosts "$(host $((replicas + 1)))" >/dev/null
+}
+
+doing=""
+report() {
+    [ "$1" = "$doing" ] || echo "$1"
+    doing="$1"
+}
+
+# survives_upgrade VOTER_IDS: Kubernetes restarts the highest ordinal first, and the next only when that one is ready.
+# So the first restart leaves the fewest voters.
+survives_upgrade() {
+    local id kept="" first=none
+    for id in $1; do
+        [ "$id" -le "$replicas" ] || break
+        kept+=" $id"
+        if restarts_pods; then first=$id; fi
+    done
+    quorum_without "$first" "$kept" && return
+    report "waiting until enough of the servers$kept are ready to keep a quorum during the upgrade"
+    return 1
+}
 
 # next_change: makes one change and fails, or succeeds if none is left.
 next_change() {
     local servers ids id
     if ! servers="$(members)"; then
-        # An upgrade that deletes no pod must remain possible without a quorum: it may be the repair.
-        [ "$step" = shrink ] && ! has_pod $((replicas + 1))
-        return
+        [ "$step" = shrink ] && ! restarts_pods && ! deletes_pods && return
+        report "waiting for a quorum: the ensemble does not answer"
+        return 1
     fi
-    ids="$(cut -d = -f 1 <<<"$servers" | cut -d . -f 2 | sort -n)"
+    ids="$(voter_ids "$servers")"
+    [ "$step" = grow ] || survives_upgrade "$ids" || return
     id="$(tail -n 1 <<<"$ids")"
     if [ "$id" -gt "$replicas" ]; then
-        echo "removing server $id"
+        report "removing server $id"
         ask_ensemble reconfig -remove "$id"
         return 1
     fi
     [ "$step" = grow ] || return 0
     for ((id = 1; id <= replicas; id++)); do
-        grep -qx "$id" <<<"$ids" && continue
-        echo "adding server $id when it has caught up"
+        # With TLS, chart 0.1.0 published a loopback address. Adding the server again replaces its line.
+        grep -qx "$id" <<<"$ids" && ! grep -q "^server\.$id=.*;127\.0\.0\.1:" <<<"$servers" && continue
+        report "adding server $id when it has caught up"
         ask "$(host "$id")" sync / && ask_ensemble reconfig -add "$(server_line "$id")"
         return 1
     done
 }
 
+prepare_tls
 until next_change; do
-    if [ "$SECONDS" -gt "$SECONDS_MAX" ]; then
-        echo "the ensemble does not have $replicas voters after $SECONDS s: check the pods, and run helm upgrade again" >&2
-        exit 1
-    fi
+    [ "$SECONDS" -le "$SECONDS_MAX" ] || die "gave up after $SECONDS s of $doing. Check the pods, and run the upgrade again." \
+        "If the upgrade is the repair, keep replicas as it is and set restartWithoutQuorum=true"
     sleep 1
 done

@@ -4,8 +4,14 @@
 set -euo pipefail
 # shellcheck source=/dev/null
 . /chart/ensemble.sh
-id=$((${HOSTNAME##*-} + 1))
+# shellcheck source=/dev/null
+. /chart/found.sh
+id="$(own_id)"
+prepare_tls
 [ -e /data/myid ] || { echo "$id" >/data/myid.tmp && sync /data/myid.tmp && mv /data/myid.tmp /data/myid; }
+
+has_data() { compgen -G '/data/version-2/snapshot.*' || compgen -G '/data/version-2/log.*'; }
+{ has_data || members; } >/dev/null 2>&1 || await_ensemble
 
 if servers="$(members 2>/dev/null)"; then
     # A volume of a removed member still holds the membership of its time.
@@ -16,12 +22,24 @@ else
 fi
 grep -q "^server\.$id=" <<<"$servers" || servers+=$'\n'"$(server_line "$id")"
 
+tls_settings() {
+    [ -d /tls ] || return 0
+    # The plain port is for `kubectl exec`.
+    printf '%s\n' clientPort=2181 clientPortAddress=127.0.0.1 \
+        ssl{,.quorum}.keyStore.location="$KEY_STORE" ssl{,.quorum}.trustStore.location="$TRUST_STORE"
+}
+
 hash="$(printf 'super:%s' "$SUPER_PASSWORD" | sha1sum | sed 's/ .*//; s/../\\x&/g')"
 # A restarted container finds the files of its earlier run.
 rm -f /conf/zoo.cfg*
 cat - /chart/zoo.cfg >/conf/zoo.cfg <<CFG
 $servers
+$(tls_settings)
 DigestAuthenticationProvider.superDigest=super:$(printf %b "$hash" | base64)
 memoryBudgetInMb=$((MEMORY_LIMIT_MB * MEMORY_BUDGET_PERCENT / 100))
 CFG
+if [ -d /tls ] && [ ! -e /tls/keystore.pem ]; then
+    # The server reloads the key store when a renewed certificate changes it.
+    while sleep 10 && kill -0 $$ 2>/dev/null; do combine_key_store || true; done &
+fi
 exec oxkeeper server /conf/zoo.cfg

@@ -1,3 +1,5 @@
+{{/* `helm upgrade --reuse-values` supplies no default for a value that chart 0.1.0 lacks, so the templates must. */}}
+
 {{- define "oxkeeper.name" -}}
 {{- (contains "oxkeeper" .Release.Name) | ternary .Release.Name (printf "%s-oxkeeper" .Release.Name) | trunc 50 | trimSuffix "-" -}}
 {{- end }}
@@ -20,21 +22,21 @@ app.kubernetes.io/component: member
 {{/* The static part of zoo.cfg. It does not depend on the number of replicas. */}}
 {{- define "oxkeeper.config" -}}
 dataDir=/data
+db.autocreate=false
 reconfigEnabled=true
 standaloneEnabled=false
 quorumListenOnAllIPs=true
 metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
 metricsProvider.httpPort=7000
+{{- if (.Values.backup).claimName }}
+backup.metricsFile=/data/backup.prom
+{{- end }}
 {{- with .Values.tls }}
 {{- if .secretName }}
 secureClientPort=2281
 ssl.clientAuth={{ .clientAuth }}
-ssl.keyStore.location=/tls/keystore.pem
-ssl.trustStore.location=/tls/truststore.pem
 sslQuorum=true
 sslQuorumReloadCertFiles=true
-ssl.quorum.keyStore.location=/tls/keystore.pem
-ssl.quorum.trustStore.location=/tls/truststore.pem
 {{- end }}
 {{- end }}
 {{- range $key, $value := .Values.config }}
@@ -43,30 +45,55 @@ ssl.quorum.trustStore.location=/tls/truststore.pem
 {{- end }}
 {{- end }}
 
-{{/* What the members and the jobs have in common. */}}
+{{/* The labels of a job's pod, and its annotations. */}}
+{{- define "oxkeeper.jobMetadata" -}}
+labels: {{ merge (include "oxkeeper.labels" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
+annotations: {{ .Values.jobAnnotations | default dict | toJson }}
+{{- end }}
+
+{{/*
+What the members and the jobs have in common. Ends with the list of volumes. With .beforeInstall, the pod also starts
+before the release's ConfigMap and Secret exist.
+*/}}
 {{- define "oxkeeper.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 1000
-  runAsGroup: 1000
-  fsGroup: 1000
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+{{- $context := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- if not .Values.arbitraryUid }}
+{{- $context = merge $context (dict "runAsUser" 1000 "runAsGroup" 1000 "fsGroup" 1000) }}
+{{- end }}
+securityContext: {{ mergeOverwrite $context (.Values.podSecurityContext | default dict) | toJson }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- with .Values.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 volumes:
-  - {name: chart, configMap: {name: {{ include "oxkeeper.name" . }}}}
-  - {name: conf, emptyDir: {}}
+  - {name: chart, configMap: {name: {{ include "oxkeeper.name" . }}, optional: {{ .beforeInstall | default false }}}}
+  # In memory, because it may hold the private key.
+  - {name: conf, emptyDir: {medium: Memory}}
   {{- if .Values.tls.secretName }}
   - name: tls
     secret:
       secretName: {{ .Values.tls.secretName | quote }}
+      # The scripts report a missing entry.
+      optional: true
       items:
+        - {key: tls.key, path: tls.key}
+        - {key: tls.crt, path: tls.crt}
         - {key: {{ .Values.tls.keyStore | quote }}, path: keystore.pem}
         - {key: {{ .Values.tls.trustStore | quote }}, path: truststore.pem}
+  {{- end }}
+  {{- with .Values.tls.trustSecretName }}
+  - name: trust
+    secret: {secretName: {{ quote . }}, optional: true, items: [{key: {{ $.Values.tls.trustStore | quote }}, path: truststore.pem}]}
+  {{- end }}
+  {{- range .Values.extraVolumes }}
+  - {{ toJson . }}
   {{- end }}
 {{- end }}
 
@@ -74,17 +101,18 @@ volumes:
 {{- define "oxkeeper.container" -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+{{- $context := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+securityContext: {{ mergeOverwrite $context (.Values.securityContext | default dict) | toJson }}
 env:
   - {name: ENSEMBLE_NAME, value: {{ include "oxkeeper.name" . | quote }}}
   - {name: ENSEMBLE_DOMAIN, value: "{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}"}
   - {name: ENSEMBLE_PORT, value: {{ include "oxkeeper.clientPort" . | quote }}}
   - name: SUPER_PASSWORD
     valueFrom:
-      secretKeyRef: {name: {{ .Values.superUser.secretName | default (include "oxkeeper.name" .) | quote }}, key: password}
+      secretKeyRef:
+        name: {{ .Values.superUser.secretName | default (include "oxkeeper.name" .) | quote }}
+        key: password
+        optional: {{ .beforeInstall | default false }}
   - name: MEMORY_LIMIT_MB
     valueFrom:
       resourceFieldRef: {resource: limits.memory, divisor: 1Mi}
@@ -98,5 +126,11 @@ volumeMounts:
   - {name: conf, mountPath: /conf}
   {{- if .Values.tls.secretName }}
   - {name: tls, mountPath: /tls}
+  {{- end }}
+  {{- if .Values.tls.trustSecretName }}
+  - {name: trust, mountPath: /trust}
+  {{- end }}
+  {{- range .Values.extraVolumeMounts }}
+  - {{ toJson . }}
   {{- end }}
 {{- end }}

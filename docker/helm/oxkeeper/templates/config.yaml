@@ -5,6 +5,8 @@ metadata:
   name: {{ $name }}
   labels: {{- include "oxkeeper.labels" . | nindent 4 }}
 data:
+  replicas: {{ .Values.replicas | quote }}
+  revision: {{ include "oxkeeper.member" . | sha256sum | quote }}
   zoo.cfg: | {{- include "oxkeeper.config" . | nindent 4 }}
   {{- (.Files.Glob "scripts/*.sh").AsConfig | nindent 2 }}
 {{- if not .Values.superUser.secretName }}

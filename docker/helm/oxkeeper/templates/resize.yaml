@@ -1,5 +1,9 @@
 {{- /* Voters leave before their pods are deleted, and join after their pods have caught up. */ -}}
+{{- /* The script is inline, because before an upgrade the ConfigMap is that of the previous release, or absent. */ -}}
+{{- $script := .Files.Get "scripts/resize.sh" | replace ". /chart/ensemble.sh" (.Files.Get "scripts/ensemble.sh") }}
+{{- $revision := .Values.restartWithoutQuorum | default false | ternary "" (include "oxkeeper.member" . | sha256sum) }}
 {{- range $step, $hooks := dict "shrink" "pre-upgrade,pre-rollback" "grow" "post-install,post-upgrade,post-rollback" }}
+{{- $job := dict "Values" $.Values "Release" $.Release "beforeInstall" (eq $step "shrink") }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -12,14 +16,13 @@ metadata:
 spec:
   backoffLimit: 0
   template:
-    metadata:
-      labels: {{- include "oxkeeper.labels" $ | nindent 8 }}
+    metadata: {{- include "oxkeeper.jobMetadata" $ | nindent 6 }}
     spec:
       restartPolicy: Never
-      {{- include "oxkeeper.pod" $ | nindent 6 }}
+      {{- include "oxkeeper.pod" $job | nindent 6 }}
       containers:
         - name: resize
-          command: [bash, /chart/resize.sh, {{ $step }}, {{ $.Values.replicas | quote }}]
-          {{- include "oxkeeper.container" $ | nindent 10 }}
+          command: [bash, -c, {{ toJson $script }}, resize.sh, {{ $step }}, {{ $.Values.replicas | quote }}, {{ quote $revision }}]
+          {{- include "oxkeeper.container" $job | nindent 10 }}
           resources: {requests: {cpu: 50m, memory: 32Mi}, limits: {memory: 128Mi}}
 {{- end }}
