@@ -40,6 +40,14 @@ survives_upgrade() {
     return 1
 }
 
+# add_voter ID: `reconfig -add` refuses a line without a client address, so this replaces the list, unless it has changed.
+add_voter() {
+    local config lines
+    config="$(ask_ensemble config)" || return
+    lines="$(grep '^server\.' <<<"$config" | grep -v "^server\.$1=" | tr '\n' ,)"
+    ask_ensemble reconfig -v "$(sed -n 's/^version=//p' <<<"$config")" -members "$lines$(server_line "$1")"
+}
+
 # next_change: makes one change and fails, or succeeds if none is left.
 next_change() {
     local servers ids id
@@ -61,7 +69,7 @@ next_change() {
         # With TLS, chart 0.1.0 published a loopback address. Adding the server again replaces its line.
         grep -qx "$id" <<<"$ids" && ! grep -q "^server\.$id=.*;127\.0\.0\.1:" <<<"$servers" && continue
         report "adding server $id when it has caught up"
-        ask "$(host "$id")" sync / && ask_ensemble reconfig -add "$(server_line "$id")"
+        ask "$(host "$id")" sync / && add_voter "$id"
         return 1
     done
 }
