@@ -33,6 +33,15 @@ helm_program() {
     echo "$prefix/bin/helm"
 }
 
+# kubernetes_programs: the directory with kube-apiserver, kube-controller-manager, etcd, Helm and Prometheus, from conda-forge.
+kubernetes_programs() {
+    local prefix="$TOOLS/kubernetes-1.34"
+    if [ ! -x "$prefix/bin/kube-apiserver" ]; then
+        micromamba create -q -y -p "$prefix" --override-channels -c conda-forge kubernetes-server=1.34 kubernetes-helm etcd prometheus >&2 || return 1
+    fi
+    echo "$prefix/bin"
+}
+
 # compiled NAME VERSION: any other, compiled from its source, which takes minutes.
 compiled() {
     command -v "$1" && return

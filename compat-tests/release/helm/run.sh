@@ -24,6 +24,8 @@ is_refused() { "$HELM" template zk $CHART --set "$1" 2>&1 | grep 'specifications
 check lint "$HELM" lint --strict $CHART --set tls.secretName=tls,serviceMonitor.enabled=true
 check schemas is_valid
 check schemas-tls is_valid --set tls.secretName=tls,replicas=5,persistence.storageClass=fast,superUser.secretName=own
+check schemas-options is_valid --set backup.claimName=b,arbitraryUid=true,priorityClassName=p,serviceAccountName=s,podAnnotations.a=b \
+    --set 'podSecurityContext.fsGroup=1000680000,extraVolumes[0].name=x,extraVolumeMounts[0].name=x,extraVolumeMounts[0].mountPath=/x'
 check two-replicas is_refused replicas=2
 check no-memory-limit is_refused resources.limits=null
 check own-data-dir is_refused config.dataDir=/tmp

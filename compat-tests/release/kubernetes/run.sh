@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# run.sh [SCENARIO]...: the Helm chart and the plain manifest on real Kubernetes controllers, in namespaces of their own.
+# Each planned step prints its longest pause of writes. PAUSE_SECONDS_MAX is the limit; use 2 on an idle machine.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../../lib/common.sh"
+begin kubernetes 2400
+cd "$ROOT" || exit 1
+# shellcheck source=/dev/null
+. scripts/tools.sh
+if [ "$(id -u)" != 0 ] || ! unshare --mount --net --pid --fork true; then
+    skip kubernetes "needs root and namespaces"
+    exit
+fi
+if ! PROGRAMS="$(kubernetes_programs)"; then
+    skip kubernetes "needs micromamba, and kubernetes-server, kubernetes-helm, etcd and prometheus from conda-forge"
+    exit
+fi
+VENV="$CACHE/kubernetes-venv"
+"$VENV/bin/python" -c 'import kazoo, yaml' 2>/dev/null ||
+    { python3 -m venv "$VENV" && "$VENV/bin/pip" install -q kazoo==2.10.0 PyYAML==6.0.2; } || give_up "cannot install kazoo and PyYAML"
+
+mkdir -m 755 "$WORK/image" "$WORK/released-chart"
+install -m 755 "${SERVER_CMD%% *}" "$WORK/image/oxkeeper"
+install -m 755 -t "$WORK/image" scripts/zk*.sh docker/*.sh
+git archive 23a6941:docker/helm/oxkeeper | tar -x -C "$WORK/released-chart" || skip kubernetes/released "needs the Git history"
+
+# isolated SCRIPT ARGUMENT...
+isolated() {
+    env -i PATH="$PROGRAMS:$PATH" HOME="$WORK" PAUSE_SECONDS_MAX="${PAUSE_SECONDS_MAX:-10}" timeout -s KILL 2300 \
+        unshare --mount --net --pid --fork --kill-child --mount-proc "$VENV/bin/python" -B "$COMPAT/release/kubernetes/$1" "$WORK" "${@:2}"
+}
+[ $# != 0 ] || verdicts kubernetes isolated alerts.py
+verdicts kubernetes isolated scenarios.py "$@"
