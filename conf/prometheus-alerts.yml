@@ -1,5 +1,6 @@
 # Prometheus alert rules: list this file under rule_files. Metrics without the oxkeeper_ prefix have Apache ZooKeeper's names, so
 # most of the rules also work for Java servers. See docs/monitoring.md.
+# An ensemble is the servers with the same labels cluster, namespace and job. The first two may be absent.
 groups:
   - name: oxkeeper
     rules:
@@ -11,32 +12,32 @@ groups:
           summary: "{{ $labels.instance }} is down: Prometheus cannot scrape it"
           description: "An ensemble of 2n+1 servers stays available while n+1 of them are up. Check the process and its log."
       - alert: ZooKeeperNoLeader
-        expr: count by (job) (quorum_size) > 0 unless count by (job) (leader_uptime)
+        expr: count by (cluster, namespace, job) (quorum_size) > 0 unless count by (cluster, namespace, job) (leader_uptime)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }}: the ensemble has no leader"
+          summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}: the ensemble has no leader"
           description: "Writes are unavailable. Check that a quorum of members is up and can reach each other's election and quorum ports. The members' logs show why the election fails."
       - alert: ZooKeeperSeveralLeaders
-        expr: count by (job) (leader_uptime) > 1
+        expr: count by (cluster, namespace, job) (leader_uptime) > 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} servers report that they are the leader"
+          summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}: {{ $value }} servers report that they are the leader"
           description: "A former leader is partitioned from its quorum, the members have different server lists, or one Prometheus job scrapes two ensembles."
       - alert: ZooKeeperFollowersMissing
-        expr: synced_followers < on (instance) quorum_size - 1
+        expr: synced_followers < on (cluster, namespace, job, instance) quorum_size - 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Leader {{ $labels.instance }} has only {{ $value }} synced followers"
           description: "At least one voting member is down or not synced. The ensemble is available, but another failure may cause a loss of quorum."
       - alert: OxkeeperNoRedundancy
-        expr: oxkeeper_failures_tolerated == 0 and on (instance) quorum_size > 2
+        expr: oxkeeper_failures_tolerated == 0 and on (cluster, namespace, job, instance) quorum_size > 2
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }}: the next failure of a voter loses the quorum"
+          summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}: the next failure of a voter loses the quorum"
           description: "Run `oxkeeper status` to see which members are down. Do not restart another one."
       - alert: OxkeeperDiskLow
         expr: oxkeeper_disk_free_bytes / oxkeeper_disk_size_bytes < 0.1
@@ -86,7 +87,7 @@ groups:
           summary: "{{ $labels.instance }}: p99 write latency is {{ $value }} ms"
           description: "Compare oxkeeper_fsync_seconds (the local disk) with quorum_ack_latency (the other members)."
       - alert: OxkeeperSlowDisk
-        expr: histogram_quantile(0.99, sum by (le, instance) (rate(oxkeeper_fsync_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (le, cluster, namespace, job, instance) (rate(oxkeeper_fsync_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -131,6 +132,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write snapshots"
           description: "Transaction logs accumulate until a snapshot succeeds. Check the free space in dataDir."
+      - alert: OxkeeperBackupTooOld
+        expr: time() - max by (cluster, namespace, job) (oxkeeper_backup_verified_timestamp_seconds) > 2 * 3600
+        for: 90m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}: no backup has been verified for more than two hours"
+          description: "Read `journalctl -u oxkeeper-backup`, or the log of the chart's backup job. This rule assumes hourly backups."
       - alert: OxkeeperDamagedFile
         expr: increase(oxkeeper_scrub_damaged_files_total[1h]) > 0
         labels: { severity: warning }
@@ -201,7 +209,7 @@ groups:
           summary: "/{{ $labels.key }} has reached its quota on {{ $labels.instance }}"
           description: "Writes that would exceed the quota are rejected with QuotaExceeded."
       - alert: OxkeeperRefusesRequests
-        expr: sum by (instance, limit) (rate(oxkeeper_refused_total[5m])) > 0
+        expr: sum by (cluster, namespace, job, instance, limit) (rate(oxkeeper_refused_total[5m])) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
