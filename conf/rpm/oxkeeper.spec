@@ -25,7 +25,7 @@ cp -a "%{staged}/." "%{buildroot}"
 
 %preun
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
-    systemctl disable --now oxkeeper.service || true
+    systemctl disable --now oxkeeper-backup.timer oxkeeper.service || true
 fi
 
 # The data, the logs, zoo.cfg and the user are kept.
@@ -43,6 +43,8 @@ fi
 %config(noreplace) /etc/logrotate.d/oxkeeper
 /usr/bin/oxkeeper
 /usr/lib/systemd/system/oxkeeper.service
+/usr/lib/systemd/system/oxkeeper-backup.service
+/usr/lib/systemd/system/oxkeeper-backup.timer
 /usr/share/oxkeeper
 /usr/share/bash-completion/completions/oxkeeper
 /usr/share/fish/vendor_completions.d/oxkeeper.fish
