@@ -17,6 +17,8 @@
 #   OXKEEPER_LOG                     log level or filter (default info)
 #   OXKEEPER_LOG_FORMAT              text (default) or json
 #
+# bitnami.sh adds the variables of Bitnami's image.
+#
 # Any user can run this script. As root, it creates the directories, chowns them to the user zookeeper and drops privileges.
 # With a read-only root file system, either /conf or /tmp must be a writable volume (a tmpfs is enough).
 set -euo pipefail
@@ -25,6 +27,14 @@ set -f
 
 export ZOO_CONF_DIR="${ZOO_CONF_DIR:-/conf}" ZOO_DATA_DIR="${ZOO_DATA_DIR:-/data}"
 export ZOO_DATA_LOG_DIR="${ZOO_DATA_LOG_DIR:-/datalog}" ZOO_LOG_DIR="${ZOO_LOG_DIR:-/logs}"
+
+complain() {
+    echo "entrypoint: $*" >&2
+    exit 1
+}
+
+. "$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")/bitnami.sh"
+bitnami_environment
 
 folders=("$ZOO_DATA_DIR" "$ZOO_DATA_LOG_DIR" "$ZOO_LOG_DIR")
 # If a directory cannot be created, the step that needs it reports the error.
@@ -51,11 +61,6 @@ if [ "${1:-}" = zkServer.sh ] && [ "$(id -u)" = 0 ] && id zookeeper >/dev/null 2
     exec "${as_zookeeper[@]}" "$0" "$@"
 fi
 
-complain() {
-    echo "entrypoint: $*" >&2
-    exit 1
-}
-
 host="${HOSTNAME:-$(uname -n)}"
 host="${host%%.*}"
 ordinal=""
@@ -69,7 +74,9 @@ fi
 # members: prints the server.N lines.
 members() {
     local id domain
-    if [ -n "${ZOO_SERVERS:-}" ]; then
+    if [[ ${ZOO_SERVERS:-} =~ ^[^=]+$ ]]; then
+        bitnami_members
+    elif [ -n "${ZOO_SERVERS:-}" ]; then
         # shellcheck disable=SC2086
         printf '%s\n' $ZOO_SERVERS
     elif [ -n "${ZOO_REPLICAS:-}" ]; then
@@ -77,10 +84,10 @@ members() {
         [ -n "$ordinal" ] || complain "ZOO_REPLICAS needs a host name that ends with a number, and $host does not"
         domain="${ZOO_SERVICE:-$(hostname -d 2>/dev/null || true)}"
         for ((id = 1; id <= ZOO_REPLICAS; id++)); do
-            echo "server.$id=${host%-*}-$((id - 1))${domain:+.$domain}:2888:3888;2181"
+            echo "server.$id=${host%-*}-$((id - 1))${domain:+.$domain}:2888:3888;${ZOO_PORT_NUMBER:-2181}"
         done
     else
-        echo "server.1=localhost:2888:3888;2181"
+        echo "server.1=localhost:2888:3888;${ZOO_PORT_NUMBER:-2181}"
     fi
 }
 
@@ -99,6 +106,7 @@ standaloneEnabled=${ZOO_STANDALONE_ENABLED:-true}
 admin.enableServer=${ZOO_ADMINSERVER_ENABLED:-true}
 CFG
     members
+    bitnami_settings
     [ -z "${ZOO_4LW_COMMANDS_WHITELIST:-}" ] || echo "4lw.commands.whitelist=$ZOO_4LW_COMMANDS_WHITELIST"
     # shellcheck disable=SC2086
     [ -z "${ZOO_CFG_EXTRA:-}" ] || printf '%s\n' $ZOO_CFG_EXTRA
@@ -111,8 +119,11 @@ if [ ! -f "$ZOO_CONF_DIR/zoo.cfg" ] && [ ! -w "$ZOO_CONF_DIR" ]; then
 fi
 if [ ! -f "$ZOO_CONF_DIR/zoo.cfg" ]; then
     text="$(configuration)"
+    [[ $(bitnami_settings) != *.password=* ]] || install -m 600 /dev/null "$ZOO_CONF_DIR/zoo.cfg"
     printf '%s\n' "$text" >"$ZOO_CONF_DIR/zoo.cfg"
 fi
+bitnami_jaas
+report_ignored
 export ZOOCFGDIR="$ZOO_CONF_DIR"
 
 if [ ! -f "$ZOO_DATA_DIR/myid" ]; then
