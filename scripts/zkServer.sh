@@ -42,9 +42,19 @@ alive() {
     [[ $1 =~ ^[1-9][0-9]*$ ]] && { [ -d "/proc/$1" ] || kill -0 "$1" 2>/dev/null; } && ! grep -qs '^State:[[:space:]]*Z' "/proc/$1/status"
 }
 
-# is_server PID: the process is a server. A stale or forged pid file must not get another process killed.
+# is_server PID: the process is this server. A stale or forged pid file must not block a start, or get another process killed.
 is_server() {
-    alive "$1" && { [ ! -r "/proc/$1/cmdline" ] || grep -qa -e QuorumPeerMain -e ZooKeeperServerMain -e oxkeeper "/proc/$1/cmdline"; }
+    local word words=() data_dir
+    alive "$1" || return
+    [ -r "/proc/$1/cmdline" ] || return 0
+    while IFS= read -r -d '' word; do words+=("$word"); done <"/proc/$1/cmdline"
+    [[ ${words[*]} =~ QuorumPeerMain|ZooKeeperServerMain || (${words[0]##*/} == oxkeeper* && ${words[1]:-server} =~ ^server$|^[-0-9]|[./]) ]] || return
+    # After a reboot, another server of this host may have the number.
+    for word in "${words[@]}"; do
+        [[ $word == /*.cfg && $ZOOPIDFILE == "$ZOO_DATADIR/zookeeper_server.pid" ]] || continue
+        data_dir="$(setting dataDir "$word" 2>/dev/null)"
+        [[ $data_dir != /* || $data_dir -ef $ZOO_DATADIR ]] || return
+    done
 }
 
 # write_pid PID: root does not follow a link that the owner of dataDir has put there.
@@ -58,7 +68,7 @@ write_pid() (
 
 start() {
     echo -n "Starting zookeeper ... "
-    if [ -f "$ZOOPIDFILE" ] && alive "$(cat "$ZOOPIDFILE")"; then
+    if [ -f "$ZOOPIDFILE" ] && is_server "$(cat "$ZOOPIDFILE")"; then
         echo "already running as process $(cat "$ZOOPIDFILE")."
         exit 1
     fi

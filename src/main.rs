@@ -13,6 +13,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     ignore_system_openssl_config();
+    ignore_file_size_signal();
     match utf8_arguments(std::env::args_os()) {
         Ok(arguments) => oxkeeper::run_command_line(&arguments, serve),
         Err(why) => {
@@ -48,6 +49,24 @@ fn ignore_system_openssl_config() {
     }
 }
 
+/// SIGXFSZ would end the process without a message. If it is ignored, as in a JVM, a write beyond `ulimit -f` fails
+/// with an error instead.
+#[expect(unsafe_code)]
+fn ignore_file_size_signal() {
+    // SAFETY: `SIG_IGN` installs no handler, and no other code in this process uses the signal.
+    unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
+}
+
+fn warn_of_file_size_limit() {
+    if let Some(limit_bytes) = getrlimit(Resource::Fsize).current {
+        tracing::warn!(
+            limit_bytes,
+            "the file size is limited (ulimit -f, LimitFSIZE): a larger transaction log or snapshot cannot be written. \
+             Remove the limit"
+        );
+    }
+}
+
 fn serve(arguments: &[String], system: &SystemProperties) -> ExitCode {
     oxkeeper::dev::end_with_parent();
     oxkeeper::log_to_stdout();
@@ -59,6 +78,7 @@ fn serve(arguments: &[String], system: &SystemProperties) -> ExitCode {
 
 fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
     raise_open_file_limit();
+    warn_of_file_size_limit();
     oxkeeper::signals::answer_quit();
     let shutdown = Shutdown::watch();
     let config =

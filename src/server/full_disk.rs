@@ -6,6 +6,7 @@ use super::net::addresses::bind;
 use super::net::limits::Connections;
 use super::{ServerError, clients, disk_threads, thread};
 use crate::config::Config;
+use crate::os::systemd;
 use crate::survey::{DiskSpace, NOT_SERVING, REPORT_REQUEST, Report};
 use crate::telemetry::admin::version;
 use std::io;
@@ -29,7 +30,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// To be called before a start. Purges if space is short and autopurge is on. After [`start_over`](super::start_over)
 /// for a full disk, blocks until a start is worth trying.
 pub fn wait_for_space(config: &Config) {
-    disk_threads::restart::wait_for_space(config, || Responder::start(config).map_err(warn));
+    disk_threads::restart::wait_for_space(config, || {
+        // The wait has no limit, and `systemctl start`, a package upgrade and the boot would wait with it.
+        systemd::notify(&format!("READY=1\nSTATUS=Not serving: {REASON}"));
+        Responder::start(config).map_err(warn)
+    });
 }
 
 fn warn(error: ServerError) {
