@@ -173,6 +173,9 @@ said="$(inside java -cp 'lib/*' -Xmx1g -Da=b org.apache.zookeeper.server.quorum.
 said="$(inside java -version 2>&1)"
 [[ $said == *"has no JVM"* ]] && pass image/no-jvm || fail image/no-jvm "$said"
 
+. "$HERE/bitnami.sh"
+. "$HERE/start.sh"
+
 # 3. Manifests.
 if [ ! -x "$CACHE/image-venv/bin/kubernetes-validate" ]; then
     note "installing kubernetes-validate, which brings the schemas"
@@ -187,8 +190,10 @@ else
     fail image/kubernetes "$(tail -n 1 "$WORK/pip.log")"
 fi
 if command -v systemd-analyze >/dev/null; then
-    sed "s#/usr/bin/oxkeeper#$OXKEEPER#" "$ROOT/conf/oxkeeper.service" >"$WORK/oxkeeper.service"
-    out="$(systemd-analyze verify "$WORK/oxkeeper.service" 2>&1)"
+    for unit in oxkeeper.service oxkeeper-backup.{service,timer}; do
+        sed "s#/usr/bin/oxkeeper#$OXKEEPER#" "$ROOT/conf/$unit" >"$WORK/$unit"
+    done
+    out="$(systemd-analyze verify "$WORK"/*.{service,timer} 2>&1)"
     [ -z "$out" ] && pass image/systemd || fail image/systemd "$out"
 else
     skip image/systemd "there is no systemd-analyze here"

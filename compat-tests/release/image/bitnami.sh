@@ -1,0 +1,60 @@
+# shellcheck shell=bash
+# The variables of Bitnami's image. run.sh sources this.
+
+# check NAME COMMAND...
+check() {
+    if "${@:2}" >"$WORK/$1.log" 2>&1; then pass "image/$1"; else fail "image/$1" "$(tail -n 5 "$WORK/$1.log")"; fi
+}
+# says CODE TEXT COMMAND...
+says() {
+    local said code
+    said="$("${@:3}" 2>&1)" code=$?
+    echo "exit code $code: $said"
+    [[ $code == "$1" && $said == *"$2"* ]]
+}
+has_lines() { ! printf '%s\n' "$@" | grep -vxFf <(cat "$WORK/box/conf/zoo.cfg" "$WORK/box/data/myid"); }
+
+fresh
+entry ZOO_SERVER_ID=7 ZOO_SERVERS='a:2888:3888::4,[::1]:2888:3888:observer::7' ZOO_CFG_admin_idleTimeout=9 ZOO_RECONFIG_ENABLED=YES \
+    ZOO_ENABLE_AUTH=no -- true 2>"$WORK/err"
+check bitnami-servers has_lines 7 'server.4=a:2888:3888;2181' 'server.7=[::1]:2888:3888:observer;2181' admin.idleTimeout=9 reconfigEnabled=true
+check bitnami-no-false-warning test ! -s "$WORK/err"
+check bitnami-existing-config says 0 'ZOO_TLS_QUORUM_ENABLE do not set: sslQuorum' entry ZOO_TLS_QUORUM_ENABLE=yes -- true
+check bitnami-unknown says 0 'ZOO_ENABLE_AUTHN has no effect' entry ZOO_ENABLE_AUTHN=yes -- true
+for wrong in ZOO_ENABLE_AUTH=on ZOO_SERVERS=a:2888 ZOO_SERVER_PASSWORDS_FILE="$WORK/none" ZOO_SERVER_USERS=a,b; do
+    fresh
+    check "bitnami-refuses-${wrong%%=*}" says 1 "${wrong%%=*}" entry ZOO_ENABLE_AUTH=yes ZOO_SERVER_{USERS,PASSWORDS}=a "$wrong" -- true
+done
+
+# Two members with SASL and TLS, for clients and between them.
+fresh
+port="$(free_ports 8)" started=()
+openssl req -x509 -key "$WORK/key.pem" -subj /CN=zk -addext subjectAltName=IP:127.0.0.1 -out "$WORK/zk.pem"
+openssl pkcs12 -export -inkey "$WORK/key.pem" -in "$WORK/zk.pem" -passout 'pass:a\b' -out "$WORK/zk.p12"
+printf '%s\n' 'one,t"w\o' >"$WORK/passwords"
+for id in 1 2; do
+    mkdir "$WORK/box/$id"
+    EXEC="exec" spawn "$WORK/bitnami-$id.log" entry ZOO_{CONF,DATA,DATA_LOG}_DIR="$WORK/box/$id" ZOO_SERVER_ID=$id ZOO_ENABLE_ADMIN_SERVER=no \
+        ZOO_SERVERS="127.0.0.1:$((port + 4)):$((port + 5)),127.0.0.1:$((port + 6)):$((port + 7))" ZOO_PORT_NUMBER=$((port + id - 1)) \
+        ZOO_ENABLE_{,QUORUM_}AUTH=yes ZOO_{,QUORUM_}SERVER_USERS=ann,bob ZOO_{,QUORUM_}SERVER_PASSWORDS_FILE="$WORK/passwords" \
+        ZOO_{CLIENT,QUORUM_LEARNER}_USER=bob ZOO_{CLIENT,QUORUM_LEARNER}_PASSWORD='t"w\o' ZOO_TLS_PORT_NUMBER=$((port + id + 1)) \
+        ZOO_TLS_{CLIENT,QUORUM}_{ENABLE=true,KEYSTORE_FILE="$WORK/zk.p12",KEYSTORE_PASSWORD='a\b',TRUSTSTORE_FILE="$WORK/zk.pem"} \
+        ZOO_TLS_CLIENT_AUTH=none -- zkServer.sh start-foreground
+    started+=("$SPAWNED")
+done
+for _ in $(seq 150); do "$OXKEEPER" 4lw 127.0.0.1 "$port" srvr 2>&1 | grep -q Mode && break; sleep 0.2; done
+check bitnami-login-over-tls env ZOOCFGDIR="$WORK/box/1" CLIENT_JVMFLAGS="-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=$WORK/zk.pem" \
+    "$ROOT/scripts/zkCli.sh" -server "127.0.0.1:$((port + 2))" create /in
+check bitnami-no-anonymous says 1 uthenticat "$OXKEEPER" cli -server "127.0.0.1:$port" ls /
+check bitnami-private-files says 0 600600 stat --printf %a "$WORK/box/1/"{zoo.cfg,oxkeeper_jaas.conf}
+for pid in "${started[@]}"; do end_process "$pid"; done
+
+if [ "$(id -u)" = 0 ] && unshare --mount --uts true; then
+    fresh
+    mkdir -p "$WORK/box/"{root,bitnami/data/version-2}
+    check bitnami-volume says 0 $'dataDir=/bitnami/zookeeper/data\ndataLogDir=/bitnami/zookeeper/data' \
+        env CONTAINER_USER=0:0 unshare --mount --uts "$COMPAT/release/helm/container" "$WORK/box/root" zk "$DOCKER:/image" \
+        "$WORK/box/conf:/conf" "$WORK/box/bitnami:/bitnami/zookeeper" -- /image/entrypoint.sh cat /conf/zoo.cfg
+else
+    skip image/bitnami-volume "needs root and namespaces"
+fi
