@@ -17,6 +17,7 @@ import threading
 import time
 
 import scenario
+from clients_hbase import hbase_kerberos
 from kafka_security import secure_for_kafka
 from leader_changes import leader_changes, systems_leader_changes
 from scenario import JAVA3, OX3, Ensemble, check_everything
@@ -172,6 +173,7 @@ scenario.SCENARIOS = [
     ("kafka-leader-changes", lambda kinds: systems_leader_changes(kinds, ("kafka",)), OX3),
     ("kafka-members-die", lambda kinds: system("kafka", kinds, members_die), OX3),
     ("hbase-members-die", lambda kinds: system("hbase", kinds, members_die), OX3),
+    ("hbase-kerberos", hbase_kerberos, JAVA3),
     ("kafka-flow", flow, JAVA3),
     ("kafka-secure-flow", lambda kinds: flow(kinds, secure=True), dict.fromkeys(JAVA3, "java38")),
     ("kafka-migration", lambda kinds: system("kafka", kinds, members_are_replaced, again=True), JAVA3),

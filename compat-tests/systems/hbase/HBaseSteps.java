@@ -27,6 +27,7 @@ public class HBaseSteps extends Steps {
                     System.out.println("master " + admin.getClusterMetrics().getMasterName());
                     break;
                 case "fill": fill(c, admin, a[0].split("[,/]")[0] + ":" + a[1] + "-peer"); break;
+                case "flow": new HBaseFlow(c, admin, a[1]).run(a[3]); break;
                 case "check": check(count(c) == Integer.parseInt(a[3]), "rows: " + count(c)); say("rows " + a[3]); break;
                 case "afterMaster":
                     until(120, "new master", () -> admin.getClusterMetrics().getMasterName().getPort() != Integer.parseInt(a[3]));

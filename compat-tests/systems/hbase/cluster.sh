@@ -1,11 +1,14 @@
 # shellcheck shell=bash
 # HBase's masters and region servers on the server under test. Source it after common.sh, server.sh and `begin`.
+#   SESSION_MS        the session timeout that HBase requests (default 6000)
+#   HBASE_PROPERTIES  more lines "NAME VALUE" for hbase-site.xml
 
 resolve hbase || give_up "the jars could not be resolved"
 compile hbase "$COMPAT/systems/hbase" || give_up "HBaseSteps does not compile"
 start_server
 JARS="$(classpath hbase)"
 PARENT="/hbase-$$-$(date +%s)"
+# shellcheck disable=SC2034 # read by the scenario
 PORT="$(free_ports 20)"   # masters from PORT on, region servers from PORT + 10 on
 OPENS=(-Dorg.apache.hbase.thirdparty.io.netty.tryReflectionSetAccessible=true --add-exports=java.base/jdk.internal.misc=ALL-UNNAMED
     --add-exports=java.base/sun.net.dns=ALL-UNNAMED --add-exports=java.base/sun.net.util=ALL-UNNAMED)
@@ -18,6 +21,7 @@ configure() { # FOLDER MASTER_PORT REGION_SERVER_PORT
     {
         echo '<configuration>'
         while read -r name value; do
+            [ -n "$name" ] || continue
             printf '<property><name>%s</name><value>%s</value></property>\n' "$name" "$value"
         done <<PROPERTIES
 hbase.cluster.distributed true
@@ -27,7 +31,7 @@ hbase.tmp.dir $WORK/tmp
 hbase.zookeeper.quorum $ZK_CONNECT
 hbase.zookeeper.property.clientPort ${ZK_CONNECT##*:}
 zookeeper.znode.parent $PARENT
-zookeeper.session.timeout 6000
+zookeeper.session.timeout ${SESSION_MS:-6000}
 hbase.unsafe.stream.capability.enforce false
 hbase.wal.provider filesystem
 hbase.master.port $2
@@ -45,6 +49,7 @@ hbase.master.wait.on.regionservers.interval 500
 hbase.regionserver.msginterval 1000
 hbase.hregion.memstore.flush.size 16777216
 hbase.procedure.remote.dispatcher.delay.msec 50
+${HBASE_PROPERTIES:-}
 PROPERTIES
         echo '</configuration>'
     } >"$1/hbase-site.xml"
