@@ -14,6 +14,7 @@ pub(super) mod log_writer;
 pub(crate) mod markers;
 mod read_buffer;
 pub(super) mod restore;
+pub(crate) mod restore_placeholder;
 pub(super) mod snapshot_reader;
 pub(super) mod snapshot_writer;
 mod sync_mark;

@@ -81,6 +81,10 @@ pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
     let mut report = Report::new(dirs, in_use::evidence(dirs));
     // After an interrupted save from memory, the files in place are not those that a server would load.
     crate::disk::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
+    if let Err(error) = crate::disk::restore_placeholder::refuse_unfinished(&RealDisk, dirs) {
+        report.findings.push(Finding::new(Level::Risk, format!("a server refuses to start: {error}")));
+        return Ok(report);
+    }
     report.findings.extend(check_names(dirs)?);
     if !dirs.snapshots.is_dir() && !dirs.logs.is_dir() {
         report.findings.push(empty(dirs));

@@ -51,6 +51,7 @@ impl<D: Disk> Storage<D> {
     /// from memory, and removes unfinished snapshots. Directories that fail the checks stay unchanged.
     pub(crate) fn open<L>(&self, lock: impl Fn(&Dirs) -> Result<L, StoreError>) -> Result<L, StoreError> {
         let Storage { disk, dirs, config, .. } = self;
+        disk::restore_placeholder::refuse_unfinished(disk, dirs)?;
         if let Some(lost) = dirs.lost_logs(disk)? {
             // Only a member can get the transactions after its snapshot back, from the leader.
             if !config.is_quorum() {
@@ -68,6 +69,7 @@ impl<D: Disk> Storage<D> {
         dirs.open(disk, config.datadir_autocreate)?;
         let lock = lock(dirs)?;
         self.resume_rescue()?;
+        disk::restore_placeholder::remove_if_finished(disk, dirs)?;
         disk::remove_unfinished(disk, dirs)?;
         Ok(lock)
     }
