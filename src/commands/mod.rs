@@ -10,6 +10,7 @@ pub(crate) mod connect;
 pub mod dev;
 mod ensemble;
 mod http;
+mod output_file;
 mod subtree;
 pub(crate) mod terminal;
 pub mod tools;

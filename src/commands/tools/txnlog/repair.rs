@@ -1,14 +1,14 @@
 //! Writes a repaired copy of a log file: with corrected checksums (`recover`), or truncated after a zxid (`chop`). The
 //! input file is only read, and the output file must not exist.
 
-use std::fs::File;
-use std::io::{BufRead, BufWriter, Write};
+use std::io::{BufRead, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
 
 use super::{bad_length, dirs_around, head_line, line, name, no_mark, open, parse_zxid, unreadable, zxid_of};
+use crate::commands::output_file::{OutputFile, Readers};
 use crate::commands::tools::in_use;
 use crate::commands::tools::output::{Failure, Output, print_diagnostic};
 use crate::disk::{
@@ -51,21 +51,20 @@ pub struct Chop {
     json: bool,
 }
 
-/// The output log file. It is removed if it is dropped before it is finished.
+/// The output log file. It gets its name when it is finished, because a part of it would look like a whole log.
 struct OutputLog {
     path: PathBuf,
-    file: BufWriter<File>,
-    done: bool,
+    file: OutputFile,
 }
 
 impl OutputLog {
-    fn create(path: PathBuf, what: &str) -> Result<Self, Failure> {
+    fn create(path: PathBuf, source: &Path, what: &str) -> Result<Self, Failure> {
         in_use::refuse_if_held(&dirs_around(&path))?;
-        match File::options().write(true).create_new(true).open(&path) {
-            Ok(file) => Ok(OutputLog { path, file: BufWriter::new(file), done: false }),
-            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-                Err(Failure::new(format!("{what} file {} already exists or not writable", path.display())))
-            }
+        if path.symlink_metadata().is_ok() {
+            return Err(Failure::new(format!("{what} file {} already exists or not writable", path.display())));
+        }
+        match OutputFile::create(&path, Readers::Of(source)) {
+            Ok(file) => Ok(OutputLog { path, file }),
             Err(error) => Err(Failure::new(format!("{}: cannot create the file: {error}", path.display()))),
         }
     }
@@ -89,22 +88,8 @@ impl OutputLog {
         self.write(b"B")
     }
 
-    fn finish(mut self) -> Result<(), Failure> {
-        let path = self.path.clone();
-        let failed = |error: std::io::Error| Failure::new(format!("{}: cannot write: {error}", path.display()));
-        self.file.flush().map_err(failed)?;
-        self.file.get_ref().sync_all().map_err(failed)?;
-        self.done = true;
-        Ok(())
-    }
-}
-
-impl Drop for OutputLog {
-    fn drop(&mut self) {
-        if !self.done {
-            // An unfinished copy would look like a log to a server.
-            let _ = std::fs::remove_file(&self.path);
-        }
+    fn finish(self) -> Result<(), Failure> {
+        self.file.finish().map_err(|error| Failure::new(format!("{}: cannot write: {error}", self.path.display())))
     }
 }
 
@@ -153,7 +138,8 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
     let mut discarded = Output::to(std::io::sink());
     let (out, json) = outputs(args.json, out, &mut discarded);
     let (mut scan, header) = open(&args.file)?;
-    let mut copy = OutputLog::create(args.output.clone().unwrap_or_else(|| beside(&args.file, ".fixed")), "Recovery")?;
+    let path = args.output.clone().unwrap_or_else(|| beside(&args.file, ".fixed"));
+    let mut copy = OutputLog::create(path.clone(), &args.file, "Recovery")?;
     writeln!(out, "{}", head_line(header))?;
     copy.header(header)?;
     let (mut count, mut fixed) = (0u64, 0u64);
@@ -201,11 +187,10 @@ pub fn recover(args: &Recover, out: &mut Output, answers: &mut impl BufRead) -> 
         last = zxid_of(frame.body);
         count += 1;
     };
-    let path = copy.path.clone();
-    copy.finish()?;
     if let Some(name) = newest_log(&args.file) {
         accept_shorter_log(&args.file, last.unwrap_or(Zxid(name.zxid.0 - 1)));
     }
+    copy.finish()?;
     let complete = torn.is_none() && left_out.is_none();
     writeln!(
         json,
@@ -244,7 +229,7 @@ pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
     let (out, json) = outputs(args.json, out, &mut discarded);
     let (mut scan, header) = open(&args.file)?;
     let path = args.output.clone().unwrap_or_else(|| beside(&args.file, &format!(".chopped{}", args.zxid.0)));
-    let mut copy = OutputLog::create(path.clone(), "Chopped")?;
+    let mut copy = OutputLog::create(path.clone(), &args.file, "Chopped")?;
     writeln!(out, "{}", head_line(header))?;
     copy.header(header)?;
     let mut count = 0u64;
@@ -270,11 +255,11 @@ pub fn chop(args: &Chop, out: &mut Output) -> Result<u8, Failure> {
             break;
         }
     }
+    accept_shorter_log(&args.file, args.zxid);
     copy.finish()?;
     writeln!(out, "Chopping at {:x} new log has {count} records", args.zxid.0)?;
     writeln!(json, "{}", json!({"file": path.to_string_lossy(), "records": count, "zxid": args.zxid.to_string()}))?;
     out.flush()?;
-    accept_shorter_log(&args.file, args.zxid);
     warn_of_name(&path);
     Ok(0)
 }
@@ -286,6 +271,7 @@ fn newest_log(file: &Path) -> Option<LogName> {
 }
 
 /// Lowers the watermark to `zxid`, so that a server does not report data loss when the shorter copy replaces `file`.
+/// This comes before the copy gets its name, because the command cannot be repeated after that.
 fn accept_shorter_log(file: &Path, zxid: Zxid) {
     let dirs = dirs_around(file);
     let path = dirs.logs.join(WATERMARK);
