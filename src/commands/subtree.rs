@@ -1,13 +1,16 @@
 //! Writes znodes to a server, for `import`, `cp` and `undelete`: [`inspect`], [`check_permissions`], [`write_nodes`]
 //! and [`write_acls`], in this order. Only the last two change anything, and a new run completes an interrupted one.
+//! [`sequence`] adds the steps for sequence counters.
 //!
 //! Must depend only on the client and the wire records. Prints nothing.
+
+pub(crate) mod sequence;
 
 use std::collections::{HashSet, VecDeque};
 
 use crate::client::{Client, CreateMode, Error, Op, OpResult, Pending};
 use crate::wire::proto::ErrorCode;
-use crate::wire::proto::acl::{ALL, Acl, CREATE};
+use crate::wire::proto::acl::{ALL, Acl, CREATE, DELETE, READ};
 
 /// Outstanding requests.
 const PIPELINE: usize = 256;
@@ -26,6 +29,12 @@ pub(crate) struct Step<'a> {
     pub set_data: bool,
     /// Whether to replace the ACL of the existing znode, or the temporary ACL of a new one.
     pub set_acl: bool,
+    /// The sequence counter that the znode had, if that is known.
+    pub source_counter: Option<u32>,
+    /// Its counter on the server; `None` if that may not be read.
+    counter: Option<u32>,
+    /// The result of [`sequence::plan`].
+    pub lag: Option<sequence::Lag>,
 }
 
 /// The state of a znode on the server.
@@ -52,7 +61,18 @@ pub(crate) struct Failed {
 
 impl<'a> Step<'a> {
     pub(crate) fn new(path: String, data: Option<&'a [u8]>, acl: &'a [Acl], mode: CreateMode) -> Self {
-        Step { path, data, acl, mode, found: Found::Missing, set_data: false, set_acl: false }
+        Step {
+            path,
+            data,
+            acl,
+            mode,
+            found: Found::Missing,
+            set_data: false,
+            set_acl: false,
+            source_counter: None,
+            counter: Some(0),
+            lag: None,
+        }
     }
 
     /// Whether the znode exists, and is not the unfinished work of an earlier run.
@@ -126,6 +146,7 @@ pub(crate) async fn inspect(client: &Client, steps: &mut [Step<'_>], advance: &d
             Err(Error::Server(ErrorCode::NO_NODE)) => return Ok(()),
             result => result?,
         };
+        step.counter = acl.as_ref().map(|(_, stat)| sequence::counter_of(stat));
         let data_differs = data.is_none_or(|(data, _)| data.as_deref() != step.data);
         step.found = match acl {
             Some((acl, stat)) if stat.aversion == 0 && acl.contains(&marker()) && !step.acl.contains(&marker()) => {
@@ -197,8 +218,11 @@ async fn own_entry(client: &Client) -> Option<Acl> {
 /// therefore has two more entries: one for this session, and the marker by which a later run recognizes it.
 pub(crate) async fn write_nodes(client: &Client, steps: &mut [Step<'_>], advance: &dyn Fn()) -> Result<(), Failed> {
     let parents: HashSet<&str> = steps.iter().map(|step| parent(&step.path)).collect();
-    let is_open = |acl: &[Acl]| acl.iter().any(|entry| entry.perms & CREATE != 0 && entry.id.scheme == "world");
-    let is_closed_parent = |step: &Step| !is_open(step.acl) && parents.contains(step.path.as_str());
+    let is_open = |step: &Step| {
+        let needed = if step.distance() > 0 { CREATE | DELETE | READ } else { CREATE };
+        step.acl.iter().any(|entry| entry.perms & needed == needed && entry.id.scheme == "world")
+    };
+    let is_closed_parent = |step: &Step| !is_open(step) && parents.contains(step.path.as_str());
     let closed: Vec<bool> = steps.iter().map(|step| step.found == Found::Missing && is_closed_parent(step)).collect();
     let own = if closed.contains(&true) { own_entry(client).await } else { None };
 

@@ -10,8 +10,9 @@ use crate::wire::proto::owner::TTL_MAX_MS;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::io::{self, BufRead, BufReader, Read};
 
 /// The value of the field `format`.
@@ -32,12 +33,16 @@ pub struct Entry {
     pub data: Option<Vec<u8>>,
 }
 
+/// The counters of the znodes whose children may be sequential, by relative path. Earlier releases wrote none.
+pub type SequenceCounters = BTreeMap<String, u32>;
+
 /// A whole document.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Document {
     /// The path from which the subtree was exported.
     pub path: String,
     pub nodes: Vec<Entry>,
+    pub counters: SequenceCounters,
 }
 
 /// A node as one line of the document.
@@ -57,14 +62,22 @@ pub fn entry_text(entry: &Entry) -> String {
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct RawDocument {
     format: String,
     version: u32,
     path: String,
     nodes: Vec<RawEntry>,
+    #[serde(default, rename = "sequenceCounters")]
+    counters: SequenceCounters,
+    #[serde(default, rename = "mzxid")]
+    _mzxid: IgnoredAny,
+    #[serde(default, rename = "skipped")]
+    _skipped: IgnoredAny,
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct RawEntry {
     path: String,
     kind: String,
@@ -72,9 +85,12 @@ struct RawEntry {
     acl: Vec<RawAcl>,
     data: Option<String>,
     base64: Option<String>,
+    #[serde(default, rename = "owner")]
+    _owner: IgnoredAny,
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct RawAcl {
     scheme: String,
     id: String,
@@ -140,7 +156,10 @@ impl Document {
             }
             nodes.push(entry);
         }
-        Ok(Document { path: raw.path, nodes })
+        if let Some((path, _)) = raw.counters.iter().find(|(_, counter)| i32::try_from(**counter).is_err()) {
+            return Err(format!("sequenceCounters: the counter of {path:?} is above {}", i32::MAX));
+        }
+        Ok(Document { path: raw.path, nodes, counters: raw.counters })
     }
 }
 
@@ -157,7 +176,9 @@ fn validate(raw: RawEntry) -> Result<Entry, String> {
         ("ephemeral", _) => Kind::Ephemeral(1),
         ("ttl", Some(ms)) if (1..=TTL_MAX_MS).contains(&ms) => Kind::Ttl(ms),
         ("ttl", _) => return Err(format!("ttl must be a number from 1 to {TTL_MAX_MS}")),
-        (other, _) => return Err(format!("{other} is not a znode type")),
+        (other, _) => {
+            return Err(format!("{other:?} is not a znode type: use persistent, container, ttl or ephemeral"));
+        }
     };
     if raw.acl.is_empty() {
         return Err("the ACL is empty".into());
@@ -221,7 +242,7 @@ mod tests {
             (node("/b/c", &format!(r#""kind": "persistent", {acl}"#)), "its parent must be listed before it"),
             (node("", &format!(r#""kind": "persistent", {acl}"#)), "duplicate path"),
             (node("b", &format!(r#""kind": "persistent", {acl}"#)), "Path must start with / character"),
-            (node("/b", &format!(r#""kind": "odd", {acl}"#)), "odd is not a znode type"),
+            (node("/b", &format!(r#""kind": "odd", {acl}"#)), "\"odd\" is not a znode type"),
             (node("/b", &format!(r#""kind": "ttl", {acl}"#)), "ttl must be a number"),
             (node("/b", r#""kind": "persistent", "acl": []"#), "the ACL is empty"),
             (node("/b", &format!(r#""kind": "persistent", "base64": "?", {acl}"#)), "invalid base64"),
@@ -232,6 +253,15 @@ mod tests {
         }
         assert!(Document::read(&b"{}"[..]).is_err());
         assert!(Document::read(document(&[&top]).replace("\"version\": 1", "\"version\": 2").as_bytes()).is_err());
+    }
+
+    #[test]
+    fn an_unknown_key_is_named_at_every_level() {
+        for (known, unknown) in [("nodes", "comment"), ("data", "Data"), ("scheme", "perms")] {
+            let text = two_znodes().replace(&format!("\"{known}\""), &format!("\"{unknown}\": 1, \"{known}\""));
+            let error = Document::read(text.as_bytes()).unwrap_err();
+            assert!(error.contains(&format!("`{unknown}`")) && error.contains("line 1"), "{error}");
+        }
     }
 
     fn two_znodes() -> String {

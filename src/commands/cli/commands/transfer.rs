@@ -8,7 +8,7 @@ use super::explore::TYPES_UNAVAILABLE;
 use super::nodes::create_parents;
 use crate::client::{Client, Error};
 use crate::commands::cli::error::Failure;
-use crate::commands::cli::export_format::{Document, Entry, FORMAT, VERSION, entry_text};
+use crate::commands::cli::export_format::{Document, Entry, FORMAT, SequenceCounters, VERSION, entry_text};
 use crate::commands::cli::json::hex;
 use crate::commands::cli::options::{Options, Parsed, flag, valued};
 use crate::commands::cli::output::Output;
@@ -16,6 +16,8 @@ use crate::commands::cli::path::check;
 use crate::commands::cli::session::failure;
 use crate::commands::cli::walk::{NodeState, Order, PREFETCH, sort, walk};
 use crate::commands::cli::znode_type::{Kind, TypeReader};
+use crate::commands::output_file::{OutputFile, Readers};
+use crate::commands::subtree::sequence::{self, Counters};
 use crate::commands::subtree::{self, Failed, Step, is_redacted};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::Acl;
@@ -23,9 +25,11 @@ use crate::wire::proto::path::ZOOKEEPER;
 use crate::wire::proto::records::Stat;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
-use std::io::{BufReader, BufWriter, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::File;
+use std::io::{BufReader, Write};
+
+const COUNTERS: &str = "-counters";
+const COUNTERS_HELP: &str = "sequence counters to advance: all or none; by default all, up to a million numbers";
 
 pub(super) const EXPORT: Options = Options::any(&[
     valued("o", "file to write, readable only by its owner"),
@@ -37,16 +41,18 @@ pub(super) const IMPORT: Options = Options::any(&[
     flag("overwrite", "replace the data and ACL of existing nodes"),
     flag("p", "create missing parents of the path"),
     flag("n", "dry run: only print what would be done"),
+    valued("counters", COUNTERS_HELP),
 ]);
-pub(super) const IMPORT_USAGE: &str = "file|- [path] [-skip|-overwrite] [-p] [-n]";
+pub(super) const IMPORT_USAGE: &str = "file|- [path] [-skip|-overwrite] [-p] [-n] [-counters all|none]";
 pub(super) const COPY: Options = Options::any(&[
     flag("r", "copy the whole subtree"),
     flag("skip", "leave existing nodes unchanged"),
     flag("overwrite", "replace the data and ACL of existing nodes"),
     flag("p", "create missing parents of the target"),
     flag("n", "dry run: only print what would be done"),
+    valued("counters", COUNTERS_HELP),
 ]);
-pub(super) const COPY_USAGE: &str = "[-r] [-skip|-overwrite] [-p] [-n] source target";
+pub(super) const COPY_USAGE: &str = "[-r] [-skip|-overwrite] [-p] [-n] [-counters all|none] source target";
 pub(super) const DIFF: Options = Options::any(&[flag("f", "the first argument is a file written by export")]);
 pub(super) const DIFF_USAGE: &str = "path path | -f file [path]";
 
@@ -87,15 +93,15 @@ enum Scope {
     Readable,
 }
 
-/// Visits the znodes from `top` down, parents first. Returns the paths that were left out.
+/// Visits the znodes from `top` down, parents first. Returns the paths that were left out, and the counters.
 fn read_subtree(
     cx: &Context,
     top: &str,
     scope: Scope,
     mut visit: impl FnMut(Entry, &Stat) -> Result<(), Failure>,
-) -> Result<Vec<String>, Failure> {
+) -> Result<(Vec<String>, SequenceCounters), Failure> {
     check(top, false).map_err(Failure::Message)?;
-    let mut skipped = Vec::new();
+    let (mut skipped, mut counters) = (Vec::new(), SequenceCounters::new());
     let kinds = TypeReader::default();
     let fetch = |client, path| fetch_node(client, path, kinds.clone());
     walk(cx.session, top, (Order::Depth, PREFETCH), fetch, |node| {
@@ -115,6 +121,9 @@ fn read_subtree(
             return Err(Failure::Message(format!("{}: {why}", node.path)));
         }
         let below = if node.depth == 0 { "" } else { &node.path[top.trim_end_matches('/').len()..] };
+        if found.names.iter().any(|name| sequence::suffix(name).is_some()) {
+            counters.insert(below.to_owned(), sequence::counter_of(&found.stat));
+        }
         let (acl, data) = (std::mem::take(&mut found.acl), found.data.take());
         visit(Entry { path: below.to_owned(), kind: found.kind, acl, data }, &found.stat)?;
         Ok((scope != Scope::Root).then_some(found))
@@ -122,16 +131,16 @@ fn read_subtree(
     if kinds.unsupported() {
         cx.print_diagnostic(&format!("{TYPES_UNAVAILABLE}: all are treated as persistent"));
     }
-    Ok(skipped)
+    Ok((skipped, counters))
 }
 
-fn read_entries(cx: &Context, top: &str, scope: Scope) -> Result<Vec<Entry>, Failure> {
-    let mut entries = Vec::new();
-    read_subtree(cx, top, scope, |entry, _| {
-        entries.push(entry);
+fn read_entries(cx: &Context, top: &str, scope: Scope) -> Result<Document, Failure> {
+    let mut nodes = Vec::new();
+    let (_, counters) = read_subtree(cx, top, scope, |entry, _| {
+        nodes.push(entry);
         Ok(())
     })?;
-    Ok(entries)
+    Ok(Document { path: top.to_owned(), nodes, counters })
 }
 
 /// The path of an entry when its subtree is at `top`.
@@ -146,16 +155,9 @@ pub(super) fn export(cx: &Context, args: &Parsed) -> Result<(), Failure> {
         return write_export(cx, top, scope, &mut |text| cx.print(&Output::Document(text)));
     };
     let io_failure = |error: std::io::Error| Failure::Message(format!("{file}: {error}"));
-    let unfinished = format!("{file}.part");
-    let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished);
-    let mut out = BufWriter::new(opened.map_err(io_failure)?);
-    let written = write_export(cx, top, scope, &mut |text| out.write_all(text.as_bytes()).map_err(io_failure));
-    let done = written.and_then(|()| {
-        out.flush().and_then(|()| out.get_ref().sync_all()).map_err(io_failure)?;
-        std::fs::rename(&unfinished, file).map_err(io_failure)
-    });
-    // Leave no partial export behind.
-    done.inspect_err(|_| drop(std::fs::remove_file(&unfinished)))
+    let mut out = OutputFile::create(file.as_ref(), Readers::Owner).map_err(io_failure)?;
+    write_export(cx, top, scope, &mut |text| out.write_all(text.as_bytes()).map_err(io_failure))?;
+    out.finish().map_err(io_failure)
 }
 
 fn write_export(
@@ -164,7 +166,7 @@ fn write_export(
     scope: Scope,
     write: &mut dyn FnMut(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let skipped = read_subtree(cx, top, scope, |entry, stat| {
+    let (skipped, counters) = read_subtree(cx, top, scope, |entry, stat| {
         if !entry.path.is_empty() {
             return write(&format!(",\n{}", entry_text(&entry)));
         }
@@ -174,11 +176,14 @@ fn write_export(
             entry_text(&entry)
         ))
     })?;
-    // Every reader of version 1 ignores unknown fields.
-    match skipped.is_empty() {
-        true => write("\n]}\n"),
-        false => write(&format!("\n], \"skipped\": {}}}\n", Value::from(skipped))),
+    let mut end = String::from("\n]");
+    if !skipped.is_empty() {
+        end += &format!(", \"skipped\": {}", Value::from(skipped));
     }
+    if !counters.is_empty() {
+        end += &format!(", \"sequenceCounters\": {}", Value::from_iter(counters));
+    }
+    write(&(end + "}\n"))
 }
 
 fn read_document(cx: &Context, file: &str) -> Result<Document, Failure> {
@@ -193,7 +198,7 @@ fn read_document(cx: &Context, file: &str) -> Result<Document, Failure> {
 
 pub(super) fn import(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let document = read_document(cx, args.path())?;
-    write_subtree(cx, args, &document.nodes, args.positional(2).unwrap_or(&document.path))
+    write_subtree(cx, args, &document, args.positional(2).unwrap_or(&document.path))
 }
 
 pub(super) fn copy(cx: &Context, args: &Parsed) -> Result<(), Failure> {
@@ -217,17 +222,28 @@ fn run<T>(cx: &Context, part: impl AsyncFnOnce(&Client) -> Result<T, Failed>) ->
     })?
 }
 
-/// Writes `entries` at `top`, with the options that `import` and `cp` share.
-fn write_subtree(cx: &Context, args: &Parsed, entries: &[Entry], top: &str) -> Result<(), Failure> {
+/// The same for a part of `sequence`.
+fn run_on_counters(cx: &Context, part: impl AsyncFnOnce(&Client) -> Result<(), Failed>) -> Result<(), Failure> {
+    let result = run(cx, async |client| Ok(part(client).await))?;
+    result.map_err(|failed| Failure::Message(sequence::explain(&failed, COUNTERS)))
+}
+
+/// Writes the znodes at `top`, with the options that `import` and `cp` share.
+fn write_subtree(cx: &Context, args: &Parsed, document: &Document, top: &str) -> Result<(), Failure> {
     let (skip, overwrite, dry) = (args.has("skip"), args.has("overwrite"), args.has("n"));
     if skip && overwrite {
         return Err(Failure::Message("-skip and -overwrite cannot be combined".into()));
     }
     check(top, false).map_err(Failure::Message)?;
+    let counters = args.value("counters").map(|text| <Counters as clap::ValueEnum>::from_str(text, true)).transpose();
+    let counters = counters.map_err(|_| Failure::Message(format!("{COUNTERS} must be all or none")))?;
     let mut steps = Vec::new();
-    for entry in entries {
+    for entry in &document.nodes {
+        let Some(mode) = entry.kind.mode() else { continue };
         let path = cx.session.server_path(&absolute(top, &entry.path));
-        steps.extend(entry.kind.mode().map(|mode| Step::new(path, entry.data.as_deref(), &entry.acl, mode)));
+        let mut step = Step::new(path, entry.data.as_deref(), &entry.acl, mode);
+        step.source_counter = document.counters.get(&entry.path).copied();
+        steps.push(step);
     }
     run(cx, async |client| subtree::inspect(client, &mut steps, &|| ()).await)?;
 
@@ -244,10 +260,12 @@ fn write_subtree(cx: &Context, args: &Parsed, entries: &[Entry], top: &str) -> R
     for step in steps.iter_mut().filter(|step| overwrite && step.found != subtree::Found::Missing) {
         (step.set_data, step.set_acl) = (true, step.path != root);
     }
+    sequence::plan(&mut steps, counters, COUNTERS).map_err(Failure::Message)?;
     match run(cx, async |client| subtree::check_permissions(client, &mut steps).await) {
         Err(failure) if args.has("p") && failure.code() == Some(ErrorCode::NO_NODE) => {}
         checked => checked?,
     }
+    run_on_counters(cx, async |client| sequence::check_permissions(client, &mut steps).await)?;
     if !dry {
         if args.has("p") {
             create_parents(cx, top)?;
@@ -256,13 +274,15 @@ fn write_subtree(cx: &Context, args: &Parsed, entries: &[Entry], top: &str) -> R
     }
     let present = steps.iter().filter(|step| step.is_present()).count();
     let (overwritten, kept) = if overwrite { (present, 0) } else { (0, present) };
-    let (created, ephemeral) = (steps.len() - present, entries.len() - steps.len());
+    let (created, ephemeral) = (steps.len() - present, document.nodes.len() - steps.len());
     cx.print(&Output::Imported { path: top, created, overwritten, kept, ephemeral, dry })
 }
 
 /// Writes the znodes and then the ACLs. After a failure, the new znodes still get their final ACLs.
 fn apply(cx: &Context, steps: &mut [Step]) -> Result<(), Failure> {
     let written = run(cx, async |client| subtree::write_nodes(client, steps, &|| ()).await);
+    let written =
+        written.and_then(|()| run_on_counters(cx, async |client| sequence::advance(client, steps, &|_| ()).await));
     if written.is_err() {
         steps.iter_mut().filter(|step| step.is_present()).for_each(|step| step.set_acl = false);
     }
@@ -279,11 +299,11 @@ fn apply(cx: &Context, steps: &mut [Step]) -> Result<(), Failure> {
 pub(super) fn diff(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let (left_top, left) = match (args.has("f"), args.positional(2)) {
         (true, _) => read_document(cx, args.path()).map(|document| (document.path, document.nodes))?,
-        (false, Some(_)) => (args.path().to_owned(), read_entries(cx, args.path(), Scope::All)?),
+        (false, Some(_)) => (args.path().to_owned(), read_entries(cx, args.path(), Scope::All)?.nodes),
         (false, None) => return Err(Failure::Message(format!("diff {DIFF_USAGE}"))),
     };
     let right_top = args.positional(2).unwrap_or(&left_top);
-    let right = read_entries(cx, right_top, Scope::All)?;
+    let right = read_entries(cx, right_top, Scope::All)?.nodes;
     let mut pairs: BTreeMap<&str, [Option<&Entry>; 2]> = BTreeMap::new();
     for (side, entries) in [&left, &right].into_iter().enumerate() {
         entries.iter().for_each(|entry| pairs.entry(&entry.path).or_default()[side] = Some(entry));

@@ -25,6 +25,8 @@ pub(super) struct Znode {
     pub data: Option<Vec<u8>>,
     pub acl: Vec<Acl>,
     pub owner: Owner,
+    /// The number of its next sequential child.
+    pub counter: Option<u32>,
 }
 
 /// Znodes by path, with all their ancestors below the root. The order puts parents before their children.
@@ -115,6 +117,7 @@ fn remember(znodes: &mut Znodes, tree: &Tree, mut path: &str) {
         data: node.data().map(<[u8]>::to_vec),
         acl: tree.acl(node.acl()).map_or_else(Acl::open_unsafe, |acl| acl.to_vec()),
         owner: tree.owner(node),
+        counter: u32::try_from(node.stat.cversion).ok(),
     };
     while let Some((node, (parent, _))) = tree.get(path).zip(path::split(path)).filter(|_| !znodes.contains_key(path)) {
         znodes.insert(path.to_owned(), copy(node));

@@ -12,6 +12,7 @@ use super::reconstruct::{Deletion, Znodes, as_of, find_deletions, removed_by};
 use super::scan::{Source, is_within, parse_moment, parse_path};
 use crate::client::{Client, CreateMode};
 use crate::commands::connect::{self, ConnectArgs, Connector};
+use crate::commands::subtree::sequence::{self, Counters};
 use crate::commands::subtree::{self, Failed, Found, Step};
 use crate::commands::tools::backup::target_zxid;
 use crate::commands::tools::output::{Failure, Output, count_bar, print_diagnostic, rfc3339};
@@ -19,13 +20,12 @@ use crate::commands::tools::parse_zxid;
 use crate::disk::Dirs;
 use crate::state::tree::Owner;
 use crate::wire::printable::{escape, escape_json};
-use crate::wire::proto::path::{self, ZOOKEEPER};
+use crate::wire::proto::path::ZOOKEEPER;
 use crate::wire::proto::{ErrorCode, Zxid};
 
 /// Paths of each kind that the text form lists, except in a dry run.
 const LISTED_MAX: usize = 20;
-/// Digits of the suffix of a sequential znode.
-const SEQUENCE_DIGITS: usize = 10;
+const COUNTERS: &str = "--counters";
 
 /// Arguments of `undelete`.
 #[derive(Debug, Args)]
@@ -45,6 +45,10 @@ pub(crate) struct Undelete {
     /// Replace the data and the ACL of existing znodes that differ.
     #[arg(long)]
     overwrite: bool,
+    /// Which sequence counters to advance, with one create and delete for each number. Default: all, but refuse more
+    /// than a million numbers.
+    #[arg(long)]
+    counters: Option<Counters>,
     /// Check the permissions and list what would be done, without changing a znode.
     #[arg(long, short = 'n')]
     dry_run: bool,
@@ -73,8 +77,9 @@ struct Report<'a> {
     kept: Vec<&'a str>,
     unchanged: usize,
     ephemerals: Vec<&'a str>,
-    /// Parents whose sequence counter will be too low, with the highest number among their children.
+    /// Parents whose sequence counter is too low unless it is advanced, with the highest number among their children.
     sequence_counters: BTreeMap<&'a str, u32>,
+    counters_advanced_by: u64,
 }
 
 /// Restores the subtree.
@@ -107,7 +112,9 @@ pub(crate) fn undelete(args: &Undelete, out: &mut Output) -> Result<u8, Failure>
             None if target == top => path.clone(),
             None => continue,
         };
-        steps.push(Step::new(path, znode.data.as_deref(), &znode.acl, mode));
+        let mut step = Step::new(path, znode.data.as_deref(), &znode.acl, mode);
+        step.source_counter = znode.counter;
+        steps.push(step);
     }
     in_session(&connector, async |client| write(args, client, target, &mut steps).await)??;
 
@@ -195,15 +202,23 @@ async fn write(args: &Undelete, client: &Client, target: &str, steps: &mut [Step
             Found::Present { data_differs, acl_differs } => (step.set_data, step.set_acl) = (data_differs, acl_differs),
         }
     }
+    sequence::plan(steps, args.counters, COUNTERS).map_err(Failure::new)?;
     subtree::check_permissions(client, steps).await.map_err(unchanged)?;
+    let of_counter = |failed, state| Failure::new(format!("{}. {state}", sequence::explain(&failed, COUNTERS)));
+    sequence::check_permissions(client, steps).await.map_err(|failed| of_counter(failed, "Nothing was changed"))?;
     if args.dry_run {
         return Ok(());
     }
     progress.reset();
     progress.set_prefix("writing");
+    progress.inc_length(sequence::distance(steps));
     // After a failure the temporary ACLs stay: the final ones might keep the next run from creating the rest.
-    let unfinished = |failed| failure(&failed, "The subtree is partly restored: run the same command again to finish");
+    let partly = "The subtree is partly restored: run the same command again to finish";
+    let unfinished = |failed| failure(&failed, partly);
     subtree::write_nodes(client, steps, &advance).await.map_err(unfinished)?;
+    sequence::advance(client, steps, &|count| progress.inc(count))
+        .await
+        .map_err(|failed| of_counter(failed, partly))?;
     subtree::write_acls(client, steps).await.map_err(unfinished)
 }
 
@@ -220,43 +235,32 @@ fn failure(failed: &Failed, state: &str) -> Failure {
 
 impl<'a> Report<'a> {
     fn add(&mut self, steps: &'a [Step], overwrite: bool) {
-        // A new parent's counter is the number of its children.
-        let mut new_parents: BTreeMap<&str, (u32, Option<u32>)> = BTreeMap::new();
         for step in steps {
-            let (parent, name) = path::split(&step.path).unwrap_or_default();
-            if let Some((children, highest)) = new_parents.get_mut(parent) {
-                let suffix = name.len().checked_sub(SEQUENCE_DIGITS).and_then(|at| name.get(at..));
-                (*children, *highest) = (*children + 1, suffix.and_then(|digits| digits.parse().ok()).max(*highest));
-            }
+            self.sequence_counters.extend(step.lag.map(|lag| (step.path.as_str(), lag.highest)));
             match step.found {
-                Found::Missing | Found::Unfinished { .. } => {
-                    self.created.push(&step.path);
-                    new_parents.insert(&step.path, (0, None));
-                }
+                Found::Missing | Found::Unfinished { .. } => self.created.push(&step.path),
                 _ if !is_within(&step.path, self.path) => {}
                 Found::Present { data_differs: false, acl_differs: false } => self.unchanged += 1,
                 Found::Present { .. } if overwrite => self.overwritten.push(&step.path),
                 Found::Present { .. } => self.kept.push(&step.path),
             }
         }
-        let behind = |(parent, (children, highest)): (_, (u32, Option<u32>))| {
-            highest.filter(|highest| *highest >= children).map(|highest| (parent, highest))
-        };
-        self.sequence_counters = new_parents.into_iter().filter_map(behind).collect();
+        self.counters_advanced_by = sequence::distance(steps);
     }
 
     fn print(&self, out: &mut Output) -> std::io::Result<()> {
         let limit = if self.dry_run { usize::MAX } else { LISTED_MAX };
         let counters: Vec<_> = self.sequence_counters.keys().copied().collect();
+        let of_counter = match self.counters_advanced_by {
+            0 => "keep the low sequence counter (new sequential znodes may collide with restored ones) of",
+            _ => "advance the sequence counter of",
+        };
         let lists = [
             ("create", if self.dry_run { self.created.as_slice() } else { &[] }),
             ("overwrite", &self.overwritten),
             ("keep (differs or is not readable; see --overwrite)", &self.kept),
             ("cannot restore the ephemeral znode", &self.ephemerals),
-            (
-                "cannot restore the sequence counter (new sequential znodes may collide with restored ones) of",
-                &counters,
-            ),
+            (of_counter, &counters),
         ];
         for (what, paths) in lists {
             paths.iter().take(limit).try_for_each(|path| writeln!(out, "{what} {}", escape(path)))?;
