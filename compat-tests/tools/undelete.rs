@@ -186,3 +186,40 @@ fn the_shell_measures_copies_and_compares_subtrees() {
     let differences = zk.fails(&format!("{bob} diff /app /x/copy"), "differ in 3 znodes");
     assert_eq!(differences, "~ /x/copy/big (data)\n- /app/big/blob\n~ /x/copy/box (acl, type)\n");
 }
+
+#[test]
+fn new_sequential_znodes_sort_after_the_restored_ones() {
+    let zk = Fixture::start();
+    let mut lines = vec!["create /q x auth::cdrwa,world:anyone:cr"];
+    lines.extend(["create -s /q/i-"; 4]);
+    lines.extend(["delete /q/i-0000000000", "delete /q/i-0000000001", "delete /q/i-0000000003"]);
+    lines.extend(["export -o q.json /q", "cp -r /q /copied"]);
+    zk.script(&lines);
+    zk.script(&["deleteall /q"]);
+    zk.ok("undelete /q data");
+    zk.ok("cli -q import q.json /imported");
+    zk.ok("cli -q import q.json /low -counters none");
+    zk.fails("cli -q import q.json /low -skip", "/low: cannot advance the sequence counter");
+    let mut released = zk.json(&format!("cli -q --auth {BOB} export /q"));
+    assert_eq!(released.as_object_mut().unwrap().remove("sequenceCounters"), Some(json!({"": 4})));
+    assert_eq!(zk.run("cli -q import - /released", &released.to_string()).0, 0);
+    for (parent, next) in [("/q", 4), ("/copied", 4), ("/imported", 4), ("/released", 3), ("/low", 1)] {
+        zk.ok(&format!("cli -q --auth {BOB} diff -f q.json {parent}"));
+        assert_eq!(zk.run(&format!("cli -q create -s {parent}/i-"), "").2, format!("Created {parent}/i-{next:010}\n"));
+    }
+
+    let (code, _, refusal) = zk.run("cli -q import - /far", &released.to_string().replace("0000000002", "0900000000"));
+    assert!(code == 1 && refusal.contains("-counters all"), "{refusal}");
+    zk.fails("cli -q ls /far", "does not exist");
+}
+
+#[test]
+fn a_backup_of_data_that_is_behind_its_server_fails() {
+    let zk = Fixture::start();
+    let server = zk.server.as_ref().unwrap().address();
+    zk.script(&["create /a"]);
+    zk.ok(&format!("backup data old --server {server}"));
+    zk.script(&["create /b"]);
+    zk.fails(&format!("backup old new --server {server} --metrics-file backup.prom"), "the backup is out of date");
+    assert!(!zk.home.path().join("backup.prom").exists());
+}

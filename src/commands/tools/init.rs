@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::json;
 
+use super::backup::remove_staging;
 use super::in_use;
 use super::output::{Failure, Output};
-use crate::disk::fs::replace_small;
-use crate::disk::{Dirs, Disk, RealDisk};
+use crate::commands::output_file::{self, Readers};
+use crate::disk::{Dirs, Disk, RealDisk, StoreError};
 
 /// Arguments of `init`.
 #[derive(Debug, Args)]
@@ -43,7 +44,9 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     let (data_dir, log_dir) = target_dirs(args)?;
     let dirs = Dirs::new(&data_dir, Some(&log_dir));
     let full: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| dir.is_dir()).collect();
-    if let Some(dir) = full.first().filter(|_| !args.force) {
+    // The snapshot directory is created last, so an interrupted run leaves at most an empty log directory.
+    let is_unused = !dirs.snapshots.exists() && dirs.logs.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    if let Some(dir) = full.first().filter(|_| !args.force && !is_unused) {
         let hint = "it may hold data. Use --force to remove it";
         return Err(Failure::new(format!("{}: the directory exists, and {hint}", dir.display())));
     }
@@ -55,11 +58,12 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     for dir in full {
         remove(dir)?;
     }
+    remove_staging(&dirs);
     drop(held);
-    dirs.open(&RealDisk, true)?;
-    dirs.sync_parents();
+    dirs.check(&RealDisk, true)?;
+    std::fs::create_dir_all(&data_dir).map_err(StoreError::io(&data_dir, "create the directory"))?;
     let write = |path: &Path, text: &str| {
-        replace_small(&RealDisk, path, text.as_bytes())
+        output_file::write(path, text.as_bytes(), Readers::Default)
             .map_err(|error| Failure::new(format!("{}: cannot write: {error}", path.display())))
     };
     let (myid, marker) = (data_dir.join("myid"), data_dir.join("initialize"));
@@ -73,6 +77,8 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
         let removed = RealDisk.remove(&marker).and_then(|()| RealDisk.sync_dir(&data_dir));
         removed.map_err(|error| Failure::new(format!("{}: cannot remove: {error}", marker.display())))?;
     }
+    dirs.open(&RealDisk, true)?;
+    dirs.sync_parents();
     match args.myid {
         _ if args.json => {
             let (data, logs, initialize) = (data_dir.to_string_lossy(), log_dir.to_string_lossy(), !args.no_initialize);

@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::config::Properties;
-use crate::disk::{Dirs, Disk, LogName, RealDisk, SnapshotName};
+use crate::disk::{Dirs, Disk, LogName, Privacy, RealDisk, SnapshotName};
 use crate::wire::proto::Zxid;
 
 use crate::state::tree::OwnerRules;
@@ -119,6 +119,7 @@ fn configured_dirs(file: &Path) -> Result<(PathBuf, Option<PathBuf>), Failure> {
 /// Resolves an argument to the data directories. It may name dataDir, its `version-2`, or a zoo.cfg.
 fn resolve_dirs(path: &Path, log_dir: Option<&Path>) -> Result<Dirs, Failure> {
     let (data_dir, named_log_dir) = if path.is_file() { configured_dirs(path)? } else { (path.to_owned(), None) };
+    backup::refuse_as_source(path)?;
     let inner = |dir: &Path| {
         let version = dir.join("version-2");
         Ok::<_, Failure>(if path_exists(&version)? || !holds_data(dir)? { version } else { dir.to_owned() })
@@ -134,6 +135,15 @@ fn path_exists(path: &Path) -> Result<bool, Failure> {
 
 fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(format!("{}: cannot read: {error}", path.display()))
+}
+
+/// Makes `dir` and its files as private as their source. Some file systems have no permissions, so a failure is a warning.
+fn keep_private(dir: &Path, privacy: Privacy) {
+    static WARNED: std::sync::Once = std::sync::Once::new();
+    if let Err(error) = privacy.restrict(dir) {
+        let why = "cannot set the permissions, so more users may be able to read this copy than its source";
+        WARNED.call_once(|| output::print_diagnostic(&format!("{}: {why}: {error}", dir.display())));
+    }
 }
 
 /// The advice for a directory without logs. `option` is the flag that names the log directory.

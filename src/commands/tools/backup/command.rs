@@ -1,6 +1,7 @@
 //! `oxkeeper backup`: creates a backup or continues one, and with `--follow` keeps copying new transactions.
 
 use std::io::Write;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,15 +10,20 @@ use std::time::Duration;
 use clap::Args;
 
 use super::copy::HistoryCopy;
-use super::log_end::{committed_by, end_of};
+use super::log_end::committed_by;
 use super::manifest::{Manifest, dirs_of};
+use super::same_history::SourceEnd;
+use super::series::Series;
+use crate::commands::connect::ConnectArgs;
+use crate::commands::output_file::{self, Readers};
 use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
-use crate::commands::tools::{in_use, parse_zxid, refuse_without_log, resolve_dirs};
+use crate::commands::tools::{in_use, keep_private, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::disk::fs::FileStream;
 use crate::disk::{
-    Decompress, Dirs, Disk, EpochFile, FolderLock, NodeRefused, RealDisk, Restore, SnapshotName, SnapshotNode,
-    StoreError, base_snapshot, looks_whole, read_epoch, read_snapshot, replace_small,
+    Decompress, Dirs, Disk, EpochFile, FolderLock, NodeRefused, Privacy, RealDisk, Restore, SnapshotName, SnapshotNode,
+    StoreError, base_snapshot, looks_whole, read_epoch, read_snapshot, restore_placeholder,
 };
+use crate::telemetry::metrics::BACKUP_VERIFIED_TIMESTAMP_SECONDS;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
@@ -27,9 +33,13 @@ const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 /// The marker file of an incomplete first backup. A run that finds it may discard the files and start again.
 const UNFINISHED: &str = "unfinished-backup";
+const SERVER_HELP: &str = "Ask the first of these servers that responds for the last committed transaction, and copy no \
+                           further: a member of an ensemble logs transactions before they are committed, and may have \
+                           to truncate them";
 
 /// Arguments of `backup`.
 #[derive(Debug, Args)]
+#[command(mut_arg("server", |server| server.conflicts_with("zxid").help(SERVER_HELP)))]
 pub struct Backup {
     /// The data directory of the server (dataDir), or its zoo.cfg. The server may be running.
     dir: PathBuf,
@@ -41,10 +51,14 @@ pub struct Backup {
     /// The last transaction to copy, such as 0x1f or 31. Default: the last one in the log.
     #[arg(long, value_parser = parse_zxid)]
     zxid: Option<Zxid>,
-    /// Ask this server (host:port) for the last committed transaction, and copy no further: a member of an ensemble
-    /// logs transactions before they are committed, and may have to truncate them.
-    #[arg(long, conflicts_with = "zxid")]
-    server: Option<String>,
+    #[command(flatten)]
+    connection: ConnectArgs,
+    /// For a schedule: write a new backup into BACKUP/backup-TIME, and then delete all but the newest COUNT.
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["zxid", "follow"])]
+    keep: Option<NonZeroUsize>,
+    /// After each verified backup, write its time to this file, for backup.metricsFile or the node exporter.
+    #[arg(long, value_name = "FILE", conflicts_with = "zxid")]
+    metrics_file: Option<PathBuf>,
     /// Keep copying new transactions, until SIGINT or SIGTERM.
     #[arg(long, conflicts_with = "zxid")]
     follow: bool,
@@ -63,7 +77,7 @@ fn seconds(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Creates or continues a backup. The exit code is 1 on a digest mismatch.
+/// Creates or continues a backup. The exit code is 1 on a digest mismatch, or if the source is behind `--server`.
 pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     let from = resolve_dirs(&args.dir, args.log_dir.as_deref())?;
     for dir in [&from.snapshots, &from.logs] {
@@ -71,35 +85,71 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
             return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
         }
     }
+    restore_placeholder::refuse_unfinished(&RealDisk, &from)?;
     refuse_without_log(&args.dir, &from, args.log_dir.as_deref(), "--log-dir")?;
-    let to = dirs_of(&args.backup);
     refuse_inside(&from, &args.backup)?;
-    let held = in_use::evidence(&from);
-    if let Some(sign) = &held {
-        print_diagnostic(&format!("a server is using the directory ({sign}): its files are read while it writes"));
-    }
-    if Manifest::read(&args.backup)?.is_none() && !is_new(&args.backup)? {
-        let why = "the directory is not empty and is not a backup: name a new directory";
-        return Err(Failure::new(format!("{}: {why}", args.backup.display())));
-    }
-    to.open(&RealDisk, true)?;
-    let _lock = FolderLock::take(&to)?;
-    // Read the manifest again under the lock: another run may have just finished the backup.
-    let mut copied = match &Manifest::read(&args.backup)? {
-        Some(manifest) => resume(args, &from, &to, manifest)?,
-        None => begin(args, &from, &to, if held.is_some() { ATTEMPTS } else { 1 })?,
-    };
+    let series = args.keep.map(|_| Series::open(&args.backup)).transpose()?;
+    let mut backup = series.as_ref().map_or_else(|| args.backup.clone(), Series::unfinished);
+    let (mut copied, target, _lock) = copy(args, &from, &backup)?;
     copied.read_back()?;
-    let manifest = write_manifest(&copied, &from, &args.backup)?;
-    if is_unfinished(&to) {
-        let path = to.snapshots.join(UNFINISHED);
+    let manifest = write_manifest(&copied, &from, &backup)?;
+    if is_unfinished(&copied.dirs) {
+        let path = copied.dirs.snapshots.join(UNFINISHED);
         RealDisk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
     }
-    print_result(args, &manifest, copied.differences(), out)?;
+    let missing = target.missing();
+    if let Some((series, keep)) = series.as_ref().zip(args.keep) {
+        backup = series.add()?;
+        if target.is_verified(&copied) {
+            series.prune(&backup, keep.get())?;
+        }
+    }
+    record_success(args, &target, &copied)?;
+    print_result(args, &backup, &manifest, copied.differences(), out)?;
+    if let Some(committed) = missing {
+        print_diagnostic(&format!(
+            "{from}: the data ends with {}, but the server has committed {committed}, so the backup is out of date. \
+             Check that this member runs and is synced, and that --server names it",
+            copied.zxid
+        ));
+    }
     if args.follow {
         follow(args, &from, &mut copied, out)?;
     }
-    Ok(u8::from(copied.replay.digest_mismatches > 0))
+    Ok(u8::from(copied.replay.digest_mismatches > 0 || missing.is_some() && !args.follow))
+}
+
+/// Locks the backup, and begins or continues it.
+fn copy(args: &Backup, from: &Dirs, backup: &Path) -> Result<(HistoryCopy, Target, FolderLock), Failure> {
+    let held = in_use::evidence(from);
+    if let Some(sign) = &held {
+        print_diagnostic(&format!("a server is using the directory ({sign}): its files are read while it writes"));
+    }
+    if Manifest::read(backup)?.is_none() && !is_new(backup)? {
+        let why = "the directory is not empty and is not a backup: name a new directory";
+        return Err(Failure::new(format!("{}: {why}", backup.display())));
+    }
+    let to = dirs_of(backup);
+    to.open(&RealDisk, true)?;
+    let lock = FolderLock::take(&to)?;
+    keep_private(&to.snapshots, Privacy::of_data(from));
+    // Read the manifest again under the lock: another run may have just finished the backup.
+    let (copied, target) = match &Manifest::read(backup)? {
+        Some(manifest) => resume(args, from, &to, manifest)?,
+        None => begin(args, from, &to, if held.is_some() { ATTEMPTS } else { 1 })?,
+    };
+    Ok((copied, target, lock))
+}
+
+/// Writes `--metrics-file`, if the backup is verified.
+fn record_success(args: &Backup, target: &Target, copied: &HistoryCopy) -> Result<(), Failure> {
+    let Some(path) = args.metrics_file.as_ref().filter(|_| target.is_verified(copied)) else { return Ok(()) };
+    let (name, help) = (BACKUP_VERIFIED_TIMESTAMP_SECONDS.name(), BACKUP_VERIFIED_TIMESTAMP_SECONDS.help());
+    let seconds = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let text = format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {seconds}\n");
+    output_file::write(path, text.as_bytes(), Readers::Default).map_err(|error| {
+        Failure::new(format!("{}: the backup is complete, but its time cannot be written: {error}", path.display()))
+    })
 }
 
 /// Rejects a backup within the server's data directories, where the server would find its files.
@@ -128,6 +178,9 @@ fn is_new(dir: &Path) -> Result<bool, Failure> {
     }
     for entry in std::fs::read_dir(dir).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
+        if path.ends_with("lost+found") || path.ends_with("backup.json.tmp") {
+            continue;
+        }
         let empty = path.is_dir() && std::fs::read_dir(&path).map_err(failed)?.next().is_none();
         if !(empty && path.file_name().is_some_and(|name| name == "version-2")) {
             return Ok(false);
@@ -136,33 +189,65 @@ fn is_new(dir: &Path) -> Result<bool, Failure> {
     Ok(true)
 }
 
-/// The last transaction to copy.
-fn target(args: &Backup, from: &Dirs) -> Result<Option<Zxid>, Failure> {
-    let committed = args.server.as_deref().map(committed_by).transpose()?;
-    let end = end_of(from)?.map(|end| end.zxid);
-    let Some(requested) = args.zxid else {
-        return Ok(match (end, committed) {
-            (Some(end), Some(committed)) => Some(end.min(committed)),
-            (end, committed) => end.or(committed),
-        });
-    };
-    let newest = from.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
-    match end.max(newest) {
-        Some(last) if requested <= last => Ok(Some(requested)),
-        last => Err(Failure::new(format!(
-            "transaction {requested} is not in the data: the data ends with {}",
-            last.unwrap_or_default()
-        ))),
+/// How far one round copies.
+struct Target {
+    /// The last transaction to copy; `None` if the logs have none.
+    zxid: Option<Zxid>,
+    source: SourceEnd,
+    /// The answer of `--server`.
+    committed: Option<Zxid>,
+}
+
+impl Target {
+    fn find(args: &Backup, from: &Dirs) -> Result<Target, Failure> {
+        // The settings are loaded for each round, so that `--follow` uses a renewed certificate.
+        let ask = || committed_by(&args.connection.connector().map_err(Failure::new)?);
+        let committed = args.connection.has_server().then(ask).transpose()?;
+        let mut target = Target { zxid: None, source: SourceEnd::of(from)?, committed };
+        // A quorum may commit a transaction before this member has logged it.
+        for _ in 0..ATTEMPTS {
+            if target.missing().is_some() {
+                std::thread::sleep(PAUSE);
+                target.source = SourceEnd::of(from)?;
+            }
+        }
+        if let Some(requested) = args.zxid.filter(|requested| Some(*requested) > target.source.last()) {
+            let last = target.source.last().unwrap_or_default();
+            return Err(Failure::new(format!("transaction {requested} is not in the data: the data ends with {last}")));
+        }
+        target.zxid = args.zxid.or(target.source.logged().into_iter().chain(committed).min());
+        Ok(target)
+    }
+
+    /// A committed transaction that the source lacks. The start of an epoch is not a transaction.
+    fn missing(&self) -> Option<Zxid> {
+        self.committed.filter(|committed| committed.counter() > 0 && Some(*committed) > self.source.last())
+    }
+
+    /// Whether the backup is up to date, and a server would accept its data.
+    fn is_verified(&self, copied: &HistoryCopy) -> bool {
+        self.missing().is_none() && copied.replay.diverged_at().is_none()
+    }
+
+    /// Continues a backup, and returns the number of new transactions.
+    fn continue_copy(&self, args: &Backup, from: &Dirs, copied: &mut HistoryCopy) -> Result<u64, Failure> {
+        self.source.check_contains(from, copied)?;
+        let count = copied.follow(from, self.zxid.unwrap_or_default())?;
+        if args.zxid.is_none() {
+            self.source.check_nothing_unlogged(from, copied)?;
+        }
+        Ok(count)
     }
 }
 
-fn begin(args: &Backup, from: &Dirs, to: &Dirs, attempts: u32) -> Result<HistoryCopy, Failure> {
+fn begin(args: &Backup, from: &Dirs, to: &Dirs, attempts: u32) -> Result<(HistoryCopy, Target), Failure> {
     let mut attempt = 0;
     loop {
         attempt += 1;
         discard(to);
         let marker = to.snapshots.join(UNFINISHED);
-        replace_small(&RealDisk, &marker, b"").map_err(StoreError::io(&marker, "write the file"))?;
+        let created = RealDisk.create(&marker).and_then(|_| RealDisk.sync_dir(&to.snapshots));
+        created.map_err(StoreError::io(&marker, "write the file"))?;
         let result = try_begin(args, from, to);
         match result {
             Ok(copied) => return Ok(copied),
@@ -193,12 +278,13 @@ pub fn discard(to: &Dirs) {
 
 /// One attempt at a first backup. It chooses the snapshot before it finds the end of the logs, so that the logs cover
 /// all changes in that fuzzy snapshot.
-fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<HistoryCopy, Failure> {
+fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<(HistoryCopy, Target), Failure> {
     let (base, seen) = match args.zxid {
         Some(zxid) => (base_for(from, zxid)?, zxid),
         None => newest(from)?,
     };
-    let end = target(args, from)?.unwrap_or(base.zxid).max(base.zxid);
+    let target = Target::find(args, from)?;
+    let end = target.zxid.unwrap_or(base.zxid).max(base.zxid);
     if seen > end {
         return Err(Failure::new(format!(
             "{}: {} holds changes up to {seen}, but the logs, as far as they are committed, end with {end}. Run \
@@ -212,7 +298,7 @@ fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<HistoryCopy, Failu
     if copied.zxid < end && args.zxid.is_none() {
         return Err(Failure::new(format!("the logs end with {}, but {end} was seen in them", copied.zxid)));
     }
-    Ok(copied)
+    Ok((copied, target))
 }
 
 /// The newest snapshot from which replay reaches the state at `zxid`. It must contain no later change.
@@ -259,24 +345,22 @@ impl Restore for Latest {
     fn replay(&mut self, _: &TxnRecord<'_>, _: &[u8]) {}
 }
 
-fn resume(args: &Backup, from: &Dirs, to: &Dirs, manifest: &Manifest) -> Result<HistoryCopy, Failure> {
+fn resume(args: &Backup, from: &Dirs, to: &Dirs, manifest: &Manifest) -> Result<(HistoryCopy, Target), Failure> {
     let mut copied = HistoryCopy::resume(to)?;
     let manifest_zxid = manifest.zxid()?;
     if copied.zxid < manifest_zxid {
         let why = "the backup is damaged: it ends before the transaction in its manifest";
         return Err(Failure::new(format!("{}: {why} ({} before {manifest_zxid})", args.backup.display(), copied.zxid)));
     }
-    match target(args, from)? {
-        Some(end) if end < copied.zxid => {
-            print_diagnostic(&format!(
-                "the backup already contains {}, which is later than {end}: nothing to copy",
-                copied.zxid
-            ));
-        }
-        Some(end) => drop(copied.follow(from, end)?),
-        None => {}
+    super::restore::verify_digest(manifest, &copied)?;
+    copied.repair_end()?;
+    let target = Target::find(args, from)?;
+    target.continue_copy(args, from, &mut copied)?;
+    if let Some(end) = target.zxid.filter(|end| *end < copied.zxid) {
+        let last = copied.zxid;
+        print_diagnostic(&format!("the backup already contains {last}, which is later than {end}: nothing to copy"));
     }
-    Ok(copied)
+    Ok((copied, target))
 }
 
 fn write_manifest(copied: &HistoryCopy, from: &Dirs, backup: &Path) -> Result<Manifest, Failure> {
@@ -286,17 +370,18 @@ fn write_manifest(copied: &HistoryCopy, from: &Dirs, backup: &Path) -> Result<Ma
     manifest.last_time_ms = copied.time_ms;
     manifest.accepted_epoch = read_epoch(&RealDisk, from, EpochFile::Accepted)?;
     manifest.current_epoch = read_epoch(&RealDisk, from, EpochFile::Current)?;
+    keep_private(&copied.dirs.snapshots, Privacy::of_data(from));
     manifest.write(backup)?;
     Ok(manifest)
 }
 
 fn print_result(
     args: &Backup,
+    backup: &Path,
     manifest: &Manifest,
     differences: Option<String>,
     out: &mut Output,
 ) -> Result<(), Failure> {
-    let backup = &args.backup;
     if args.json {
         let result = serde_json::json!({
             "backup": backup.to_string_lossy(), "zxid": manifest.zxid.to_string(), "nodes": manifest.nodes,
@@ -327,12 +412,11 @@ fn print_result(
 fn follow(args: &Backup, from: &Dirs, copied: &mut HistoryCopy, out: &mut Output) -> Result<(), Failure> {
     let stop = on_signal()?;
     let interval = Duration::from_secs_f64(args.interval);
-    let (mut manifest, mut last_error) = (None, String::new());
+    let (mut manifest, mut checked, mut last_error) = (None, None, String::new());
     while !stop.load(Ordering::Relaxed) {
         std::thread::sleep(interval);
-        let end = match target(args, from) {
-            Ok(Some(end)) => end,
-            Ok(None) => continue,
+        let target = match Target::find(args, from) {
+            Ok(target) => target,
             // The server may be restarting or purging. Retry, and do not repeat the same message.
             Err(failure) => {
                 if failure.text != last_error {
@@ -342,12 +426,16 @@ fn follow(args: &Backup, from: &Dirs, copied: &mut HistoryCopy, out: &mut Output
                 continue;
             }
         };
-        if copied.follow(from, end)? > 0 {
+        let is_unchanged =
+            checked.as_ref() == Some(&target.source) && target.zxid.min(target.source.logged()) <= Some(copied.zxid);
+        if !is_unchanged && target.continue_copy(args, from, copied)? > 0 {
             manifest = Some(write_manifest(copied, from, &args.backup)?);
         }
+        record_success(args, &target, copied)?;
+        checked = Some(target.source);
     }
     match manifest {
-        Some(manifest) => print_result(args, &manifest, copied.differences(), out),
+        Some(manifest) => print_result(args, &args.backup, &manifest, copied.differences(), out),
         None => Ok(()),
     }
 }

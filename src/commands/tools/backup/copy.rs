@@ -9,11 +9,11 @@ use std::sync::Arc;
 use indicatif::ProgressBar;
 
 use crate::commands::tools::OWNERS;
-use crate::commands::tools::output::{Failure, bar};
+use crate::commands::tools::output::{Failure, bar, count_bar};
 use crate::disk::fs::FileStream;
 use crate::disk::{
-    ACCEPT_DAMAGE, Decompress, Dirs, Disk, LogOptions, LogReader, LogWriter, ReadOptions, RealDisk, RecoverOptions,
-    Restore, SnapshotName, StoreError, examine, read_snapshot,
+    ACCEPT_DAMAGE, Decompress, Dirs, Disk, LogEnd, LogOptions, LogReader, LogWriter, ReadOptions, RealDisk,
+    RecoverOptions, Restore, SnapshotName, StoreError, examine, read_snapshot,
 };
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
@@ -42,6 +42,8 @@ pub struct HistoryCopy {
     log: LogWriter<RealDisk>,
     /// An earlier run wrote the files, so the source may have purged logs since.
     resumed: bool,
+    /// The partial records that an interrupted run has left.
+    torn: Vec<LogEnd>,
 }
 
 impl HistoryCopy {
@@ -64,6 +66,7 @@ impl HistoryCopy {
             last: None,
             log: LogWriter::unmarked(&RealDisk, to, options()),
             resumed: false,
+            torn: Vec::new(),
         })
     }
 
@@ -84,7 +87,26 @@ impl HistoryCopy {
             last: replay.last.map(|(zxid, _, body)| (zxid, body)),
             log: LogWriter::unmarked(&RealDisk, dirs, options()),
             resumed: true,
+            torn: recovered.ends,
         })
+    }
+
+    /// Removes what an interrupted run has written after its last whole record, and fsyncs the rest.
+    pub fn repair_end(&mut self) -> Result<(), StoreError> {
+        for end in std::mem::take(&mut self.torn) {
+            let truncated = RealDisk.open_write(&end.path).and_then(|file| file.set_len(end.offset));
+            truncated.map_err(StoreError::io(&end.path, "truncate the log"))?;
+        }
+        for log in self.dirs.list_logs(&RealDisk)?.into_iter().rev() {
+            let path = self.dirs.logs.join(log.name);
+            if log.zxid <= self.zxid {
+                return File::open(&path)
+                    .and_then(|file| file.sync_all())
+                    .map_err(StoreError::io(&path, "sync the log"));
+            }
+            RealDisk.remove(&path).map_err(StoreError::io(&path, "remove the empty log"))?;
+        }
+        Ok(())
     }
 
     /// Appends and fsyncs the next records up to `until`, and returns their number. Fails if `from` has another history
@@ -163,13 +185,14 @@ impl HistoryCopy {
         Ok(count)
     }
 
-    fn verify_same_history(&self, zxid: Zxid, body: &[u8]) -> Result<(), Failure> {
+    /// Compares a record of the source with the last one that was copied.
+    pub fn verify_same_history(&self, zxid: Zxid, body: &[u8]) -> Result<(), Failure> {
         match &self.last {
             Some((last, same)) if *last == zxid && same == body => Ok(()),
             Some((last, _)) if zxid > *last => Err(purged_error(zxid, *last)),
             _ => Err(Failure::new(format!(
                 "transaction {zxid} differs from the one in the backup: the data belongs to another server, or a \
-                 TRUNC sync has changed its history. Begin a new backup"
+                 restore or a TRUNC sync has changed its history. Begin a new backup in another directory"
             ))),
         }
     }
@@ -236,7 +259,7 @@ impl ExpectedSnapshots {
     }
 }
 
-fn snapshot_gap_error(snapshot: Zxid, last: Zxid) -> Failure {
+pub fn snapshot_gap_error(snapshot: Zxid, last: Zxid) -> Failure {
     Failure::new(format!(
         "the snapshot of {snapshot} came from a SNAP sync or a restore, and no log leads from {last} up to it: begin a \
          new backup"
@@ -248,16 +271,17 @@ fn options() -> LogOptions {
     LogOptions { preallocate: 0, size_limit: Some(LOG_BYTES_MAX), ..LogOptions::default() }
 }
 
-fn purged_error(first: Zxid, last: Zxid) -> Failure {
+pub fn purged_error(first: Zxid, last: Zxid) -> Failure {
     Failure::new(format!(
-        "the logs begin with {first}, and the transactions after {last} have been purged: begin a new backup"
+        "the logs continue with {first}. The server was restored, or the transactions after {last} have been purged: \
+         begin a new backup"
     ))
 }
 
 /// A progress bar over transactions. Zxids are consecutive within an epoch, which gives the count.
 fn records_bar(until: Zxid, from: Zxid) -> ProgressBar {
     let count = if until.epoch() == from.epoch() { until.0 - from.0 } else { i64::from(until.counter()) };
-    bar("transactions", u64::try_from(count).unwrap_or(0))
+    count_bar("transactions", usize::try_from(count).unwrap_or(0))
 }
 
 /// Copies a file under a temporary name, durably.

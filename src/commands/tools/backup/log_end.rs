@@ -1,10 +1,9 @@
 //! Finds the last complete log record while a server may be writing. A backup stops at that record, so it never reads
 //! the part being written and never mistakes a partial record for damage.
 
-use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use crate::commands::connect::Connector;
 use crate::commands::tools::output::Failure;
 use crate::disk::{Dirs, HeaderFound, LOG_LENGTH_MIN, LogScan, RealDisk, Verdict, WATERMARK, Watermark, Writer};
 use crate::wire::proto::Zxid;
@@ -12,8 +11,6 @@ use crate::wire::proto::txn::TxnHeader;
 
 /// The delay before apparent damage is read again. A write in progress completes much sooner.
 const RESCAN_DELAY: Duration = Duration::from_millis(200);
-/// The connect and read timeout for `srvr`.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The last complete record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,20 +94,21 @@ fn scan(path: &std::path::Path, writer: Writer) -> Result<Found, Failure> {
     }
 }
 
-/// The last committed zxid that a server reports in `srvr`.
-pub fn committed_by(server: &str) -> Result<Zxid, Failure> {
-    let failed = |why: String| Failure::new(format!("{server}: cannot ask for its last zxid: {why}"));
-    let address = server.to_socket_addrs().map_err(|error| failed(error.to_string()))?.next();
-    let address = address.ok_or_else(|| failed("the name has no address".into()))?;
-    let request = || -> std::io::Result<String> {
-        let mut stream = TcpStream::connect_timeout(&address, RESPONSE_TIMEOUT)?;
-        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-        stream.write_all(b"srvr")?;
-        let mut response = String::new();
-        stream.take(64 << 10).read_to_string(&mut response)?;
-        Ok(response)
-    };
-    let response = request().map_err(|error| failed(error.to_string()))?;
+/// The last committed zxid, from the first server that reports one in `srvr`.
+pub fn committed_by(connector: &Connector) -> Result<Zxid, Failure> {
+    let mut failures = Vec::new();
+    for server in &connector.servers {
+        match ask(connector, server) {
+            Ok(zxid) => return Ok(zxid),
+            Err(why) => failures.push(why),
+        }
+    }
+    Err(Failure::new(failures.join("; ")))
+}
+
+fn ask(connector: &Connector, server: &str) -> Result<Zxid, String> {
+    let failed = |why: String| format!("{server}: cannot ask for its last zxid: {why}");
+    let response = connector.four_letter(server, "srvr").map_err(|error| failed(error.to_string()))?;
     let zxid = response.lines().find_map(|line| line.strip_prefix("Zxid: "));
     let zxid = zxid.ok_or_else(|| failed(format!("it answered {:?}", response.lines().next().unwrap_or_default())))?;
     crate::commands::tools::parse_zxid(zxid.trim()).map_err(failed)

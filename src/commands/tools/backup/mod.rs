@@ -6,9 +6,12 @@
 
 mod command;
 mod copy;
+mod destination;
 mod log_end;
 mod manifest;
 mod restore;
+mod same_history;
+mod series;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -16,7 +19,9 @@ mod verify;
 pub(super) use command::base_for;
 pub use command::{Backup, backup};
 pub(super) use copy::ExpectedSnapshots;
+pub(super) use destination::remove_staging;
 pub(super) use log_end::end_of;
 pub(super) use restore::target_zxid;
 pub use restore::{RestoreArgs, restore};
+pub(super) use series::refuse_as_source;
 pub use verify::{Verify, verify};

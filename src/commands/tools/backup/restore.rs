@@ -8,20 +8,18 @@ use clap::Args;
 
 use super::command::{Latest, base_for, discard, is_unfinished, newest};
 use super::copy::{ExpectedSnapshots, HistoryCopy};
+use super::destination::Destination;
 use super::log_end::end_of;
 use super::manifest::Manifest;
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
 use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::disk::fs::FileStream;
-use crate::disk::markers::MARKERS;
+use crate::disk::restore_placeholder::refuse_unfinished;
 use crate::disk::{
-    Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, FolderLock, LogReader, ReadOptions, RealDisk,
-    SnapshotName, StoreError, WATERMARK, folder_of, read_epoch, read_snapshot, write_epoch,
+    Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, LogReader, Privacy, ReadOptions, RealDisk, SnapshotName,
+    StoreError, folder_of, read_epoch, read_snapshot, write_epoch,
 };
 use crate::wire::proto::Zxid;
-
-/// The subdirectory in which a restore is staged. Servers do not read it.
-const UNFINISHED: &str = "unfinished-restore";
 
 /// Arguments of `restore`.
 #[derive(Debug, Args)]
@@ -57,32 +55,21 @@ pub struct RestoreArgs {
 pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     let (data_dir, log_dir) = if args.dir.is_file() { configured_dirs(&args.dir)? } else { (args.dir.clone(), None) };
     let to = Dirs::new(&data_dir, args.log_dir.as_deref().or(log_dir.as_deref()));
-    refuse_used(&to)?;
-    let source = match single_snapshot(args)? {
-        Some(source) => source,
-        None => source(args)?,
+    // Reading a large source takes long, so servers are kept out first.
+    let destination = Destination::claim(&to)?;
+    let source = match single_snapshot(args).and_then(|single| single.map_or_else(|| source(args), Ok)) {
+        Ok(source) => source,
+        Err(failure) => {
+            destination.release();
+            return Err(failure);
+        }
     };
-    to.open(&RealDisk, true)?;
-    let _lock = FolderLock::take(&to)?;
-    let outdated = MARKERS.iter().map(|name| to.snapshots.join(name)).chain([to.logs.join(WATERMARK)]);
-    for path in outdated.filter(|path| path.is_file()) {
-        RealDisk.remove(&path).map_err(StoreError::io(&path, "remove the file"))?;
-    }
-    let unfinished = Dirs { snapshots: to.snapshots.join(UNFINISHED), logs: to.logs.join(UNFINISHED) };
-    // Remove the staged files of an interrupted restore.
-    discard(&unfinished);
-    unfinished.open(&RealDisk, true)?;
-    let made = stage(args, &source, &unfinished).and_then(|copied| put_in_place(&unfinished, &to).map(|()| copied));
-    if made.is_err() {
-        // Remove the partial data: the next server to start here would serve it.
-        discard(&to);
-        discard(&unfinished);
-    }
-    for dir in [&unfinished.snapshots, &unfinished.logs] {
-        // An empty staging directory is harmless, so errors are ignored.
-        let _ = std::fs::remove_dir(dir);
-    }
-    let copied = made?;
+    let privacy = Privacy::of_data(&source.from).and(Privacy::of(&source.snapshot));
+    let staged = destination.prepare(privacy).and_then(|()| stage(args, &source, &destination.staging));
+    let copied = staged.and_then(|copied| destination.commit(privacy).map(|()| copied)).map_err(|failure| {
+        discard(&destination.staging);
+        Failure::new(format!("{}\nNo server starts on {to} until a restore has finished there", failure.text))
+    })?;
     let made = copied.time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
     let (nodes, digest) = (copied.nodes(), copied.replay.tree.digest());
     if args.json {
@@ -126,6 +113,7 @@ fn source(args: &RestoreArgs) -> Result<Source, Failure> {
     if !from.snapshots.is_dir() {
         return Err(Failure::new(format!("{}: there is neither a backup nor a data directory", args.backup.display())));
     }
+    refuse_unfinished(&RealDisk, &from)?;
     let manifest = if args.backup.is_dir() { Manifest::read(&args.backup)? } else { None };
     if manifest.is_none() {
         if is_unfinished(&from) {
@@ -134,6 +122,17 @@ fn source(args: &RestoreArgs) -> Result<Source, Failure> {
         refuse_without_log(&args.backup, &from, args.from_log_dir.as_deref(), "--from-log-dir")?;
     }
     let target = target_zxid(&from, args.zxid, args.time)?;
+    if let Some(manifest) = manifest.as_ref().filter(|_| args.zxid.is_none())
+        && target < manifest.zxid()?
+        && target == target_zxid(&from, None, None)?
+    {
+        return Err(Failure::new(format!(
+            "{}: the backup is damaged: it ends with {target}, but its manifest says {}. To restore what is left, use \
+             --zxid {target}",
+            args.backup.display(),
+            manifest.zxid
+        )));
+    }
     let newest = if args.zxid.is_none() && args.time.is_none() { Some(newest(&from)?) } else { None };
     let base = match newest {
         Some((base, seen)) if seen <= target => base,
@@ -200,36 +199,6 @@ fn stage(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<HistoryCopy, 
     Ok(copied)
 }
 
-/// Moves the staged files into place. The snapshot is last, because a server refuses to start with logs alone.
-fn put_in_place(made: &Dirs, to: &Dirs) -> Result<(), Failure> {
-    for snapshots in [false, true] {
-        for (from, to) in [(&made.logs, &to.logs), (&made.snapshots, &to.snapshots)] {
-            let failed = StoreError::io(to, "move the restored files into place");
-            let moved = RealDisk.list(from).and_then(|names| {
-                let names = names.iter().filter(|name| SnapshotName::parse(name).is_some() == snapshots);
-                names.into_iter().try_for_each(|name| RealDisk.rename(&from.join(name), &to.join(name)))?;
-                RealDisk.sync_dir(to)
-            });
-            moved.map_err(failed)?;
-        }
-    }
-    Ok(())
-}
-
-/// Rejects directories that are in use or contain data.
-fn refuse_used(to: &Dirs) -> Result<(), Failure> {
-    crate::commands::tools::in_use::refuse_if_held(to)?;
-    for dir in [&to.snapshots, &to.logs] {
-        let names = if dir.is_dir() { RealDisk.list(dir).unwrap_or_else(|_| vec!["?".into()]) } else { Vec::new() };
-        // A watermark or a marker without logs is not data; the restore removes it.
-        if let Some(name) = names.iter().find(|name| *name != WATERMARK && !MARKERS.contains(&name.as_str())) {
-            let why = format!("the directory is not empty ({name}): move its content away first. Nothing was changed");
-            return Err(Failure::new(format!("{}: {why}", dir.display())));
-        }
-    }
-    Ok(())
-}
-
 /// The last transaction to restore: the given one, the last one at the given time, or the last of all.
 pub fn target_zxid(from: &Dirs, zxid: Option<Zxid>, time_ms: Option<i64>) -> Result<Zxid, Failure> {
     let end = end_of(from)?;
@@ -294,8 +263,8 @@ fn at_time_after(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<R
     Ok(Ok(before.max(last)))
 }
 
-/// Checks that a restore of the whole backup has the digest in the manifest.
-fn verify_digest(manifest: &Manifest, copied: &HistoryCopy) -> Result<(), Failure> {
+/// Checks that a replay of the whole backup has the digest in the manifest.
+pub fn verify_digest(manifest: &Manifest, copied: &HistoryCopy) -> Result<(), Failure> {
     let digest = format!("{:#x}", copied.replay.tree.digest());
     if manifest.zxid()? == copied.zxid && manifest.digest != digest {
         return Err(Failure::new(format!(

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::super::testing::{cases, contents, golden, text};
+use crate::disk::restore_placeholder::NAME as PLACEHOLDER;
 
 fn expected(case: &str) -> Value {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/disk/testdata/golden/{case}.json.gz"));
@@ -322,13 +323,11 @@ fn damaged_backups_are_found_and_never_restored() {
             assert_eq!(code, 2, "{}: {message}", path.display());
             round += 1;
             let to = format!("round-{round}");
-            // A backup that lacks its last records is still a valid history, but ends before the zxid in its manifest.
-            if let Ok((zxid, _)) = restore(root.path(), &to, &[]) {
-                assert_ne!(Value::from(zxid), manifest(root.path())["zxid"], "{}", path.display());
-            } else {
-                let left = root.path().join(to);
-                assert!(!left.is_dir() || contents(&left).is_empty(), "a failed restore leaves nothing");
-            }
+            restore(root.path(), &to, &[]).unwrap_err();
+            let left = root.path().join(to);
+            let has_no_data = || contents(&left).iter().all(|(path, _)| path.ends_with(PLACEHOLDER));
+            let is_refused = || text(&["doctor", &name(&left)]).0 == 2;
+            assert!(!left.is_dir() || has_no_data() && is_refused(), "a failed restore leaves nothing to serve");
         }
         std::fs::write(path, bytes).unwrap();
     }
@@ -386,7 +385,7 @@ fn a_restore_moves_its_snapshot_into_place_last() {
     std::fs::write(data.join("unfinished-restore/log.1"), "ZKLG").unwrap();
     let files = || {
         let names = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        names.filter(|name| name != "unfinished-restore").collect::<std::collections::BTreeSet<_>>()
+        names.filter(|name| !name.ends_with("unfinished-restore")).collect::<std::collections::BTreeSet<_>>()
     };
     std::thread::scope(|scope| {
         let restored = scope.spawn(|| restore(root.path(), "new", &[]).unwrap());
@@ -544,4 +543,122 @@ fn backup_restore_and_purge_print_json() {
     let (saved, loaded) = (json(&["backup", &data, &backup]), json(&["restore", &backup, &restored]));
     assert!(saved["zxid"].is_string() && saved["zxid"] == loaded["zxid"] && saved["digest"] == loaded["digest"]);
     assert_eq!(json(&["purge", &restored, "-n", "3"]), serde_json::json!({ "removed": [] }));
+}
+
+#[test]
+fn a_backup_is_not_continued_from_a_source_that_has_gone_back() {
+    let root = golden("small");
+    assert_eq!(back_up(root.path(), &[]).0, 0);
+    assert_eq!(back_up(root.path(), &["--zxid", "0x50"]).0, 0, "the source still has the backup's history");
+    for (zxid, expected) in [("0x50", 1), ("0x5f", 0)] {
+        std::fs::remove_dir_all(root.path().join("data")).unwrap();
+        restore(root.path(), "data", &["--zxid", zxid]).unwrap();
+        let metrics = root.path().join("backup.prom");
+        let (code, message) = back_up(root.path(), &["--metrics-file", &name(&metrics)]);
+        assert_eq!((code, message.contains("Begin a new backup"), metrics.exists()), (expected, code == 1, code == 0));
+    }
+}
+
+/// At 0x4a the backup is a snapshot without a record to compare.
+#[test]
+fn another_history_is_noticed_without_a_new_transaction() {
+    let other = golden("kinds-nobig");
+    for zxid in ["0x4a", "0x50"] {
+        let root = golden("small");
+        let [backup, foreign] = ["backup", "foreign"].map(|dir| name(&root.path().join(dir)));
+        assert_eq!([0, 1].map(|_| back_up(root.path(), &["--zxid", zxid]).0), [0, 0]);
+        assert_eq!(text(&["restore", &name(&other.path().join("data")), &foreign, "--zxid", zxid]).0, 0);
+        let (code, _, message) = text(&["backup", &foreign, &backup, "--log-dir", &foreign]);
+        assert!(code == 1 && message.contains("belongs to another server"), "{zxid}: {message}");
+        assert_eq!(back_up(root.path(), &[]).0, 0);
+    }
+}
+
+#[test]
+fn later_data_that_is_only_in_a_snapshot_is_noticed() {
+    let root = golden("small");
+    assert_eq!(back_up(root.path(), &["--zxid", "0x10"]).0, 0);
+    for (log, _) in contents(&root.path().join("data")).iter().filter(|(path, _)| name(path).contains("/log.")) {
+        std::fs::remove_file(log).unwrap();
+    }
+    let (code, message) = back_up(root.path(), &[]);
+    assert!(code == 1 && message.contains("came from a SNAP sync or a restore"), "{message}");
+}
+
+#[test]
+fn a_backup_continues_after_a_partial_write() {
+    for length in [0, 7, 16, 30, 300] {
+        let root = golden("small");
+        let path = |file| root.path().join("backup").join(file);
+        assert_eq!(back_up(root.path(), &["--zxid", "0x50"]).0, 0);
+        let before = std::fs::read(path("backup.json")).unwrap();
+        assert_eq!(back_up(root.path(), &[]).0, 0);
+        std::fs::write(path("backup.json"), before).unwrap();
+        std::fs::File::options().write(true).open(path("version-2/log.51")).unwrap().set_len(length).unwrap();
+        let (code, message) = back_up(root.path(), &[]);
+        assert!(code == 0 && manifest(root.path())["zxid"] == "0x5f", "{length}: {message}");
+        assert_eq!(text(&["doctor", &name(&path(""))]).0, 0, "{length}");
+    }
+}
+
+#[test]
+fn a_series_loses_only_its_oldest_backups_and_only_after_a_success() {
+    let root = golden("small");
+    let series = root.path().join("backup");
+    std::fs::create_dir_all(series.join("backup-by-hand")).unwrap();
+    let add = || {
+        let (_, printed) = back_up(root.path(), &["--keep", "2", "--json"]);
+        PathBuf::from(serde_json::from_str::<Value>(&printed).unwrap()["backup"].as_str().unwrap())
+    };
+    let added = [add(), add(), add()];
+    assert!(verify(root.path()).1.contains(&format!("the newest is {}", name(&added[2]))));
+    let damaged = golden("log-flip-body-mid");
+    assert_eq!(text(&["backup", &name(&damaged.path().join("data")), &name(&series), "--keep", "1"]).0, 1);
+    assert_eq!(added.map(|backup| text(&["verify", &name(&backup)]).0), [2, 0, 0]);
+    assert!(series.join("backup-by-hand").exists());
+}
+
+#[test]
+fn copies_of_private_data_are_private() {
+    use std::os::unix::fs::PermissionsExt;
+    let root = golden("small");
+    let path = |file: &str| root.path().join(file);
+    std::fs::set_permissions(path("data"), std::fs::Permissions::from_mode(0o700)).unwrap();
+    assert_eq!(back_up(root.path(), &[]).0, 0);
+    restore(root.path(), "new", &[]).unwrap();
+    let log = name(&path("data/version-2/log.4c"));
+    assert_eq!(text(&["txnlog", "chop", &log, "-z", "0x50", "-o", &name(&path("chopped"))]).0, 0);
+    let dirs = ["backup/version-2", "new/version-2"].map(path);
+    let files = dirs.iter().flat_map(|dir| contents(dir)).map(|(file, _)| file);
+    for copy in files.chain(dirs.clone()).chain([path("chopped")]) {
+        assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o077, 0, "{copy:?}");
+    }
+}
+
+#[test]
+fn an_unfinished_restore_is_refused_until_it_is_repeated_or_given_up() {
+    let root = golden("small");
+    let [data, new, copy] = ["data", "new", "copy"].map(|dir| name(&root.path().join(dir)));
+    let ways_out = [
+        &["restore", &data, &new][..],
+        &["init", &new, "--force"],
+        &["recover", "--rejoin", "--yes", &new, "--log-dir", &new],
+    ];
+    for way_out in ways_out {
+        let dir = root.path().join("new/version-2");
+        std::fs::create_dir_all(dir.join("unfinished-restore")).unwrap();
+        std::fs::write(dir.join(PLACEHOLDER), crate::disk::restore_placeholder::content(&[])).unwrap();
+        // A log that the restore has not written must stay, and a wrong argument must not lift the refusal.
+        std::fs::write(dir.join("log.1"), "").unwrap();
+        assert!(text(&["restore", &data, &new]).2.contains("not empty (log.1)"));
+        std::fs::remove_file(dir.join("log.1")).unwrap();
+        assert_eq!(text(&["restore", &data, &new, "--zxid", "0x999"]).0, 1);
+        for command in [&["doctor", &new][..], &["backup", &new, &copy], &["restore", &new, &copy]] {
+            let (code, printed, error_text) = text(command);
+            assert!(code > 0 && (printed + &error_text).contains("has not finished"), "{command:?}");
+        }
+        assert_eq!(text(way_out).0, 0, "{way_out:?}");
+        assert!(!text(&["doctor", &new]).1.contains("has not finished"), "{way_out:?}");
+        std::fs::remove_dir_all(&new).unwrap();
+    }
 }

@@ -23,6 +23,7 @@ pub struct Verify {
 
 /// Verifies. Exit code 0: intact, 1: intact, but with harmless digest mismatches, 2: a server would refuse the data.
 pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
+    super::refuse_as_source(&args.backup).map_err(Failure::at_risk)?;
     let manifest = Manifest::read(&args.backup).map_err(Failure::at_risk)?;
     let manifest = manifest.ok_or_else(|| {
         Failure::with_code(

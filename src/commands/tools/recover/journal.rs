@@ -2,15 +2,16 @@
 //! are staged, a journal names the old ones, and only then is anything renamed. Must not decide what is replaced.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use super::names_in;
+use crate::commands::tools::keep_private;
 use crate::commands::tools::output::Failure;
 use crate::disk::markers::RECOVERY_JOURNAL;
-use crate::disk::{Dirs, Disk, LogName, RealDisk, SnapshotName, StoreError, folder_of, replace_small};
+use crate::disk::{Dirs, Disk, LogName, Privacy, RealDisk, SnapshotName, StoreError, folder_of, replace_small};
 
 /// The subdirectory for the new files.
 const STAGING: &str = "unfinished-recovery";
@@ -56,9 +57,12 @@ impl Journal {
             fs::remove_dir_all(&staging).map_err(StoreError::io(&staging, "remove the directory"))?;
         }
         create_dir(&staging)?;
+        let privacy = Privacy::of_data(dirs);
+        keep_private(&staging, privacy);
         stage(&Dirs { snapshots: staging.clone(), logs: staging.clone() })?;
         let journal = Journal { aside: aside.into(), old, kept, new: names_in(&staging)?, chosen };
         journal.new.iter().for_each(|name| give_owner(&staging.join(name), &dirs.snapshots));
+        keep_private(&staging, privacy);
         let text = serde_json::to_vec(&journal).map_err(|error| Failure::new(error.to_string()))?;
         replace_small(&RealDisk, &path, &text).map_err(StoreError::io(&path, "write the file"))?;
         Ok(journal)
@@ -141,5 +145,5 @@ pub fn create_dir(dir: &Path) -> Result<(), Failure> {
 /// Gives `path` the owner of `like`, so that the server's user owns the files when root runs the tool. Errors are
 /// ignored, because only root may change the owner.
 pub fn give_owner(path: &Path, like: &Path) {
-    let _ = like.metadata().and_then(|like| chown(path, Some(like.uid()), Some(like.gid())));
+    let _ = like.metadata().and_then(|like| lchown(path, Some(like.uid()), Some(like.gid())));
 }

@@ -21,6 +21,7 @@ use crate::disk::{Dirs, Disk, EpochFile, FolderLock, RealDisk, WATERMARK, read_e
 use crate::wire::proto::Zxid;
 use history::{Files, History};
 use journal::Journal;
+pub(super) use journal::{create_dir, give_owner};
 use plan::Plan;
 
 /// The name prefix of the subdirectories that keep the old files.

@@ -6,6 +6,7 @@ use super::history::History;
 use super::journal::{self, Journal};
 use super::{ASIDE, Member, Recover};
 use crate::commands::tools::OWNERS;
+use crate::commands::tools::backup::remove_staging;
 use crate::commands::tools::output::Failure;
 use crate::config::{Config, Ensemble};
 use crate::consensus::membership::startup::{self, RESET_FILE, STATE_FILES};
@@ -276,6 +277,7 @@ impl<'a> Plan<'a> {
             Some(journal) => journal.finish(dirs)?,
             None => Journal::prepare(dirs, &self.aside, (replaceable(dirs)?, Vec::new()), None, stage)?.finish(dirs)?,
         }
+        remove_staging(dirs);
         // With db.autocreate=false the member could not vote for the chosen one otherwise.
         dirs.initialize_paths().take(usize::from(member.heals)).try_for_each(|path| touch(&path))
     }
