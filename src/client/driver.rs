@@ -21,6 +21,8 @@ use tokio_rustls::client::TlsStream;
 const BATCH_MAX: usize = 256;
 /// The maximum size of a reply. `jute.maxbuffer` limits only requests, and a list of children can be far larger.
 const FRAME_MAX: usize = 1 << 30;
+/// The maximum size of a ConnectResponse, which has 37 bytes today.
+const HANDSHAKE_MAX: usize = 4096;
 /// The buffer space that is reserved before each read.
 const READ_BYTES: usize = 64 * 1024;
 
@@ -75,8 +77,9 @@ async fn handshake(
     stream.write_all(&connect_request(options)).await?;
     stream.flush().await?;
     let length = stream.read_u32().await? as usize;
-    if length > FRAME_MAX {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "this is not a ZooKeeper server").into());
+    if length > HANDSHAKE_MAX {
+        let why = "this is not a ZooKeeper server, or the port requires TLS";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, why).into());
     }
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await?;
@@ -261,5 +264,17 @@ impl Link {
             code => Err(Error::Server(ErrorCode(code))),
         });
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tls_alert_is_not_taken_for_the_length_of_a_response() {
+        let mut stream = tokio::io::join(&b"\x15\x03\x03\0\x02\x02\x32"[..], tokio::io::sink());
+        let error = handshake(&mut stream, &Options::default()).await.unwrap_err();
+        assert!(error.to_string().contains("requires TLS"), "{error}");
     }
 }
