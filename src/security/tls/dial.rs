@@ -61,8 +61,7 @@ impl Dialler {
     pub async fn lock(&self, socket: tokio::net::TcpStream) -> io::Result<TlsStream<tokio::net::TcpStream>> {
         let address = socket.peer_addr()?.ip();
         let connector = TlsConnector::from(self.config.clone());
-        // Rustls requires a server name, but our verifier ignores it. The host name is verified after the handshake.
-        let stream = connector.connect(ServerName::IpAddress(address.into()), socket).await.map_err(explain)?;
+        let stream = connector.connect(server_name(&self.host, address), socket).await.map_err(explain)?;
         self.check(stream.get_ref().1, address)?;
         Ok(stream)
     }
@@ -70,7 +69,7 @@ impl Dialler {
     /// The blocking version of [`Self::lock`].
     pub fn lock_blocking(&self, mut socket: TcpStream) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
         let address = socket.peer_addr()?.ip();
-        let connection = ClientConnection::new(self.config.clone(), ServerName::IpAddress(address.into()));
+        let connection = ClientConnection::new(self.config.clone(), server_name(&self.host, address));
         let mut connection = connection.map_err(io::Error::other)?;
         while connection.is_handshaking() {
             connection.complete_io(&mut socket).map_err(explain)?;
@@ -97,9 +96,23 @@ impl Dialler {
     }
 }
 
+/// The name that the ClientHello carries (SNI), by which proxies route. It is not used for verification. An IP address
+/// is not sent, nor is a name with an underscore, for which a Java server would end the handshake.
+pub(crate) fn server_name(host: &str, address: IpAddr) -> ServerName<'static> {
+    let host = host.trim_end_matches('.');
+    let name = ServerName::try_from(host.to_owned()).ok().filter(|_| !host.contains('_'));
+    name.unwrap_or(ServerName::IpAddress(address.into()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_valid_host_names_are_sent() {
+        let sent = |host| server_name(host, [10, 0, 0, 1].into()).to_str().into_owned();
+        assert_eq!(["zk1", "zk.example.com.", "zk_1", ""].map(sent), ["zk1", "zk.example.com", "10.0.0.1", "10.0.0.1"]);
+    }
 
     #[test]
     fn fips_mode_requires_the_host_name_in_the_certificate() {

@@ -24,6 +24,7 @@ mod verify_certificate;
 mod verify_host_name;
 
 pub use dial::Dialler;
+pub(crate) use dial::server_name;
 pub use distinguished_name::rfc2253;
 pub(crate) use own_keys::expiries;
 pub(crate) use verify_certificate::explain;

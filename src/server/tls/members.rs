@@ -2,9 +2,10 @@
 //! bridged to a local socket pair, and a dedicated thread copies the bytes in both directions.
 
 use crate::config::Config;
-use crate::security::tls::{HANDSHAKE, Rules, Settings, check_peer, explain};
+use crate::os::resolver::look_up;
+use crate::security::tls::{HANDSHAKE, Rules, Settings, check_peer, explain, server_name};
 use crate::server::ServerError;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 use std::io;
 use std::net::{IpAddr, TcpStream};
@@ -77,12 +78,13 @@ impl Members {
             return Ok(socket);
         }
         let address = socket.peer_addr()?.ip();
-        // rustls requires some server name. The real host names are verified below.
-        let any = ServerName::IpAddress(address.into());
+        // With `multiAddress`, the name is the one that has led to this address.
+        let leads_here = |name: &&String| names.len() == 1 || look_up(name, 0).iter().any(|at| at.ip() == address);
+        let name = server_name(names.iter().find(leads_here).or(names.first()).map_or("", String::as_str), address);
         let connector = TlsConnector::from(self.contexts().1);
         let stream = self.run_handshake(timeout, async {
             socket.set_nonblocking(true)?;
-            connector.connect(any, tokio::net::TcpStream::from_std(socket)?).await
+            connector.connect(name, tokio::net::TcpStream::from_std(socket)?).await
         })?;
         if self.checks_names.0 {
             check_names(
@@ -223,6 +225,18 @@ mod tests {
             let accepted = member(lines).accepted(listener.accept().unwrap().0, &names, TIMEOUT);
             [connecting.join().unwrap(), accepted].map(|result| result.map(drop).map_err(|error| error.to_string()))
         })
+    }
+
+    #[test]
+    fn a_member_names_the_host_that_it_dials() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| member("").dialled(socket, &["zk2.example.com".into()], TIMEOUT));
+            let (mut socket, mut acceptor) = (listener.accept().unwrap().0, rustls::server::Acceptor::default());
+            acceptor.read_tls(&mut socket).unwrap();
+            assert_eq!(acceptor.accept().unwrap().unwrap().client_hello().server_name(), Some("zk2.example.com"));
+        });
     }
 
     #[test]
