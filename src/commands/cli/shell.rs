@@ -278,9 +278,11 @@ fn listener(console: &Arc<Console>) -> super::session::Listener {
 
 /// The file that keeps the history between runs. An empty `OXKEEPER_CLI_HISTORY` disables it.
 fn history_file() -> Option<PathBuf> {
-    match std::env::var_os("OXKEEPER_CLI_HISTORY") {
+    let file = match std::env::var_os("OXKEEPER_CLI_HISTORY") {
         Some(file) if file.is_empty() => None,
         Some(file) => Some(file.into()),
         None => std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".oxkeeper_history")),
-    }
+    };
+    // The line editor changes the mode of the file, which must not happen to a device.
+    file.filter(|file: &PathBuf| file.is_file() || !file.exists())
 }

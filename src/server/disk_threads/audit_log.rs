@@ -308,6 +308,9 @@ impl Rolling {
     }
 
     fn roll(&mut self) -> io::Result<()> {
+        if self.path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
+            return Err(io::Error::other("it is a link, a pipe or a device"));
+        }
         self.file = None;
         // Shift the older files only up to the first unused number, so that repeated failed rotations remove none.
         let gap = (1..self.count).find(|number| !numbered(&self.path, *number).exists()).unwrap_or(self.count);
@@ -452,6 +455,16 @@ mod tests {
         std::fs::create_dir(&path).unwrap();
         assert_eq!(write("-not-writable"), ["-", "truncate-not-writable"]);
         assert!(!numbered(&path, 1).exists());
+    }
+
+    #[test]
+    fn a_link_is_not_rotated() {
+        let directory = tempfile::tempdir().unwrap();
+        let (link, target) = (directory.path().join("audit.log"), directory.path().join("target"));
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        let mut file = Rolling::open(link.clone(), 4, 2).unwrap();
+        (0..3).for_each(|_| file.write(b"abcd").unwrap());
+        assert!(link.is_symlink() && read(&target) == "abcdabcdabcd");
     }
 
     #[test]
