@@ -238,6 +238,8 @@ methods {
     scrub_bytes_per_second: i32 = Key::prop("scrub.bytesPerSecond", IntOrDefault, "4194304", Now).unit(Bytes)
         .bound(AtLeast(4096)),
         "Maximum rate at which scrubbing reads the files.";
+    backup_metrics_file: Option<PathBuf> = Key::prop("backup.metricsFile", Path, "", Now),
+        "File that oxkeeper backup --metrics-file writes. The server exports the time of the last verified backup.";
 }
 "Containers and TTL nodes" {
     container_check_interval_ms: Millis = Key::system("znode.container.checkIntervalMs", IntOrDefault, "60000", Now)

@@ -19,7 +19,7 @@ use crate::telemetry::log_output;
 use crate::telemetry::metrics::{self, Provider, Readings};
 use std::collections::HashSet;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -40,6 +40,8 @@ pub struct Monitor {
     serves_tls: bool,
     /// The stores whose certificates are watched for expiry.
     key_stores: Vec<PathBuf>,
+    /// `backup.metricsFile`.
+    backup_file: Option<PathBuf>,
     /// `observerMasterPort`.
     serves_observers: bool,
     /// `dataDir` and `dataLogDir`, with their labels.
@@ -64,6 +66,12 @@ struct ReactorSample {
     catch_ups: CatchUps,
 }
 
+/// The value of the only sample in the file that `backup --metrics-file` writes.
+fn last_backup(file: &Path) -> Option<u64> {
+    let bytes = file.is_file().then(|| crate::disk::read_small(&crate::disk::RealDisk, file, 4096))?.ok()?;
+    String::from_utf8_lossy(&bytes).lines().find(|line| !line.starts_with('#'))?.rsplit(' ').next()?.parse().ok()
+}
+
 impl Monitor {
     /// Also records the startup metrics in `loaded`.
     pub fn new(config: &Config, driver: Arc<Driver>, disk_metrics: Arc<DiskMetrics>, loaded: LoadTimes) -> Arc<Self> {
@@ -75,6 +83,7 @@ impl Monitor {
             memory_budget: u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20),
             serves_tls: config.may_serve_tls(),
             key_stores: crate::security::tls::server_files(config),
+            backup_file: config.backup_metrics_file(),
             serves_observers: config.observer_master_port > 0,
             dirs: [("data", config.data_dir.clone()), ("log", config.data_log_dir.clone())],
             driver,
@@ -109,6 +118,9 @@ impl Monitor {
         }
         for (store, seconds) in crate::security::tls::expiries(&self.key_stores) {
             readings.set_own(metrics::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS, &store, seconds as f64);
+        }
+        if let Some(file) = &self.backup_file {
+            readings.set_own(metrics::BACKUP_VERIFIED_TIMESTAMP_SECONDS, "", last_backup(file).unwrap_or(0) as f64);
         }
         readings.set_own(metrics::LOG_LINES_DROPPED_TOTAL, "", log_output::dropped_lines() as f64);
         let dropped_events = self.driver.audit.as_ref().map_or(0, |audit| audit.dropped());
