@@ -54,24 +54,29 @@ const RULES: &[(&str, &str)] = &[
     ("server", "mutant wire config os policy security disk telemetry consensus survey state reactor member"),
     ("simulation", "mutant wire config policy security::auth disk telemetry consensus state reactor member"),
     ("commands::terminal", "wire::printable"),
+    ("commands::output_file", "disk"),
     ("commands::bench", "wire config client"),
     ("commands::subtree", "wire client"),
-    ("commands::cli", "wire config os security::tls telemetry::admin commands::terminal client commands::subtree"),
+    (
+        "commands::cli",
+        "wire config os security::tls telemetry::admin commands::terminal client commands::subtree commands::output_file",
+    ),
     ("commands::connect", "config security::tls client commands::cli"),
-    ("commands::http", "os security::tls"),
+    ("commands::http", "os security::tls client survey commands::connect"),
     (
         "commands::top",
-        "wire commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
+        "wire survey commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
     ),
     ("commands::dev", "wire config os server commands::cli"),
     (
         "commands::tools",
-        "wire config disk telemetry::admin consensus::membership state server commands::terminal client \
-         commands::subtree commands::cli commands::connect",
+        "wire config disk telemetry::admin consensus::membership state server commands::terminal client security::jaas \
+         telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect",
     ),
     (
         "commands::ensemble",
-        "wire config disk survey commands::terminal client commands::connect commands::http commands::tools",
+        "wire config disk survey commands::terminal client commands::connect commands::http commands::tools \
+         commands::output_file",
     ),
     (
         "commands::command_line",

@@ -9,11 +9,13 @@ must lose nothing.
 import argparse
 import base64
 import hashlib
+import itertools
 import json
 import os
 import shutil
 import signal
 import socket
+import socketserver
 import subprocess
 import sys
 import tempfile
@@ -191,6 +193,41 @@ def log_level(ensemble: Ensemble) -> None:
     assert ensemble.at(1, 0, "log-level", "reset", "--all", "--auth", AUTH).count("info") == 3
 
 
+def load_balancer(ensemble: Ensemble) -> None:
+    """Each connection goes to the next member. The whitelist lacks otop, so top needs that member's admin server."""
+    ports = itertools.cycle(ensemble.client[n] for n in (1, 2, 3))
+
+    class Forward(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with socket.create_connection(("127.0.0.1", next(ports))) as member:
+                member.sendall(self.request.recv(16))
+                self.request.sendall(member.makefile("rb").read())
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Forward) as balancer:
+        threading.Thread(target=balancer.serve_forever, args=[0.05], daemon=True).start()
+        server = ["--server", f"127.0.0.1:{balancer.server_address[1]}"]
+        for _ in range(3):
+            ensemble.run(0, "status", *server, *PATIENT)
+        ensemble.run(0, "top", "--once", "--interval", "0.1", *server)
+        balancer.shutdown()
+
+
+def hidden_members(ensemble: Ensemble) -> None:
+    """Without their configuration files, the client ports of the other members cannot be found."""
+    leader = ensemble.wait()["leader"]
+    for n in (1, 2, 3):
+        ensemble.config(n).rename(ensemble.home / f"hidden{n}")
+    for n in (1, 2, 3):
+        status = ensemble.status(n, 0, "--wait", "--timeout", "60", "--can-stop", str(n))
+        assert status["leader"] == leader and sum(member["address"] is None for member in status["members"]) == 2, status
+    stopped, other = (n for n in (1, 2, 3) if n != leader)
+    ensemble.stop(stopped, signal.SIGKILL)
+    ensemble.status(other, 1, "--can-stop", str(other))
+    for n in (1, 2, 3):
+        (ensemble.home / f"hidden{n}").rename(ensemble.config(n))
+    ensemble.start(stopped)
+
+
 def dead_member(ensemble: Ensemble) -> None:
     leader = ensemble.wait()["leader"]
     dead, other = (n for n in (1, 2, 3) if n != leader)
@@ -217,6 +254,9 @@ def grow(ensemble: Ensemble) -> None:
         assert "--auth" in ensemble.at(1, 1, *add)
         assert "--auth" in ensemble.at(1, 1, *add, "--dry-run")
         assert "observer" in ensemble.at(1, 0, *add, "--dry-run", "--auth", AUTH)
+        secure = [*add[:-1], f"{add[-1]};127.0.0.1:1", "--dry-run", "--auth", AUTH]
+        assert ";127.0.0.1:1\n" not in ensemble.at(1, 0, *secure)
+        assert ";127.0.0.1:1\n" in ensemble.at(1, 0, *secure, "--secure-port-in-line")
         assert n not in ensemble.voters()
         if n == 5:
             # This is the state that an interrupted run leaves.
@@ -237,7 +277,7 @@ def shrink(ensemble: Ensemble) -> None:
 
 
 def change_with_sasl(ensemble: Ensemble) -> None:
-    """Where clients must authenticate, the status report is off, so a new member must be told to identify itself."""
+    """Where clients must authenticate, the status report is brief. Without any, a new member must be told to identify itself."""
     jaas, module = ensemble.home / "jaas.conf", "org.apache.zookeeper.server.auth.DigestLoginModule required"
     jaas.write_text(f'Server {{ {module} user_admin="secret"; }};\nClient {{ {module} username="admin" password="secret"; }};\n')
     login = f"-Djava.security.auth.login.config={jaas}"
@@ -247,7 +287,14 @@ def change_with_sasl(ensemble: Ensemble) -> None:
         ensemble.stop(n)
         ensemble.start(n)
     ensemble.client_flags = login
-    ensemble.wait()
+    assert {member["implementation"] for member in ensemble.wait()["members"]} == {"oxkeeper"}
+    brief = ensemble.run(0, "4lw", "127.0.0.1", str(ensemble.client[1]), "srvr+")
+    assert "Mode: " in brief and not any(secret in brief for secret in ("server.", "digests", "free_bytes")), brief
+    assert "--auth" in ensemble.at(1, 1, "log-level", "off", "--auth", "digest:no:body")
+    for level in ("off", "reset"):
+        ensemble.at(1, 0, "log-level", level, "--auth", AUTH)
+    assert 'arguments="off" caller="super,digest:super,ip:127.0.0.1"' in (ensemble.home / "1/log").read_text()
+    ensemble.server_flags += " -Dzookeeper.statusReport.enabled=false"
     add = ["member", "add", *ensemble.joiner(4)]
     ensemble.prepare_again(4)
     ensemble.start(4)
@@ -326,7 +373,7 @@ def main() -> int:
         steps: list[Callable[[Ensemble], None]] = [refusals]
         if options.java:
             steps = [hung_java_leader, change_under_java_leader, migrate]
-        steps += [roll, move_leader, log_level, dead_member, grow, shrink, nothing_is_lost, change_with_sasl]
+        steps += [roll, move_leader, log_level, load_balancer, hidden_members, dead_member, grow, shrink, nothing_is_lost, change_with_sasl]
         try:
             for n in (1, 2, 3):
                 ensemble.start(n, options.java)

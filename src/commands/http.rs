@@ -1,12 +1,15 @@
 //! One request to an admin server, over HTTP or HTTPS. Must not depend on the server's modules.
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 
+use crate::commands::connect;
 use crate::os::http_client::{self, NotHttp, Timeout};
 use crate::security::tls::Dialler;
+use crate::survey::Report;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -53,6 +56,37 @@ impl AdminUrl {
         let rest = text.strip_prefix("https://").or(text.strip_prefix("http://")).unwrap_or(text).trim_end_matches('/');
         let (server, path) = rest.find('/').map_or((rest, "/commands"), |at| rest.split_at(at));
         AdminUrl { is_https: text.starts_with("https://"), server: server.into(), path: path.into() }
+    }
+
+    /// The admin server of the server whose client address is `server`.
+    pub(crate) fn of(server: &str, report: &Report, prefers_https: bool) -> Result<AdminUrl, String> {
+        let Some(admin) = &report.admin else {
+            return Err(match report.disk.is_some() || report.peers.is_some() {
+                true => format!("{server} has no admin server; see admin.enableServer and its log"),
+                false => format!(
+                    "{server} reports no admin port. If it is Oxkeeper with statusReport.enabled=false, name the port with \
+                 --admin; Apache ZooKeeper and earlier versions of Oxkeeper lack this command"
+                ),
+            });
+        };
+        let (host, bound) = (server.rsplit_once(':').map_or(server, |(host, _)| host), admin.address.ip());
+        let resolves_to = |wanted: &dyn Fn(IpAddr) -> bool| {
+            crate::client::addresses(server).is_ok_and(|all| all.iter().any(|address| wanted(address.ip())))
+        };
+        if bound.is_loopback() && !resolves_to(&|ip| ip.is_loopback()) {
+            return Err(format!(
+                "the admin server of {server} listens only on {0}; on that host, run the command with --admin {0}",
+                admin.address
+            ));
+        }
+        let host =
+            if bound.is_unspecified() || resolves_to(&|ip| ip == bound) { host.into() } else { bound.to_string() };
+        let is_https = admin.accepts_https && (!admin.accepts_http || prefers_https);
+        Ok(AdminUrl {
+            is_https,
+            server: connect::address(&host, admin.address.port()),
+            path: admin.command_url.clone(),
+        })
     }
 
     pub(crate) fn send(&self, request: &Request<'_>) -> io::Result<Response> {

@@ -156,6 +156,12 @@ impl Member {
         self.addresses.first()?.host.1.as_deref()
     }
 
+    /// The same line without a secure client address, as ZooKeeper 3.9 can read it.
+    pub(crate) fn without_secure_client(mut self) -> Member {
+        self.addresses.iter_mut().for_each(|address| address.host.1 = None);
+        self
+    }
+
     /// Reads the value of a `server.N` line: `host:port:port[:role][|...][;[[host:]port][;[host:]securePort]]`.
     pub fn parse(id: i64, text: &str) -> Result<Self, Flaw> {
         let form = || {

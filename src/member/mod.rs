@@ -19,6 +19,7 @@ mod barrier;
 mod broadcast;
 mod claims;
 mod committed;
+mod contacts;
 mod containers;
 mod dial;
 mod digests;
@@ -55,6 +56,7 @@ mod sync;
 mod tests;
 mod voter_reports;
 
+pub use contacts::Contacts;
 pub use guard::Guard;
 pub use health::{Cause, Health, Sickness};
 pub use io::*;

@@ -61,6 +61,11 @@ impl VoterReports {
         recent.map(|(id, (report, _))| (*id, report))
     }
 
+    /// The last report of each voter, however old, and when it arrived.
+    pub fn last(&self) -> impl Iterator<Item = (ServerId, &VoterReport, i64)> {
+        self.received.iter().map(|(id, (report, at_ms))| (*id, report, *at_ms))
+    }
+
     /// The latest epoch in which another voter serves fresh data, or 0.
     pub fn serving_epoch(&self, now_ms: i64) -> i64 {
         self.recent(now_ms).map(|(_, report)| report.serving_epoch).max().unwrap_or(0)

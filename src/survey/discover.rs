@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use super::probe::{Prober, timed_out};
+use super::probe::{Prober, timed_out, unreachable};
 use super::report::{Report, Role};
 use super::status::{Observation, Status};
 use crate::config::{Config, Ensemble, Member, SystemProperties};
@@ -19,6 +20,11 @@ const GRACE: Duration = Duration::from_millis(100);
 const SCHEDULING_MARGIN: Duration = Duration::from_millis(50);
 /// Each member takes a thread, and the server list comes from the network.
 const MEMBERS_MAX: usize = 255;
+/// The longest wait for the next contact on the peer links, and the pause between two looks at them.
+const CONTACT_WAIT_MAX_MS: i64 = 5_000;
+const CONTACT_POLL: Duration = Duration::from_millis(100);
+/// A load balancer may pass a connection to a member that is down, and close it.
+const SEED_ATTEMPTS: usize = 3;
 
 /// Opens a session on a server, and returns that server's id and the content of `/zookeeper/config`.
 pub(crate) type ReadConfig = Arc<dyn Fn(&str) -> Result<(i64, String), String> + Send + Sync>;
@@ -30,8 +36,13 @@ pub(crate) struct Seed {
     pub report: Report,
 }
 
+impl Seed {
+    fn observation(&self) -> Observation {
+        Observation { address: Some(self.address.clone()), is_guess: false, report: Ok(self.report.clone()) }
+    }
+}
+
 /// A member's client address.
-#[derive(Clone)]
 struct Location {
     address: String,
     /// The server line has no client port, and the seed's is assumed.
@@ -63,13 +74,14 @@ impl Prober {
         match seeds.is_empty() {
             true if failures.is_empty() => Err(format!("{}: {}", servers.join(","), timed_out())),
             true => Err(failures.join("; ")),
-            false => self.survey_from(seeds, false),
+            false => self.survey_from(seeds, None),
         }
     }
 
-    /// Surveys the ensemble of these seeds, of which there is at least one. With `is_own`, the first seed is the
-    /// calling server, which is not asked again.
-    pub(crate) fn survey_from(&self, mut seeds: Vec<Seed>, is_own: bool) -> Result<Status, String> {
+    /// Surveys the ensemble of these seeds, of which there is at least one. With `own`, the only seed is the calling
+    /// server, and `own` returns its current report.
+    pub(crate) fn survey_from(&self, mut seeds: Vec<Seed>, own: Option<&dyn Fn() -> Report>) -> Result<Status, String> {
+        let started = Instant::now();
         if let Some(at) = seeds.iter().position(|seed| seed.report.role == Role::Standalone) {
             let Seed { address, report } = seeds.swap_remove(at);
             return match seeds.iter().all(|other| other.report.role == Role::Standalone) {
@@ -82,26 +94,47 @@ impl Prober {
         let lists = seeds.iter().filter_map(|seed| Some((seed.report.ensemble()?, seed)));
         let newest = lists.max_by_key(|(ensemble, seed)| (seed.report.role == Role::Leader, ensemble.version));
         let (ensemble, seed) = newest.ok_or_else(|| format!("{}: cannot parse its server list", seeds[0].address))?;
-        let own = Some(seed).filter(|_| is_own);
-        let known = |seed: &Seed| Some((seed.report.id?, Location { address: seed.address.clone(), is_guess: false }));
-        let mut locations: BTreeMap<_, _> = seeds.iter().filter_map(known).collect();
-        let mut observed = BTreeMap::new();
-        self.observe(&ensemble, seed, own, &mut locations, &mut observed)?;
+        let own_id = own.and(seed.report.id);
+        let mut observed = BTreeMap::from_iter(own_id.map(|id| (id, seed.observation())));
+        self.observe(&ensemble, seed, &seeds, &mut observed)?;
         // The seed may have missed a change of the membership.
         let reports = observed.values().filter_map(|observation| observation.report.as_ref().ok());
         let leaders = reports.filter(|report| report.role == Role::Leader).max_by_key(|report| report.zxid);
         let ensemble = leaders.and_then(Report::ensemble).unwrap_or(ensemble);
-        self.observe(&ensemble, seed, own, &mut locations, &mut observed)?;
+        self.observe(&ensemble, seed, &seeds, &mut observed)?;
+        let ask = |id, address: &str| match own.filter(|_| own_id == Some(id)) {
+            Some(own) => Some(own()),
+            None => self.report(address).ok(),
+        };
+        consult_peers(&ensemble, started, ask, &mut observed);
         Ok(Status::of(ensemble, observed))
     }
 
-    /// Queries the members that are not in `observed` yet.
+    /// The report of the server that responds at `server`, and its own address if `server` is a load balancer.
+    pub(crate) fn pin(&self, server: &str) -> io::Result<Seed> {
+        let seed = Seed { address: server.into(), report: self.report(server)? };
+        let direct = seed.report.ensemble().zip(seed.report.id).and_then(|(ensemble, id)| {
+            let Location { address, .. } = self.locate(ensemble.members.get(&id)?, &ensemble, &seed)?;
+            let report = (!is_same_server(server, &address)).then(|| self.report_of(id, &address))?.ok()?;
+            Some(Seed { address, report })
+        });
+        Ok(direct.unwrap_or(seed))
+    }
+
+    fn report_of(&self, id: i64, address: &str) -> io::Result<Report> {
+        match self.report(address)? {
+            Report { id: Some(other), .. } if other != id => Err(io::Error::other(format!("this is server.{other}"))),
+            report => Ok(report),
+        }
+    }
+
+    /// Queries the members that are not in `observed` yet. The address of a seed may be a load balancer, so the member's
+    /// own address goes first. If that fails, the seed's first response stands.
     fn observe(
         &self,
         ensemble: &Ensemble,
         seed: &Seed,
-        own: Option<&Seed>,
-        locations: &mut BTreeMap<i64, Location>,
+        seeds: &[Seed],
         observed: &mut BTreeMap<i64, Observation>,
     ) -> Result<(), String> {
         if ensemble.members.len() > MEMBERS_MAX {
@@ -112,27 +145,32 @@ impl Prober {
             if observed.contains_key(&member.id) {
                 continue;
             }
-            let location = locations.remove(&member.id).or_else(|| self.locate(member, ensemble, seed));
-            let report = match (own.filter(|own| own.report.id == Some(member.id)), &location) {
-                (Some(own), _) => Ok(own.report.clone()),
-                (None, None) => Err(unknown_address()),
-                (None, Some(location)) => {
-                    targets.push((member.id, location.address.clone()));
-                    Err(timed_out())
-                }
-            };
+            let named = seeds.iter().find(|seed| seed.report.id == Some(member.id));
+            let location = self.locate(member, ensemble, named.unwrap_or(seed));
             let is_guess = location.as_ref().is_none_or(|location| location.is_guess);
-            let address = location.map(|location| location.address);
-            observed.insert(member.id, Observation { address, is_guess, report });
+            let (address, given) = (location.map(|location| location.address), named.map(|seed| seed.address.clone()));
+            targets.extend(address.clone().or(given.clone()).map(|address| (member.id, address, given)));
+            let report = Err(if address.is_some() { unreachable() } else { unknown_address() });
+            observed.insert(member.id, named.map_or(Observation { address, is_guess, report }, Seed::observation));
         }
         let prober = self.clone();
-        let results = in_parallel(targets, move |(id, address)| match prober.report(address)? {
-            Report { id: Some(other), .. } if other != *id => Err(io::Error::other(format!("this is server.{other}"))),
-            report => Ok(report),
+        let results = in_parallel(targets, move |(id, address, given)| {
+            let address = given.as_ref().filter(|given| is_same_server(given, address)).unwrap_or(address);
+            (address.clone(), prober.report_of(*id, address))
         });
-        let deadline = Instant::now() + self.timeout + SCHEDULING_MARGIN;
-        while let Ok(((id, _), report)) = results.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            observed.entry(id).and_modify(|observation| observation.report = report);
+        let deadline = Instant::now() + self.timeout + self.timeout / 8 + SCHEDULING_MARGIN;
+        let next = || results.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok();
+        let results = Vec::from_iter(std::iter::from_fn(next));
+        let is_refusal = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+        // If the address of a running member refuses connections from here, a refusal proves nothing.
+        let is_outside = results.iter().any(|((.., given), (address, report))| {
+            given.as_ref().is_some_and(|given| given != address) && report.as_ref().is_err_and(is_refusal)
+        });
+        for ((id, _, given), (address, report)) in results {
+            let report = report.map_err(|it| if is_outside && is_refusal(&it) { io::Error::other(it) } else { it });
+            if given.is_none() || report.as_ref().is_ok_and(|report| report.role != Role::Standalone) {
+                observed.entry(id).and_modify(|known| (known.address, known.report) = (Some(address), report));
+            }
         }
         Ok(())
     }
@@ -180,13 +218,57 @@ impl Prober {
     }
 }
 
+/// Asks a member that has responded, the leader if possible, about those that have not. It waits until each of them has
+/// made contact since `started`, or is overdue.
+fn consult_peers(
+    ensemble: &Ensemble,
+    started: Instant,
+    ask: impl Fn(i64, &str) -> Option<Report>,
+    observed: &mut BTreeMap<i64, Observation>,
+) {
+    let silent = Vec::from_iter(observed.iter().filter(|(_, one)| one.report.is_err()).map(|(id, _)| *id));
+    let witnesses = observed.iter().filter_map(|(id, one)| {
+        let leader = one.report.as_ref().ok()?.peers.as_ref()?.leader;
+        Some((leader.map(|leader| leader == *id), *id, one.address.clone()?))
+    });
+    let Some((_, id, address)) = witnesses.max().filter(|_| !silent.is_empty()) else { return };
+    loop {
+        let elapsed_ms = started.elapsed().as_millis() as i64;
+        let Some(report) = ask(id, &address) else { return };
+        let Some(view) = report.peers.clone() else { return };
+        // Behind a load balancer, one of the missing members may respond.
+        if let Some(other) = report.id.and_then(|id| observed.get_mut(&id)).filter(|one| one.report.is_err()) {
+            *other = Seed { address: address.clone(), report }.observation();
+        }
+        let is_overdue = elapsed_ms >= view.interval_ms.min(CONTACT_WAIT_MAX_MS);
+        // A member that hangs has had the response timeout, and one that has stopped is missed by the leader at once.
+        let is_settled = |id: &i64| {
+            observed[id].report.is_ok() || observed[id].hangs() || observed[id].is_down() && !view.live.contains(id)
+        };
+        if is_overdue || silent.iter().all(|id| is_settled(id) || !view.awaits(*id, elapsed_ms)) {
+            return view.complete(ensemble, elapsed_ms, observed);
+        }
+        std::thread::sleep(CONTACT_POLL);
+    }
+}
+
+/// Whether the address that the operator has given is the member's own, or its port on the loopback interface.
+fn is_same_server(given: &str, own: &str) -> bool {
+    let resolve = |address: &str| address.to_socket_addrs().into_iter().flatten();
+    given == own
+        || given.rsplit(':').next() == own.rsplit(':').next()
+            && resolve(given).any(|at| at.ip().is_loopback() || resolve(own).any(|other| other == at))
+}
+
 fn unknown_address() -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, "no process of it was found, and its server line has no client port")
 }
 
 /// A server's report, completed with its id and the server list.
 fn seed(prober: &Prober, server: &str, read_config: &ReadConfig) -> Result<Seed, String> {
-    let mut report = prober.report(server).map_err(|error| format!("{server}: {error}"))?;
+    let is_closed = |result: &io::Result<_>| result.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::InvalidData);
+    let result = (1..SEED_ATTEMPTS).map(|_| prober.report(server)).find(|result| !is_closed(result));
+    let mut report = result.unwrap_or_else(|| prober.report(server)).map_err(|error| format!("{server}: {error}"))?;
     if report.membership.is_none() && report.role != Role::Standalone {
         if let Some(reason) = &report.reason {
             return Err(format!("{server} is not serving: {}", crate::wire::printable::escape(reason)));
@@ -198,7 +280,7 @@ fn seed(prober: &Prober, server: &str, read_config: &ReadConfig) -> Result<Seed,
             ));
         }
         let (id, membership) = read_config(server)?;
-        (report.id, report.membership) = (Some(id), Some(membership));
+        (report.id, report.membership) = (report.id.or(Some(id)), Some(membership));
     }
     Ok(Seed { address: server.to_owned(), report })
 }

@@ -1,12 +1,13 @@
 //! Finds the members of an ensemble from any one address, queries each for its state, and evaluates the ensemble's
 //! health. It serves `oxkeeper status` and the web page.
 //!
-//! `report` defines the state of one server, `probe` queries one server, `discover` queries all, and `status` evaluates
-//! the results. Must not depend on the member core, the server or the commands.
+//! `report` defines the state of one server, `probe` queries one server, `discover` queries all, `peers` fills the gaps,
+//! and `status` evaluates the results. Must not depend on the member core, the server or the commands.
 
 mod can_stop;
 mod discover;
 mod findings;
+mod peers;
 mod probe;
 mod report;
 mod status;
@@ -15,6 +16,7 @@ mod tests;
 
 pub(crate) use discover::{ReadConfig, Seed};
 pub(crate) use findings::{Cause, FINDINGS_FIELD, Findings};
+pub(crate) use peers::{Peer, PeerView};
 pub(crate) use probe::{NOT_SERVING, Prober, RESPONSE_TIMEOUT, fields};
-pub(crate) use report::{AdminEndpoint, DiskSpace, REPORT_REQUEST, Report, Role};
+pub(crate) use report::{AdminEndpoint, BRIEF_FIELD, DiskSpace, REPORT_REQUEST, Report, Role};
 pub(crate) use status::{Health, MemberStatus, Status, failures_tolerated};

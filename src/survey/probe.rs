@@ -5,7 +5,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use super::findings::FINDINGS_FIELD;
-use super::report::{REPORT_REQUEST, Report, Role};
+use super::report::{BRIEF_FIELD, REPORT_REQUEST, Report, Role};
 use crate::security::tls::Dialler;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -34,7 +34,9 @@ impl Prober {
             // The whitelist may refuse any of these.
             let ask = |word: &[u8]| self.ask(server, word, deadline).unwrap_or_default();
             add_conf(&ask(b"conf"), &mut report);
-            if let Some((_, version)) = fields(&ask(b"envi")).find(|(name, _)| *name == "oxkeeper.version") {
+            if report.implementation != "oxkeeper"
+                && let Some((_, version)) = fields(&ask(b"envi")).find(|(name, _)| *name == "oxkeeper.version")
+            {
                 (report.implementation, report.version) = ("oxkeeper".into(), version.into());
             }
             let sample =
@@ -49,9 +51,11 @@ impl Prober {
         let addresses: Vec<_> = server.to_socket_addrs()?.collect();
         for (tried, address) in addresses.iter().enumerate() {
             // An address that drops packets must leave time for the next.
-            let share = time_left(deadline)? / (addresses.len() - tried) as u32;
+            let share = time_left(deadline).map_err(|_| unreachable())? / (addresses.len() - tried) as u32;
             match TcpStream::connect_timeout(address, share) {
                 Ok(socket) => return self.exchange(server, socket, request, deadline),
+                // A firewall may drop the packets of a member that is running.
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => failure = unreachable(),
                 Err(error) => failure = error,
             }
         }
@@ -59,6 +63,7 @@ impl Prober {
     }
 
     fn exchange(&self, server: &str, socket: TcpStream, request: &[u8], deadline: Instant) -> io::Result<String> {
+        socket.set_nodelay(true)?;
         let timer = socket.try_clone()?;
         timer.set_read_timeout(Some(time_left(deadline)?))?;
         let response = match &self.tls {
@@ -100,6 +105,10 @@ pub(super) fn timed_out() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "no response in time")
 }
 
+pub(super) fn unreachable() -> io::Error {
+    io::Error::new(io::ErrorKind::HostUnreachable, "no connection in time")
+}
+
 fn time_left(deadline: Instant) -> io::Result<Duration> {
     Some(deadline.saturating_duration_since(Instant::now())).filter(|left| !left.is_zero()).ok_or_else(timed_out)
 }
@@ -117,6 +126,9 @@ fn field<'a>(response: &'a str, wanted: &str) -> Option<&'a str> {
 }
 
 fn from_srvr(response: &str) -> io::Result<Report> {
+    if let Some(json) = field(response, BRIEF_FIELD) {
+        return Ok(serde_json::from_str(json)?);
+    }
     let findings = field(response, FINDINGS_FIELD).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     if response.starts_with(NOT_SERVING) {
         return Ok(Report { findings, ..Report::default() });
@@ -143,6 +155,7 @@ fn from_srvr(response: &str) -> io::Result<Report> {
 fn add_conf(response: &str, report: &mut Report) {
     let port = |name| field(response, name)?.parse().ok();
     report.membership = response.split_once("membership: \n").map(|(_, lines)| lines.to_owned());
-    report.id = field(response, "serverId").and_then(|id| id.parse().ok()).filter(|_| report.membership.is_some());
-    report.peer_ports = port("quorumPort").zip(port("electionPort"));
+    let id = field(response, "serverId").and_then(|id| id.parse().ok()).filter(|_| report.membership.is_some());
+    report.id = report.id.or(id);
+    report.peer_ports = report.peer_ports.or(port("quorumPort").zip(port("electionPort")));
 }

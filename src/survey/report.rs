@@ -7,11 +7,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::findings::Findings;
+use super::peers::PeerView;
 use crate::config::Ensemble;
 
 /// Oxkeeper responds with a [`Report`]. Apache ZooKeeper ignores the last byte, as it does a line end, and runs `srvr`.
 /// A new four-letter word would put a warning into its log each time.
 pub(crate) const REPORT_REQUEST: &[u8; 5] = b"srvr+";
+/// Where clients must authenticate, the response is the text of `srvr`, with a part of the report in this field.
+pub(crate) const BRIEF_FIELD: &str = "Oxkeeper";
 
 /// Servers of different versions exchange this, so every field is optional.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -42,6 +45,12 @@ pub(crate) struct Report {
     pub peer_ports: Option<(u16, u16)>,
     pub admin: Option<AdminEndpoint>,
     pub findings: Findings,
+    pub peers: Option<PeerView>,
+    /// The server was started with its secure client port in its server line.
+    pub has_secure_line: bool,
+    /// Why the server itself could not be asked, if this report is derived from a [`PeerView`].
+    #[serde(skip)]
+    pub unreachable: Option<String>,
 }
 
 impl Report {

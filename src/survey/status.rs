@@ -15,6 +15,8 @@ use crate::wire::proto::Zxid;
 const LAG_MAX: u64 = 10_000;
 /// Less free disk space than this is a warning.
 const FREE_PERCENT_MIN: u64 = 10;
+/// The state of a member that could not be asked, and that may be running.
+const UNKNOWN: &str = "unknown";
 
 /// The result of querying one member.
 pub(super) struct Observation {
@@ -22,6 +24,22 @@ pub(super) struct Observation {
     /// The member may be running at another address.
     pub is_guess: bool,
     pub report: io::Result<Report>,
+}
+
+impl Observation {
+    /// Whether the failure shows that the member hangs or has stopped, and not only that it could not be asked.
+    pub(super) fn is_down(&self) -> bool {
+        self.hangs()
+            || !self.is_guess && self.report.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
+    }
+
+    pub(super) fn hangs(&self) -> bool {
+        self.report.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut)
+    }
+
+    pub(super) fn explain(&self, error: &io::Error) -> String {
+        self.address.as_ref().map_or_else(|| error.to_string(), |address| format!("{address}: {error}"))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -33,6 +51,8 @@ pub(crate) enum Health {
     Degraded,
     /// There is no quorum.
     Unavailable,
+    /// Too few members could be asked to tell whether there is a quorum.
+    Unknown,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -98,8 +118,11 @@ impl Status {
         observed.retain(|id, _| ensemble.members.contains_key(id));
         let reports = observed.iter().filter_map(|(id, observation)| Some((*id, observation.report.as_ref().ok()?)));
         let leaders = reports.filter(|(_, report)| report.role == Role::Leader);
-        // A deposed leader may still report itself as the leader, so the highest zxid decides.
-        let leader = leaders.max_by_key(|(_, report)| report.zxid).map(|(id, report)| (id, report.clone()));
+        // A deposed leader may still report itself as the leader, so the highest zxid decides. One that is known
+        // from the peer links has proven its quorum.
+        let leader = leaders
+            .max_by_key(|(_, report)| (report.unreachable.is_some(), report.zxid))
+            .map(|(id, report)| (id, report.clone()));
         let evaluate = |(id, observation)| member_status(id, &ensemble, observation, leader.as_ref());
         let sick = sick_members(&observed, leader.as_ref().map(|(id, _)| *id));
         let members: Vec<_> = observed.into_iter().map(evaluate).map(|member| member.with_findings(&sick)).collect();
@@ -109,14 +132,27 @@ impl Status {
         // A sick member that still serves keeps the ensemble available, but adds no redundancy.
         let has_quorum = leader.is_some() && margin(|member| member.is_synced).is_some();
         let failures_tolerated = has_quorum.then(|| margin(|member| member.healthy).unwrap_or(0));
+        let may_serve =
+            |one: &MemberStatus| one.state == UNKNOWN || one.report.as_ref().is_some_and(|it| it.role.serves());
+        let any_serves = members.iter().filter_map(|one| one.report.as_ref()).any(|report| report.role.serves());
+        let is_open =
+            members.iter().any(|one| one.voter && one.state == UNKNOWN && (one.address.is_some() || any_serves))
+                && margin(may_serve).is_some();
         let health = match failures_tolerated {
+            None if is_open => Health::Unknown,
             None => Health::Unavailable,
             _ if members.iter().all(|member| member.healthy && member.digest_matches != Some(false)) => Health::Healthy,
             _ => Health::Degraded,
         };
         let warnings = members.iter().flat_map(|member| warnings(member, &ensemble)).collect();
         let leader = leader.map(|(id, _)| id);
-        let summary = summary(&members, leader, failures_tolerated);
+        let unknown = members.iter().filter(|one| one.state == UNKNOWN).map(|one| format!("server.{}", one.id));
+        let summary = match health {
+            Health::Unknown => {
+                format!("no quorum is proven, because {} could not be asked", Vec::from_iter(unknown).join(", "))
+            }
+            _ => summary(&members, leader, failures_tolerated),
+        };
         Status { health, summary, leader, failures_tolerated, members, warnings, ensemble }
     }
 
@@ -136,6 +172,11 @@ impl Status {
 }
 
 impl MemberStatus {
+    /// The client address and the report of a member that has responded itself.
+    pub(crate) fn response(&self) -> Option<(&String, &Report)> {
+        self.address.as_ref().zip(self.report.as_ref().filter(|report| report.unreachable.is_none()))
+    }
+
     /// Adds the health problems that any member has reported about this one.
     fn with_findings(mut self, sick: &BTreeSet<(i64, Cause)>) -> MemberStatus {
         let is_withdrawn = self.report.as_ref().is_some_and(|report| report.findings.withdrawn.is_some());
@@ -187,18 +228,19 @@ fn member_status(
     let voter = ensemble.role(id) == PeerType::Participant;
     let status = match observation.report {
         Ok(report) => responding(id, voter, report, leader),
-        Err(error) => {
-            let may_be_elsewhere = observation.is_guess && error.kind() != io::ErrorKind::TimedOut;
-            let at = observation.address.as_ref().map(|address| format!("{address}: ")).unwrap_or_default();
-            let leader = leader.map(|(_, report)| report);
-            let is_unlocated = observation.address.is_none();
-            silent(id, format!("{at}{error}"), leader.filter(|_| may_be_elsewhere), is_unlocated)
+        Err(ref error) => {
+            let leader = leader.map(|(_, report)| report).filter(|_| !observation.is_down());
+            let is_absent = voter && leader.is_some_and(|leader| leader.followers.is_some());
+            let is_down = observation.is_down() || is_absent || error.kind() == io::ErrorKind::ConnectionRefused;
+            silent(id, observation.explain(error), leader, is_down)
         }
     };
     MemberStatus { id, address: observation.address, voter, ..status }
 }
 
-fn responding(id: i64, voter: bool, report: Report, leader: Option<&(i64, Report)>) -> MemberStatus {
+fn responding(id: i64, voter: bool, mut report: Report, leader: Option<&(i64, Report)>) -> MemberStatus {
+    let acked = leader.and_then(|(_, leader)| leader.followers.as_ref()?.iter().find(|(follower, _)| *follower == id));
+    report.zxid = report.zxid.or(acked.map(|(_, zxid)| *zxid));
     let lag = leader.and_then(|(_, leader)| Some(lag(leader.zxid?, report.zxid?))).filter(|_| report.role.serves());
     let is_dropped =
         |leader: &Report| leader.followers.as_ref().is_some_and(|all| all.iter().all(|(one, _)| *one != id));
@@ -219,18 +261,20 @@ fn responding(id: i64, voter: bool, report: Report, leader: Option<&(i64, Report
         let of_leader = |zxid| leader.digests.iter().find(|(at, _)| *at == zxid).map(|(_, digest)| *digest);
         report.digests.iter().rev().find_map(|(zxid, digest)| Some(of_leader(*zxid)? == *digest))
     });
-    MemberStatus { healthy: problem.is_none(), problem, lag, digest_matches, ..MemberStatus::from(report) }
+    let healthy = problem.is_none();
+    let source = report.unreachable.as_ref().map(|why| format!("shown as its peers see it ({why})"));
+    let problem = problem.into_iter().chain(source).reduce(|problem, source| format!("{problem}; {source}"));
+    MemberStatus { healthy, problem, lag, digest_matches, ..MemberStatus::from(report) }
 }
 
-/// The status of a member that did not respond. `leader` is given if the member's client address was guessed, because
-/// the leader's report may show that the member is connected.
-fn silent(id: i64, why: String, leader: Option<&Report>, is_unlocated: bool) -> MemberStatus {
+/// The status of a member that did not respond. `leader` is given if the member may be running, because the
+/// leader's report may show that the member is connected.
+fn silent(id: i64, why: String, leader: Option<&Report>, is_down: bool) -> MemberStatus {
     let acked = leader.and_then(|leader| leader.followers.as_ref()?.iter().find(|(follower, _)| *follower == id));
     let observes = leader.is_some_and(|leader| leader.observers.contains(&id));
-    let is_known = !is_unlocated || leader.is_some_and(|leader| leader.followers.is_some());
     if acked.is_none() && !observes {
         return MemberStatus {
-            state: if is_known { "down" } else { "unknown" },
+            state: if is_down { "down" } else { UNKNOWN },
             problem: Some(why),
             ..Default::default()
         };

@@ -68,6 +68,36 @@ fn a_follower_counts_only_while_it_is_synced_with_the_leader() {
     }
 }
 
+#[test]
+fn members_that_cannot_be_asked_are_not_down() {
+    let failed = || Err(io::Error::other("the certificate is not trusted"));
+    let status = status([failed(), report(Role::Follower, 5), failed()]);
+    assert_eq!((status.health, status.members[0].state), (Health::Unknown, "unknown"));
+    assert!(status.can_stop(2).is_err());
+}
+
+#[test]
+fn only_contacts_since_the_start_of_a_survey_prove_that_a_member_runs() {
+    let peer = |id, age_ms, serves, receives: &[i64]| Peer { id, age_ms, serves, receives: Some(receives.into()) };
+    for (third, live, state, can_stop) in [
+        (peer(3, 99, true, &[1, 2]), &[1, 2, 3][..], "follower", true),
+        (peer(3, 99, true, &[2]), &[1, 2, 3], "follower", false),
+        (peer(3, 101, true, &[1, 2]), &[1, 2, 3], "down", false),
+        (peer(3, 99, false, &[1, 2]), &[1, 2], "not-serving", false),
+        (peer(3, 9_000, true, &[1, 2]), &[1, 2, 3], "unknown", false),
+        (peer(3, 9_000, true, &[1, 2]), &[1, 2], "down", false),
+    ] {
+        let peers = vec![peer(1, 0, true, &[2, 3]), third];
+        let view = PeerView { leader: Some(1), peers, live: live.into(), is_complete: true, interval_ms: 100 };
+        let reports = [Err(probe::unreachable()), report(Role::Follower, 5), Err(probe::unreachable())];
+        let mut observed =
+            (1..).zip(reports.map(|report| Observation { address: None, is_guess: true, report })).collect();
+        view.complete(&ensemble(3, ""), 100, &mut observed);
+        let status = Status::of(ensemble(3, ""), observed);
+        assert_eq!((status.leader, status.members[2].state, status.can_stop(2).is_ok()), (Some(1), state, can_stop));
+    }
+}
+
 fn finding(report: io::Result<Report>, sick: &[(i64, Cause)], peers: &[i64]) -> io::Result<Report> {
     let findings = Findings { sick: sick.into(), withdrawn: None, election_peers: Some(peers.into()) };
     Ok(Report { findings, ..report? })

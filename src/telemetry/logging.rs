@@ -20,6 +20,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 const FILTER_BYTES_MAX: usize = 1024;
 /// Without `audit.file`, audit events are lines of this log. A change of the filter must not turn them off.
 const AUDIT_DIRECTIVE: &str = "org.apache.zookeeper.audit.Slf4jAuditLogger=info";
+/// The target of the lines that name the caller of an admin command. A change of the filter does not hide them either.
+pub(crate) const CALLERS: &str = "oxkeeper::callers";
 
 /// Replaces the filter of a subscriber.
 type Reload = Box<dyn Fn(EnvFilter) + Send>;
@@ -73,7 +75,7 @@ fn strict_filter(setting: &str) -> Result<EnvFilter, String> {
     if setting.len() > FILTER_BYTES_MAX || !setting.split(',').all(is_valid) {
         return Err("the filter is invalid".into());
     }
-    let directives = format!("info,{},{AUDIT_DIRECTIVE}", log_filter::translate(setting));
+    let directives = format!("info,{},{AUDIT_DIRECTIVE},{CALLERS}=info", log_filter::translate(setting));
     EnvFilter::builder().parse(directives).map_err(|error| error.to_string())
 }
 
@@ -91,7 +93,11 @@ pub fn log_to_stdout() {
 
 /// The filter for a value of `OXKEEPER_LOG`: `info` if it is missing or invalid.
 fn filter(setting: Option<&str>) -> EnvFilter {
-    let parsed = setting.and_then(|text| EnvFilter::builder().parse(log_filter::translate(text)).ok());
+    let directives = |text: &str| match text {
+        "" | "off" => text.to_owned(),
+        _ => format!("{CALLERS}=info,{}", log_filter::translate(text)),
+    };
+    let parsed = setting.and_then(|text| EnvFilter::builder().parse(directives(text)).ok());
     parsed.unwrap_or_else(|| EnvFilter::new("info"))
 }
 
@@ -167,10 +173,11 @@ mod tests {
             reload(strict_filter("error,oxkeeper::store=debug").unwrap());
             tracing::debug!(target: "oxkeeper::store::log", "selected");
             tracing::info!(target: "org.apache.zookeeper.audit.Slf4jAuditLogger", "selected");
+            tracing::info!(target: CALLERS, "selected");
             tracing::warn!(target: "oxkeeper::member", "hidden");
         });
         let log = std::fs::read_to_string(file.path()).unwrap();
-        assert!(log.matches("selected").count() == 2 && !log.contains("hidden"), "{log}");
+        assert!(log.matches("selected").count() == 3 && !log.contains("hidden"), "{log}");
         for wrong in ["", "debgu", "info,", "=debug", "oxkeeper=", "a[{b=c}]=debug"] {
             assert!(strict_filter(wrong).is_err(), "{wrong}");
         }

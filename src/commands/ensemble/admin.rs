@@ -1,14 +1,12 @@
 //! `oxkeeper move-leader` and `oxkeeper log-level`: they find a server's admin port, and run its command there.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::{Common, Failure, Outcome, Target, Waiter, invalid, refused, table};
-use crate::commands::connect;
 use crate::commands::http::{AdminUrl, Request};
-use crate::survey::{Report, Status};
+use crate::survey::Status;
 use crate::wire::printable;
 
 /// Longer than the server waits for the next leader.
@@ -86,8 +84,8 @@ pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome,
         }
         None => {
             let url = |server: &String| {
-                let report = target.prober.report(server).map_err(|error| invalid(format!("{server}: {error}")))?;
-                admin_url(server, &report, target).map_err(refused)
+                let seed = target.prober.pin(server).map_err(|error| invalid(format!("{server}: {error}")))?;
+                AdminUrl::of(&seed.address, &seed.report, target.prober.tls.is_some()).map_err(refused)
             };
             target.connector.servers.iter().map(url).collect::<Result<_, _>>()?
         }
@@ -114,35 +112,11 @@ pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome,
 
 fn member_url(status: &Status, id: i64, target: &Target) -> Result<AdminUrl, String> {
     let member = status.members.iter().find(|member| member.id == id);
-    let known = member.and_then(|member| member.address.as_ref().zip(member.report.as_ref()));
-    let (address, report) = known.ok_or_else(|| format!("server.{id} does not respond"))?;
-    admin_url(address, report, target)
-}
-
-/// The admin server of the server whose client address is `server`.
-fn admin_url(server: &str, report: &Report, target: &Target) -> Result<AdminUrl, String> {
-    let Some(admin) = &report.admin else {
-        return Err(match report.disk {
-            Some(_) => format!("{server} has no admin server; see admin.enableServer and its log"),
-            None => format!(
-                "{server} reports no admin port. If it is Oxkeeper with statusReport.enabled=false, name the port with \
-                 --admin; Apache ZooKeeper and earlier versions of Oxkeeper lack this command"
-            ),
-        });
-    };
-    let (host, bound) = (server.rsplit_once(':').map_or(server, |(host, _)| host), admin.address.ip());
-    let resolves_to = |wanted: &dyn Fn(IpAddr) -> bool| {
-        crate::client::addresses(server).is_ok_and(|all| all.iter().any(|address| wanted(address.ip())))
-    };
-    if bound.is_loopback() && !resolves_to(&|ip| ip.is_loopback()) {
-        return Err(format!(
-            "the admin server of {server} listens only on {0}; on that host, run the command with --admin {0}",
-            admin.address
-        ));
-    }
-    let host = if bound.is_unspecified() || resolves_to(&|ip| ip == bound) { host.into() } else { bound.to_string() };
-    let is_https = admin.accepts_https && (!admin.accepts_http || target.prober.tls.is_some());
-    Ok(AdminUrl { is_https, server: connect::address(&host, admin.address.port()), path: admin.command_url.clone() })
+    let known = member.and_then(|member| member.response());
+    let (address, report) = known.ok_or_else(|| {
+        format!("server.{id} does not respond on its client port; name its admin server with --admin")
+    })?;
+    AdminUrl::of(address, report, target.prober.tls.is_some())
 }
 
 /// Runs an admin command, and returns its fields.

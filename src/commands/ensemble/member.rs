@@ -9,7 +9,7 @@ use super::{Common, Failure, Outcome, Output, Target, Waiter, in_session, invali
 use crate::client::Client;
 use crate::commands::connect;
 use crate::config::{Member, PeerType};
-use crate::survey::Status;
+use crate::survey::{MemberStatus, Status};
 use crate::wire::proto::{ErrorCode, path};
 
 /// How long one `reconfig` may take before the state is read again.
@@ -51,6 +51,9 @@ pub(super) struct Joiner {
     /// Its server line, host:quorumPort:electionPort[;[clientPort][;securePort]]. The default client port is that of
     /// --server
     address: String,
+    /// Keep the secure port in the server line, although Apache ZooKeeper before 3.10 cannot read such a line
+    #[arg(long)]
+    secure_port_in_line: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -117,7 +120,7 @@ fn list(status: &Status) -> Outcome {
 }
 
 impl Joiner {
-    /// The new member's server line, always with a client address.
+    /// The new member's addresses. Without TLS, they always include a client address.
     pub(super) fn member(&self, target: &Target) -> Result<Member, Failure> {
         let parse = |line: &str| Member::parse(self.id, line).map_err(|flaw| invalid(flaw.to_string()));
         if self.address.contains(|c: char| c == ',' || c == '=' || c == '\\' || c.is_whitespace() || c.is_control()) {
@@ -125,15 +128,33 @@ impl Joiner {
         }
         match parse(&self.address)? {
             member if member.client.is_some() || member.secure_client().is_some() => Ok(member),
-            _ if target.prober.tls.is_some() => Err(invalid(
-                "with TLS, end the server line with ;;securePort, or with ;clientPort for a plaintext port",
-            )),
+            member if target.prober.tls.is_some() => Ok(member),
             member => parse(&format!("{member};{}", seed_port(target))),
+        }
+    }
+
+    /// The line that the ensemble gets. It has a secure port only on request, or if another line has one already.
+    pub(super) fn line(&self, member: &Member, status: &Status) -> Result<Member, Failure> {
+        let is_usual = status.ensemble.members.values().any(|other| other.secure_client().is_some());
+        if member.secure_client().is_none() || !is_usual && !self.secure_port_in_line {
+            return Ok(member.clone().without_secure_client());
+        }
+        let is_old_java = |one: &&MemberStatus| {
+            let minor =
+                one.version.as_ref().and_then(|it| it.strip_prefix("3.")?.split('.').next()?.parse::<u32>().ok());
+            !is_usual && minor.is_some_and(|minor| minor < 10) && one.implementation.as_deref() == Some("zookeeper")
+        };
+        match status.members.iter().find(is_old_java) {
+            Some(one) => Err(refused(format!(
+                "server.{} cannot read a line with a secure port; omit --secure-port-in-line",
+                one.id
+            ))),
+            None => Ok(member.clone()),
         }
     }
 }
 
-fn seed_port(target: &Target) -> &str {
+pub(super) fn seed_port(target: &Target) -> &str {
     target.connector.servers[0].rsplit(':').next().unwrap_or_default()
 }
 
@@ -145,10 +166,14 @@ fn add(args: &Add, target: &mut Target) -> Result<Outcome, Failure> {
     let uses_tls = target.prober.tls.is_some();
     let secure = requested.secure_client().filter(|_| uses_tls);
     let client = secure.or(requested.client.as_ref());
-    let client = client.ok_or_else(|| invalid("the server line has only a secure port; connect with TLS"))?;
-    let host = if client.host.is_any() { &requested.addresses[0].host } else { &client.host };
-    // If the line names only the plaintext port, the secure one may be the same as on the other members.
-    let ports = [Some(client.port), seed_port(target).parse().ok().filter(|_| uses_tls && secure.is_none())];
+    if client.is_none() && !uses_tls {
+        return Err(invalid("the server line has only a secure port; connect with TLS"));
+    }
+    let host = client.map(|client| &client.host).filter(|host| !host.is_any()).unwrap_or(&requested.addresses[0].host);
+    // If the line names no secure port, it may be the same as on the other members.
+    let usual = seed_port(target).parse().unwrap_or(crate::client::DEFAULT_PORT);
+    let port = client.map_or(usual, |client| client.port);
+    let other_port = Some(usual).filter(|usual| uses_tls && secure.is_none() && *usual != port);
     let (prober, grace_end) = (target.prober.clone(), Instant::now() + START_GRACE);
     let probe = |port| {
         let address = connect::address(host.as_str(), port);
@@ -156,7 +181,8 @@ fn add(args: &Add, target: &mut Target) -> Result<Outcome, Failure> {
     };
     let role = if requested.role == PeerType::Observer { "an observer" } else { "a voter" };
     converge(target, &args.options, &format!("server.{} is {role}", requested.id), None, |status| {
-        let joiner = probe(client.port).or_else(|why| ports[1].map_or(Err(why), probe));
+        let joiner = probe(port).or_else(|why| other_port.map_or(Err(why), probe));
+        let line = args.joiner.line(&requested, status)?;
         match &joiner {
             Err(why) if Instant::now() < grace_end && status.member(requested.id).is_err() && !args.options.dry_run => {
                 Ok(Step::Wait(why.clone()))
@@ -168,7 +194,16 @@ fn add(args: &Add, target: &mut Target) -> Result<Outcome, Failure> {
                     requested.id
                 )))
             }
-            _ => plan::add(status, &requested, joiner.as_ref().map_err(String::as_str)),
+            Ok(report)
+                if report.has_secure_line && line.secure_client().is_none() && status.member(line.id).is_err() =>
+            {
+                Err(refused(format!(
+                    "server.{} has its secure port in its server line, which Apache ZooKeeper before 3.10 cannot read. \
+                     Run oxkeeper member prepare and restart it, or use --secure-port-in-line",
+                    line.id
+                )))
+            }
+            _ => plan::add(status, &line, joiner.as_ref().map_err(String::as_str)),
         }
     })
 }
@@ -198,8 +233,7 @@ fn converge(
     }
     loop {
         let stays = status.members.iter().filter(|member| member.healthy && Some(member.id) != leaving);
-        let servers: Vec<_> =
-            stays.filter(|member| member.report.is_some()).filter_map(|one| one.address.clone()).collect();
+        let servers: Vec<_> = stays.filter_map(|member| Some(member.response()?.0.clone())).collect();
         if !servers.is_empty() {
             target.connector.servers = servers;
         }

@@ -26,6 +26,8 @@ const REFUSED: u8 = 1;
 const INVALID: u8 = 2;
 /// The interval between status requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A handshake takes more round trips, and much longer on a Java server that has just started.
+const TLS_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it may take to read the server list through a session.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -55,7 +57,7 @@ pub(crate) enum Command {
 struct Common {
     #[command(flatten)]
     connection: ConnectArgs,
-    /// A member that has not responded after this many seconds counts as down [default: 0.6]
+    /// How long a member may take to respond on its client port [default: 0.6; with TLS, 2]
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     response_timeout: Option<Duration>,
     /// Print one JSON object
@@ -91,10 +93,9 @@ impl Common {
         command: impl FnOnce(&mut Target) -> Result<Outcome, Failure>,
     ) -> Result<u8, Failure> {
         let outcome = self.connection.connector().map_err(invalid).and_then(|connector| {
-            let prober = Prober {
-                tls: connector.configuration.tls.clone(),
-                timeout: self.response_timeout.unwrap_or(RESPONSE_TIMEOUT),
-            };
+            let tls = connector.configuration.tls.clone();
+            let default = if tls.is_some() { TLS_RESPONSE_TIMEOUT } else { RESPONSE_TIMEOUT };
+            let prober = Prober { tls, timeout: self.response_timeout.unwrap_or(default) };
             command(&mut Target { connector, prober })
         });
         match &outcome {

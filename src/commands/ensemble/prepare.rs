@@ -1,14 +1,19 @@
 //! `oxkeeper member prepare`: writes the zoo.cfg and the myid of a server that is about to join. It changes nothing in
 //! the ensemble.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::member::Joiner;
+use super::member::{Joiner, seed_port};
 use super::{Common, Failure, Outcome, Target, invalid, refused};
+use crate::commands::output_file::{self, Readers};
 use crate::config::{Config, Ensemble, Member, PeerType, Properties, SystemProperties, dynamic, text};
-use crate::disk::{Dirs, RealDisk, replace_small, replace_small_like};
+use crate::disk::{Dirs, RealDisk};
+
+const PLAIN_PORT: &str = "clientPort";
+const SECURE_PORT: &str = "secureClientPort";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -25,7 +30,7 @@ pub(crate) struct Args {
 }
 
 pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> {
-    let (mut own, source) = (args.joiner.member(target)?, args.from.as_ref().unwrap_or(&args.file));
+    let (requested, source) = (args.joiner.member(target)?, args.from.as_ref().unwrap_or(&args.file));
     let failed = |path: &Path, why: &dyn std::fmt::Display| invalid(format!("{}: {why}", path.display()));
     let bytes = text::read_bytes(source).map_err(|error| failed(source, &error))?;
     let settings = Properties::parse(&bytes).map_err(|error| failed(source, &error))?;
@@ -34,6 +39,7 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     status
         .member(status.leader.unwrap_or(-1))
         .map_err(|_| refused(format!("there is no ensemble to join: {}", status.summary)))?;
+    let mut own = args.joiner.line(&requested, &status)?;
     let mut ensemble = status.ensemble;
     if ensemble.members.contains_key(&own.id) {
         return Err(invalid(format!("server.{} is a member already; choose another id", own.id)));
@@ -51,16 +57,17 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     }
     // An observer cannot form a quorum with other new servers. The second voter must be a follower to be added.
     own.role = if ensemble.voters().count() > 1 { PeerType::Observer } else { PeerType::Participant };
-    let has_secure_port = own.secure_client().is_some();
+    let ports = client_ports(&settings, &requested, seed_port(target));
     ensemble.members.insert(own.id, own);
-    let lines = configuration(&settings, &ensemble, has_secure_port);
+    let lines = configuration(&settings, &ensemble, &ports);
     let myid = data_dir.join("myid");
     std::fs::create_dir_all(&data_dir)
-        .and_then(|()| replace_small(&RealDisk, &myid, format!("{}\n", args.joiner.id).as_bytes()))
+        .and_then(|()| output_file::write(&myid, format!("{}\n", args.joiner.id).as_bytes(), Readers::Default))
         .map_err(|error| failed(&myid, &error))?;
     // The file may hold passwords.
     let like = if args.file.is_file() { &args.file } else { source };
-    replace_small_like(&RealDisk, &args.file, lines.as_bytes(), like).map_err(|error| failed(&args.file, &error))?;
+    output_file::write(&args.file, lines.as_bytes(), Readers::Like(like))
+        .map_err(|error| failed(&args.file, &error))?;
     let text =
         format!("wrote {} and {}; start the server, and run oxkeeper member add", args.file.display(), myid.display());
     Ok(Outcome { code: 0, text, json: json!({"config": args.file.to_string_lossy(), "myid": myid.to_string_lossy()}) })
@@ -77,13 +84,62 @@ fn has_followed(file: &Path, id: i64, data_dir: &Path, ensemble: &Ensemble) -> b
     })
 }
 
-/// The settings that are not specific to another member, and the server lines.
-fn configuration(settings: &Properties, ensemble: &Ensemble, has_secure_port: bool) -> String {
-    const REPLACED: [&str; 5] = ["dynamicConfigFile", "clientPort", "clientPortAddress", "peerType", "version"];
-    let is_replaced = |key: &str| REPLACED.contains(&key) || has_secure_port && key.starts_with("secureClientPort");
+/// The keys for the client ports. A port that `requested` leaves open is that of `settings`, or else `tls_port`.
+fn client_ports(settings: &Properties, requested: &Member, tls_port: &str) -> String {
+    let keys = |key: &str, port: &str, host: Option<&str>| {
+        format!("{key}={port}\n{}", host.map(|host| format!("{key}Address={host}\n")).unwrap_or_default())
+    };
+    let inherited = |key: &str| {
+        // Any other address belongs to the member whose settings these are.
+        let is_common = |host: &str| {
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
+        };
+        let host = settings.get(&format!("{key}Address")).map(|line| line.value.as_str());
+        let host = host.map(|host| if is_common(host) { host } else { requested.addresses[0].host.as_str() });
+        Some(keys(key, &settings.get(key)?.value, host))
+    };
+    match (&requested.client, requested.secure_client()) {
+        (_, Some(at)) => keys(SECURE_PORT, &at.port.to_string(), (!at.host.is_any()).then(|| at.host.as_str())),
+        (Some(_), None) => inherited(SECURE_PORT).unwrap_or_default(),
+        (None, None) => {
+            let is_unified =
+                settings.get("client.portUnification").is_some_and(|line| line.value.eq_ignore_ascii_case("true"));
+            let (plain, secure) = (inherited(PLAIN_PORT), inherited(SECURE_PORT));
+            match secure {
+                None if is_unified => plain.unwrap_or_else(|| keys(PLAIN_PORT, tls_port, None)),
+                _ => plain.unwrap_or_default() + &secure.unwrap_or_else(|| keys(SECURE_PORT, tls_port, None)),
+            }
+        }
+    }
+}
+
+/// The settings that are not specific to another member, the client ports, and the server lines.
+fn configuration(settings: &Properties, ensemble: &Ensemble, ports: &str) -> String {
+    const REPLACED: [&str; 5] = ["dynamicConfigFile", PLAIN_PORT, "clientPortAddress", "peerType", "version"];
+    let is_replaced = |key: &str| REPLACED.contains(&key) || key.starts_with(SECURE_PORT);
     let mut text = String::new();
     for line in settings.entries.iter().filter(|line| !Ensemble::owns(&line.key) && !is_replaced(&line.key)) {
         dynamic::put_line(&line.key, &line.value, &mut text);
     }
-    text + &dynamic::dynamic_text(ensemble, false) + "\n"
+    text + ports + &dynamic::dynamic_text(ensemble, false) + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secure_port_becomes_a_key_and_no_plain_port_is_exposed() {
+        for (settings, clients, expected) in [
+            ("clientPort=1", ";;zk4:7", "secureClientPort=7 secureClientPortAddress=zk4"),
+            ("clientPort=1", ";5", ""),
+            ("secureClientPort=2\nsecureClientPortAddress=zk1", ";5", "secureClientPort=2 secureClientPortAddress=zk4"),
+            ("clientPort=1\nclientPortAddress=::1", "", "clientPort=1 clientPortAddress=::1 secureClientPort=9"),
+            ("client.portUnification=true", "", "clientPort=9"),
+        ] {
+            let member = Member::parse(4, &format!("zk4:3:4{clients}")).unwrap();
+            let keys = client_ports(&Properties::parse(settings.as_bytes()).unwrap(), &member, "9");
+            assert_eq!(keys.trim().replace('\n', " "), expected);
+        }
+    }
 }

@@ -48,7 +48,7 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
             _ if args.wait || args.can_stop.is_some() => u8::from(!is_met),
             Health::Healthy => 0,
             Health::Degraded => REFUSED,
-            Health::Unavailable => INVALID,
+            Health::Unavailable | Health::Unknown => INVALID,
         };
         let mut json = json!(status);
         json["can_stop"] = args.can_stop.map(|_| is_met).into();

@@ -3,6 +3,7 @@
 use crate::commands::cli::four_letter;
 use crate::commands::http::{AdminUrl, Request};
 use crate::security::tls::Dialler;
+use crate::survey::Prober;
 use crate::telemetry::admin::top::Top;
 use crate::wire::printable;
 use std::io;
@@ -24,6 +25,32 @@ pub enum FetchError {
         /// The start of the response.
         text: String,
     },
+}
+
+/// Where the samples of one server come from.
+#[derive(Debug, Clone)]
+pub enum Source {
+    ClientPort(String),
+    /// The URL of an admin server.
+    Admin(String),
+}
+
+impl Source {
+    /// Stays with one member behind a load balancer, and uses its admin server if the whitelist lacks `otop`.
+    pub fn find(server: &str, tls: Option<&Dialler>) -> Result<Source, FetchError> {
+        let seed = Prober { tls: tls.cloned(), timeout: TIMEOUT / 2 }.pin(server).ok();
+        let address = seed.as_ref().map_or(server, |seed| &seed.address);
+        match (from_client_port(address, tls), &seed) {
+            (Err(FetchError::Response { server, text }), Some(seed)) if text.contains("whitelist") => {
+                let advice = |why| format!("{text} Add otop to 4lw.commands.whitelist, or use --admin ({why})");
+                let url = AdminUrl::of(address, &seed.report, tls.is_some());
+                let url = url.map_err(|why| FetchError::Response { server, text: advice(why) })?;
+                Ok(Source::Admin(format!("http{}://{}{}", if url.is_https { "s" } else { "" }, url.server, url.path)))
+            }
+            (Err(_), _) if address != server => Ok(Source::ClientPort(server.into())),
+            (sample, _) => sample.map(|_| Source::ClientPort(address.into())),
+        }
+    }
 }
 
 /// Fetches a sample with the four-letter word `otop`.

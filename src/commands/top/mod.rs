@@ -8,17 +8,21 @@ mod draw;
 mod fetch;
 mod model;
 
-use crate::commands::cli::{Configuration, four_letter};
+use crate::commands::cli::{Configuration, credentials, four_letter};
 use crate::commands::connect::server_list;
 use crate::security::tls::Dialler;
 use crate::telemetry::admin::top::Top;
 use crate::telemetry::talkers::Measure;
 use crate::wire::printable;
 use clap::{Parser, ValueEnum};
+use fetch::Source;
 use model::{Dimension, Model, Rates};
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::io::Write;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
@@ -29,11 +33,11 @@ use std::time::Duration;
     bin_name = "oxkeeper top",
     about = "Show a running server's throughput, latency, top talkers and watches",
     after_help = "Paths and user names that ACLs hide from you appear as (hidden). To authenticate, use --admin and set\n\
-                  OXKEEPER_ADMIN_AUTH='digest user:password'."
+                  OXKEEPER_AUTH=digest:user:password, or OXKEEPER_ADMIN_AUTH."
 )]
 pub struct Args {
-    /// Client addresses, host:port; 4lw.commands.whitelist must allow otop [default: $OXKEEPER_SERVER, or
-    /// 127.0.0.1:2181]
+    /// Client addresses, host:port. If the whitelist lacks otop, their admin servers are used [default:
+    /// $OXKEEPER_SERVER, or 127.0.0.1:2181]
     #[arg(value_name = "SERVER")]
     servers: Vec<String>,
     /// The same as SERVER
@@ -42,6 +46,12 @@ pub struct Args {
     /// Query these admin servers instead
     #[arg(long, value_name = "[https://]HOST:PORT,...", value_delimiter = ',')]
     admin: Vec<String>,
+    /// Client properties for TLS; they override the -D flags in CLIENT_JVMFLAGS
+    #[arg(long, value_name = "FILE")]
+    client_configuration: Option<PathBuf>,
+    /// Authenticate on the admin server. Other users can read a command line, so prefer $OXKEEPER_AUTH
+    #[arg(long, value_name = "SCHEME:CREDENTIALS")]
+    auth: Option<String>,
     /// Seconds between samples
     #[arg(long, default_value_t = 1.0)]
     interval: f64,
@@ -60,7 +70,13 @@ pub struct Args {
     /// The TLS settings from `CLIENT_JVMFLAGS`.
     #[arg(skip)]
     tls: Option<Dialler>,
-    /// From `OXKEEPER_ADMIN_AUTH`. Not a flag, because other users can read a command line.
+    /// The same for an admin server, also if `zookeeper.client.secure` is off.
+    #[arg(skip)]
+    https: Option<Dialler>,
+    /// By server; set by its first response.
+    #[arg(skip)]
+    sources: BTreeMap<String, OnceLock<Source>>,
+    /// The value of the HTTP header.
     #[arg(skip)]
     authorization: Option<String>,
 }
@@ -112,10 +128,18 @@ impl Args {
         let named = Some([&self.servers[..], &self.server].concat().join(",")).filter(|named| !named.is_empty());
         let named = named.or_else(|| variable("OXKEEPER_SERVER")).unwrap_or_else(|| "127.0.0.1:2181".into());
         self.servers = if self.admin.is_empty() { server_list(&named)? } else { self.admin.clone() };
-        self.authorization = variable("OXKEEPER_ADMIN_AUTH");
-        let system = four_letter::properties(variable);
+        self.sources = self.servers.iter().map(|server| (server.clone(), OnceLock::new())).collect();
+        let header = |auth: String| credentials(&auth).map(|(scheme, secret)| format!("{scheme} {secret}"));
+        let common = || variable("OXKEEPER_AUTH").filter(|auth| !auth.is_empty()).map(header);
+        let authorization = self.auth.clone().map(header).or(variable("OXKEEPER_ADMIN_AUTH").map(Ok));
+        self.authorization = authorization.or_else(common).transpose()?;
+        let mut system = four_letter::properties(variable);
+        if let Some(file) = &self.client_configuration {
+            Configuration::read_file(file, &mut system).map_err(|why| format!("{}: {why}", file.display()))?;
+        }
         let has_https = self.admin.iter().any(|admin| admin.starts_with("https://"));
         self.tls = if has_https { Some(Dialler::of(&system)?) } else { Configuration::of(&system)?.tls };
+        self.https = self.tls.clone().or_else(|| Dialler::of(&system).ok());
         Ok(())
     }
 
@@ -124,9 +148,18 @@ impl Args {
     }
 
     fn fetch(&self, server: &str) -> Result<Top, fetch::FetchError> {
-        match self.admin.is_empty() {
-            true => fetch::from_client_port(server, self.tls.as_ref()),
-            false => fetch::admin(server, self.authorization.as_deref(), self.tls.as_ref()),
+        let source = match self.sources[server].get() {
+            Some(source) => source.clone(),
+            None if self.admin.is_empty() => Source::find(server, self.tls.as_ref())?,
+            None => Source::Admin(server.into()),
+        };
+        match self.sources[server].get_or_init(|| source) {
+            Source::ClientPort(address) => fetch::from_client_port(address, self.tls.as_ref()),
+            Source::Admin(url) => {
+                // A client that uses TLS sends its credentials in the clear only to a server that --admin names.
+                let is_downgrade = self.admin.is_empty() && self.tls.is_some() && !url.starts_with("https:");
+                fetch::admin(url, self.authorization.as_deref().filter(|_| !is_downgrade), self.https.as_ref())
+            }
         }
     }
 

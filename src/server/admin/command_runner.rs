@@ -68,6 +68,8 @@ pub struct CommandRunner {
     statuses: Option<Worker>,
     /// False only with `statusReport.enabled=false`.
     reports_findings: bool,
+    /// This server was started with its secure client port in its server line.
+    has_secure_line: bool,
     /// Set if there is an admin server.
     pub(in crate::server) admin: OnceLock<AdminEndpoint>,
 }
@@ -113,6 +115,7 @@ impl CommandRunner {
             reports: Worker::new("admin-report"),
             statuses: config.reports_status().then(|| Worker::new("admin-status")),
             reports_findings: config.status_report_enabled(),
+            has_secure_line: config.own_line().is_some_and(|own| own.secure_client().is_some()),
             admin: OnceLock::new(),
             client_address: (port >= 0 && !config.reconfig_enabled).then(|| {
                 let address = config.client_port_address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
@@ -136,6 +139,14 @@ impl CommandRunner {
     /// The IP address of the plaintext client port, if a reconfiguration has changed it.
     pub fn moved_to(&self) -> Option<IpAddr> {
         *self.moved_to.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(in crate::server) fn has_plain_port(&self) -> bool {
+        self.client_port.load(Ordering::Relaxed) >= 0
+    }
+
+    pub(in crate::server) fn has_secure_port(&self) -> bool {
+        self.secure_client_port.load(Ordering::Relaxed) >= 0
     }
 
     /// The current settings, for `conf`.
@@ -184,9 +195,10 @@ impl CommandRunner {
         // its state only through the admin server.
         let serving = self.driver.serves_clients();
         if let Some(effect) = command.effect(serving, argument) {
+            viewer.log_change(command.word, None);
             self.perform(effect).await;
         }
-        let findings = wants_report.then(|| self.findings_line()).flatten();
+        let findings = wants_report.then(|| self.brief_report_lines()).flatten();
         let output = self.report(command.parts.to_vec(), viewer, move |view, warning| {
             let mut view = View { serving, ..view };
             if secure {

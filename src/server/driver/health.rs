@@ -1,7 +1,7 @@
 //! Reports the health of the core and of the driver's threads, for probes. Must not change any state.
 
 use super::Driver;
-use crate::member::Health;
+use crate::member::{Contacts, Health};
 
 /// A timer that is this late, or an inline write that takes this long, is not just waiting for a CPU.
 const LATE_MS: i64 = 1_000;
@@ -17,6 +17,10 @@ pub(in crate::server) struct Vitals {
 impl Driver {
     pub fn health(&self) -> Health {
         self.member(|member| member.health(self.now()))
+    }
+
+    pub fn contacts(&self) -> Option<Contacts> {
+        self.member(|member| member.contacts(self.now()))
     }
 
     /// 0 on a standalone server.

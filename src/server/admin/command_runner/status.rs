@@ -1,19 +1,24 @@
 //! This server's [`Report`], for `oxkeeper status` and the web page. It reads the file system, so it runs on a worker.
 
 use super::CommandRunner;
-use crate::member::{Member, Mode};
+use crate::member::{Contacts, Member, Mode};
 use crate::server::admin::health::HealthView;
-use crate::survey::{DiskSpace, FINDINGS_FIELD, Report, Role};
+use crate::survey::{BRIEF_FIELD, DiskSpace, FINDINGS_FIELD, Peer, PeerView, Report, Role};
 use crate::telemetry::admin::version;
 
 /// The newest digest samples that a report holds. They span more transactions than a healthy member lags.
 const DIGESTS_MAX: usize = 100;
 
 impl CommandRunner {
-    /// The line that `srvr+` adds to the text of `srvr` while a member is sick, if the full report is withheld.
-    pub(super) fn findings_line(&self) -> Option<String> {
-        let findings = self.reports_findings.then(|| HealthView::of(&self.driver).findings)?;
-        (!findings.sick.is_empty()).then(|| format!("{FINDINGS_FIELD}: {}\n", serde_json::json!(findings)))
+    /// The lines that `srvr+` adds to the text of `srvr` if the full report is withheld. Earlier releases read only the
+    /// findings.
+    pub(super) fn brief_report_lines(&self) -> Option<String> {
+        let report = self.reports_findings.then(|| self.brief_report(1))?;
+        let findings = Some(&report.findings).filter(|findings| !findings.sick.is_empty());
+        let findings = findings.map(|findings| format!("{FINDINGS_FIELD}: {}\n", serde_json::json!(findings)));
+        let mut fields = serde_json::json!(report);
+        fields.as_object_mut()?.retain(|name, value| !value.is_null() && name != "digests");
+        Some(format!("{}{BRIEF_FIELD}: {fields}\n", findings.unwrap_or_default()))
     }
 
     /// The client address of this server, with the host of its server line.
@@ -27,6 +32,26 @@ impl CommandRunner {
 
     /// `own_connections` is the number of client connections that belong to the caller. They are not counted.
     pub(in crate::server) fn status_report(&self, own_connections: usize) -> Report {
+        let (driver, brief) = (&self.driver, self.brief_report(own_connections));
+        let role = brief.role;
+        let (zxid, digest) = driver.tree.read(|tree| (tree.zxid(), tree.digest_enabled().then(|| tree.digest())));
+        let samples = driver.member(Member::digests);
+        let samples = samples[samples.len().saturating_sub(DIGESTS_MAX)..].iter().copied();
+        let digests = digest.filter(|_| role.serves()).map(|digest| samples.chain([(zxid, digest as i64)]));
+        let disks = [&self.dirs.snapshots, &self.dirs.logs].into_iter().filter_map(|dir| DiskSpace::of(dir));
+        let configuration = driver.member(Member::configuration);
+        Report {
+            reason: (!role.serves()).then(|| driver.why_not_serving()).flatten(),
+            digests: digests.into_iter().flatten().map(|(zxid, digest)| (zxid.0, digest)).collect(),
+            disk: disks.min_by_key(|disk| disk.free_percent()),
+            membership: configuration.as_ref().map(|known| known.active.to_string()),
+            is_reconfiguring: configuration.is_some_and(|known| known.proposed.is_some()),
+            ..brief
+        }
+    }
+
+    /// The part that names no other host and says nothing about the data. It reads no file.
+    fn brief_report(&self, own_connections: usize) -> Report {
         let (driver, id) = (&self.driver, self.settings.server_id);
         let (status, configuration) = driver.member(|member| (member.status(), member.configuration()));
         let role = match status.mode {
@@ -39,11 +64,6 @@ impl CommandRunner {
             Mode::Observing => Role::Observer,
             Mode::ReadOnly => Role::ReadOnly,
         };
-        let (zxid, digest) = driver.tree.read(|tree| (tree.zxid(), tree.digest_enabled().then(|| tree.digest())));
-        let samples = driver.member(Member::digests);
-        let samples = samples[samples.len().saturating_sub(DIGESTS_MAX)..].iter().copied();
-        let digests = digest.filter(|_| role.serves()).map(|digest| samples.chain([(zxid, digest as i64)]));
-        let disks = [&self.dirs.snapshots, &self.dirs.logs].into_iter().filter_map(|dir| DiskSpace::of(dir));
         let listed = configuration.as_ref().and_then(|known| known.active.members.get(&id)?.addresses.first());
         let at_start = self.settings.member.as_ref();
         let at_start = at_start.and_then(|own| Some((*own.quorum_ports.first()?, *own.election_ports.first()?)));
@@ -52,18 +72,23 @@ impl CommandRunner {
             version: version::OXKEEPER.into(),
             id: configuration.as_ref().map(|_| id),
             role,
-            reason: (!role.serves()).then(|| driver.why_not_serving()).flatten(),
-            zxid: Some(zxid.0),
+            zxid: Some(driver.tree.read(|tree| tree.zxid().0)),
             clients: Some(self.connections().saturating_sub(own_connections) as u64),
-            digests: digests.into_iter().flatten().map(|(zxid, digest)| (zxid.0, digest)).collect(),
-            disk: disks.min_by_key(|disk| disk.free_percent()),
-            membership: configuration.as_ref().map(|known| known.active.to_string()),
             is_reconfiguring: configuration.as_ref().is_some_and(|known| known.proposed.is_some()),
             followers: driver.member(Member::followers),
             observers: driver.member(Member::observers).into_iter().map(|(_, id)| id).collect(),
             peer_ports: listed.map(|address| (address.quorum_port, address.election_port)).or(at_start),
+            has_secure_line: self.has_secure_line,
             admin: self.admin.get().cloned(),
             findings: HealthView::of(driver).findings,
+            peers: driver.contacts().map(peer_view),
+            ..Report::default()
         }
     }
+}
+
+fn peer_view(Contacts { leader, peers, live, is_complete, interval_ms }: Contacts) -> PeerView {
+    let peers =
+        peers.into_iter().map(|(id, it)| Peer { id, age_ms: it.age_ms, serves: it.serves, receives: it.receives });
+    PeerView { leader, peers: peers.collect(), live, is_complete, interval_ms }
 }

@@ -4,12 +4,15 @@
 use crate::security::auth::Policy;
 use crate::server::tree_lock::TreeLock;
 use crate::state::tree::AclList;
+use crate::telemetry::logging::CALLERS;
 use crate::telemetry::talkers::Summary;
 use crate::wire::proto::acl::{self, Acl, Id};
 use std::sync::Arc;
 
 /// Replaces a name that the caller may not see.
 const HIDDEN: &str = "(hidden)";
+/// A longer user name is cut in the log.
+const NAME_CHARS_MAX: usize = 200;
 
 /// The caller of an admin command.
 pub(in crate::server) struct Viewer {
@@ -21,6 +24,18 @@ pub(in crate::server) struct Viewer {
 }
 
 impl Viewer {
+    /// The caller's address and user names, without secrets.
+    pub fn name(&self) -> String {
+        let names = self.identities.iter().map(|id| self.policy.public_name(id));
+        let names = names.map(|name| String::from_iter(name.trim_end_matches(':').chars().take(NAME_CHARS_MAX)));
+        Vec::from_iter(names).join(",")
+    }
+
+    /// Logs that this caller runs a command that changes the server or reads all data.
+    pub fn log_change(&self, command: &str, arguments: Option<&str>) {
+        tracing::info!(target: CALLERS, command, arguments, caller = self.name(), "running an admin command");
+    }
+
     /// Replaces the path prefixes and user names that this caller may not see.
     pub(super) fn redact(&self, tree_lock: &TreeLock, talkers: &mut Summary) {
         let is_admitted = self.may_connect && self.policy.admits(&self.identities);

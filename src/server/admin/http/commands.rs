@@ -2,19 +2,17 @@
 //! its fields as JSON (`org.apache.zookeeper.server.admin.Commands`, `JettyAdminServer`).
 
 use super::super::command_runner::Viewer;
-use super::routes::{HOST_REJECTED, Peer, body, may_be_dns_rebinding, text};
-use super::{Running, Shared, log_level, move_leader, query, restore, shed_connections, snapshot};
-use crate::security::auth::{self, AuthOutcome};
+use super::access::{authorize, viewer};
+use super::routes::{body, text};
+use super::{Shared, log_level, move_leader, query, restore, shed_connections, snapshot};
 use crate::telemetry::admin::commands::{COMMANDS, named};
 use crate::telemetry::admin::json::{self, Fields};
 use crate::telemetry::admin::{Command, View, Work, jackson};
-use crate::wire::proto::acl::{self, Id};
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use std::fmt::Write as _;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -78,8 +76,7 @@ async fn run(shared: &Arc<Shared>, requested_name: &str, post: bool, request: Re
     }
     if command.work != Work::Answer {
         let Some(running) = serving else { return document(absent, &json::not_serving(requested_name)) };
-        if let Err((status, why)) = authorize(shared, running, &request) {
-            tracing::warn!(command = command.name, why, "rejected an admin command");
+        if let Err((status, why)) = authorize(shared, running, command.name, &request) {
             return document(status, &json::refusal(requested_name, why));
         }
     }
@@ -87,6 +84,9 @@ async fn run(shared: &Arc<Shared>, requested_name: &str, post: bool, request: Re
         return not_allowed(if post { "GET, HEAD" } else { "POST" });
     }
     let parameters = query::parameters(request.uri().query());
+    if command.work != Work::Answer {
+        viewer(shared, &request).log_change(command.name, None);
+    }
     match (command.work, serving) {
         (Work::Snapshot, Some(running)) => snapshot::send(shared, running, command, &parameters).await,
         (Work::Restore, Some(_)) => restore::take(shared, command, request.into_body()).await,
@@ -100,13 +100,13 @@ async fn run_action(shared: &Shared, requested_name: &str, post: bool, request: 
     let Some(running) = shared.serving() else {
         return document(StatusCode::SERVICE_UNAVAILABLE, &json::not_serving(requested_name));
     };
-    if let Err((status, why)) = authorize(shared, running, &request) {
-        tracing::warn!(command = requested_name, why, "rejected an admin command");
+    if let Err((status, why)) = authorize(shared, running, requested_name, &request) {
         return document(status, &json::refusal(requested_name, why));
     }
     if !post {
         return not_allowed("POST");
     }
+    viewer(shared, &request).log_change(requested_name, request.uri().query());
     if requested_name != move_leader::NAME {
         return shed_connections::run(running, request.into_body()).await;
     }
@@ -137,7 +137,11 @@ async fn fields(
         // Apache ZooKeeper fails too, because it has no metrics while it is not serving.
         return document(StatusCode::INTERNAL_SERVER_ERROR, &json::not_serving(command.name));
     }
-    match command.effect_of_query(serving, parameters) {
+    let effect = command.effect_of_query(serving, parameters);
+    if let Ok(Some(_)) = effect {
+        viewer.log_change(command.name, None);
+    }
+    match effect {
         Err(error) => return document(StatusCode::OK, &json::failure(command, &error)),
         Ok(Some(crate::telemetry::admin::Effect::SetTraceMask(mask))) => {
             shared.trace_mask.store(mask, Ordering::Relaxed)
@@ -160,64 +164,4 @@ async fn fields(
         None => Ok(render(shared.unloaded(), None).into()),
     };
     ([(header::CONTENT_TYPE, "application/json")], body(output)).into_response()
-}
-
-/// The caller, with the identities of its address and of its `Authorization` header. Invalid credentials add no
-/// identity.
-pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
-    let policy = shared.settings.policy.clone();
-    let mut identities = authenticate(shared, request).unwrap_or_default();
-    identities.extend(peer(shared, request).map(auth::ip_identity));
-    let moved_to = shared.running.get().and_then(|running| running.runner.moved_to());
-    let may_connect =
-        shared.settings.page_access.include(request.extensions().get(), moved_to) && !may_be_dns_rebinding(request);
-    Viewer { policy, identities, may_connect }
-}
-
-/// Succeeds if the identity in the `Authorization` header has every permission on the root znode.
-pub(super) fn authorize(
-    shared: &Shared,
-    running: &Running,
-    request: &Request,
-) -> Result<(), (StatusCode, &'static str)> {
-    if may_be_dns_rebinding(request) {
-        return Err((StatusCode::FORBIDDEN, HOST_REJECTED));
-    }
-    if !request.headers().contains_key(header::AUTHORIZATION) {
-        return Err((StatusCode::UNAUTHORIZED, "Auth info is missing for the command"));
-    }
-    let policy = &shared.settings.policy;
-    let identities = authenticate(shared, request).ok_or((StatusCode::UNAUTHORIZED, "Not authenticated"))?;
-    let list = running.driver.tree.read(|tree| tree.get("/").and_then(|root| tree.acl(root.acl())).cloned());
-    let permitted = policy.permits_each(list.as_deref(), acl::ALL, &identities);
-    if permitted { Ok(()) } else { Err((StatusCode::FORBIDDEN, "Not authorized")) }
-}
-
-/// The caller's address. Behind a proxy it is the last entry of X-Forwarded-For, because the caller can set all others.
-fn peer(shared: &Shared, request: &Request) -> Option<IpAddr> {
-    match request.headers().get_all("x-forwarded-for").iter().next_back() {
-        Some(header) if shared.settings.trusts_forwarded_for => {
-            header.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()
-        }
-        _ => request.extensions().get::<Peer>().map(|peer| peer.address),
-    }
-}
-
-/// Authenticates the header `Authorization: scheme [credentials]`. Returns at least one identity, or `None`.
-pub(super) fn authenticate(shared: &Shared, request: &Request) -> Option<Vec<Id>> {
-    let header = String::from_utf8_lossy(request.headers().get(header::AUTHORIZATION)?.as_bytes());
-    // Like Java's `String.split`, ignore trailing empty strings.
-    let mut parts: Vec<&str> = header.split(' ').collect();
-    while parts.last().is_some_and(|word| word.is_empty()) {
-        parts.pop();
-    }
-    let (scheme, credentials) = match parts[..] {
-        [scheme] => (scheme, None),
-        [scheme, credentials] => (scheme, Some(credentials.as_bytes())),
-        _ => return None,
-    };
-    match shared.settings.policy.authenticate(Some(scheme), credentials, peer(shared, request)?, &[]) {
-        AuthOutcome::Accepted(identities) if !identities.is_empty() => Some(identities),
-        _ => None,
-    }
 }

@@ -1,6 +1,7 @@
 //! The command `log_level`: GET shows the log filter, and POST replaces it until the next restart.
 
-use super::commands::{authorize, document};
+use super::access::{authorize, viewer};
+use super::commands::document;
 use super::{Shared, query};
 use crate::state::tree::Tree;
 use crate::telemetry::admin::json;
@@ -29,17 +30,16 @@ fn filter_after(shared: &Shared, post: bool, request: &Request) -> Result<String
         shared.serving().or(shared.running.get().filter(|running| running.driver.tree.read(Tree::zxid).0 > 0));
     let running =
         running.ok_or_else(|| unavailable("this server has no data yet, so it cannot authorize the command"))?;
-    authorize(shared, running, request).map_err(|(status, why)| {
-        tracing::warn!(command = NAME, why, "rejected an admin command");
-        (status, why.to_owned())
-    })?;
+    authorize(shared, running, NAME, request).map_err(|(status, why)| (status, why.to_owned()))?;
     if !shared.settings.log_level_enabled {
         return Err(unavailable("admin.logLevel.enabled is off"));
     }
     let mut parameters = query::parameters(request.uri().query());
     let result = match (post, parameters.remove("filter"), parameters.is_empty()) {
         (false, None, true) => logging::current_filter(),
-        (true, Some(filter), true) => logging::set_filter(&filter),
+        (true, Some(filter), true) => {
+            logging::set_filter(&filter).inspect(|filter| viewer(shared, request).log_change(NAME, Some(filter)))
+        }
         _ => {
             return Err((
                 StatusCode::BAD_REQUEST,

@@ -2,6 +2,7 @@
 //! the reactors, and it queries them in the same way as a four-letter word. It also responds while the data is loading
 //! and while the server is not serving clients.
 
+mod access;
 mod address;
 mod commands;
 mod connection;
@@ -29,7 +30,7 @@ pub(in crate::server) use probes::serve_probes;
 use super::HttpEndpoint;
 use super::command_runner::CommandRunner;
 use super::monitor::Monitor;
-use crate::config::Config;
+use crate::config::{ClientAuth, Config};
 use crate::security::auth::Policy;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::disk_threads::snapshots::Snapshotter;
@@ -40,7 +41,7 @@ use crate::server::net::named_port::NamedPort;
 use crate::server::tls::Https;
 use crate::server::{ServerError, thread};
 use crate::state::tree::OwnerRules;
-use crate::survey::{AdminEndpoint, Prober, RESPONSE_TIMEOUT};
+use crate::survey::AdminEndpoint;
 use crate::telemetry::admin::View;
 use crate::telemetry::admin::environment::Environment;
 use routes::Peer;
@@ -65,6 +66,10 @@ pub struct Settings {
     page: bool,
     /// The callers that may see znodes on the web page.
     page_access: PageAccess,
+    /// The callers that can reach the plaintext client port.
+    plain_port: PageAccess,
+    /// `ssl.clientAuth=need`.
+    needs_certificate: bool,
     idle: Option<Duration>,
     /// `admin.snapshot.enabled`.
     snapshot_enabled: bool,
@@ -95,11 +100,12 @@ enum PageAccess {
 
 impl PageAccess {
     fn of(config: &Config) -> Self {
+        if config.is_said("admin.page.enabled") { PageAccess::All } else { Self::of_plain_port(config) }
+    }
+
+    fn of_plain_port(config: &Config) -> Self {
         let address = config.client_port_address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        match config.is_said("admin.page.enabled") {
-            true => PageAccess::All,
-            false => PageAccess::OfPort(config.client_port.map(|_| address)),
-        }
+        PageAccess::OfPort(config.client_port.map(|_| address))
     }
 
     /// `moved` is the new address of the client port, if a reconfiguration has changed it.
@@ -274,15 +280,14 @@ impl Settings {
             trusts_forwarded_for: config.ip_auth_use_x_forwarded_for,
             page: config.admin_page_enabled,
             page_access: PageAccess::of(config),
+            plain_port: PageAccess::of_plain_port(config),
+            needs_certificate: config.ssl_client_auth == ClientAuth::Need,
             idle: Some(Duration::from_millis(millis(config.admin_idle_timeout_ms))).filter(|idle| !idle.is_zero()),
             move_leader_enabled: config.admin_move_leader_enabled(),
             log_level_enabled: config.admin_log_level_enabled(),
             accepts_http: !config.admin_force_https,
             accepts_https: config.admin_force_https || config.admin_port_unification,
-            ensemble: page_statistics::EnsembleView::new(Prober {
-                tls: peer_dialler(config),
-                timeout: RESPONSE_TIMEOUT,
-            }),
+            ensemble: page_statistics::EnsembleView::new(config),
             snapshot_enabled: config.admin_snapshot_enabled,
             restore_enabled: config.admin_restore_enabled,
             last_zxid: config.serialize_last_processed_zxid_enabled,
@@ -293,13 +298,6 @@ impl Settings {
             properties,
         }
     }
-}
-
-/// A member without a plaintext client port assumes that the other members have none either. It queries them over TLS,
-/// with its own certificate.
-fn peer_dialler(config: &Config) -> Option<crate::security::tls::Dialler> {
-    let needs_tls = config.is_quorum() && config.client_port.is_none() && config.secure_client_port.is_some();
-    needs_tls.then(|| crate::security::tls::Dialler::new(config).ok()).flatten()
 }
 
 /// The listener of the admin server, which holds the port before the thread runs.

@@ -2,7 +2,7 @@
 //! the binary. Znodes are shown with the permissions of the identity that the request authenticates.
 
 use super::super::command_runner::Viewer;
-use super::commands::{authenticate, viewer};
+use super::access::{authenticate, viewer};
 use super::routes::{HOST_REJECTED, body, may_be_dns_rebinding, text};
 use super::{Running, Shared, page_statistics, query};
 use crate::security::auth;

@@ -3,14 +3,17 @@
 
 use super::super::command_runner::Viewer;
 use super::Running;
+use crate::config::Config;
+use crate::security::tls::Dialler;
 use crate::server::tree_lock::TreeLock;
 use crate::state::tree::{Node, Tree};
-use crate::survey::{Prober, Seed};
+use crate::survey::{Prober, RESPONSE_TIMEOUT, Seed};
 use crate::telemetry::metrics;
 use crate::wire::proto::acl;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// However many pages are open, the other members are queried at most this often.
@@ -29,13 +32,15 @@ const NAME_BYTES_MAX: usize = 1024;
 
 /// Surveys the ensemble for the page.
 pub(super) struct EnsembleView {
-    prober: Prober,
+    /// Set on a member without a plaintext client port. It queries the others over TLS, with its own certificate.
+    tls: Option<Arc<Config>>,
     latest: tokio::sync::Mutex<Option<(Instant, Value)>>,
 }
 
 impl EnsembleView {
-    pub(super) fn new(prober: Prober) -> Self {
-        EnsembleView { prober, latest: Default::default() }
+    pub(super) fn new(config: &Config) -> Self {
+        let needs_tls = config.is_quorum() && config.client_port.is_none() && config.secure_client_port.is_some();
+        EnsembleView { tls: needs_tls.then(|| Arc::new(config.clone())), latest: Default::default() }
     }
 
     pub(super) async fn status(&self, running: &Running) -> Value {
@@ -43,11 +48,13 @@ impl EnsembleView {
         if let Some((_, status)) = latest.as_ref().filter(|(at, _)| at.elapsed() < SURVEY_INTERVAL) {
             return status.clone();
         }
-        let (prober, runner) = (self.prober.clone(), running.runner.clone());
+        let (tls, runner) = (self.tls.clone(), running.runner.clone());
         let survey = move || {
+            // The stores are loaded for each survey, because they may have been rotated.
+            let prober = Prober { tls: tls.and_then(|config| Dialler::new(&config).ok()), timeout: RESPONSE_TIMEOUT };
             let report = runner.status_report(0);
             let (id, address) = (report.id, runner.own_address(&report));
-            let status = prober.survey_from(vec![Seed { address, report }], true);
+            let status = prober.survey_from(vec![Seed { address, report }], Some(&|| runner.status_report(0)));
             status.map_or_else(|why| json!({ "error": why }), |status| json!({ "own_id": id, "status": status }))
         };
         let status = tokio::task::spawn_blocking(survey).await.unwrap_or_default();

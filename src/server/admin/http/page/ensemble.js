@@ -7,7 +7,7 @@ const number = (text) => el("div", { class: "num" }, text);
 // ---- ensemble ---------------------------------------------------------------------------------
 
 function memberCard(member, ownId) {
-  const kind = !member.healthy ? "down" : member.state === "leader" ? "leader" : "serving";
+  const kind = member.state === "unknown" ? "" : !member.healthy ? "down" : member.state === "leader" ? "leader" : "serving";
   const digest = member.digest_matches === null ? null : member.digest_matches ? "same" : "differs";
   const facts = [
     ["zxid", member.zxid], ["lag", member.lag === null ? null : count(member.lag)], ["digest", digest],
@@ -28,7 +28,7 @@ export async function lookAtEnsemble() {
   const health = status?.health ?? "unknown";
   const summary = status?.summary ?? error;
   Object.assign($("health"), { hidden: !status || health === "healthy", className: health });
-  clear($("health")).append(el("span", {}, `${health === "degraded" ? "The ensemble is degraded" : "There is no quorum"}: ${summary}.`));
+  clear($("health")).append(el("span", {}, `${health === "degraded" ? "The ensemble is degraded" : health === "unknown" ? "The state is unknown" : "There is no quorum"}: ${summary}.`));
   clear($("members")).append(
     el("p", {}, el("span", { class: `badge ${health === "healthy" ? "serving" : "down"}` }, health), " ", summary),
     el("ul", {}, ...(status?.members ?? []).map((member) => memberCard(member, ownId))),

@@ -14,6 +14,26 @@ fn get_as(fixture: &Fixture, path: &str, authorization: &str) -> String {
 }
 
 #[test]
+fn where_clients_must_authenticate_only_a_named_identity_runs_privileged_commands() {
+    let status = |fixture: &Fixture, who| {
+        let shed = ask(fixture.admin, "POST", "/commands/shed", &[("Authorization", who)], br#"{"percentage":0}"#);
+        assert_eq!(ask(fixture.admin, "GET", "/commands/snapshot", &[("Authorization", who)], &[]).status, shed.status);
+        shed.status
+    };
+    let enforced = "enforce.auth.enabled=true\nenforce.auth.schemes=digest";
+    for (lines, others) in [("", 200), (enforced, 403), (&format!("{enforced}\nskipACL=yes"), 403)] {
+        let fixture = Fixture::start(&format!("{lines}\n{}", super_digest()));
+        let callers = [SUPER, "digest alice:pw", "digest alice:guess", "ip"];
+        assert_eq!(callers.map(|who| status(&fixture, who)), [200, others, others, others], "{lines}");
+        fixture.client(async |client| {
+            client.add_auth("digest", b"alice:pw").await.unwrap();
+            client.set_acl("/", &[Acl::new(31, "world", "anyone"), Acl::new(31, "auth", "")], -1).await.unwrap();
+        });
+        assert_eq!(callers.map(|who| status(&fixture, who)), [200, 200, others, others], "{lines}");
+    }
+}
+
+#[test]
 fn top_talkers_show_only_names_that_the_caller_may_read() {
     let fixture = Fixture::start(&format!("{ALL_WORDS}{}", super_digest()));
     fixture.client(async |client| {
