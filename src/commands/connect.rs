@@ -43,6 +43,11 @@ pub(crate) struct Connector {
 }
 
 impl ConnectArgs {
+    /// Whether `--server` was given.
+    pub(crate) fn has_server(&self) -> bool {
+        self.server.is_some()
+    }
+
     /// Validates the options and loads the files that they name. Opens no connection.
     pub(crate) fn connector(&self) -> Result<Connector, String> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
