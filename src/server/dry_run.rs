@@ -11,7 +11,8 @@ use crate::config::{Config, Member};
 use crate::disk::procedures::Storage;
 use crate::disk::{Disk, DryDisk, StoreError, process_scan};
 use crate::os::resolver::look_up;
-use crate::wire::proto::Zxid;
+use crate::state::tree::NodeId;
+use crate::wire::proto::{Zxid, acl};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
@@ -24,6 +25,14 @@ pub(crate) struct DataSummary {
     pub config: Config,
     /// The last transaction and the number of znodes. `None` for a member that must take the leader's data.
     pub tree: Option<(Zxid, usize)>,
+    /// The tree is that of an interrupted SNAP sync.
+    pub is_partial: bool,
+    /// The zxid of the snapshot that was loaded.
+    pub snapshot_zxid: Zxid,
+    /// The most bytes of data in a znode.
+    pub largest_data: usize,
+    /// The ACL of the root grants every permission to `world:anyone`.
+    pub has_open_root: bool,
 }
 
 /// Loads the keys, the stores and the logins, and tries the ports and the audit log. `is_in_use`: a server runs on the
@@ -70,7 +79,19 @@ pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataS
     if let Some(loss) = &data.loss {
         tracing::error!("this member cannot use its data, and would replace it with the leader's: {loss}");
     }
-    Ok(DataSummary { config, tree: data.loss.is_none().then(|| (data.tree.zxid(), data.tree.node_count())) })
+    let (tree, mut pending, mut largest_data) = (&data.tree, vec![NodeId::ROOT], 0);
+    while let Some(node) = pending.pop().map(|id| tree.node(id)) {
+        largest_data = largest_data.max(node.data_len());
+        pending.extend_from_slice(node.children());
+    }
+    Ok(DataSummary {
+        config,
+        tree: data.loss.is_none().then(|| (tree.zxid(), tree.node_count())),
+        is_partial: data.is_partial,
+        snapshot_zxid: data.recovered.snapshot.as_ref().map_or(Zxid::ZERO, |(name, _)| name.zxid),
+        largest_data,
+        has_open_root: tree.world_permissions(tree.node(NodeId::ROOT).acl()) & acl::ALL == acl::ALL,
+    })
 }
 
 /// Whether two listeners on one host exclude each other.

@@ -23,7 +23,7 @@ mod tree_lock;
 
 pub use admin::http::AdminRefused;
 pub use disk_threads::restart::start_over;
-pub(crate) use dry_run::{dry_run_recovery, dry_run_settings};
+pub(crate) use dry_run::{DataSummary, dry_run_recovery, dry_run_settings};
 pub use full_disk::wait_for_space;
 
 use crate::config::Config;

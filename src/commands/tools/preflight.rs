@@ -1,9 +1,11 @@
 //! `oxkeeper check`: whether a server would start with a zoo.cfg, what would differ from the running Java server, and
 //! what would be exposed. It runs the server's own checks and collects their messages. It changes nothing.
 
+mod for_java;
+mod user;
+
 use std::fmt::Write as _;
 use std::io::Write;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,14 +17,16 @@ use super::log_check::{Finding, Level};
 use super::output::{Failure, Output};
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
-use crate::server::{dry_run_recovery, dry_run_settings};
+use crate::server::{DataSummary, dry_run_recovery, dry_run_settings};
 use crate::wire::printable;
+use for_java::Release;
+use user::User;
 
 /// The systemd unit reads this file, and runs a configuration below [`SERVICE_CONFIG_DIR`].
 const SERVICE_ENVIRONMENT: &str = "/etc/default/oxkeeper";
 const SERVICE_CONFIG_DIR: &str = "/etc/zookeeper";
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct Check {
     /// The configuration file
     #[arg(value_name = "zoo.cfg")]
@@ -34,14 +38,23 @@ pub struct Check {
     /// Do not load the snapshot and the logs, which takes as much memory as a server
     #[arg(long)]
     no_data: bool,
+    /// Also list what would stop this release of Apache ZooKeeper: 3.8, 3.9, 3.10, or one such as 3.9.7
+    #[arg(long, value_name = "VERSION", value_parser = Release::parse)]
+    for_java: Option<Release>,
+    /// The server's user, whose permissions root checks [default: the owner of dataDir]
+    #[arg(long, value_name = "NAME", value_parser = User::parse)]
+    user: Option<User>,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
 }
 
 pub fn run(args: &Check, out: &mut Output) -> Result<u8, Failure> {
-    let findings = examine(&args.file, &args.properties, !args.no_data);
+    let (mut findings, advice) = inspect(args);
     let level = findings.iter().map(|finding| finding.level).max().unwrap_or(Level::Fine);
+    // The default configuration has this warning, and scripts restart a server only after exit code 0.
+    findings.extend(advice);
+    findings.sort_by_key(|finding| finding.level);
     let word = |level| ["note", "warning", "error"][usize::from(Level::exit_code(level))];
     let verdict = ["ready", "ready, with warnings", "a server would not start"][usize::from(level.exit_code())];
     if args.json {
@@ -62,25 +75,54 @@ pub fn run(args: &Check, out: &mut Output) -> Result<u8, Failure> {
 
 /// All findings, the worst last. [`Level::Risk`] means that a server would not start.
 pub(super) fn examine(file: &Path, properties: &[String], loads_data: bool) -> Vec<Finding> {
-    let system = own_properties(file, properties);
-    let config = match Config::load(file, &system) {
-        Ok(config) => config,
-        Err(error) => return vec![Finding::new(Level::Risk, error.to_string())],
-    };
-    let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-    let user = in_use::evidence(&dirs);
-    let mut findings: Vec<_> = config.more.notes.iter().filter_map(finding_of).collect();
-    findings.extend(user.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
-    findings.extend(other_owner(&config));
-    findings.extend(java_differences(file, &config, &system, &dirs));
-    findings.extend(exposures(&config));
-    // The data may hold a newer membership, with other ports.
-    let effective = loads_data.then(|| data(&config, user.is_some(), &mut findings)).flatten();
-    let (settings, logged) = with_warnings(|| dry_run_settings(effective.as_ref().unwrap_or(&config), user.is_some()));
-    findings.extend(logged.into_iter().map(|text| Finding::new(Level::Warning, text)));
-    findings.extend(settings.err().map(|error| Finding::new(Level::Risk, error.to_string())));
+    let (mut findings, advice) =
+        inspect(&Check { file: file.into(), properties: properties.into(), no_data: !loads_data, ..Check::default() });
+    findings.extend(advice.map(|advice| Finding { level: Level::Fine, ..advice }));
     findings.sort_by_key(|finding| finding.level);
     findings
+}
+
+/// The findings, and a warning about the admin port that does not count for the verdict.
+fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
+    let file = &args.file;
+    let system = own_properties(file, &args.properties);
+    let config = match Config::load(file, &system) {
+        Ok(config) => config,
+        Err(error) => return (vec![Finding::new(Level::Risk, error.to_string())], None),
+    };
+    let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
+    let sign = in_use::evidence(&dirs);
+    let mut findings: Vec<_> = config.more.notes.iter().filter_map(finding_of).collect();
+    findings.extend(sign.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
+    findings.extend(java_differences(file, &config, &system, &dirs));
+    findings.extend(exposures(&config));
+    let (user, is_in_use) = (other_user(args, &config, &mut findings), sign.is_some());
+    let mut load = || (!args.no_data).then(|| data(&config, is_in_use, &mut findings)).flatten();
+    let data = user.as_ref().and_then(|user| user.run(&mut load).ok()).unwrap_or_else(load);
+    // The data may hold a newer membership, with other ports.
+    let effective = data.as_ref().map_or(&config, |data| &data.config);
+    // The caller goes first, because only root can see which process has a port.
+    let (settings, logged) = with_warnings(|| dry_run_settings(effective, is_in_use));
+    if let Some(user) = user.filter(|_| settings.is_ok()) {
+        let as_user = |level, why| Finding::new(level, format!("as user id {}: {why}", user.id));
+        let attempt = || (Config::load(file, &system).err(), with_warnings(|| dry_run_settings(effective, is_in_use)));
+        if let Ok((unreadable, (settings, warnings))) = user.run(attempt) {
+            // The file may be a draft that will be installed elsewhere.
+            let level = if is_service(file) { Level::Risk } else { Level::Warning };
+            findings.extend(unreadable.map(|error| as_user(level, error.to_string())));
+            findings
+                .extend(warnings.into_iter().filter(|it| !logged.contains(it)).map(|it| as_user(Level::Warning, it)));
+            findings.extend(settings.err().map(|error| as_user(Level::Risk, error.to_string())));
+        }
+    }
+    findings.extend(logged.into_iter().map(|text| Finding::new(Level::Warning, text)));
+    findings.extend(settings.err().map(|error| Finding::new(Level::Risk, error.to_string())));
+    findings.extend(args.for_java.iter().flat_map(|release| release.obstacles(file, &config, data.as_ref())));
+    (findings, open_admin_port(&config, data.is_none_or(|data| data.has_open_root)))
+}
+
+fn is_service(file: &Path) -> bool {
+    std::path::absolute(file).is_ok_and(|file| file.starts_with(SERVICE_CONFIG_DIR))
 }
 
 fn note(text: impl Into<String>) -> Finding {
@@ -92,8 +134,8 @@ fn finding_of(remark: &Note) -> Option<Finding> {
     (remark.loudness > Loudness::Debug).then(|| Finding::new(level, remark.to_string()))
 }
 
-/// Adds the findings about the data. Returns the configuration that the server would run with.
-fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option<Config> {
+/// Adds the findings about the data.
+fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option<DataSummary> {
     let progress = indicatif::ProgressBar::new_spinner().with_message("loading the data");
     progress.enable_steady_tick(std::time::Duration::from_millis(200));
     let (loaded, mut logged) = with_warnings(|| dry_run_recovery(config, is_in_use));
@@ -109,13 +151,13 @@ fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option
         true => note(format!("the data loads: {nodes} znodes at zxid {zxid}")),
         false => note(format!("there are no transactions in {} yet", config.data_dir.display())),
     }));
-    Some(data.config)
+    Some(data)
 }
 
 /// The system properties that a server would get.
 fn own_properties(file: &Path, properties: &[String]) -> SystemProperties {
-    let is_service = std::path::absolute(file).is_ok_and(|file| file.starts_with(SERVICE_CONFIG_DIR));
-    let service = is_service.then(|| std::fs::read_to_string(SERVICE_ENVIRONMENT).ok()).flatten().unwrap_or_default();
+    let service =
+        is_service(file).then(|| std::fs::read_to_string(SERVICE_ENVIRONMENT).ok()).flatten().unwrap_or_default();
     let of_service = |name: &str| {
         let value = service.lines().rev().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix('='))?;
         let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
@@ -180,30 +222,50 @@ fn java_value<'a>(system: &'a SystemProperties, key: &str) -> Option<&'a str> {
     system.get(key).map(|property| property.value.as_str())
 }
 
-/// Permissions are checked for the user who runs the check.
-fn other_owner(config: &Config) -> Option<Finding> {
-    let (owner, user) = (config.data_dir.metadata().ok()?.uid(), rustix::process::geteuid().as_raw());
-    let text = format!("permissions were checked for user id {user}, but dataDir belongs to user id {owner}");
-    (owner != user).then(|| note(text).remedy("Run the check as the server's user, for example with runuser"))
+/// The server's user, if it is not the caller and the caller can take its permissions.
+fn other_user(args: &Check, config: &Config, findings: &mut Vec<Finding>) -> Option<User> {
+    let caller = rustix::process::geteuid().as_raw();
+    let user = args.user.clone().or_else(|| User::of_server(&config.data_dir, is_service(&args.file)));
+    let user = user.filter(|user| user.id != caller)?;
+    let is_possible = user.run(|| ()).is_ok();
+    findings.push(match is_possible {
+        true => note(format!("permissions were checked for user id {}; --user names another user", user.id)),
+        false => note(format!("permissions were checked for user id {caller}, but the server has user id {}", user.id))
+            .remedy("Run the check as root or as the server's user"),
+    });
+    is_possible.then_some(user)
+}
+
+/// The admin port, if other hosts can reach it.
+fn remote_admin_port(config: &Config) -> Option<String> {
+    let address = &config.admin_server_address;
+    let is_local = address == "localhost" || address.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    (config.admin_enable_server && !is_local).then(|| format!("the admin port {address}:{}", config.admin_server_port))
+}
+
+fn open_admin_port(config: &Config, has_open_root: bool) -> Option<Finding> {
+    let has_plain_port = config.client_port.is_some() && !config.client_port_address.is_some_and(|ip| ip.is_loopback());
+    let needs_login = !config.enforced_auth_schemes().is_empty()
+        || config.requires_client_certificate() && !has_plain_port
+        || config.admin_force_https && config.admin_need_client_auth;
+    let admin = remote_admin_port(config).filter(|_| !needs_login && (has_open_root || config.skip_acl))?;
+    let cause = if config.skip_acl { "skipACL is on" } else { "/ has its initial open ACL" };
+    let text = format!(
+        "{admin} takes snapshot, restore, move_leader, log_level and shed_connections from any caller while {cause}"
+    );
+    Some(
+        Finding::new(Level::Warning, text).remedy("To restrict them, set an ACL on / or admin.serverAddress=127.0.0.1"),
+    )
 }
 
 fn exposures(config: &Config) -> Vec<Finding> {
-    let address = &config.admin_server_address;
-    let is_local = address == "localhost" || address.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let is_open = config.admin_enable_server && !is_local;
-    let admin = format!("the admin port {address}:{}", config.admin_server_port);
+    let admin = remote_admin_port(config);
+    let (is_open, admin) = (admin.is_some(), admin.unwrap_or_default());
     let cases = [
         (
             is_open && config.admin_page_enabled,
             format!("{admin} serves a web page with the znodes that a visitor may read; Apache ZooKeeper has none"),
             "To restrict it, set admin.page.enabled=false or admin.serverAddress=127.0.0.1",
-        ),
-        (
-            is_open,
-            format!(
-                "{admin} takes snapshot, move_leader and log_level from any caller while / has its initial open ACL"
-            ),
-            "To restrict them, set an ACL on / or admin.serverAddress=127.0.0.1",
         ),
         (
             config.reports_status(),
@@ -268,6 +330,42 @@ mod tests {
         std::fs::write(home.path().join("zoo.cfg"), format!("dataDir={}\n{text}", home.path().display())).unwrap();
         let finding = examine(&home.path().join("zoo.cfg"), &[], true).pop().unwrap();
         (finding.level, finding.text)
+    }
+
+    #[test]
+    fn root_checks_the_permissions_of_the_owner_of_the_data() {
+        use std::os::unix::fs::{PermissionsExt, chown};
+        let (home, user) = (tempfile::tempdir().unwrap(), User::parse("54321").unwrap());
+        let (file, jaas) = (home.path().join("zoo.cfg"), home.path().join("jaas.conf"));
+        if chown(&home, Some(user.id), None).is_err() || !user.run(|| home.path().exists()).unwrap_or(false) {
+            return eprintln!("skipped: needs root, and a temporary directory that other users can reach");
+        }
+        std::fs::write(&file, format!("dataDir={}\nclientPort=0\nadmin.enableServer=false", home.path().display()))
+            .unwrap();
+        chown(&file, Some(user.id), None).unwrap();
+        std::fs::write(&jaas, "Server { a.B required user_a=b; };").unwrap();
+        for (mode, is_error) in [(0o600, true), (0o644, false)] {
+            std::fs::set_permissions(&jaas, PermissionsExt::from_mode(mode)).unwrap();
+            let worst =
+                examine(&file, &[format!("java.security.auth.login.config={}", jaas.display())], true).pop().unwrap();
+            assert_eq!(worst.level == Level::Risk, is_error, "{}", worst.text);
+        }
+    }
+
+    #[test]
+    fn an_admin_port_is_open_unless_an_acl_a_login_or_its_address_protects_it() {
+        for (lines, has_open_root, is_open) in [
+            ("clientPort=1", true, true),
+            ("clientPort=1", false, false),
+            ("clientPort=1\nskipACL=yes", false, true),
+            ("clientPort=1\nadmin.serverAddress=::1", true, false),
+            ("secureClientPort=1", true, false),
+            ("secureClientPort=1\nssl.clientAuth=want", true, true),
+        ] {
+            let text = format!("dataDir=/nowhere\n{lines}");
+            let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
+            assert_eq!(open_admin_port(&config, has_open_root).is_some(), is_open, "{lines}");
+        }
     }
 
     #[test]

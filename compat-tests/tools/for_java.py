@@ -1,0 +1,144 @@
+#!/usr/bin/env python3
+"""for_java.py PROGRAM [CASE...]: `check --for-java` reports an error exactly if the real Apache ZooKeeper cannot serve the data.
+
+Oxkeeper writes the data of each case, and must accept the case itself.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+TESTS = Path(__file__).resolve().parents[1]
+sys.path.insert(0, str(TESTS / "lib"))
+
+from free_ports import free_ports
+
+RELEASES = {"3.8.6": "zookeeper-3.8", "3.9.7": "zookeeper", "3.10.0": "zookeeper-3.10"}
+PLAIN = "clientPort={port}\nclientPortAddress=127.0.0.1\n"
+STORES = "ssl.keyStore.location={home}/key.pem\nssl.trustStore.location={home}/ca.pem\n"
+TLS = "secureClientPort={port}\nsecureClientPortAddress=127.0.0.1\n" + STORES
+NETTY = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n"
+MEMBER = "standaloneEnabled=false\ninitLimit=5\nsyncLimit=5\nserver.1=127.0.0.1:{quorum}:{election}"
+SASL = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsessionRequireClientSASLAuth=true\n"
+STARTED = ["start: ready", "Using checkIntervalMs"]
+FILES = """
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=zk -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out ca.pem
+cat ca.pem >>key.pem
+module="org.apache.zookeeper.server.auth.DigestLoginModule required"
+echo "Server { $module user_a=b; }; Client { $module username=a password=b; };" >jaas.conf
+mkdir data; echo 1 >data/myid
+"""
+
+
+@dataclass
+class Case:
+    settings: str
+    then: str = ""
+    """A shell command that runs after Oxkeeper has stopped."""
+    flags: str = ""
+    """System properties from then on."""
+
+
+CASES = {
+    "secured": Case(TLS + NETTY + SASL + "fips-mode=false\n" + MEMBER),
+    "secure-line": Case(STORES + NETTY + MEMBER + ";;127.0.0.1:{port}"),
+    "no-netty": Case(TLS),
+    "unified-without-netty": Case(PLAIN + STORES + "client.portUnification=true"),
+    "pkcs1": Case(TLS + NETTY, "openssl rsa -traditional -in key.pem -out old.pem; cat old.pem ca.pem >key.pem"),
+    "fips": Case(PLAIN + SASL),
+    "explicit-fips": Case(PLAIN + SASL + "fips-mode=true"),
+    "purge-unit": Case(PLAIN + "autopurge.purgeInterval=30m"),
+    "myid": Case(PLAIN + MEMBER, "echo '1 ' >data/myid"),
+    "byte-order-mark": Case(PLAIN, r"sed -i '1s/^/\xef\xbb\xbf/' zoo.cfg"),
+    "marked-comment": Case(PLAIN, r"sed -i '1s/^/\xef\xbb\xbf# settings\n/' zoo.cfg"),
+    "utf-8": Case(PLAIN, "mv data dätä; sed -i '1s/data$/dätä/' zoo.cfg"),
+    "large-record": Case(PLAIN, flags="-Djute.maxbuffer=4000"),
+    "record-within-allowance": Case(PLAIN, flags="-Djute.maxbuffer=6000"),
+    "short-log": Case(PLAIN, "printf ZK >data/version-2/log.ff"),
+    "empty-log": Case(PLAIN, "touch data/version-2/log.ff"),
+    "old-epoch": Case(PLAIN + MEMBER, "printf 0 >data/version-2/currentEpoch"),
+}
+
+
+def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+
+
+@contextmanager
+def server(command: list[str | Path], home: Path) -> Iterator[subprocess.Popen[bytes]]:
+    with (home / "log").open("w") as log, subprocess.Popen([*command, home / "zoo.cfg"], stdout=log, stderr=log) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def serves(program: str, process: subprocess.Popen[bytes], log: Path, *request: str) -> bool:
+    """Waits until the server has started or failed, and sends the request."""
+    deadline = time.monotonic() + 300
+    while not any(sign in log.read_text(errors="replace") for sign in STARTED):
+        if process.poll() is not None:
+            return False
+        assert time.monotonic() < deadline, f"the server neither starts nor exits:\n{log.read_text()}"
+        time.sleep(0.2)
+    for _ in range(5):
+        if "Mode: " in run(program, "4lw", "srvr").stdout:
+            break
+        time.sleep(1)
+    else:
+        return False
+    return run(program, "cli", "-q", *request).returncode == 0
+
+
+def compare(program: str, case: Case, home: Path) -> Iterator[tuple[str, bool, str]]:
+    """For each release: whether the check is right, and the evidence."""
+    port, quorum, election = free_ports(3)
+    config, saved = home / "zoo.cfg", home.with_name("saved")
+    home.mkdir()
+    subprocess.run(["sh", "-ec", FILES], cwd=home, check=True, capture_output=True)
+    settings = case.settings.format(home=home, port=port, quorum=quorum, election=election)
+    config.write_text(f"dataDir={home}/data\nadmin.enableServer=false\npreAllocSize=64\n{settings}\n")
+    login = f"-Djava.security.auth.login.config={home}/jaas.conf" if SASL in settings else ""
+    tls = ["client.secure=true", *STORES.format(home=home).split()] if STORES in case.settings else []
+    os.environ.update(OXKEEPER_SERVER=f"127.0.0.1:{port}", SERVER_JVMFLAGS=login, CLIENT_JVMFLAGS=" -Dzookeeper.".join([login, *tls]))
+    with server([program, "server"], home) as process:
+        assert serves(program, process, home / "log", "create", "/node", "x" * 10_000), (home / "log").read_text()
+    subprocess.run(["sh", "-ec", case.then], cwd=home, check=True, capture_output=True)
+    os.environ["SERVER_JVMFLAGS"] += f" {case.flags}"
+    own = run(program, "check", config)
+    assert own.returncode < 2, own.stdout
+    shutil.copytree(home, saved)
+    for release, pom in RELEASES.items():
+        shutil.rmtree(home)
+        shutil.copytree(saved, home)
+        check = run(program, "check", config, "--for-java", release)
+        with server(["env", f"JAVA_POM={pom}", TESTS / "lib/java-server"], home) as process:
+            works = serves(program, process, home / "log", "stat", "/node")
+        is_right = works == (check.returncode < 2)
+        evidence = "" if is_right else f"\n{check.stdout}{(home / 'log').read_text()[-1500:]}"
+        yield release, is_right, f"(Java {'serves' if works else 'fails'}){evidence}"
+
+
+def main() -> int:
+    if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(CASES):
+        print(__doc__, "Cases:", *CASES, file=sys.stderr)
+        return 2
+    results = []
+    for name in sys.argv[2:] or CASES:
+        with tempfile.TemporaryDirectory(prefix="oxkeeper-for-java-") as directory:
+            for release, is_right, evidence in compare(sys.argv[1], CASES[name], Path(directory) / "server"):
+                results.append(is_right)
+                print(f"{'PASS' if is_right else 'FAIL'} for-java/{name}/{release} {evidence}", flush=True)
+    print(f"{results.count(True)} passed, {results.count(False)} failed, 0 skipped")
+    return int(not all(results))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
