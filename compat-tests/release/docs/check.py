@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """check.py OXKEEPER JARS [NAME...]: checks the manual. JARS is the directory with the jars of Apache ZooKeeper.
 
-NAME is "pages" (links and length) or a procedure of procedures.py. Without names, everything runs.
+NAME is "pages" (links and length) or a procedure of procedures.py. Without names, all of these run.
+"secured" runs the procedures on the secured example, and "secured/NAME" one of them.
 """
 
 from __future__ import annotations
@@ -21,9 +22,12 @@ from links import broken_links, markdown_files
 from pages import SHELL_LANGUAGES, Page
 from procedures import PAGES, PROCEDURES
 from reader import Failure, Reader
+from secured import SecuredReader
 
 README_LINES_MAX = 150
 PROCEDURES_AT_ONCE = 3
+# The quick start has no configuration file.
+SECURED = [f"secured/{name}" for name in PROCEDURES if name != "quick-start"]
 
 verdicts: Counter[str] = Counter()
 
@@ -50,9 +54,9 @@ def check_pages() -> None:
 
 
 def run_procedure(name: str, oxkeeper: Path, jars: Path) -> tuple[Reader, list[str], float]:
-    started, reader = time.monotonic(), Reader(Lab(oxkeeper, jars))
+    started, reader = time.monotonic(), (SecuredReader if name in SECURED else Reader)(Lab(oxkeeper, jars))
     try:
-        PROCEDURES[name](reader)
+        PROCEDURES[name.removeprefix("secured/")](reader)
         problems = reader.differences
     except (Failure, BootError, subprocess.SubprocessError) as failure:
         problems = [*reader.differences, str(failure), reader.lab.journals()]
@@ -72,7 +76,7 @@ def check_procedures(names: list[str], oxkeeper: Path, jars: Path) -> None:
         for name, (reader, problems, seconds) in zip(names, results, strict=True):
             report(name, problems, f" ({seconds:.0f} s)")
             followed |= reader.followed
-    if set(names) == set(PROCEDURES):
+    if set(names) >= set(PROCEDURES):
         check_coverage(followed)
 
 
@@ -87,8 +91,8 @@ def check_coverage(followed: set[tuple[str, int]]) -> None:
 
 def main() -> int:
     known = ["pages", *PROCEDURES]
-    names = sys.argv[3:] or known
-    if len(sys.argv) < 3 or not set(names) <= set(known):
+    names = [one for name in sys.argv[3:] or known for one in (SECURED if name == "secured" else [name])]
+    if len(sys.argv) < 3 or not set(names) <= {*known, *SECURED}:
         print(__doc__, "Names:", *known, file=sys.stderr)
         return 2
     if "pages" in names:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import subprocess
 import tempfile
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -59,6 +60,7 @@ class Lab:
         self._hosts: dict[str, subprocess.Popen[str]] = {}
         self._background: list[subprocess.Popen[bytes]] = []
         self._links = 0
+        self.after_boot: Callable[[str], None] = lambda host: None
         (self._scratch / "root").mkdir()
         (self._scratch / "backup").mkdir()
         names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
@@ -105,9 +107,10 @@ class Lab:
     def _shell(self, host: str, command: str) -> list[str]:
         if host not in self._hosts:
             self._boot(host)
+            self.after_boot(host)
         namespaces = f"/proc/{self._hosts[host].pid}/ns"
         enter = [f"--mount={namespaces}/mnt", f"--net={namespaces}/net", f"--pid={namespaces}/pid_for_children"]
-        return ["nsenter", *enter, "env", "-C", "/root", "bash", "-c", command]
+        return ["nsenter", *enter, "env", "-C", "/root", "bash", "-c", f"[ ! -f .oxkeeper-env ] || . ./.oxkeeper-env\n{command}"]
 
     def _boot(self, host: str) -> None:
         address = ADDRESSES[host]

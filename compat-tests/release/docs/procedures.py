@@ -45,6 +45,7 @@ def deploy(reader: Reader) -> None:
 
 
 def create_app(reader: Reader) -> None:
+    reader.finish_deployment()
     cli(reader, "create /app")
     cli(reader, "create /app/config v1")
 

@@ -26,6 +26,16 @@ class Reader:
         """Page and line of each block that was run."""
         self.differences: list[str] = []
         """Commands that succeeded, but printed something else than their page shows."""
+        self.replacements: dict[str, str] = {}
+        """What this reader's set-up changes in every command and its output."""
+
+    def finish_deployment(self) -> None:
+        """Runs when new servers serve for the first time. The default set-up has no further steps."""
+
+    def _adapt(self, text: str) -> str:
+        for printed, own in self.replacements.items():
+            text = text.replace(printed, own)
+        return text
 
     def follow(
         self,
@@ -49,6 +59,8 @@ class Reader:
             for command in block.commands():
                 for example, value in (values or {}).items():
                     command.text = command.text.replace(example, value)
+                command.text = self._adapt(command.text)
+                command.expected = command.expected and [self._adapt(line) for line in command.expected]
                 for host in [on] if command.hosts == [DEFAULT_HOST] else command.hosts:
                     self._type(page, host, command, block.keeps_running)
 
@@ -59,14 +71,14 @@ class Reader:
 
     def shell(self, host: str, command: str) -> str:
         """Runs a command of the test itself, which must succeed."""
-        result = self.lab.run(host, f"set -e\n{command}")
+        result = self.lab.run(host, f"set -e\n{self._adapt(command)}")
         if result.code != 0:
             raise Failure(f"{host}: {command}\nexit code {result.code}:\n{result.output}")
         return result.output.strip()
 
     def wait_for(self, host: str, command: str, text: str) -> None:
         """Repeats a command of the test itself until its output has the text."""
-        result = _repeat(lambda: self.lab.run(host, command), lambda result: text in result.output)
+        result = _repeat(lambda: self.lab.run(host, self._adapt(command)), lambda result: text in result.output)
         if text not in result.output:
             raise Failure(f"{host}: {command}\nexpected {text!r} in:\n{result.output}")
 
