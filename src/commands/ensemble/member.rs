@@ -8,7 +8,7 @@ use super::plan::{self, Change, Step};
 use super::{Common, Failure, Outcome, Output, Target, Waiter, in_session, invalid, prepare, refused, seconds, table};
 use crate::client::Client;
 use crate::commands::connect;
-use crate::config::{Member, PeerType};
+use crate::config::{Ensemble, Member, PeerType};
 use crate::survey::{MemberStatus, Status};
 use crate::wire::proto::{ErrorCode, path};
 
@@ -260,7 +260,7 @@ fn converge(
             }
             Ok(Step::Reconfig(changes)) => {
                 waiter.show(&changes[0].to_string());
-                let obstacle = reconfig(target, &changes[0], status.ensemble.version).map_err(with_state)?;
+                let obstacle = reconfig(target, &changes[0], &status.ensemble).map_err(with_state)?;
                 is_started = true;
                 done.extend(obstacle.is_none().then(|| changes[0].to_string()));
                 obstacle.unwrap_or_else(|| "the members take the new configuration".into())
@@ -287,14 +287,22 @@ fn converge(
     }
 }
 
-/// Applies `change` if the active configuration has this version. Returns a reason if the failure is transient or the
+/// Applies `change` if the active configuration is still `active`. Returns a reason if the failure is transient or the
 /// outcome unknown; the caller must then read the state again.
-fn reconfig(target: &Target, change: &Change, version: i64) -> Result<Option<String>, Failure> {
-    let (joining, leaving) = match change {
-        Change::Join(member) => (Some(format!("server.{}={member}", member.id)), None),
-        Change::Leave(id) => (None, Some(id.to_string())),
+fn reconfig(target: &Target, change: &Change, active: &Ensemble) -> Result<Option<String>, Failure> {
+    let line = |member: &Member| format!("server.{}={member}", member.id);
+    let (joining, leaving, all) = match change {
+        // Only the non-incremental form takes a line without a client address.
+        Change::Join(member) if member.client.is_none() && member.secure_client().is_none() => {
+            let others = active.members.values().filter(|other| other.id != member.id);
+            (None, None, Some(Vec::from_iter(others.chain([member]).map(line)).join(",")))
+        }
+        Change::Join(member) => (Some(line(member)), None, None),
+        Change::Leave(id) => (None, Some(id.to_string()), None),
     };
-    let send = async |client: &Client| client.reconfig(joining.as_deref(), leaving.as_deref(), None, version).await;
+    let send = async |client: &Client| {
+        client.reconfig(joining.as_deref(), leaving.as_deref(), all.as_deref(), active.version).await
+    };
     let result = in_session(&target.connector, &target.connector.servers[0], RECONFIG_TIMEOUT, send);
     let Err(error) = result.map_err(|why| refused(format!("{why}; run the command again to continue")))? else {
         return Ok(None);
