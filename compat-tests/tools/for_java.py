@@ -28,6 +28,13 @@ NETTY = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n"
 MEMBER = "standaloneEnabled=false\ninitLimit=5\nsyncLimit=5\nserver.1=127.0.0.1:{quorum}:{election}"
 SASL = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsessionRequireClientSASLAuth=true\n"
 STARTED = ["start: ready", "Using checkIntervalMs"]
+# The jars of 3.10 lack Netty's epoll classes, which TLS needs.
+JAVA = """
+. "$0"; NAME=for-java; resolve zookeeper && resolve "$1" || exit
+exec java "${JVM[@]}" -Dlogback.configurationFile="$LIB/conf/logback-server.xml" $SERVER_JVMFLAGS \\
+    -cp "$(classpath "$1"):$(echo "$CACHE"/zookeeper/lib/netty-transport-classes-epoll-*.jar)" \\
+    org.apache.zookeeper.server.quorum.QuorumPeerMain "$2"
+"""
 FILES = """
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=zk -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out ca.pem
 cat ca.pem >>key.pem
@@ -119,7 +126,7 @@ def compare(program: str, case: Case, home: Path) -> Iterator[tuple[str, bool, s
         shutil.rmtree(home)
         shutil.copytree(saved, home)
         check = run(program, "check", config, "--for-java", release)
-        with server(["env", f"JAVA_POM={pom}", TESTS / "lib/java-server"], home) as process:
+        with server(["bash", "-c", JAVA, TESTS / "lib/common.sh", pom], home) as process:
             works = serves(program, process, home / "log", "stat", "/node")
         is_right = works == (check.returncode < 2)
         evidence = "" if is_right else f"\n{check.stdout}{(home / 'log').read_text()[-1500:]}"

@@ -166,6 +166,11 @@ impl Release {
         let mut largest = data.largest_data;
         for path in logs[first..].iter().map(|log| dirs.logs.join(&log.name)) {
             let Ok((mut scan, header)) = LogScan::open(&RealDisk, &path) else { continue };
+            let is_last = logs.last().is_some_and(|last| path.ends_with(&last.name));
+            if header == HeaderFound::Short(0) && is_last && self.is_at_least(9, 7) {
+                // These releases delete the file.
+                continue;
+            }
             if matches!(header, HeaderFound::Short(_)) {
                 findings
                     .push(self.error(format!("refuses {}, which is shorter than its header", path.display()), REPAIR));
