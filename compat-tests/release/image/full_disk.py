@@ -13,9 +13,11 @@ with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
     systemd.bind(f"{data}.notify")
     systemd.settimeout(60)
     ready = (state for state in iter(lambda: systemd.recv(256), b"") if state.startswith(b"READY=1"))
-    with subprocess.Popen([oxkeeper, "server", f"{data}.cfg"], env={"NOTIFY_SOCKET": f"{data}.notify"}) as server:
+    with subprocess.Popen([oxkeeper, "server", f"{data}.cfg"], env={"NOTIFY_SOCKET": f"{data}.notify"}, stdout=subprocess.PIPE) as server:
         try:
             assert b"the disk is full" in next(ready)
+            # Space that is freed before the server has measured it is noticed only after a minute.
+            assert any(b"waiting for free space" in line for line in server.stdout)
             ballast.unlink()
             assert b"the ports are open" in next(ready)
         finally:

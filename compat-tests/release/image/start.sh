@@ -8,6 +8,7 @@ for id in 0 1 2 3; do
     printf '%s\n' "dataDir=$WORK/box/$id" "clientPort=$((port + id))" clientPortAddress=127.0.0.1 admin.enableServer=false >"$WORK/box/$id.cfg"
 done
 daemon() { ZOO_LOG_DIR="$WORK/box/logs" "$ROOT/scripts/zkServer.sh" "$1" "$WORK/box/1.cfg" 8>&-; }
+cleanup() { daemon stop; }
 
 spawn "$WORK/neighbour.log" "$OXKEEPER" server "$WORK/box/0.cfg"
 neighbour="$SPAWNED"
