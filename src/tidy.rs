@@ -70,7 +70,7 @@ const RULES: &[(&str, &str)] = &[
     ("commands::dev", "wire config os server commands::cli"),
     (
         "commands::tools",
-        "wire config disk telemetry::admin consensus::membership state server commands::terminal client security::jaas \
+        "wire config disk telemetry::admin consensus::membership state server commands::terminal client security \
          telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect",
     ),
     (
