@@ -1,8 +1,8 @@
 //! The `oxkeeper` program: arguments, logging, signals, exit codes.
 
 use oxkeeper::config::{Config, SystemProperties};
-use oxkeeper::log_output;
 use oxkeeper::server::{Server, ServerError};
+use oxkeeper::{log_output, systemd};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -13,6 +13,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     ignore_system_openssl_config();
+    ignore_file_size_signal();
     match utf8_arguments(std::env::args_os()) {
         Ok(arguments) => oxkeeper::run_command_line(&arguments, serve),
         Err(why) => {
@@ -48,6 +49,24 @@ fn ignore_system_openssl_config() {
     }
 }
 
+/// SIGXFSZ would end the process without a message. If it is ignored, as in a JVM, a write beyond `ulimit -f` fails
+/// with an error instead.
+#[expect(unsafe_code)]
+fn ignore_file_size_signal() {
+    // SAFETY: `SIG_IGN` installs no handler, and no other code in this process uses the signal.
+    unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
+}
+
+fn warn_of_file_size_limit() {
+    if let Some(limit_bytes) = getrlimit(Resource::Fsize).current {
+        tracing::warn!(
+            limit_bytes,
+            "the file size is limited (ulimit -f, LimitFSIZE): a larger transaction log or snapshot cannot be written. \
+             Remove the limit"
+        );
+    }
+}
+
 fn serve(arguments: &[String], system: &SystemProperties) -> ExitCode {
     oxkeeper::dev::end_with_parent();
     oxkeeper::log_to_stdout();
@@ -59,6 +78,7 @@ fn serve(arguments: &[String], system: &SystemProperties) -> ExitCode {
 
 fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
     raise_open_file_limit();
+    warn_of_file_size_limit();
     oxkeeper::signals::answer_quit();
     let shutdown = Shutdown::watch();
     let config =
@@ -71,7 +91,7 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
         }
     };
     config.log_notes();
-    notify_systemd("STATUS=Loading the data");
+    systemd::notify("STATUS=Loading the data");
     oxkeeper::server::wait_for_space(&config);
     match Server::start(&config).and_then(|server| run(server, &shutdown)) {
         Ok(code) => ExitCode::from(code),
@@ -86,32 +106,6 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
         }
     }
 }
-
-/// Reports a state to systemd as sd_notify(3) does, if the unit asks for that.
-fn notify_systemd(state: &str) {
-    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
-    if let Err(error) = send_datagram(&socket, state) {
-        tracing::warn!(%error, ?socket, "cannot notify systemd (NOTIFY_SOCKET)");
-    }
-}
-
-/// `socket` is a path, or on Linux an abstract name after `@`.
-fn send_datagram(socket: &std::ffi::OsStr, text: &str) -> std::io::Result<usize> {
-    #[cfg(target_os = "linux")]
-    use std::os::linux::net::SocketAddrExt;
-    use std::os::unix::net::{SocketAddr, UnixDatagram};
-    let address = match socket.as_encoded_bytes().strip_prefix(b"@") {
-        #[cfg(target_os = "linux")]
-        Some(name) => SocketAddr::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(socket)?,
-    };
-    let sender = UnixDatagram::unbound()?;
-    sender.set_write_timeout(Some(NOTIFY_TIMEOUT))?;
-    sender.send_to_addr(text.as_bytes(), &address)
-}
-
-/// How long a notification may wait for systemd.
-const NOTIFY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Raises the open file limit to the hard limit, as a JVM does (`MaxFDLimit`). A shell's default is 1024, and each
 /// client connection needs one descriptor.
@@ -152,7 +146,7 @@ impl Shutdown {
             };
             let Some(close) = close else { log_output::exit(code.into()) };
             tracing::info!(code, "shutting down: rejecting new requests and flushing the transaction log");
-            notify_systemd("STOPPING=1\nSTATUS=Flushing the transaction log");
+            systemd::notify("STOPPING=1\nSTATUS=Flushing the transaction log");
             close();
             let end = move |why| {
                 tracing::warn!("{why}: exiting now; unacknowledged writes may be missing after a restart");
@@ -178,7 +172,7 @@ impl Shutdown {
 fn run(server: Server, shutdown: &Shutdown) -> Result<u8, ServerError> {
     shutdown.state().close = Some(Box::new(server.closer()));
     // A member is ready without a quorum, which cannot form before the other members have started.
-    notify_systemd("READY=1\nSTATUS=The data is loaded and the ports are open");
+    systemd::notify("READY=1\nSTATUS=The data is loaded and the ports are open");
     server.wait()?;
     Ok(shutdown.state().code)
 }
