@@ -81,7 +81,7 @@ pub use commands::{bench, cli, dev, tools, top};
 #[cfg_attr(not(feature = "internal-docs"), doc(hidden))]
 pub use {
     consensus::{election as quorum, membership, zab},
-    os::{clock, signals, systemd},
+    os::{clock, signals},
     policy::{guard, throttle},
     security::auth,
     state::{engine, tree},
@@ -91,7 +91,10 @@ pub use {
 // For the program and the fuzz targets.
 #[cfg(not(simulator_only))]
 #[doc(hidden)]
-pub use {commands::command_line::run as run_command_line, security::kerberos::fuzz_logins, telemetry::log_output};
+pub use {
+    commands::command_line::run as run_command_line, os::systemd, security::kerberos::fuzz_logins,
+    telemetry::log_output,
+};
 
 #[cfg(test)]
 mod tidy;

@@ -64,11 +64,11 @@ pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl 
         }
         return;
     };
-    let _guard = while_waiting();
     let margin = margin(dirs);
     // The removal of a snapshot that did not fit has freed its space. More than that is needed, or a member would
     // request a SNAP sync from its leader once a second.
     let freed_bytes = if doing == WRITE_SNAPSHOT { RealDisk.free_space(&dirs.snapshots).unwrap_or(0) } else { 0 };
+    let _guard = while_waiting();
     loop {
         let advice = if storage.purges() { "" } else { "; autopurge is off (autopurge.purgeInterval)" };
         tracing::warn!(wanted_bytes = freed_bytes + margin, "waiting for free space in {dirs}{advice}");
