@@ -63,16 +63,18 @@ install_required() {
         deny) need_venv && cargo_deny >/dev/null ;;
         admin | zkcli | java-matrix | kerberos | differential* | kill9 | campaigns | operations-java | kafka | hbase) need_java ;;
         tls | tls-matrix | systems) need_java && need_openssl ;;
-        ensemble | ensemble-long) need_java zookeeper-3.8 zookeeper-3.10 && need_openssl ;;
+        ensemble | ensemble-long | for-java) need_java zookeeper-3.8 zookeeper-3.10 && need_openssl ;;
         metrics) need_java zookeeper-prometheus ;;
         curator) need_java curator ;;
         kazoo) need_java && need_kazoo ;;
         migration) need_java curator && need_kazoo ;;
         kafka-ensemble | clients) need_java curator kafka && need_kazoo ;;
-        docs) need_java && need_ip && need_openssl && { has curl || packages curl; } ;;
+        docs | docs-secured) need_java && need_ip && need_openssl && { has curl || packages curl; } ;;
         image | docker | package) need_venv && need_image_base ;;
         formats) has rpmbuild qemu-aarch64 aarch64-linux-gnu-gcc || packages rpm qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross ;;
-        helm) need_venv && need_ip && need_openssl ;;
+        hbase-kerberos) need_java curator && need_kazoo && { has krb5kdc || packages krb5-kdc krb5-admin-server; } ;;
+        interruptions) need_java && { has strace || packages strace; } ;;
+        helm | kubernetes) need_venv && need_ip && need_openssl ;;
         gozk | faults) need_java && need_go ;;
         partial-failures | upgrade | saturation) need_java && { has tc nft git || packages iproute2 nftables git; } ;;
         active-directory)

@@ -162,6 +162,15 @@ step_package() { packaged compat-tests/release/package/run.sh static; }
 step_formats() { packaged compat-tests/release/package/formats.sh x86_64 aarch64; }
 step_crate() { compat-tests/release/package/crate.sh build; }
 step_helm() { compat-tests/release/helm/run.sh; }
+step_kubernetes() { compat-tests/release/kubernetes/run.sh; }
+step_docs-secured() { compat-tests/release/docs/run.sh secured; }
+step_for-java() { only_oxkeeper; compat-tests/tools/for_java.py "${SERVER_CMD% server}"; }
+step_hbase-kerberos() { compat-tests/ensemble/clients.sh hbase-kerberos; }
+step_interruptions() {
+    only_oxkeeper
+    compat-tests/tools/interruptions.py "${SERVER_CMD% server}" &&
+        compat-tests/tools/interruptions.py "${SERVER_CMD% server}" --java --only restore subtrees
+}
 
 # The lock keeps two steps from running apt or Maven at the same time.
 {
