@@ -222,4 +222,8 @@ fn a_backup_of_data_that_is_behind_its_server_fails() {
     zk.script(&["create /b"]);
     zk.fails(&format!("backup old new --server {server} --metrics-file backup.prom"), "the backup is out of date");
     assert!(!zk.home.path().join("backup.prom").exists());
+
+    zk.fails(&format!("backup old series --server {server} --keep 2"), "the next run removes it");
+    zk.ok(&format!("backup data series --server {server} --keep 2"));
+    assert_eq!(zk.home.path().join("series").read_dir().unwrap().count(), 1, "only the verified backup is kept");
 }

@@ -99,9 +99,11 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     }
     let missing = target.missing();
     if let Some((series, keep)) = series.as_ref().zip(args.keep) {
-        backup = series.add()?;
         if target.is_verified(&copied) {
+            backup = series.add()?;
             series.prune(&backup, keep.get())?;
+        } else {
+            print_diagnostic(&format!("{}: the backup is not verified, so the next run removes it", backup.display()));
         }
     }
     record_success(args, &target, &copied)?;
