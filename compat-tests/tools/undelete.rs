@@ -214,6 +214,20 @@ fn new_sequential_znodes_sort_after_the_restored_ones() {
 }
 
 #[test]
+fn a_backup_reaches_a_plaintext_port_although_the_environment_selects_tls() {
+    let zk = Fixture::start();
+    let server = zk.server.as_ref().unwrap().address();
+    zk.script(&["create /a"]);
+    let output = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
+        .args(["backup", "data", "copy", &format!("--server={server}")])
+        .env("CLIENT_JVMFLAGS", "-Dzookeeper.client.secure=true")
+        .current_dir(zk.home.path())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn a_backup_of_data_that_is_behind_its_server_fails() {
     let zk = Fixture::start();
     let server = zk.server.as_ref().unwrap().address();

@@ -48,6 +48,17 @@ impl ConnectArgs {
         self.server.is_some()
     }
 
+    /// Plaintext connections to `--server`, whatever the environment says. `None` with `--client-configuration`.
+    pub(crate) fn plaintext_connector(&self) -> Option<Connector> {
+        let servers = self.server.as_deref().filter(|_| self.client_configuration.is_none())?;
+        Some(Connector {
+            servers: server_list(servers).ok()?,
+            configuration: Configuration::default(),
+            auth: None,
+            system: SystemProperties::default(),
+        })
+    }
+
     /// Validates the options and loads the files that they name. Opens no connection.
     pub(crate) fn connector(&self) -> Result<Connector, String> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());

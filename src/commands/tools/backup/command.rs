@@ -203,7 +203,7 @@ struct Target {
 impl Target {
     fn find(args: &Backup, from: &Dirs) -> Result<Target, Failure> {
         // The settings are loaded for each round, so that `--follow` uses a renewed certificate.
-        let ask = || committed_by(&args.connection.connector().map_err(Failure::new)?);
+        let ask = || committed_by(&args.connection);
         let committed = args.connection.has_server().then(ask).transpose()?;
         let mut target = Target { zxid: None, source: SourceEnd::of(from)?, committed };
         // A quorum may commit a transaction before this member has logged it.

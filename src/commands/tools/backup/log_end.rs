@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::commands::connect::Connector;
+use crate::commands::connect::{ConnectArgs, Connector};
 use crate::commands::tools::output::Failure;
 use crate::disk::{Dirs, HeaderFound, LOG_LENGTH_MIN, LogScan, RealDisk, Verdict, WATERMARK, Watermark, Writer};
 use crate::wire::proto::Zxid;
@@ -95,7 +95,19 @@ fn scan(path: &std::path::Path, writer: Writer) -> Result<Found, Failure> {
 }
 
 /// The last committed zxid, from the first server that reports one in `srvr`.
-pub fn committed_by(connector: &Connector) -> Result<Zxid, Failure> {
+pub fn committed_by(connection: &ConnectArgs) -> Result<Zxid, Failure> {
+    let failure = match connection.connector() {
+        Ok(connector) => match ask_each(&connector) {
+            Err(failure) if connector.configuration.tls.is_some() => failure,
+            result => return result,
+        },
+        Err(why) => Failure::new(why),
+    };
+    // `--server` may name a plaintext port while the environment is set up for TLS. `srvr` sends no credentials.
+    connection.plaintext_connector().and_then(|connector| ask_each(&connector).ok()).ok_or(failure)
+}
+
+fn ask_each(connector: &Connector) -> Result<Zxid, Failure> {
     let mut failures = Vec::new();
     for server in &connector.servers {
         match ask(connector, server) {
