@@ -96,7 +96,10 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     findings.extend(sign.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
     findings.extend(java_differences(file, &config, &system, &dirs));
     findings.extend(exposures(&config));
-    let (user, is_in_use) = (other_user(args, &config, &mut findings), sign.is_some());
+    let is_in_use = sign.is_some();
+    // The packages' unit does not run as root, even if the server that it replaces does.
+    let stays_root = args.user.is_none() && is_in_use && !is_service(file) && is_served_by_root(&config);
+    let user = if stays_root { None } else { other_user(args, &config, &mut findings) };
     let mut load = || (!args.no_data).then(|| data(&config, is_in_use, &mut findings)).flatten();
     let data = user.as_ref().and_then(|user| user.run(&mut load).ok()).unwrap_or_else(load);
     // The data may hold a newer membership, with other ports.
@@ -220,6 +223,12 @@ fn java_differences(file: &Path, config: &Config, system: &SystemProperties, dir
 
 fn java_value<'a>(system: &'a SystemProperties, key: &str) -> Option<&'a str> {
     system.get(key).map(|property| property.value.as_str())
+}
+
+/// Whether a server that runs as root listens on a client port.
+fn is_served_by_root(config: &Config) -> bool {
+    let ports = [config.client_port, config.secure_client_port].into_iter().flatten();
+    ports.filter_map(process_scan::listener).any(|pid| process_scan::is_server(pid) && process_scan::runs_as_root(pid))
 }
 
 /// The server's user, if it is not the caller and the caller can take its permissions.

@@ -37,6 +37,13 @@ pub fn is_server(pid: u32) -> bool {
     })
 }
 
+/// Whether a process has the effective user id 0. The owner of its /proc entries does not tell, because root also owns
+/// those of a process that cannot be dumped.
+pub(crate) fn runs_as_root(pid: u32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    status.lines().find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().nth(1)) == Some("0")
+}
+
 /// The id and the command line of the Apache ZooKeeper server that is configured for these directories.
 pub(crate) fn apache_process(dirs: &Dirs) -> Option<(u32, Vec<String>)> {
     let (matcher, own) = (DirectoryMatcher::new(dirs), lineage(std::process::id()).collect::<Vec<_>>());
