@@ -214,6 +214,20 @@ fn new_sequential_znodes_sort_after_the_restored_ones() {
 }
 
 #[test]
+fn a_backup_reaches_a_plaintext_port_although_the_environment_selects_tls() {
+    let zk = Fixture::start();
+    let server = zk.server.as_ref().unwrap().address();
+    zk.script(&["create /a"]);
+    let output = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
+        .args(["backup", "data", "copy", &format!("--server={server}")])
+        .env("CLIENT_JVMFLAGS", "-Dzookeeper.client.secure=true")
+        .current_dir(zk.home.path())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn a_backup_of_data_that_is_behind_its_server_fails() {
     let zk = Fixture::start();
     let server = zk.server.as_ref().unwrap().address();
@@ -222,4 +236,8 @@ fn a_backup_of_data_that_is_behind_its_server_fails() {
     zk.script(&["create /b"]);
     zk.fails(&format!("backup old new --server {server} --metrics-file backup.prom"), "the backup is out of date");
     assert!(!zk.home.path().join("backup.prom").exists());
+
+    zk.fails(&format!("backup old series --server {server} --keep 2"), "the next run removes it");
+    zk.ok(&format!("backup data series --server {server} --keep 2"));
+    assert_eq!(zk.home.path().join("series").read_dir().unwrap().count(), 1, "only the verified backup is kept");
 }

@@ -99,9 +99,11 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
     }
     let missing = target.missing();
     if let Some((series, keep)) = series.as_ref().zip(args.keep) {
-        backup = series.add()?;
         if target.is_verified(&copied) {
+            backup = series.add()?;
             series.prune(&backup, keep.get())?;
+        } else {
+            print_diagnostic(&format!("{}: the backup is not verified, so the next run removes it", backup.display()));
         }
     }
     record_success(args, &target, &copied)?;
@@ -201,7 +203,7 @@ struct Target {
 impl Target {
     fn find(args: &Backup, from: &Dirs) -> Result<Target, Failure> {
         // The settings are loaded for each round, so that `--follow` uses a renewed certificate.
-        let ask = || committed_by(&args.connection.connector().map_err(Failure::new)?);
+        let ask = || committed_by(&args.connection);
         let committed = args.connection.has_server().then(ask).transpose()?;
         let mut target = Target { zxid: None, source: SourceEnd::of(from)?, committed };
         // A quorum may commit a transaction before this member has logged it.
