@@ -171,6 +171,7 @@ def reconfig(reader: Reader) -> None:
 def restore_backup(reader: Reader) -> None:
     deploy(reader)
     reader.follow(BACKUP, "Take a backup")
+    reader.follow(BACKUP, "Back up on a schedule")
     cli(reader, "set /app/config v2")
     reader.follow(BACKUP, "Restore a backup")
     expect_app(reader, MEMBERS)
