@@ -145,7 +145,8 @@ class Ensemble:
         """After the block, every pod must have the expected voters and every acknowledged write."""
         self.current_step, first = name, max(len(self.acknowledged) - 1, 0)
         yield
-        wait("the rollout is complete", lambda: self._has_rolled_out(voters))
+        # The controller can take twice minReadySeconds for each pod.
+        wait("the rollout is complete", lambda: self._has_rolled_out(voters), 100 * voters)
         self.await_write()
         names, times = zip(*self.acknowledged, strict=True)
         for ordinal, pod in self.pods().items():
