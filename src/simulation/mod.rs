@@ -2,17 +2,18 @@
 //! ([`crate::member`]), reactors and file procedures ([`crate::disk::procedures`]), with simulated disks, networks and clocks.
 //! It makes no protocol decision of its own, and must not depend on `server`.
 //!
-//! `plan` draws a run from the seed and `phases` runs it. `driver` does what the server's threads do, `clients`,
-//! `faults` and `accidents` supply the input, and `check` watches. Compiled for tests and with the feature `simulation` only;
+//! `plan` draws a run from the seed and `phases` runs it. Three types have their own state: `World` drives the servers and
+//! clients, `Injector` causes faults, and `Checker` watches. Compiled for tests and with the feature `simulation` only;
 //! `scripts/simulate` makes long runs.
 
-mod accidents;
 mod check;
 mod clients;
 mod coverage;
+mod drills;
 mod driver;
 mod ensemble;
-mod faults;
+mod inject;
+mod journal;
 mod network;
 mod phases;
 mod plan;
@@ -27,8 +28,25 @@ pub use check::{Step, Summary, evaluate};
 pub use coverage::{FAULTS, SITUATIONS};
 
 use crate::mutant::{self, Mutant};
+use phases::Run;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use world::World;
+
+/// How far the injector may go. `docs/development.md` states the budget.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FaultMode {
+    /// Within the fault budget: nothing is lost, and the ensemble recovers unattended.
+    Strict,
+    /// No budget: no member discards what it has served, and the members of one leader serve one tree.
+    Disaster,
+}
+
+impl FaultMode {
+    /// Each pair of seeds has both modes. The lowest bit alone would not do, because it also chooses features.
+    pub fn of(seed: u64) -> Self {
+        if seed.count_ones().is_multiple_of(2) { FaultMode::Strict } else { FaultMode::Disaster }
+    }
+}
 
 /// How to run.
 #[derive(Debug, Clone, Copy, Default)]
@@ -101,30 +119,28 @@ pub struct Failure {
     pub story: Vec<String>,
 }
 
-/// Runs one seed.
+/// Runs one seed in its own mode.
 pub fn run(seed: u64, options: Options) -> Result<Report, Failure> {
-    let mut world = World::new(seed);
-    world.verbose = options.verbose;
-    world.checks_rules = !options.consequences_only;
-    // The model describes Zab. A standalone server reuses the zxids that a crash has lost.
-    world.trace = (options.traced && !world.plan.is_standalone).then(Vec::new);
-    if options.verbose {
-        eprintln!("{:?}", world.plan);
-    }
+    run_in(FaultMode::of(seed), seed, options)
+}
+
+/// Runs one seed in this mode.
+pub fn run_in(mode: FaultMode, seed: u64, options: Options) -> Result<Report, Failure> {
+    let mut run = Run::new(mode, seed, options);
     mutant::choose(options.mutant);
-    let ran = catch_unwind(AssertUnwindSafe(|| world.run()));
+    let ran = catch_unwind(AssertUnwindSafe(|| run.complete()));
+    let mut world = run.world;
     mutant::choose(None);
     if let Err(panic) = ran {
         let text = panic.downcast_ref::<String>().map(String::as_str);
-        world.history.is_forked = false;
-        world.history.fail(format!("panic: {}", text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("?")));
+        world.history.fail_always(format!("panic: {}", text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("?")));
     }
-    match evaluate(world.trace.as_deref().unwrap_or_default()) {
+    match evaluate(world.checker.trace()) {
         Ok(summary) => world.report.model_steps = summary.steps as u64,
-        Err(why) => world.history.fail(format!("model: {why}")),
+        Err(why) => world.history.fail_always(format!("model: {why}")),
     }
     if let Some(what) = world.history.violation.take() {
-        return Err(Failure { seed, what, story: world.story() });
+        return Err(Failure { seed, what, story: world.journal.story() });
     }
     world.fingerprint(world.history.tree.digest());
     let World { mut report, history, .. } = world;

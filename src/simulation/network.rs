@@ -1,7 +1,7 @@
 //! The network between servers: quorum connections, which keep their order and break as a whole, and election
 //! notifications, of which the newest counts. It knows nothing of the protocol.
 
-use super::check::{Harm, Transactions};
+use super::check::SnapshotEnd;
 use super::coverage::Fault;
 use super::driver::Task;
 use super::world::{Event, World};
@@ -9,7 +9,6 @@ use crate::consensus::election::Notification;
 use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::member::Port;
-use crate::wire::proto::Zxid;
 use std::collections::VecDeque;
 
 /// The side of a [`Wire`] that has dialled.
@@ -34,17 +33,6 @@ pub enum Message {
     Fin,
 }
 
-/// What the checkers know about a snapshot that was sent.
-#[derive(Debug, Clone)]
-pub struct SnapshotEnd {
-    /// It may hold parts of the transactions up to this one.
-    pub fuzzy_until: Zxid,
-    /// The sender's transactions.
-    pub transactions: Transactions,
-    /// The sender's tree was corrupted.
-    pub is_diverged: bool,
-}
-
 /// One side of a connection.
 #[derive(Debug, Default)]
 pub struct End {
@@ -61,8 +49,6 @@ pub struct End {
 pub struct Wire {
     pub ends: [End; 2],
     is_broken: bool,
-    /// For the checkers: what the learner had lost when it sent ACKEPOCH.
-    pub harm: Option<Harm>,
 }
 
 impl World {
@@ -70,7 +56,7 @@ impl World {
     pub fn connect_wire(&mut self, from: usize, link: LinkId, to: usize, port: Port) -> u64 {
         let wire = self.next_number();
         let ends = [End { node: from, link: Some(link), ..End::default() }, End { node: to, ..End::default() }];
-        self.wires.insert(wire, Wire { ends, is_broken: false, harm: None });
+        self.wires.insert(wire, Wire { ends, is_broken: false });
         self.transmit(wire, LEARNER, Message::Syn(port));
         wire
     }

@@ -1,9 +1,10 @@
 //! What a seed decides once: the ensemble, its configuration, the workload and the kinds of faults. Limits are small, so
 //! that a run of a few hundred transactions reaches them.
 
-use super::accidents::Accident;
+use super::FaultMode;
 use super::clients::SUPER_USER;
-use super::faults::Kind;
+use super::drills::Drill;
+use super::inject::{Accident, Kind};
 use crate::config::{Config, Ensemble};
 use crate::consensus::zab::ServerId;
 use crate::disk::{Filling, LogOptions};
@@ -44,19 +45,9 @@ pub enum Sessions {
     Upgrading,
 }
 
-/// What happens to an ensemble that has recovered from all other faults.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Finale {
-    /// One member restarts with the epochs of another ensemble.
-    ForeignData,
-    /// A bit flips in the tree of one member.
-    Divergence,
-    /// All members but one are wiped, and start before it.
-    MajorityWiped,
-}
-
 #[derive(Debug, Clone)]
 pub struct Plan {
+    pub mode: FaultMode,
     pub is_standalone: bool,
     pub voters: usize,
     /// Quorums are those of groups and weights.
@@ -73,7 +64,10 @@ pub struct Plan {
     pub has_orphan: bool,
     /// Two more voters are added by restarts with a longer server list.
     pub grows: bool,
-    pub finale: Option<Finale>,
+    pub drill: Option<Drill>,
+    /// One bit for each server that has a `dataLogDir`.
+    log_volumes: u8,
+    pub scrub_pause_ms: i64,
     /// The driver writes a single record on the thread that reads input.
     pub writes_inline: bool,
     /// Closed ports accept a connection and then close it, as behind a proxy.
@@ -91,6 +85,10 @@ pub struct Plan {
     config: Config,
     policy: Arc<Policy>,
 
+    /// The top-level znode below which clients work, or the empty string.
+    pub root: &'static str,
+    /// Clients also set the ACL of `/`.
+    pub sets_root_acl: bool,
     pub clients: usize,
     /// How many of the clients do nothing but move between servers with writes in flight.
     pub movers: usize,
@@ -109,8 +107,6 @@ pub struct Plan {
     /// They happen in turn.
     pub accidents: Vec<Accident>,
     pub accident_pause_ms: i64,
-    /// An accident does not wait until the other members are a quorum.
-    pub harms_majority: bool,
     /// The probability that a message is delayed or a vote is lost.
     pub delay: f64,
     /// Servers now and then follow or become a leader that was not elected.
@@ -127,13 +123,21 @@ fn one_of<T: Copy, const N: usize>(random: &mut StdRng, choices: [T; N]) -> T {
 }
 
 impl Plan {
-    pub fn draw(seed: u64, random: &mut StdRng) -> Self {
-        let plan = Plan::draw_mixed(seed, random);
+    #[cfg(test)]
+    pub fn example() -> Self {
+        Plan::draw(FaultMode::Strict, 0, &mut rand::SeedableRng::seed_from_u64(0))
+    }
+
+    pub fn draw(mode: FaultMode, seed: u64, random: &mut StdRng) -> Self {
+        let plan = Plan::draw_mixed(mode, seed, random);
+        if mode == FaultMode::Disaster {
+            return plan;
+        }
         if seed % 16 == 8 {
             // Without the extension, a member must be running to close its connections in time.
             let freezes = |kind: &Kind| matches!(kind, Kind::Pause | Kind::CutThenPause | Kind::ReactorPause);
             let kinds = plan.kinds.iter().copied().filter(|kind| !freezes(kind)).chain([Kind::NarrowLink]).collect();
-            return Plan { kinds, stock_servers: 1 << random.random_range(0..3), ..plan };
+            return Plan { kinds, drill: None, stock_servers: 1 << random.random_range(0..3), ..plan };
         }
         if seed % 16 == 4 {
             // Sessions expire only while an ensemble has a leader for long.
@@ -159,13 +163,14 @@ impl Plan {
         }
     }
 
-    fn draw_mixed(seed: u64, random: &mut StdRng) -> Self {
+    fn draw_mixed(mode: FaultMode, seed: u64, random: &mut StdRng) -> Self {
         let mut kinds: Vec<Kind> = Kind::ALL.iter().copied().filter(|_| random.random_bool(0.6)).collect();
         if kinds.is_empty() {
             kinds = Kind::ALL.to_vec();
         }
-        let (is_standalone, has_oracle, grouped) = (seed % 16 == 3, seed % 16 == 11, seed % 8 == 7);
-        let grows = seed % 4 == 1;
+        let is_strict = mode == FaultMode::Strict;
+        let (is_standalone, has_oracle) = (is_strict && seed % 16 == 3, is_strict && seed % 16 == 11);
+        let (grouped, grows) = (seed % 8 == 7, seed % if is_strict { 4 } else { 16 } == 1);
         let voters = match () {
             () if grows => 3,
             () if is_standalone => 1,
@@ -173,16 +178,21 @@ impl Plan {
             () if grouped => 5,
             () => one_of(random, [3, 3, 3, 5]),
         };
-        let reconfigures = voters > 2 && !grows && random.random_bool(0.45);
+        let reconfigures = voters > 2 && !grows && random.random_bool(if is_strict { 0.45 } else { 0.1 });
         let observers = if is_standalone || grows { 0 } else { one_of(random, [0, 0, 0, 0, 1, 1, 2]) };
-        let mut accidents = if voters > 2 && random.random_bool(0.55) { Accident::ALL.to_vec() } else { Vec::new() };
+        let has_drill = !has_oracle && !reconfigures && random.random_bool(0.4);
+        let drill = has_drill.then(|| Drill::draw(mode, is_standalone, random));
+        let has_accidents = voters > 2 && if is_strict { random.random_bool(0.55) } else { !has_drill };
+        let mut accidents = if has_accidents { Accident::ALL.to_vec() } else { Vec::new() };
         accidents.shuffle(random);
-        let finales = [Finale::ForeignData, Finale::Divergence, Finale::Divergence, Finale::MajorityWiped];
-        let finale = (voters > 2 && random.random_bool(0.25)).then(|| one_of(random, finales));
-        // A reconfiguration may leave two voters, and then neither has a majority.
-        let finale = finale.filter(|finale| *finale != Finale::Divergence || !reconfigures);
+        let root = one_of(random, ["", "/app", "/app", "/äpp"]);
+        let faults_until = random.random_range(match (is_strict, has_drill) {
+            (true, false) => 6_000..14_000,
+            (false, true) => 1_000..2_000,
+            _ => 3_000..8_000,
+        });
         // Only a Java server leaves such a first snapshot, and a DIFF sync from zxid 0 would not bring it to a wiped member.
-        let has_orphan = accidents.is_empty() && finale.is_none() && random.random_bool(0.25);
+        let has_orphan = accidents.is_empty() && drill.is_none() && random.random_bool(0.25);
         let sessions = match is_standalone || random.random_bool(0.75) {
             true => Sessions::Global,
             false => one_of(random, [Sessions::Local, Sessions::Upgrading, Sessions::Upgrading]),
@@ -205,10 +215,15 @@ impl Plan {
             sessions,
             has_orphan,
             grows,
-            finale,
+            drill,
+            mode,
+            root,
+            sets_root_acl: random.random_bool(0.2),
+            log_volumes: one_of(random, [0, 0b1010_1010, u8::MAX]),
+            scrub_pause_ms: if has_accidents || has_drill { one_of(random, [500, 2_000]) } else { 10_000 },
             writes_inline: is_standalone && random.random_bool(0.6),
             has_proxy: random.random_bool(0.15),
-            linearizable: Vec::from_iter((0..linearizable).map(|node| format!("/n{node}"))),
+            linearizable: Vec::from_iter((0..linearizable).map(|node| format!("{root}/n{node}"))),
             stock_servers: 0,
             drift_per_mille: std::array::from_fn(|_| one_of(random, [-10, 0, 3, 10])),
             has_clock_jumps: random.random_bool(0.15),
@@ -230,10 +245,9 @@ impl Plan {
             clients_wait: random.random_bool(0.3),
             kinds,
             fault_pause_ms: one_of(random, [150, 300, 600, 1_200]),
-            faults_until: random.random_range(6_000..14_000),
+            faults_until,
             accidents,
             accident_pause_ms: one_of(random, [300, 1_000, 2_500]),
-            harms_majority: random.random_bool(0.15),
             delay: one_of(random, [0.0, 0.01, 0.05]),
             false_elections: voters > 2 && random.random_bool(0.3),
             // Now and then a SNAP sync takes longer than `initLimit`.
@@ -245,6 +259,11 @@ impl Plan {
 
     pub fn member_settings(&self, n: usize) -> Settings {
         Settings { has_extension: self.stock_servers >> n & 1 == 0, ..self.settings.clone() }
+    }
+
+    /// A node that clients write and never read.
+    pub fn unread_node(&self) -> String {
+        format!("{}/private", self.root)
     }
 
     pub fn servers(&self) -> usize {
@@ -264,7 +283,7 @@ impl Plan {
     pub fn standalone_config(&self, me: ServerId) -> Config {
         let mut config = self.config.clone();
         config.data_dir = "/data".into();
-        config.data_log_dir = if me % 2 == 0 { "/datalog".into() } else { "/data".into() };
+        config.data_log_dir = if self.log_volumes >> (me - 1) & 1 == 1 { "/datalog".into() } else { "/data".into() };
         config.more.file = Some(CONFIG_FILE.into());
         config
     }

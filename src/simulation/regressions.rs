@@ -5,7 +5,6 @@ use super::clients::{Write, address};
 use super::driver::Shared;
 use super::ensemble::{Part, first, members};
 use super::plan::{Plan, Sessions, empty_tree};
-use super::world::World;
 use crate::config::Config;
 use crate::consensus::membership::Membership;
 use crate::consensus::zab::{Packet, kind};
@@ -25,7 +24,7 @@ const WALL_MS: i64 = 1_700_000_000_000;
 const TIMEOUT_MS: i32 = 1_000_000;
 
 fn plan(is_standalone: bool, sessions: Sessions) -> Plan {
-    let mut plan = World::new(0).plan;
+    let mut plan = Plan::example();
     (plan.is_standalone, plan.sessions, plan.reconfigures) = (is_standalone, sessions, false);
     plan
 }

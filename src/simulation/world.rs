@@ -1,23 +1,21 @@
-//! The state of a simulation and its queue of events. Everything follows from the seed: nothing here may read a real
-//! clock, or iterate over a hash table where the order matters.
+//! The state of the driver: machines, network, clients and the queue of events. It has no access to the injector. Everything
+//! follows from the seed: nothing here may read a real clock, or iterate over a hash table where the order matters.
 
-use super::Report;
-use super::check::{History, Step};
+use super::check::{Checker, History};
 use super::clients::{Client, Connection};
 use super::coverage::{FAULTS, Fault, SITUATIONS, Situation};
 use super::driver::{Node, Task};
 use super::ensemble::{Part, first, members};
+use super::inject::Action;
+use super::journal::Journal;
 use super::network::{Ballot, Wire};
 use super::plan::{GROWN_VOTERS, Plan};
-use crate::disk::fs::sim_disk::Faults as DiskFaults;
+use super::{Options, Report};
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fmt::Arguments;
-
-/// How many notes a failure report has.
-const NOTES_MAX: usize = 400;
 
 /// Something that will happen.
 #[derive(Debug)]
@@ -43,20 +41,14 @@ pub enum Event {
     Client(usize),
     /// Bytes arrive at the client of this connection.
     ToClient(u64),
-    Fault,
-    Accident,
-    /// The next server gets the longer server list.
-    Grow,
+    /// The injector acts.
+    Inject(Action),
     /// A partition ends in one direction.
     Heal {
         from: usize,
         to: usize,
     },
     RepairDisk(usize),
-    Pause {
-        node: usize,
-        until: i64,
-    },
     /// A quorum connection of this server breaks.
     BreakOneOf(usize),
 }
@@ -103,32 +95,27 @@ pub struct World {
     pub clients: Vec<Client>,
     pub connections: BTreeMap<u64, Connection>,
     pub history: History,
-    /// A snapshot of the committed tree, which an operator may restore.
-    pub backup: Option<Vec<u8>>,
+    pub checker: Checker,
     pub report: Report,
-    notes: VecDeque<(i64, usize, &'static str, i64, i64)>,
-    pub trace: Option<Vec<Step>>,
-    pub verbose: bool,
-    /// Whether the single rules D1 to D4 and D9 are checked, or only their consequences.
-    pub checks_rules: bool,
+    pub journal: Journal,
     /// No more faults are injected.
     pub is_calm: bool,
-    /// The run goes on although the history has forked.
-    pub expects_fork: bool,
+    /// Clients may ask for a reconfiguration.
+    pub may_reconfigure: bool,
     pub corrupts_next_leader: bool,
 }
 
 impl World {
-    pub fn new(seed: u64) -> Self {
-        let mut random = StdRng::seed_from_u64(seed);
-        let plan = Plan::draw(seed, &mut random);
+    pub fn new(plan: Plan, mut random: StdRng, options: Options) -> Self {
         let mut parts = vec![Part::Votes; plan.voters];
         parts.extend(vec![Part::Observes; plan.observers]);
         parts.extend(vec![Part::Nothing; plan.joiners]);
         let node = |n: usize| {
             if n >= parts.len() {
                 let lines = members(&[Part::Votes; GROWN_VOTERS], false);
-                return Node { is_off: true, ..Node::new(&plan, n, &lines, random.random()) };
+                let mut node = Node::new(&plan, n, &lines, random.random());
+                node.is_off = true;
+                return node;
             }
             // A server that is to join lists the members and itself.
             let mut parts = parts.clone();
@@ -150,27 +137,17 @@ impl World {
             clients: (0..plan.clients).map(|c| Client::new(&plan, c)).collect(),
             connections: BTreeMap::new(),
             history: History::new(&plan, first(&members(&parts, plan.grouped))),
-            backup: None,
+            checker: Checker::new(&plan, options),
             report: Report { faults: vec![0; FAULTS.len()], ..Report::default() },
-            notes: VecDeque::new(),
-            trace: None,
-            verbose: false,
-            checks_rules: true,
+            journal: Journal::new(options.verbose),
             is_calm: false,
-            expects_fork: false,
+            may_reconfigure: plan.reconfigures,
             corrupts_next_leader: false,
             plan,
         };
         world.report.situations = vec![0; SITUATIONS.len()];
         (0..world.nodes.len()).for_each(|n| world.within(0, 100, Event::Boot(n)));
         (0..world.clients.len()).for_each(|c| world.at(500, Event::Client(c)));
-        world.within(800, 1_300, Event::Fault);
-        if !world.plan.accidents.is_empty() {
-            world.within(500, 2_000, Event::Accident);
-        }
-        if world.plan.grows {
-            world.within(500, 4_000, Event::Grow);
-        }
         world
     }
 
@@ -215,37 +192,19 @@ impl World {
 
     /// Records a violation by server `n`.
     pub fn fail(&mut self, n: usize, what: impl std::fmt::Display) {
-        self.history.fail(format!("server {}: {what}", n + 1));
+        self.history.fail_always(format!("server {}: {what}", n + 1));
     }
 
     pub fn has_failed(&self) -> bool {
         self.history.violation.is_some()
     }
 
-    /// Whether the run has found a violation, or has had an accident that no server could notice.
-    pub fn is_over(&self) -> bool {
-        self.has_failed() || self.history.is_forked && !self.expects_fork
-    }
-
-    /// Remembers an important event of server `n` for the failure report.
     pub fn note(&mut self, n: usize, what: &'static str, a: i64, b: i64) {
-        self.say(n, format_args!("{what} {a:#x} {b:#x}"));
-        self.notes.push_back((self.now, n, what, a, b));
-        if self.notes.len() > NOTES_MAX {
-            self.notes.pop_front();
-        }
+        self.journal.note(self.now, n, what, a, b);
     }
 
-    /// Prints a detail of server `n`, if the run is verbose.
     pub fn say(&self, n: usize, what: Arguments<'_>) {
-        if self.verbose {
-            eprintln!("{:>6} server {} {what}", self.now, n + 1);
-        }
-    }
-
-    /// The latest notes.
-    pub fn story(&self) -> Vec<String> {
-        self.notes.iter().map(|(at, n, what, a, b)| format!("{at:>6} server {} {what} {a:#x} {b:#x}", n + 1)).collect()
+        self.journal.say(self.now, n, what);
     }
 
     /// Adds to the number that two runs of a seed must share.
@@ -253,17 +212,14 @@ impl World {
         self.report.fingerprint = (self.report.fingerprint ^ number).wrapping_mul(0x0100_0000_01b3);
     }
 
-    /// Adds a step to the trace that the model evaluates.
-    pub fn model(&mut self, step: impl FnOnce(&World) -> Step) {
-        if self.trace.is_some() && !self.history.is_forked {
-            let step = step(self);
-            self.trace.get_or_insert_default().push(step);
-        }
-    }
-
-    /// Runs events until `goal` is reached, which returns true, or until `end` or a violation.
-    pub fn run_until(&mut self, end: i64, goal: impl Fn(&World) -> bool) -> bool {
-        while !self.is_over() {
+    /// Runs events until `goal` is reached, which returns true, or until `end` or a violation. `inject` gets the injector's.
+    pub fn run_until(
+        &mut self,
+        end: i64,
+        goal: &dyn Fn(&World) -> bool,
+        inject: &mut dyn FnMut(&mut World, Action),
+    ) -> bool {
+        while !self.has_failed() {
             if self.report.events.is_multiple_of(16) && goal(self) {
                 return true;
             }
@@ -275,13 +231,13 @@ impl World {
             self.now = at;
             self.report.events += 1;
             self.fingerprint(at as u64 ^ number << 20);
-            self.dispatch(event);
+            self.dispatch(event, inject);
             self.check_locks();
         }
         false
     }
 
-    fn dispatch(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event, inject: &mut dyn FnMut(&mut World, Action)) {
         match event {
             Event::Boot(n) => self.boot(n),
             Event::Task { node, incarnation, task } => {
@@ -293,16 +249,9 @@ impl World {
             Event::Wire { wire, side } => self.messages_arrive(wire, side),
             Event::Client(c) => self.client_acts(c),
             Event::ToClient(connection) => self.client_receives(connection),
-            Event::Fault | Event::Accident | Event::Pause { .. } if self.is_calm => {}
-            Event::Pause { node, until } => self.pause(node, until),
-            Event::Accident => self.cause_accident(),
-            Event::Grow => self.grow(),
-            Event::Fault => {
-                self.within(1, 1 + 2 * self.plan.fault_pause_ms, Event::Fault);
-                self.inject_fault();
-            }
+            Event::Inject(action) => inject(self, action),
             Event::Heal { from, to } => self.heal(from, to),
-            Event::RepairDisk(n) => self.nodes[n].disk.set_faults(DiskFaults::default()),
+            Event::RepairDisk(n) => self.repair_disk(n),
             Event::BreakOneOf(n) => self.break_a_wire(Some(n)),
         }
     }

@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use oxkeeper::mutant::Mutant;
-use oxkeeper::simulation::{FAULTS, Failure, Options, Report, SITUATIONS, run};
+use oxkeeper::simulation::{FAULTS, Failure, FaultMode, Options, Report, SITUATIONS, run_in};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -34,6 +34,9 @@ const QUICK_SEEDS: u64 = 100;
 #[derive(Parser)]
 #[command(name = "simulate")]
 struct Arguments {
+    /// strict: within the fault budget; disaster: without one. By default each pair of seeds has both.
+    #[arg(long, value_parser = ["strict", "disaster"])]
+    mode: Option<String>,
     /// How many seeds.
     #[arg(long, default_value_t = 1000)]
     seeds: u64,
@@ -69,6 +72,21 @@ struct Arguments {
     keep_going: bool,
 }
 
+impl Arguments {
+    fn mode_of(&self, seed: u64) -> FaultMode {
+        match self.mode.as_deref() {
+            Some("strict") => FaultMode::Strict,
+            Some(_) => FaultMode::Disaster,
+            None => FaultMode::of(seed),
+        }
+    }
+
+    /// Whether a long run must count the fault or situation with this name, which may begin with a mode.
+    fn expects(&self, name: &str) -> bool {
+        name.split_once(": ").zip(self.mode.as_ref()).is_none_or(|((own, _), mode)| own == mode || own.contains(' '))
+    }
+}
+
 fn main() {
     let arguments = Arguments::parse();
     let mutant = arguments.mutant.as_ref().map(|name| {
@@ -87,10 +105,10 @@ fn main() {
     if let Some(seed) = arguments.seed {
         // The servers' own log lines appear between the simulator's.
         tracing_subscriber::fmt().without_time().with_target(false).with_writer(std::io::stderr).init();
-        match run(seed, options) {
+        match run_in(arguments.mode_of(seed), seed, options) {
             Ok(report) => println!("seed {seed} holds: {report:?}"),
             Err(failure) => {
-                tell(&failure, mutant, 0);
+                tell(&failure, arguments.mode_of(failure.seed), mutant, 0);
                 std::process::exit(1);
             }
         }
@@ -102,10 +120,11 @@ fn main() {
     std::process::exit(i32::from(!good));
 }
 
-fn tell(failure: &Failure, mutant: Option<Mutant>, lines: usize) {
+fn tell(failure: &Failure, mode: FaultMode, mutant: Option<Mutant>, lines: usize) {
     failure.story.iter().rev().take(lines).rev().for_each(|line| println!("{line}"));
     let with = mutant.map(|mutant| format!(" --mutant {mutant:?}")).unwrap_or_default();
-    println!("scripts/simulate --seed {}{with}: {}", failure.seed, failure.what);
+    let mode = format!("{mode:?}").to_lowercase();
+    println!("scripts/simulate --mode {mode} --seed {}{with}: {}", failure.seed, failure.what);
 }
 
 #[derive(Default)]
@@ -135,7 +154,7 @@ fn search(
                     if seed >= last {
                         break;
                     }
-                    let result = run(seed, options);
+                    let result = run_in(arguments.mode_of(seed), seed, options);
                     let mut each = each.lock().unwrap_or_else(PoisonError::into_inner);
                     if !(*each)(seed, result) {
                         stop.store(true, Ordering::Relaxed);
@@ -183,7 +202,12 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
             }
             Err(failure) => {
                 sums.failures += 1;
-                tell(&failure, options.mutant, if arguments.keep_going { 0 } else { 60 });
+                tell(
+                    &failure,
+                    arguments.mode_of(failure.seed),
+                    options.mutant,
+                    if arguments.keep_going { 0 } else { 60 },
+                );
                 if !arguments.keep_going {
                     return false;
                 }
@@ -202,7 +226,7 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
     println!("{:>12} {:>8}", "times", "seeds");
     counted.clone().zip(&sums.seeds_with).for_each(|((name, count), seeds)| println!("{count:>12} {seeds:>8}  {name}"));
     println!("{:>12}           faults in all", sums.report.faults.iter().sum::<u64>());
-    let is_absent = |(name, count): &(&&str, &u64)| **count == 0 && !name.starts_with("undetectable");
+    let is_absent = |(name, count): &(&&str, &u64)| **count == 0 && arguments.expects(name);
     let absent: Vec<&str> = counted.filter(is_absent).map(|(name, _)| *name).collect();
     // What never happened was not tested.
     let blind = done >= SEEDS_WITH_EVERYTHING && !absent.is_empty();
@@ -226,7 +250,11 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
     );
     println!("fingerprint of all traces: {:016x}", sums.report.fingerprint);
     if options.traced {
-        println!("{} traces conform to the model, {} steps", done - sums.failures, sums.report.model_steps);
+        println!(
+            "{} traces conform to the model while within the fault budget, {} steps",
+            done - sums.failures,
+            sums.report.model_steps
+        );
     }
     println!("{} passed, {} failed, 0 skipped", done - sums.failures, sums.failures + u64::from(blind));
     sums.failures == 0 && !blind

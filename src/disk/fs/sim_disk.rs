@@ -1,6 +1,9 @@
 //! An in-memory [`Disk`] with seeded faults, for the crash tests and the simulator. A power cut loses unsynced sectors
 //! and directory entries, a failed fsync loses data, the disk fills up, and writes may be short.
 
+#[cfg(any(test, feature = "simulation"))]
+mod tampering;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -142,6 +145,8 @@ struct Inode {
     durable: Vec<u8>,
     /// For each sector, whether it has changed since the last fsync.
     dirty: Vec<bool>,
+    /// Reads fail, as on a bad sector.
+    is_unreadable: bool,
     failed_syncs: u64,
     /// The file may be renamed and removed, but not written.
     read_only: bool,
@@ -613,6 +618,9 @@ impl DiskFile for SimFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.with(|_, inode| {
+            if inode.is_unreadable {
+                return Err(rustix::io::Errno::IO.into());
+            }
             let rest = inode.content.get(offset as usize..).unwrap_or_default();
             let count = rest.len().min(buffer.len());
             buffer[..count].copy_from_slice(&rest[..count]);

@@ -1,17 +1,16 @@
 //! Compares a server's files with what it has written and promised: at each load, between roles, and in the end.
 
-use super::healing::{Harm, Loss, Servers};
-use super::history::{History, dump, read_backup};
+use super::Check;
+use super::forks::Transaction;
+use super::history::{dump, read_backup};
 use crate::config::Ensemble;
 use crate::disk::procedures::Loaded;
 use crate::disk::{
-    self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError, Watermark,
+    self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError,
 };
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Node, Process};
-use crate::simulation::network::SnapshotEnd;
 use crate::simulation::plan::empty_tree;
-use crate::simulation::world::World;
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
@@ -20,54 +19,82 @@ use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 use bytes::Bytes;
 
 /// Encoded transactions in their order. A restore is one without a record.
-pub type Transactions = Vec<(Zxid, Bytes)>;
+pub type Transactions = Vec<Transaction>;
+
+/// What the checkers know about a snapshot that was sent.
+#[derive(Debug, Clone)]
+pub struct SnapshotEnd {
+    /// It may hold parts of the transactions up to this one.
+    fuzzy_until: Zxid,
+    /// The sender's transactions.
+    transactions: Transactions,
+    /// The sender's tree was corrupted.
+    is_diverged: bool,
+}
 
 /// What a server's files must hold.
 #[derive(Debug, Clone, Default)]
 pub struct Files {
     /// Its whole history, with what is queued for the log.
-    pub transactions: Transactions,
+    pub(super) transactions: Transactions,
     /// The log ended here at its last successful fsync.
-    pub durable: Zxid,
-    pub accepted_epoch: i64,
-    pub current_epoch: i64,
+    pub(super) durable: Zxid,
+    pub(super) accepted_epoch: i64,
+    pub(super) current_epoch: i64,
     /// The version of the active configuration.
     pub(super) version: i64,
     /// Up to here the tree may hold parts of transactions that it has not applied.
-    pub fuzzy_until: Zxid,
+    pub(super) fuzzy_until: Zxid,
     /// A leader's snapshot, or a backup, that may be on disk after a crash.
     pub(super) installing: Option<(Zxid, SnapshotEnd)>,
     /// The snapshot with the same zxid that was there before.
     pub(super) replaced: Option<Vec<u8>>,
-    pub restoring: Option<(Zxid, Vec<u8>)>,
+    pub(super) restoring: Option<(Zxid, Vec<u8>)>,
     /// Older files do not lead to the newest snapshot: a Java server has left them, or a backup was restored.
-    pub has_leftovers: bool,
+    pub(super) has_leftovers: bool,
 
-    pub harm: Option<Harm>,
+    /// The member has had an accident since it last served.
+    pub(super) is_harmed: bool,
+    /// That accident may have left no evidence.
+    pub(super) is_disguised: bool,
+    /// It has lost transactions, and has not received a leader's history since.
+    pub(super) lacks_data: bool,
     /// The end of its log before it lost data.
     pub(super) acknowledged: Zxid,
-    /// A file was damaged since the last SNAP sync. A start may not need that file.
-    pub is_damaged: bool,
-    /// What `durableZxid` recorded at the last start with damaged files.
-    pub(super) watermark: Zxid,
-    /// That file itself was damaged since the last SNAP sync.
-    pub has_lost_watermark: bool,
-    /// The member has found that it cannot use its files.
+    /// A file that a start needs was damaged since the last SNAP sync and the last pass of the scrubber.
+    pub(super) is_damaged: bool,
+    /// Any snapshot or log was damaged since the last SNAP sync.
+    pub(super) has_old_damage: bool,
+    /// The member has given up its files, and H2 has allowed that.
     pub(super) is_lost: bool,
     /// Its tree was corrupted since the last SNAP sync.
-    pub is_diverged: bool,
-    /// A standalone server has written to them since the last SNAP sync.
-    pub has_standalone_writes: bool,
-    /// It has served with this data, and has not given it up.
-    pub has_served: bool,
-    /// The servers whose votes it received while it served.
-    pub(super) contacts: Servers,
+    pub(super) is_diverged: bool,
+    /// Since then, it has logged the digest of a leader's corrupted tree.
+    pub(super) has_wrong_digests: bool,
+    /// The last transaction that it must not discard.
+    pub(super) kept: Option<Transaction>,
+    /// The last write of a standalone server to these files.
+    pub(super) standalone_write: Option<Transaction>,
+    /// The operator has chosen other data.
+    pub(super) may_yield: bool,
+    /// An acknowledged write that was in these files when the member dropped it.
+    pub(super) dropped: Option<Transaction>,
 }
 
 impl Files {
     /// How many of its transactions a tree at `zxid` has applied.
     pub fn count_until(&self, zxid: Zxid) -> usize {
         self.transactions.partition_point(|(applied, _)| *applied <= zxid)
+    }
+
+    /// Whether a file that a start needs may be damaged.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// The last transaction, which may still be queued for the log.
+    pub fn last(&self) -> Zxid {
+        self.transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
 
     pub fn zxids(&self, count: usize) -> Vec<Zxid> {
@@ -78,35 +105,17 @@ impl Files {
         zxid >= self.fuzzy_until
     }
 
-    /// Describes a snapshot whose last part was read from this tree.
-    pub fn snapshot_end(&self, tree: &Tree, history: &History) -> SnapshotEnd {
-        let zxid = tree.zxid();
-        let transactions = self.transactions[..self.count_until(zxid)].to_vec();
-        let fuzzy_until = transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let is_diverged = self.is_diverged && history.digest_at(fuzzy_until) != Some(tree.digest());
-        SnapshotEnd { fuzzy_until, transactions, is_diverged }
-    }
-
-    /// From here on a start may find the leader's snapshot, or what was there before.
-    pub fn begin_install(&mut self, zxid: Zxid, end: SnapshotEnd, replaced: Option<Vec<u8>>, leaves_old_files: bool) {
-        (self.installing, self.replaced) = (Some((zxid, end)), replaced);
-        self.has_leftovers |= leaves_old_files;
-        self.durable = self.durable.min(zxid);
-    }
-
-    pub fn finish_install(&mut self, zxid: Zxid, leaves_old_files: bool) {
-        self.adopt_snapshot(zxid);
-        (self.durable, self.has_leftovers) = (zxid, leaves_old_files);
-        self.is_damaged &= leaves_old_files;
-        self.has_lost_watermark = false;
-        (self.is_lost, self.has_standalone_writes) = (false, false);
+    /// Whether a Java server could install the snapshot of `zxid` over these files. If they go beyond it, its own next start
+    /// is wrong (ZOOKEEPER-4837).
+    pub fn are_behind(&self, zxid: Zxid) -> bool {
+        self.durable < zxid && !self.is_harmed && !self.is_damaged && !self.has_old_damage
     }
 
     /// The files are based on the snapshot of `zxid`, which may be the one that was being installed.
     fn adopt_snapshot(&mut self, zxid: Zxid) {
         if let Some((_, end)) = self.installing.take().filter(|(installed, _)| *installed == zxid) {
             (self.transactions, self.fuzzy_until) = (end.transactions, end.fuzzy_until);
-            self.is_diverged = false;
+            (self.is_diverged, self.has_wrong_digests) = (false, false);
         }
         self.transactions.truncate(self.count_until(zxid));
     }
@@ -131,59 +140,117 @@ impl Restore for Replayed {
     }
 }
 
-impl World {
+impl Check<'_> {
     /// A file procedure may fail for its disk, but never for what the server itself has written.
-    pub fn check_disk_error(&mut self, n: usize, what: &str, error: StoreError) -> Death {
+    pub fn disk_error(&mut self, n: usize, what: &str, error: StoreError) -> Death {
         let is_disk =
             matches!(error, StoreError::Io { .. } | StoreError::DiskFull { .. } | StoreError::Poisoned { .. });
         if !is_disk && !self.nodes[n].disk.is_dead() {
             self.fail(n, format_args!("{what}: {error}"));
         }
-        Death::DiskFailure
+        error.into()
+    }
+
+    /// The log of server `n` is durable up to `zxid`.
+    pub fn logged(&mut self, n: usize, zxid: Zxid) {
+        self.state.files[n].durable = zxid;
+    }
+
+    pub fn snapshot_written(&mut self, n: usize, zxid: Zxid) {
+        self.say(n, format_args!("has written snapshot {zxid}"));
+        self.report.snapshots += 1;
+        if zxid > self.state.files[n].durable && zxid.counter() > 0 {
+            self.fail_always(n, format_args!("D1: completes snapshot {zxid} ahead of its log"));
+        }
+    }
+
+    /// A TRUNC sync has changed the files, or has begun to.
+    pub fn truncated(&mut self, n: usize, zxid: Zxid, is_finished: bool) {
+        let files = &mut self.state.files[n];
+        files.durable = files.durable.min(zxid);
+        if is_finished {
+            files.fuzzy_until = files.fuzzy_until.min(zxid);
+        }
+        let rest = files.transactions[..files.count_until(zxid)].to_vec();
+        self.keeps(n, &rest, "truncates and goes on");
+    }
+
+    /// Describes a snapshot whose last part was read from this tree.
+    pub fn snapshot_sent(&self, n: usize, tree: &Tree) -> SnapshotEnd {
+        let files = &self.state.files[n];
+        let transactions = files.transactions[..files.count_until(tree.zxid())].to_vec();
+        let fuzzy_until = transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        let is_diverged = files.is_diverged && self.history.digest_at(fuzzy_until) != Some(tree.digest());
+        SnapshotEnd { fuzzy_until, transactions, is_diverged }
+    }
+
+    /// Member `n` has decided to replace its files with this snapshot.
+    pub fn snapshot_accepted(&mut self, n: usize, end: &SnapshotEnd) {
+        self.keeps(n, &end.transactions, "takes a snapshot");
+        if end.is_diverged {
+            self.fail(n, "H4: replaces its data with that of a leader that differs from the majority");
+        }
+    }
+
+    /// From here on a start may find the leader's snapshot, or what was there before.
+    pub fn install_begins(&mut self, n: usize, zxid: Zxid, end: SnapshotEnd, leaves_old_files: bool) {
+        self.note(n, "installs snapshot", zxid.0, end.fuzzy_until.0);
+        self.snapshot_accepted(n, &end);
+        let (files, node) = (&mut self.state.files[n], &self.nodes[n]);
+        (files.installing, files.replaced) = (Some((zxid, end)), snapshot_of(&node.disk, node.storage.dirs(), zxid));
+        files.has_leftovers |= leaves_old_files;
+        files.durable = files.durable.min(zxid);
+    }
+
+    pub fn installed(&mut self, n: usize, zxid: Zxid, leaves_old_files: bool) {
+        let files = &mut self.state.files[n];
+        files.adopt_snapshot(zxid);
+        (files.durable, files.has_leftovers) = (zxid, leaves_old_files);
+        (files.is_lost, files.is_damaged, files.has_old_damage) = (false, false, false);
+    }
+
+    /// The files of server `n` were removed while it ran. If it has saved its state, a start must find all of it.
+    pub fn rescued(&mut self, n: usize, is_saved: bool) {
+        let files = &mut self.state.files[n];
+        (files.dropped, files.is_damaged) = (None, !is_saved);
+        if !is_saved {
+            files.suffer();
+            (files.kept, files.standalone_write, files.accepted_epoch, files.current_epoch) = (None, None, -1, -1);
+        }
     }
 
     /// The files were loaded: nothing that was durable is gone (D1), and the log has no gap (D7).
-    pub fn check_loaded(&mut self, n: usize, loaded: &Loaded) {
+    pub fn loaded(&mut self, n: usize, loaded: &Loaded) {
         if let Some(why) = &loaded.loss {
-            return self.check_data_given_up(n, why);
+            return self.data_given_up(n, why, false);
         }
         let (last, snapshot) = (loaded.recovered.last_zxid, loaded.recovered.snapshot.as_ref());
         let base = snapshot.map_or(Zxid::ZERO, |(name, _)| name.zxid);
-        self.finish_restore(n, Some(base));
-        let Node { disk, storage, files, .. } = &mut self.nodes[n];
-        let durable = files.durable;
-        if last < durable && files.is_lost && last == Zxid::ZERO {
-            // The files were set aside, and the marker of that is lost too.
-            files.replace(Files::default(), Loss::Wipe);
-        } else if last < durable && files.is_damaged && last >= files.watermark {
-            files.suffer(Loss::Tail);
-        } else if last < durable {
-            return self.fail(n, format_args!("D1: had {durable} on disk, and has {last}"));
+        let durable = self.state.files[n].durable;
+        // A member may start with what damage has left, but must not count with it (H1).
+        if last < durable && (self.plan.is_standalone || !self.state.files[n].is_damaged) {
+            self.fail(n, format_args!("D1: had {durable} on disk, and has {last}"));
+        }
+        let (Node { disk, storage, .. }, files) = (&self.nodes[n], &mut self.state.files[n]);
+        if last < durable {
+            files.suffer();
+            files.lacks_data = true;
         }
         (files.durable, files.is_lost) = (last, false);
         let mut replayed = Replayed::default();
         // Once an empty last log is removed, a start reads the log before it, of which the snapshot has everything.
-        let needs_logs = loaded.recovered.replayed > 0 || !files.is_damaged;
+        let needs_logs = loaded.recovered.replayed > 0 || !files.is_damaged && !files.has_old_damage;
         if let Err(error) = disk::examine(&disk.fork(), storage.dirs(), &RecoverOptions::default(), &mut replayed)
             && needs_logs
         {
-            return self.fail(n, format_args!("D7: its files cannot be read twice: {error}"));
+            return self.fail_always(n, format_args!("D7: its files cannot be read twice: {error}"));
         }
         let zxids = || replayed.0.iter().map(|(zxid, _)| *zxid);
         if let Some((before, zxid)) = [base].into_iter().chain(zxids()).zip(zxids()).find(|(a, b)| !b.follows(*a)) {
-            return self.fail(n, format_args!("D7: its log goes from {before} to {zxid}"));
+            return self.fail_always(n, format_args!("D7: its log goes from {before} to {zxid}"));
         }
         if files.replaced.take().is_some_and(|replaced| Some(replaced) == snapshot_of(disk, storage.dirs(), base)) {
             files.installing = None;
-        }
-        let expected = files.count_until(last) - files.count_until(base);
-        if files.installing.is_none() && replayed.0.len() < expected {
-            let is_after_java_sync = files.has_leftovers && files.is_damaged && !self.plan.is_standalone;
-            if files.has_lost_watermark {
-                return self.end_run(n, Situation::UnnoticedGap);
-            } else if is_after_java_sync && looks_unfinished(&disk.fork(), storage.dirs(), base, &replayed) {
-                return self.end_run(n, Situation::TakenForUnfinished);
-            }
         }
         if snapshot.is_none() {
             files.fuzzy_until = Zxid::ZERO;
@@ -193,7 +260,7 @@ impl World {
         if self.plan.is_standalone {
             self.history.forget_proposals_after(last);
         }
-        if files.has_leftovers || files.is_damaged {
+        if files.has_leftovers || files.is_damaged || files.has_old_damage || !self.history.is_single() {
             return;
         }
         let is_leaders = snapshot.is_some_and(|(_, summary)| summary.last_zxid.is_none());
@@ -209,40 +276,56 @@ impl World {
     }
 
     /// The active configuration never goes back, not even across a restart (D12).
-    pub fn check_configuration(&mut self, n: usize, active: &Ensemble) {
-        let before = std::mem::replace(&mut self.nodes[n].files.version, active.version);
+    pub fn configuration(&mut self, n: usize, active: &Ensemble) {
+        let before = std::mem::replace(&mut self.state.files[n].version, active.version);
         if active.version < before {
             self.fail(n, format_args!("D12: goes from configuration {before:x} back to {:x}", active.version));
         }
     }
 
-    /// On a standalone server, all that is in the log is committed.
-    pub fn commit_log(&mut self, n: usize) {
-        self.history.commit_all(n, &self.nodes[n].files.transactions);
+    /// The operator has given all servers this list.
+    pub fn server_list_replaced(&mut self, ensemble: Ensemble) {
+        self.state.files.iter_mut().for_each(|files| files.version = 0);
+        self.history.replace_configuration(ensemble);
     }
 
-    /// The newest snapshot is that of `zxid`. If that is a restored backup, it replaces the committed tree.
-    pub fn finish_restore(&mut self, n: usize, zxid: Option<Zxid>) {
-        let files = &mut self.nodes[n].files;
+    /// On a standalone server, all that is in the log is committed.
+    pub fn commit_log(&mut self, n: usize) {
+        self.history.commit_all(n, &self.state.files[n].transactions);
+    }
+
+    /// From here on a start may find this backup as the snapshot of `zxid`.
+    pub fn begin_restore(&mut self, n: usize, zxid: Zxid, backup: Option<Vec<u8>>) {
+        self.commit_log(n);
+        self.state.files[n].restoring = backup.map(|backup| (zxid, backup));
+    }
+
+    /// The newest snapshot is that of `zxid`. Returns whether that is a restored backup, which replaces the committed tree.
+    pub fn finish_restore(&mut self, n: usize, zxid: Option<Zxid>) -> bool {
+        let files = &mut self.state.files[n];
         let Some((zxid, backup)) = files.restoring.take().filter(|(restored, _)| Some(*restored) == zxid) else {
-            return;
+            return false;
         };
         files.transactions.push((zxid, Bytes::new()));
         (files.durable, files.has_leftovers) = (zxid, true);
         self.history.restore(zxid, read_backup(&backup));
         self.reach(Situation::Restore);
-        (0..self.clients.len()).for_each(|c| self.forget_data(c));
+        true
     }
 
     /// What a start would find is what is in memory (D8).
     pub fn compare_with_disk(&mut self, p: &Process) {
-        let files = &self.nodes[p.n].files;
-        if files.is_damaged || files.is_diverged || self.history.has_wrong_digests || p.status.is_stopping {
+        let files = &self.state.files[p.n];
+        if files.is_damaged || files.is_diverged || files.has_wrong_digests || p.status.is_stopping {
             return;
         }
         let (disk, dirs, last) = (&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), p.tree().zxid());
         let mut replay = Replay::new(empty_tree());
-        let Ok(found) = disk::examine(disk, dirs, &RecoverOptions::default(), &mut replay) else { return };
+        let disk = &disk.fork();
+        let found = match disk::examine(disk, dirs, &RecoverOptions::default(), &mut replay) {
+            Ok(found) => found,
+            Err(error) => return self.fail(p.n, format_args!("D8: would not start: {error}")),
+        };
         if found.last_zxid != last && last.counter() != 0 {
             return self.fail(p.n, format_args!("D8: is at {last} in memory and at {} on disk", found.last_zxid));
         }
@@ -256,36 +339,39 @@ impl World {
         self.report.comparisons += 1;
     }
 
-    /// In the end all servers have the committed tree and configuration, in memory and on disk.
+    /// In the end all servers have one tree and configuration, in memory and on disk: the committed ones, if there is one
+    /// history.
     pub fn compare_all(&mut self) {
-        let expected = dump(&self.history.tree);
+        let first = self.nodes[0].process.as_ref().expect("all servers serve");
+        let expected = match first.active().filter(|_| !self.history.is_single()) {
+            Some(active) => (dump(&first.tree()), active.clone(), self.state.files[0].last()),
+            None => (dump(&self.history.tree), self.history.configuration().clone(), self.history.last()),
+        };
         for n in 0..self.nodes.len() {
-            if let Err(what) = self.compare_one(&self.nodes[n], &expected) {
-                self.fail(n, what);
+            if let Err(what) = self.compare_one(n, &expected.0, &expected.1, expected.2) {
+                self.fail_always(n, what);
             }
+            self.still_has_dropped(n);
         }
     }
 
-    fn compare_one(&self, node: &Node, expected: &[String]) -> Result<(), String> {
+    fn compare_one(&self, n: usize, expected: &[String], committed: &Ensemble, last: Zxid) -> Result<(), String> {
+        let (node, files) = (&self.nodes[n], &self.state.files[n]);
         let p = node.process.as_ref().expect("all servers serve");
-        let (committed, last) = (self.history.configuration(), self.history.last());
         if let Some(known) = p.membership.as_ref().filter(|it| !it.active().is_same(committed) || it.is_pending()) {
             return Err(format!("D12: ends with configuration {}, and {committed} is committed", known.active()));
         }
         if let Some(odd) = difference(expected, &dump(&p.tree())) {
             return Err(format!("D11: ends with another tree: {odd}"));
         }
-        if (node.files.has_leftovers || node.files.is_damaged) && !self.plan.is_standalone {
-            check_diffs(node, last)?;
+        if (files.has_leftovers || files.has_old_damage) && !self.plan.is_standalone {
+            check_diffs(node, files, last)?;
         }
         let (mut disk, dirs) = (node.disk.fork(), node.storage.dirs());
         for lost in 0..3 {
             let mut replay = Replay::new(empty_tree());
             let found = match disk::recover(&disk, dirs, &RecoverOptions::default(), &mut replay) {
-                // A start refuses such a tree too.
-                Ok(_) if node.files.is_damaged && replay.diverged_at().is_some() => break,
                 Ok(found) => found.last_zxid,
-                Err(error) if node.files.is_damaged && error.is_damage() => break,
                 Err(error) if lost == 0 => return Err(format!("D8: would not start: {error}")),
                 // Without the newest snapshot the logs may have a gap, and recovery says so.
                 Err(_) => break,
@@ -297,8 +383,7 @@ impl World {
             if found < last {
                 return Err(format!("D8: would start at {found} instead of {last}"));
             }
-            let Some(rest) =
-                without_newest(&disk, dirs).filter(|_| !node.files.has_leftovers && !node.files.is_damaged)
+            let Some(rest) = without_newest(&disk, dirs).filter(|_| !files.has_leftovers && !files.has_old_damage)
             else {
                 break;
             };
@@ -306,30 +391,11 @@ impl World {
         }
         Ok(())
     }
-
-    /// A member that the others have left behind with a new history still has the committed one in its files (H3).
-    pub fn check_history_kept(&mut self, n: usize) {
-        let (node, mut replay) = (&self.nodes[n], Replay::new(empty_tree()));
-        let found = disk::examine(&node.disk, node.storage.dirs(), &RecoverOptions::default(), &mut replay);
-        replay.tree.restore_done();
-        let odd = found.map(|_| difference(&dump(&self.history.tree), &dump(&replay.tree)));
-        if let Some(odd) = odd.unwrap_or_else(|error| Some(error.to_string())) {
-            self.history.violation = Some(format!("server {}: H3: has discarded committed transactions: {odd}", n + 1));
-        }
-    }
-}
-
-/// Whether there are snapshots after `base` that the replay has not reached, and nothing shows that one was ever complete.
-fn looks_unfinished(disk: &SimDisk, dirs: &Dirs, base: Zxid, replayed: &Replayed) -> bool {
-    let (mut snapshots, watermark) = (dirs.list_snapshots(disk).unwrap_or_default(), Watermark::read(disk, dirs));
-    snapshots.retain(|name| name.zxid > base && replayed.0.iter().all(|(zxid, _)| *zxid != name.zxid));
-    let lacks_end = |name| matches!(disk::looks_whole(disk, dirs, name), Ok(false));
-    !snapshots.is_empty() && snapshots.iter().all(|name| lacks_end(name) && !watermark.completed(name.zxid))
 }
 
 /// Whichever log a DIFF sync would begin in, it is refused or it is this server's history without a gap (D7).
-fn check_diffs(node: &Node, last: Zxid) -> Result<(), String> {
-    let Node { disk, storage, files, .. } = node;
+fn check_diffs(node: &Node, files: &Files, last: Zxid) -> Result<(), String> {
+    let Node { disk, storage, .. } = node;
     let history = files.zxids(files.count_until(last));
     for log in storage.dirs().list_logs(disk).map_err(|error| error.to_string())? {
         let mut sent = vec![log.zxid];
@@ -345,7 +411,7 @@ fn check_diffs(node: &Node, last: Zxid) -> Result<(), String> {
 }
 
 /// The contents of the snapshot file with this zxid.
-pub fn snapshot_of(disk: &SimDisk, dirs: &Dirs, zxid: Zxid) -> Option<Vec<u8>> {
+fn snapshot_of(disk: &SimDisk, dirs: &Dirs, zxid: Zxid) -> Option<Vec<u8>> {
     let snapshot = dirs.list_snapshots(disk).ok()?.into_iter().find(|snapshot| snapshot.zxid == zxid)?;
     disk.content(&dirs.snapshots.join(snapshot.name))
 }

@@ -38,6 +38,8 @@ pub struct Committed {
     digest: u64,
     /// The frame that its client must receive.
     pub(super) reply: Vec<u8>,
+    /// A leader with a corrupted tree has proposed it with another digest.
+    pub(super) has_wrong_digest: bool,
 }
 
 /// A change as a watch reports it.
@@ -90,8 +92,8 @@ pub struct History {
     pub sole_epoch: i64,
     /// A leader's tree has diverged, and its proposals have the digests of that tree.
     pub has_wrong_digests: bool,
-    /// Servers follow another history, through no fault of theirs. Nothing can be compared any more.
-    pub is_forked: bool,
+    /// The injector has stayed within the fault budget, so there must be one history.
+    is_single: bool,
 }
 
 /// The tree that all servers have on disk at the beginning.
@@ -136,7 +138,7 @@ impl History {
             violation: None,
             sole_epoch: 0,
             has_wrong_digests: false,
-            is_forked: false,
+            is_single: true,
         };
         // A standalone server deletes it at its start, without a transaction.
         if plan.is_standalone {
@@ -146,11 +148,32 @@ impl History {
         history
     }
 
-    /// Records a violation. The first one counts.
+    /// Records the violation of a rule that presumes one history.
     pub fn fail(&mut self, what: impl Into<String>) {
-        if !self.is_forked {
-            self.violation.get_or_insert_with(|| what.into());
+        if self.is_single {
+            self.fail_always(what);
         }
+    }
+
+    /// Records a violation. The first one counts.
+    pub fn fail_always(&mut self, what: impl Into<String>) {
+        self.violation.get_or_insert_with(|| what.into());
+    }
+
+    pub fn is_single(&self) -> bool {
+        self.is_single
+    }
+
+    /// The injector exceeds the fault budget. This history ends, and `forks` takes over.
+    pub fn allow_forks(&mut self) {
+        self.is_single = false;
+        self.expired.clear();
+    }
+
+    /// The last transaction that has created a znode or set its data.
+    pub fn last_write(&self) -> Zxid {
+        let last = self.seen.iter().rfind(|seen| matches!(seen.event, event::CREATED | event::DATA_CHANGED));
+        last.map_or(Zxid::ZERO, |seen| seen.zxid)
     }
 
     /// The last configuration that was committed.
@@ -167,6 +190,11 @@ impl History {
         if is_new && epoch >= self.newest_epoch() {
             self.configurations.insert(start, ensemble.clone());
         }
+    }
+
+    /// The operator has given all servers this list.
+    pub fn replace_configuration(&mut self, ensemble: Ensemble) {
+        self.configurations.insert(self.last().next().max(Zxid(self.newest_epoch() << 32)), ensemble);
     }
 
     pub fn reconfigurations(&self) -> u64 {
@@ -240,7 +268,7 @@ impl History {
     pub fn commit(&mut self, at: usize, zxid: Zxid, record: &Bytes, node: usize, epoch: Option<i64>) {
         let (last, newest) = (self.last(), self.newest_epoch());
         let violation = match (self.committed.get(at), epoch) {
-            _ if self.violation.is_some() || self.is_forked => return,
+            _ if self.violation.is_some() || !self.is_single => return,
             (Some(known), _) if known.zxid == zxid && is_same(&known.record, record) => return,
             (Some(known), _) => format!("I3: has {zxid} where {} was committed", known.zxid),
             _ if at > self.committed.len() => format!("I6: skips to {zxid}"),
@@ -279,10 +307,11 @@ impl History {
             self.record_events(change);
         }
         let digest = self.tree.digest();
-        if decoded.digest.is_some_and(|logged| logged.tree_digest as u64 != digest) && !self.has_wrong_digests {
+        let has_wrong_digest = decoded.digest.is_some_and(|logged| logged.tree_digest as u64 != digest);
+        if has_wrong_digest && !self.has_wrong_digests {
             self.fail(format!("D11: after {zxid} the digest differs from the leader's"));
         }
-        self.committed.push(Committed { zxid, record: record.clone(), digest, reply });
+        self.committed.push(Committed { zxid, record: record.clone(), digest, reply, has_wrong_digest });
     }
 
     fn record_value(&mut self, path: &str, zxid: Zxid) {
@@ -334,7 +363,13 @@ impl History {
         self.tree = tree;
         let paths: Vec<String> = self.values.keys().cloned().collect();
         paths.iter().for_each(|path| self.record_value(path, zxid));
-        self.committed.push(Committed { zxid, record: Bytes::new(), digest: self.tree.digest(), reply: Vec::new() });
+        self.committed.push(Committed {
+            zxid,
+            record: Bytes::new(),
+            digest: self.tree.digest(),
+            reply: Vec::new(),
+            has_wrong_digest: false,
+        });
     }
 
     /// A client receives the reply to a write that it sent when `before` had been acknowledged (D1, D14).
@@ -406,13 +441,14 @@ impl History {
         value_at(self.values.get(path)?, zxid)
     }
 
-    /// A client has read a node, or the children of the root, from a tree at `zxid` (D14).
+    /// A client has read a node, or its children, from a tree at `zxid` (D14).
     pub fn check_read(&mut self, path: &str, found: &Found, zxid: Zxid) {
         let is_right = match (found, self.value(path, zxid)) {
             (Found::Children(names), _) => {
                 let existing = self.values.iter().filter(|(_, values)| value_at(values, zxid).is_some());
-                let children = existing.map(|(path, _)| &path[1..]).filter(|name| !name.contains('/'));
-                children.chain(["zookeeper"]).eq(names.iter().map(String::as_str))
+                let children = existing.filter(|(child, _)| parent(child) == path);
+                let children = children.filter_map(|(child, _)| child.rsplit('/').next());
+                children.chain((path == "/").then_some("zookeeper")).eq(names.iter().map(String::as_str))
             }
             (Found::Data(data), value) => value == Some(data),
             (found, value) => (*found == Found::Exists) == value.is_some(),
@@ -437,7 +473,7 @@ fn value_at(values: &[(Zxid, Option<Bytes>)], zxid: Zxid) -> Option<&Bytes> {
 
 /// An observer master that refuses a moved session's request tells its observer so in the error transaction that took
 /// the request's place, which therefore differs in its xid and error code.
-fn is_same(committed: &[u8], other: &[u8]) -> bool {
+pub(super) fn is_same(committed: &[u8], other: &[u8]) -> bool {
     let is_rewritten = || {
         let (committed, other) = (TxnRecord::decode(committed).ok()?, TxnRecord::decode(other).ok()?);
         let is_moved = other.txn == Txn::Error { err: ErrorCode::SESSION_MOVED.0 };

@@ -1,20 +1,34 @@
 //! Watches the connections that a member holds while it has no leader (F1, F2). The checks of the clients cover the rest:
 //! they do not know that a connection was held, and expect the same replies and watch events as ever.
 
+use super::Check;
 use crate::simulation::clients::PING_XID;
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::Process;
-use crate::simulation::world::World;
 use crate::wire::jute::Reader;
 
-impl World {
+/// What is known about a client connection.
+#[derive(Default)]
+pub struct Hold {
+    /// When the server last read from it or answered, by the server's clock.
+    read_ms: i64,
+    /// The pause of the reactors in which it was held, if the server has not answered since.
+    held_in: Option<u64>,
+}
+
+impl Check<'_> {
+    /// A reactor reads from this connection.
+    pub fn input(&mut self, n: usize, id: u64) {
+        self.state.holds.entry(id).or_default().read_ms = self.clock(n);
+    }
+
     /// A paused reactor has taken its deliveries, and this connection of a session is still open. The core must wake
     /// before the session can expire, and within a third of its timeout from the last sign of a leader (F2).
-    pub fn check_held(&mut self, p: &Process, id: u64) {
+    pub fn held(&mut self, p: &Process, id: u64) {
         let (now_ms, timeout_ms) = (self.clock(p.n), i64::from(self.plan.session_timeout_ms));
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        connection.held_in = Some(p.shared.pause_changes.get());
-        let may_expire_ms = connection.read_ms.max(p.status.serving_since_ms) + timeout_ms;
+        let Some(hold) = self.state.holds.get_mut(&id) else { return };
+        hold.held_in = Some(p.shared.pause_changes.get());
+        let may_expire_ms = hold.read_ms.max(p.status.serving_since_ms) + timeout_ms;
         let deadline_ms = may_expire_ms.min(p.leader_read_ms + timeout_ms / 3);
         if p.wakes_at_ms().is_none_or(|wakes_ms| wakes_ms > deadline_ms.max(now_ms + 1)) {
             self.fail(p.n, format_args!("F2: holds connection {id} at {now_ms}, and should close it at {deadline_ms}"));
@@ -22,17 +36,18 @@ impl World {
     }
 
     /// A reactor sends these frames. In the first turn of a pause, it still answers what came before.
-    pub fn check_output(&mut self, p: &Process, id: u64, frames: &[u8]) {
+    pub fn output(&mut self, p: &Process, id: u64, frames: &[u8]) {
         let (now_ms, is_paused) = (self.clock(p.n), p.shared.is_paused());
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.connections.get(&id) else { return };
+        let hold = self.state.holds.entry(id).or_default();
         let mut reader = Reader::unlimited(frames);
         let mut frames = std::iter::from_fn(|| reader.buffer().ok().flatten());
         if !is_paused || connection.served_in.is_none() {
-            connection.read_ms = now_ms;
-            if connection.held_in.take().is_some() {
+            hold.read_ms = now_ms;
+            if hold.held_in.take().is_some() {
                 self.reach(Situation::Held);
             }
-        } else if connection.held_in == Some(p.shared.pause_changes.get())
+        } else if hold.held_in == Some(p.shared.pause_changes.get())
             && frames.any(|frame| frame.starts_with(&PING_XID.to_be_bytes()))
         {
             self.fail(p.n, "F1: answers a ping while it has no leader");

@@ -1,13 +1,14 @@
-//! The checkers. They observe inputs, outputs, replies, trees and disks, and never influence a server.
+//! The checkers. They observe inputs, outputs, replies, trees and disks, and never influence a server. What they tolerate
+//! follows from the accidents that the injector has reported, never from a server's guards or control files.
 //!
 //! `history` keeps the one order of committed transactions and its tree, `writes` recomputes each write, `protocol`
-//! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, `healing`
-//! watches members that have lost data, `holding` watches held connections,
-//! `report` asks what admin
-//! commands ask, and `model` evaluates a finished trace. What clients check for themselves is in `clients`. Names such as
-//! I1 and D1 are those of `docs/invariants.md`.
+//! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, `healing` watches members
+//! that have lost data, `forks` has the checks that hold with several histories, `holding` watches held connections,
+//! `report` asks what admin commands ask, and `model` evaluates a finished trace. What clients check for themselves is in
+//! `clients`. Names such as I1 and D1 are those of `docs/invariants.md`.
 
 mod files;
+mod forks;
 mod healing;
 mod history;
 mod holding;
@@ -17,9 +18,116 @@ mod report;
 mod sessions;
 mod writes;
 
-pub use files::{Files, Transactions, snapshot_of};
-pub use healing::{Harm, Loss, Servers};
+pub use files::{Files, SnapshotEnd};
+pub use healing::Harm;
 pub use history::{Found, History, Seen, first_tree, read_backup};
 pub use model::{Step, Summary, evaluate};
 pub use protocol::{LinkView, RoleView};
 pub use writes::Issued;
+
+use super::clients::{Client, Connection};
+use super::coverage::Situation;
+use super::driver::Node;
+use super::journal::Journal;
+use super::network::Wire;
+use super::plan::Plan;
+use super::world::World;
+use super::{Options, Report};
+use hashbrown::{HashMap, HashSet};
+use std::collections::BTreeMap;
+use std::fmt::{Arguments, Display};
+
+/// What the checkers remember about the servers.
+pub struct Checker {
+    files: Vec<Files>,
+    forks: forks::Forks,
+    /// The wires on which a member has sent ACKEPOCH while it must not count.
+    uncountable: HashSet<u64>,
+    holds: HashMap<u64, holding::Hold>,
+    last_role: u64,
+    trace: Option<Vec<Step>>,
+    /// Whether the single rules D1 to D4 and D9 are checked, or only their consequences.
+    checks_rules: bool,
+}
+
+impl Checker {
+    pub fn new(plan: &Plan, options: Options) -> Self {
+        Checker {
+            files: vec![Files::default(); plan.servers()],
+            forks: forks::Forks::default(),
+            uncountable: HashSet::new(),
+            holds: HashMap::new(),
+            last_role: 0,
+            // The model describes Zab. A standalone server reuses the zxids that a crash has lost.
+            trace: (options.traced && !plan.is_standalone).then(Vec::new),
+            checks_rules: !options.consequences_only,
+        }
+    }
+
+    /// What the files of server `n` must hold. A copy of its directories takes this along.
+    pub fn files(&self, n: usize) -> &Files {
+        &self.files[n]
+    }
+
+    /// The steps of the protocol while the faults were within the budget.
+    pub fn trace(&self) -> &[Step] {
+        self.trace.as_deref().unwrap_or_default()
+    }
+}
+
+/// The checkers at one instant. They can change their own state, and only look at machines, network and clients.
+pub struct Check<'a> {
+    state: &'a mut Checker,
+    history: &'a mut History,
+    report: &'a mut Report,
+    journal: &'a mut Journal,
+    now: i64,
+    plan: &'a Plan,
+    nodes: &'a [Node],
+    wires: &'a BTreeMap<u64, Wire>,
+    clients: &'a [Client],
+    connections: &'a BTreeMap<u64, Connection>,
+}
+
+impl World {
+    pub fn check(&mut self) -> Check<'_> {
+        let World { checker: state, history, report, journal, now, plan, nodes, wires, clients, connections, .. } =
+            self;
+        Check { state, history, report, journal, now: *now, plan, nodes, wires, clients, connections }
+    }
+}
+
+impl Check<'_> {
+    /// Server `n` breaks a rule that presumes one history.
+    fn fail(&mut self, n: usize, what: impl Display) {
+        self.history.fail(format!("server {}: {what}", n + 1));
+    }
+
+    /// Server `n` breaks a rule that holds beyond the fault budget too.
+    fn fail_always(&mut self, n: usize, what: impl Display) {
+        self.history.fail_always(format!("server {}: {what}", n + 1));
+    }
+
+    fn reach(&mut self, situation: Situation) {
+        self.report.situations[situation as usize] += 1;
+    }
+
+    fn note(&mut self, n: usize, what: &'static str, a: i64, b: i64) {
+        self.journal.note(self.now, n, what, a, b);
+    }
+
+    fn say(&self, n: usize, what: Arguments<'_>) {
+        self.journal.say(self.now, n, what);
+    }
+
+    fn clock(&self, n: usize) -> i64 {
+        self.nodes[n].clock(self.now)
+    }
+
+    /// Adds a step to the trace that the model evaluates.
+    fn model(&mut self, step: impl FnOnce(&[Files]) -> Step) {
+        if let Some(trace) = self.state.trace.as_mut().filter(|_| self.history.is_single()) {
+            trace.push(step(&self.state.files));
+        }
+    }
+}

@@ -1,30 +1,32 @@
 //! Watches one server: what it sends must be on its disk, what it applies must be committed, and its roles must follow
 //! each other as Zab says. The driver calls these functions as things happen.
 
+use super::Check;
 use super::Step;
-use super::healing::{Harm, Loss, Servers};
+use super::forks::Ripening;
+use super::healing::Servers;
 use super::sessions::LastReads;
 use crate::config::Ensemble;
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, Voters, kind};
 use crate::disk::{EpochFile, Epochs, StoreError};
-use crate::member::{Fatal, Guard, Job, MembershipChange, Mode, Output, Port, Status};
+use crate::member::{Fatal, Job, MembershipChange, Mode, Output, Port, Status};
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Process};
 use crate::simulation::network::LEARNER;
-use crate::simulation::world::World;
 use crate::state::engine::forwarding_error;
 use crate::wire::jute::Reader;
 use crate::wire::proto::{JUTE_MAX_BUFFER, OpCode, Zxid};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 
 /// What is known about a server from the end of one role to the end of the next.
 #[derive(Debug, Default)]
 pub struct RoleView {
     /// Unique in a run.
     number: u64,
-    pub is_leader: bool,
+    /// The number of the role of its leader, which may be its own.
+    pub(super) leader: Option<u64>,
+    pub(super) ripening: Option<Ripening>,
     /// The epoch that it has chosen as leader.
     epoch: Option<i64>,
     /// The highest accepted epoch that followers reported before that.
@@ -32,21 +34,16 @@ pub struct RoleView {
     is_established: bool,
     /// The end of the log when the election began, and whether the first vote is still to come.
     last: Zxid,
-    pub awaits_vote: bool,
+    awaits_vote: bool,
     /// How many of its transactions it has applied as committed.
-    applied: Option<usize>,
+    pub(super) applied: Option<usize>,
     stop: Option<Stop>,
     has_stopped: bool,
     pub(super) last_reads: LastReads,
-    /// The learners whose ACKEPOCH may count.
-    pub(super) accepted_by: Servers,
-    /// What each had lost when it sent ACKEPOCH. It may be repaired or damaged before a stalled leader counts it.
-    pub(super) harms: BTreeMap<ServerId, Harm>,
-    /// The learners in `accepted_by` that had been wiped.
-    pub(super) wiped: Servers,
+    /// The learners that have sent ACKEPOCH, and those of them that may count.
+    pub(super) present: Servers,
+    pub(super) countable: Servers,
     pub(super) has_seen_mismatch: bool,
-    /// The member has reported in this role that its digest differs from a leader's.
-    pub(super) has_reported_mismatch: bool,
     /// The end of the log when it began to serve. After a SNAP sync, digests are compared only from there on.
     pub(super) synced: Zxid,
 }
@@ -58,10 +55,6 @@ struct Stop {
 }
 
 impl RoleView {
-    pub fn new(number: u64) -> Self {
-        RoleView { number, ..RoleView::default() }
-    }
-
     pub fn is_aborted(&self) -> bool {
         self.stop.is_some_and(|stop| stop.aborts)
     }
@@ -82,56 +75,75 @@ pub struct LinkView {
     pub has_ignored_snap: bool,
 }
 
-impl World {
-    fn check_rule(&mut self, n: usize, holds: bool, what: std::fmt::Arguments<'_>) {
-        if !holds && self.checks_rules {
+impl Check<'_> {
+    pub fn new_role(&mut self) -> RoleView {
+        self.state.last_role += 1;
+        RoleView { number: self.state.last_role, ..RoleView::default() }
+    }
+
+    pub fn dials(&mut self, p: &mut Process) {
+        p.role.awaits_vote = false;
+    }
+
+    /// A rule about one server and its own disk.
+    fn local_rule(&mut self, n: usize, holds: bool, what: std::fmt::Arguments<'_>) {
+        if !holds && self.state.checks_rules {
+            self.fail_always(n, what);
+        }
+    }
+
+    pub(super) fn rule(&mut self, n: usize, holds: bool, what: std::fmt::Arguments<'_>) {
+        if !holds && self.state.checks_rules {
             self.fail(n, what);
         }
     }
 
     /// After each step of the core, before its outputs are performed.
-    pub fn check_step(&mut self, p: &mut Process) {
+    pub fn step(&mut self, p: &mut Process) {
         match p.member.take_rejection() {
             // Correct servers meet deposed leaders, and a leader meets learners that do not fit it.
             None | Some((_, Rejection::StaleLeader { .. })) => {}
             Some((link, Rejection::Other(_))) if p.links.get(&link).is_none_or(|link| link.side != LEARNER) => {}
             Some((_, rejection)) => self.fail(p.n, format_args!("C2 to C5: rejects a packet: {rejection}")),
         }
-        p.role.has_reported_mismatch |= matches!(p.member.guard(), Some(Guard::Diverged(..)));
         if p.is_in_epoch() && !p.role.is_aborted() {
-            self.check_applied(p);
+            self.applied(p);
             if p.commits() && !p.member.is_blocked() && !p.status.is_stopping {
-                self.check_healed(p);
+                self.healed(p);
             }
         }
     }
 
     /// After the outputs of a step.
-    pub fn check_applied_ahead(&mut self, p: &mut Process) {
+    pub fn applied_ahead(&mut self, p: &mut Process) {
         if p.role.applied.is_some() && !p.role.is_aborted() && !p.tree().is_logged(p.tree().zxid()) {
-            self.check_applied(p);
+            self.applied(p);
         }
+        self.ripen(p);
     }
 
     /// What a serving member has applied is committed, on the disks of a quorum, and on its own unless that is slow (D1, D11).
-    fn check_applied(&mut self, p: &mut Process) {
-        let (n, count) = (p.n, self.nodes[p.n].files.count_until(p.tree().zxid()));
+    fn applied(&mut self, p: &mut Process) {
+        let (n, count) = (p.n, self.state.files[p.n].count_until(p.tree().zxid()));
         let Some(before) = p.role.applied.replace(count).filter(|before| *before < count) else { return };
+        self.agrees_with_leader(p, before, count);
         for at in before..count {
-            let (zxid, record) = self.nodes[n].files.transactions[at].clone();
+            let (zxid, record) = self.state.files[n].transactions[at].clone();
             self.say(n, format_args!("applies {zxid}"));
             self.model(|_| Step::Deliver { node: n, zxid });
             self.history.commit(at, zxid, &record, n, Some(p.epoch()));
-            let durable = self.nodes[n].files.durable;
+            self.state.files[n].has_wrong_digests |=
+                self.history.committed.get(at).is_some_and(|it| it.has_wrong_digest);
+            let durable = self.state.files[n].durable;
             if zxid > durable {
                 self.reach(Situation::AppliedAhead);
             }
             let holds = zxid <= durable || p.disk.has_been_slow && !self.plan.is_standalone;
-            self.check_rule(n, holds, format_args!("D1: applies {zxid}, and its disk ends at {durable}"));
-            let has = |id: ServerId| self.nodes[id as usize - 1].files.has_had(zxid);
+            self.rule(n, holds, format_args!("D1: applies {zxid}, and its disk ends at {durable}"));
+            let has = |id: ServerId| self.state.files[id as usize - 1].has_had(zxid);
             if !self.history.has_quorum(zxid, has) {
                 let by_oracle = self.plan.oracle.is_some_and(|granted| has(granted as ServerId + 1));
-                self.check_rule(n, by_oracle, format_args!("D1: commits {zxid}, which no quorum has on disk"));
+                self.rule(n, by_oracle, format_args!("D1: commits {zxid}, which no quorum has on disk"));
                 self.reach(Situation::OracleCommit);
             }
             if self.plan.is_standalone {
@@ -139,17 +151,17 @@ impl World {
             }
         }
         // A transaction that is applied ahead of the log may have its Append among the outputs that are still to come.
-        if self.nodes[n].files.transactions[count - 1].0 < p.tree().last_transaction() {
+        if self.state.files[n].transactions[count - 1].0 < p.tree().last_transaction() {
             return;
         }
-        if self.nodes[n].files.is_diverged {
-            self.check_diverged(p);
+        if self.state.files[n].is_diverged {
+            self.diverged(p);
         }
-        self.check_digest(p, count);
+        self.digest(p, count);
     }
 
-    fn check_digest(&mut self, p: &Process, count: usize) {
-        let files = &self.nodes[p.n].files;
+    fn digest(&mut self, p: &Process, count: usize) {
+        let files = &self.state.files[p.n];
         if files.is_whole_at(p.tree().zxid()) && !files.is_diverged {
             self.report.comparisons += 1;
             self.history.check_digest(p.n, count, p.tree().digest());
@@ -157,15 +169,15 @@ impl World {
     }
 
     /// A snapshot from a SNAP sync shows parts of later transactions. No client may read it before they have come.
-    pub fn check_tree_is_whole(&mut self, p: &Process) {
+    pub fn tree_is_whole(&mut self, p: &Process) {
         let zxid = p.tree().zxid();
-        let files = &self.nodes[p.n].files;
-        if p.status.mode.serves() && !files.is_whole_at(zxid) && !files.has_lost_tail() {
+        let files = &self.state.files[p.n];
+        if p.status.mode.serves() && !files.is_whole_at(zxid) && !files.is_disguised {
             self.fail(p.n, format_args!("ATOMIC: serves a fuzzy snapshot at {zxid}"));
         }
     }
 
-    pub fn check_status(&mut self, p: &mut Process, before: Status) {
+    pub fn status(&mut self, p: &mut Process, before: Status) {
         let (n, mode) = (p.n, p.status.mode);
         if mode == Mode::ReadOnly && before.mode != mode {
             self.note(n, "serves read-only", 0, 0);
@@ -176,36 +188,39 @@ impl World {
         if !p.is_in_epoch() {
             p.role.applied = None;
         } else if p.role.applied.is_none() && !p.role.is_aborted() {
-            self.check_begins_to_serve(p);
+            self.begins_to_serve(p);
         }
     }
 
     /// Everything that a member has applied when it begins to serve is committed.
-    pub fn check_begins_to_serve(&mut self, p: &mut Process) {
-        let (n, epoch, zxid) = (p.n, self.nodes[p.n].files.current_epoch, p.tree().zxid());
+    pub fn begins_to_serve(&mut self, p: &mut Process) {
+        let (n, epoch, zxid) = (p.n, self.state.files[p.n].current_epoch, p.tree().zxid());
         self.note(n, "serves epoch", epoch, zxid.0);
-        let count = self.nodes[n].files.count_until(zxid);
-        match (self.plan.is_standalone, p.role.is_leader) {
+        let count = self.state.files[n].count_until(zxid);
+        match (self.plan.is_standalone, p.is_leader) {
             (true, _) => self.commit_log(n),
-            (_, true) => self.check_established(p),
+            (_, true) => self.established(p),
             _ => {
-                let transactions = &self.nodes[n].files.transactions[..count];
+                let transactions = &self.state.files[n].transactions[..count];
                 for (at, (zxid, record)) in transactions.iter().enumerate() {
                     self.history.commit(at, *zxid, record, n, Some(epoch));
                 }
-                self.model(|world| Step::Joined { node: n, epoch, history: world.nodes[n].files.zxids(count) });
+                self.model(|files| Step::Joined { node: n, epoch, history: files[n].zxids(count) });
             }
         }
+        let transactions = self.state.files[n].transactions.clone();
+        self.keeps(n, &transactions, "serves");
+        self.agrees_with_leader(p, 0, count);
         p.role.applied = Some(count);
-        p.role.synced = self.nodes[n].files.transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        self.check_digest(p, count);
-        if self.nodes[n].files.is_whole_at(zxid) {
+        p.role.synced = self.state.files[n].transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        self.digest(p, count);
+        if self.state.files[n].is_whole_at(zxid) {
             self.history.check_ephemerals(n, &p.tree());
         }
     }
 
     /// The core has resumed the reactors. Held clients get their replies before a barrier lets the new status out.
-    pub fn check_resumed(&mut self, p: &mut Process, outputs: &[Output]) {
+    pub fn resumed(&mut self, p: &mut Process, outputs: &[Output]) {
         p.leader_read_ms = self.clock(p.n);
         let status = p.member.status();
         // Read-only mode disconnects the held clients, and an election may end it in the same step.
@@ -219,109 +234,111 @@ impl World {
             self.history.sole_epoch = status.epoch_start.epoch().into();
             self.commit_log(p.n);
         } else {
-            self.check_begins_to_serve(p);
+            self.begins_to_serve(p);
         }
     }
 
     /// A leader acts as if a quorum had its history.
-    fn check_established(&mut self, p: &mut Process) {
+    fn established(&mut self, p: &mut Process) {
         let (n, epoch) = (p.n, p.role.epoch.unwrap_or(0));
         if std::mem::replace(&mut p.role.is_established, true) {
             return;
         }
         self.note(n, "establishes epoch", epoch, 0);
         self.report.terms += 1;
-        let count = self.nodes[n].files.transactions.len();
-        self.model(|world| Step::Established { node: n, epoch, history: world.nodes[n].files.zxids(count) });
-        self.history.established(epoch, (n, p.role.number), &self.nodes[n].files.transactions);
+        p.role.leader = Some(p.role.number);
+        let count = self.state.files[n].transactions.len();
+        self.model(|files| Step::Established { node: n, epoch, history: files[n].zxids(count) });
+        self.history.established(epoch, (n, p.role.number), &self.state.files[n].transactions);
         p.active().into_iter().for_each(|active| self.history.activated(epoch, active));
     }
 
-    pub fn check_append(&mut self, p: &mut Process, zxid: Zxid, record: &Bytes) {
-        if p.role.is_leader || self.plan.is_standalone {
-            self.check_proposal(p, zxid, record);
+    pub fn append(&mut self, p: &mut Process, zxid: Zxid, record: &Bytes) {
+        if p.is_leader || self.plan.is_standalone {
+            self.proposal(p, zxid, record);
         }
-        let transactions = &mut self.nodes[p.n].files.transactions;
+        let transactions = &mut self.state.files[p.n].transactions;
         let before = transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         transactions.push((zxid, record.clone()));
         if zxid <= before || p.status.mode == Mode::ReadOnly {
             self.fail(p.n, format_args!("D7: appends {zxid} after {before}, as {:?}", p.status.mode));
         } else if p.role.has_stopped {
-            self.fail(p.n, format_args!("BOUNDED: appends {zxid} after it has stopped"));
+            self.fail_always(p.n, format_args!("BOUNDED: appends {zxid} after it has stopped"));
         }
     }
 
     /// A proposal shows first in the leader's log or in a packet, depending on the order of the outputs.
-    fn check_proposal(&mut self, p: &mut Process, zxid: Zxid, record: &Bytes) {
+    fn proposal(&mut self, p: &mut Process, zxid: Zxid, record: &Bytes) {
         if !self.history.proposed(zxid, record, p.role.number) {
             return;
         }
         let node = p.n;
         self.model(|_| Step::Propose { node, epoch: p.role.epoch.unwrap_or(0), zxid });
-        self.check_expiry(p, zxid, record);
+        self.expiry(p, zxid, record);
         if p.status.is_stopping {
             self.fail(node, format_args!("proposes {zxid} while it shuts down"));
         }
     }
 
-    pub fn check_job(&mut self, p: &mut Process, job: &Job) {
+    pub fn job(&mut self, p: &mut Process, job: &Job) {
         match job {
             Job::FlushLog { .. } => {
                 self.note(p.n, "ends its role", 0, 0);
-                p.role = RoleView { stop: p.role.stop, ..RoleView::new(self.next_number()) };
+                p.role = RoleView { stop: p.role.stop, ..self.new_role() };
             }
-            Job::WriteEpoch(EpochFile::Accepted, epoch) if p.role.is_leader => p.role.epoch = Some(*epoch),
-            Job::WriteEpoch(EpochFile::Current, epoch) if p.role.is_leader => self.check_forgotten_promises(p, *epoch),
+            Job::WriteEpoch(EpochFile::Accepted, epoch) if p.is_leader => p.role.epoch = Some(*epoch),
+            Job::WriteEpoch(EpochFile::Current, epoch) if p.is_leader => self.counted(p, *epoch),
             Job::SaveMembership(change) => {
                 let MembershipChange::Activate(next) = &**change else { return };
                 self.note(p.n, "activates configuration", next.version, 0);
                 if let Some(epoch) = p.role.epoch {
                     self.history.activated(epoch, next);
                 }
-                self.check_activation(p.n, next);
+                self.activation(p.n, next);
             }
             _ => {}
         }
     }
 
     /// A configuration that no server has applied yet is active only if both quorums have its transaction (D12).
-    fn check_activation(&mut self, n: usize, next: &Ensemble) {
+    fn activation(&mut self, n: usize, next: &Ensemble) {
         let (zxid, committed) = (Zxid(next.version), self.history.configuration());
         if next.version > committed.version && zxid.counter() > 0 {
-            let has = |id: ServerId| self.nodes[id as usize - 1].files.has_had(zxid);
+            let has = |id: ServerId| self.state.files[id as usize - 1].has_had(zxid);
             let holds = Voters::of(committed).is_quorum(has) && Voters::of(next).is_quorum(has);
-            self.check_rule(n, holds, format_args!("D12: activates configuration {zxid}, which is only proposed"));
+            self.rule(n, holds, format_args!("D12: activates configuration {zxid}, which is only proposed"));
         }
     }
 
-    pub fn check_epoch_written(&mut self, p: &Process, file: EpochFile, epoch: i64) {
-        let (n, files) = (p.n, &mut self.nodes[p.n].files);
+    pub fn epoch_written(&mut self, p: &Process, file: EpochFile, epoch: i64) {
+        let (n, files) = (p.n, &mut self.state.files[p.n]);
         let (known, what) = match file {
             EpochFile::Accepted => (&mut files.accepted_epoch, "accepts epoch"),
             EpochFile::Current => (&mut files.current_epoch, "enters epoch"),
         };
         let before = std::mem::replace(known, epoch);
+        files.lacks_data &= file != EpochFile::Current;
         self.note(n, what, epoch, 0);
         if epoch < before {
             self.fail(n, format_args!("D6: writes {file:?} epoch {epoch} after {before}"));
         }
-        if file == EpochFile::Current && p.role.is_leader {
+        if file == EpochFile::Current && p.is_leader {
             self.history.leads(epoch, (n, p.role.number));
             self.model(|_| Step::Leads { node: n, epoch });
         }
     }
 
     /// The log is written out for an election, and the epochs are read (D5, D6, D9).
-    pub fn check_flushed(
+    pub fn flushed(
         &mut self,
         p: &mut Process,
         last: Zxid,
         epochs: Result<Option<Epochs>, StoreError>,
     ) -> Result<Option<Epochs>, Death> {
         let n = p.n;
-        let Some(epochs) = epochs.map_err(|error| self.check_disk_error(n, "D5", error))? else { return Ok(None) };
+        let Some(epochs) = epochs.map_err(|error| self.disk_error(n, "D5", error))? else { return Ok(None) };
         self.note(n, "looks with", last.0, epochs.current);
-        let files = &mut self.nodes[n].files;
+        let files = &mut self.state.files[n];
         let (accepted, current, durable) = (files.accepted_epoch, files.current_epoch, files.durable);
         (files.accepted_epoch, files.current_epoch) = (epochs.accepted, epochs.current);
         if epochs.accepted < accepted || epochs.current < current {
@@ -329,7 +346,7 @@ impl World {
         }
         // The start of an epoch is not a transaction, so the vote must name what is on disk.
         let last = if last.counter() == 0 { durable } else { last };
-        if last != durable && !self.nodes[n].files.is_lost {
+        if last != durable && !self.state.files[n].is_lost {
             self.fail(n, format_args!("D9: takes {last} for the end of its log, and its disk ends at {durable}"));
         }
         (p.role.last, p.role.awaits_vote) = (last, true);
@@ -337,23 +354,23 @@ impl World {
     }
 
     /// A voter's first vote is for itself and describes its log (D9).
-    pub fn check_vote(&mut self, p: &mut Process, to: ServerId, notification: &Notification) {
+    pub fn vote(&mut self, p: &mut Process, to: ServerId, notification: &Notification) {
         let (state, vote) = (notification.state, notification.vote);
         self.say(p.n, format_args!("votes to {to}: {state:?} {vote:x?}"));
         let is_first = state == PeerState::Looking && std::mem::take(&mut p.role.awaits_vote);
         if is_first && vote.leader == p.id() && p.active().is_some_and(|all| all.voters().any(|it| it.id == p.id())) {
-            let last = p.role.last;
-            if self.nodes[p.n].files.is_lost {
-                return self.check_rule(p.n, vote.zxid == Zxid(-1), format_args!("H1: votes, and has lost its data"));
-            } else if p.member.guard().is_some() && vote.zxid < last {
+            let (last, files) = (p.role.last, &self.state.files[p.n]);
+            if files.is_lost {
+                return self.rule(p.n, vote.zxid == Zxid(-1), format_args!("H1: votes, and has lost its data"));
+            } else if (files.is_harmed || files.is_diverged) && vote.zxid < last {
                 return;
             }
-            self.check_rule(p.n, vote.zxid == last, format_args!("D9: votes with {}, and has {last}", vote.zxid));
+            self.rule(p.n, vote.zxid == last, format_args!("D9: votes with {}, and has {last}", vote.zxid));
         }
     }
 
     /// A packet is about to be given to the core.
-    pub fn check_received(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
+    pub fn received(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
         self.say(p.n, format_args!("receives on {id:x}: type {} {}", packet.kind, packet.zxid));
         let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p).collect() } else { Vec::new() };
         let Some(link) = p.links.get_mut(&id) else { return };
@@ -366,16 +383,11 @@ impl World {
             kind::OBSERVERINFO => view.is_observer = true,
             kind::ACKEPOCH => {
                 view.syncs_before = snap_syncs;
-                let current = Reader::unlimited(packet.data.as_deref().unwrap_or_default()).int().map_or(-1, i64::from);
-                // A leader rejects a learner that is ahead of it.
-                if current != -1 && (current, packet.zxid) <= (self.nodes[p.n].files.current_epoch, p.role.last) {
-                    // Accepted links have the numbers of their wires.
-                    let (learner, harm) = (self.wires[&id].ends[LEARNER].node, self.wires[&id].harm);
-                    p.role.accepted_by.insert(learner);
-                    p.role.harms.extend(harm.map(|harm| (learner as ServerId + 1, harm)));
-                    if harm.is_some_and(|harm| harm.loss == Loss::Wipe) && current == 0 {
-                        p.role.wiped.insert(learner);
-                    }
+                // Accepted links have the numbers of their wires.
+                let learner = self.wires[&id].ends[LEARNER].node;
+                p.role.present.insert(learner);
+                if !self.state.uncountable.contains(&id) {
+                    p.role.countable.insert(learner);
                 }
             }
             kind::LEADERINFO => view.epoch = packet.zxid.epoch().into(),
@@ -383,7 +395,12 @@ impl World {
             kind::COMMIT | kind::INFORM | kind::TRUNC | kind::SNAP if !view.has_new_leader => {
                 view.history = packet.zxid;
             }
-            kind::UPTODATE if link.port == Port::ObserverMaster => self.reach(Situation::ObserverMaster),
+            kind::UPTODATE => {
+                p.role.leader = self.state.forks.leaders.remove(&link.wire);
+                if link.port == Port::ObserverMaster {
+                    self.reach(Situation::ObserverMaster);
+                }
+            }
             kind::COMMITANDACTIVATE => {
                 let designated = packet.data.as_deref().and_then(|data| Reader::unlimited(data).long().ok());
                 self.report.handovers += u64::from(designated != p.member.elected());
@@ -393,15 +410,15 @@ impl World {
         // A learner that has stopped discards what it reads, as `check_append` verifies.
         let appends = link.side == LEARNER && !p.role.has_stopped;
         if appends && p.disk.unlogged_bytes > self.plan.settings.unlogged_bytes_max {
-            self.fail(p.n, format_args!("BOUNDED: reads on with {} bytes unlogged", p.disk.unlogged_bytes));
+            self.fail_always(p.n, format_args!("BOUNDED: reads on with {} bytes unlogged", p.disk.unlogged_bytes));
         }
     }
 
     /// What a packet promises must be on disk before it leaves (D2 to D4).
-    pub fn check_sent(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
+    pub fn sent(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
         let (n, zxid, epoch) = (p.n, packet.zxid, i64::from(packet.zxid.epoch()));
         self.say(n, format_args!("sends on {id:x}: type {} {zxid}", packet.kind));
-        let (view, files) = (&p.links[&id].view, &self.nodes[n].files);
+        let (view, files) = (&p.links[&id].view, &self.state.files[n]);
         let (accepted, current, durable) = (files.accepted_epoch, files.current_epoch, files.durable);
         match packet.kind {
             // It is sent again at UPTODATE, when newer proposals may be on their way to the log.
@@ -409,39 +426,44 @@ impl World {
                 let history = view.history;
                 let holds = current == epoch && (history.counter() == 0 || history <= durable);
                 let what = format_args!("D3: ACK of NEWLEADER {zxid} with epoch {current}, {durable} of {history}");
-                self.check_rule(n, holds, what);
+                self.local_rule(n, holds, what);
             }
-            kind::ACK => self.check_rule(n, zxid <= durable, format_args!("D2: ACK of {zxid}, on disk is {durable}")),
+            kind::ACK => self.local_rule(n, zxid <= durable, format_args!("D2: ACK of {zxid}, on disk is {durable}")),
             kind::ACKEPOCH => {
-                self.wires.entry(p.links[&id].wire).and_modify(|wire| wire.harm = files.harm);
-                self.check_rule(n, accepted == view.epoch, format_args!("D4: ACKEPOCH with epoch {accepted} on disk"));
+                self.state.uncountable.extend(files.must_not_count().then_some(p.links[&id].wire));
+                self.local_rule(n, accepted == view.epoch, format_args!("D4: ACKEPOCH with epoch {accepted} on disk"));
             }
-            kind::LEADERINFO if p.role.is_leader => {
+            kind::LEADERINFO if p.is_leader => {
                 let reported = p.role.reported_epoch;
-                self.check_rule(n, epoch > reported, format_args!("I1: leads {epoch}, a follower has {reported}"));
-                self.check_rule(n, epoch == accepted, format_args!("D4: LEADERINFO {epoch}, on disk is {accepted}"));
+                self.rule(n, epoch > reported, format_args!("I1: leads {epoch}, a follower has {reported}"));
+                self.local_rule(n, epoch == accepted, format_args!("D4: LEADERINFO {epoch}, on disk is {accepted}"));
             }
-            kind::UPTODATE if p.role.is_leader => self.check_established(p),
+            kind::UPTODATE => {
+                if p.is_leader {
+                    self.established(p);
+                }
+                self.state.forks.leaders.extend(p.role.leader.map(|leader| (id, leader)));
+            }
             kind::PROPOSAL if p.role.epoch == Some(epoch) => {
-                self.check_proposal(p, zxid, packet.data.as_ref().expect("a proposal has a record"));
+                self.proposal(p, zxid, packet.data.as_ref().expect("a proposal has a record"));
             }
             kind::TRUNC if p.role.epoch == Some(self.history.newest_epoch().max(self.history.sole_epoch)) => {
                 // Accepted links have the numbers of their wires.
                 let end = &self.wires[&id].ends[LEARNER];
-                let learner = &self.nodes[end.node].files;
+                let learner = &self.state.files[end.node];
                 let removed = learner.transactions.get(learner.count_until(zxid)).map(|(removed, _)| *removed);
                 // The oracle may have let the leader commit it alone since it decided on the TRUNC.
                 let is_needed = |removed| self.history.is_committed(removed) && self.plan.oracle != Some(n);
                 let holds = end.is_closed || !removed.is_some_and(is_needed);
-                self.check_rule(n, holds, format_args!("D1: TRUNC to {zxid} removes a committed transaction"));
+                self.rule(n, holds, format_args!("D1: TRUNC to {zxid} removes a committed transaction"));
             }
-            kind::REQUEST => self.check_forwarded(n, packet.data.as_deref().unwrap_or_default()),
+            kind::REQUEST => self.forwarded(n, packet.data.as_deref().unwrap_or_default()),
             _ => {}
         }
     }
 
     /// A Java leader would stop on a request that it cannot decode.
-    fn check_forwarded(&mut self, n: usize, data: &[u8]) {
+    fn forwarded(&mut self, n: usize, data: &[u8]) {
         let mut reader = Reader::unlimited(data);
         let op = reader.long().and_then(|_| reader.int()).and_then(|_| reader.int()).expect("the core has encoded it");
         if let Some(error) = forwarding_error(OpCode(op), reader.rest(), JUTE_MAX_BUFFER) {
@@ -451,18 +473,18 @@ impl World {
 
     /// An observer waits while `leader.maxConcurrentSnapSyncs` are running. A voter does not wait, so its sync may begin
     /// after the observer has its permit.
-    pub fn check_snap_sync(&mut self, p: &Process, id: LinkId) {
+    pub fn snap_sync(&mut self, p: &Process, id: LinkId) {
         let Some(view) = p.links.get(&id).map(|link| &link.view).filter(|view| view.is_observer) else { return };
         let counts = |other: &LinkId| p.links[other].view.is_observer || view.syncs_before.contains(other);
         let (running, limit) = (snap_syncs(p).filter(counts).count(), self.plan.settings.snap_syncs_max);
         if running >= limit {
-            self.fail(p.n, format_args!("BOUNDED: starts an observer's SNAP sync beside {running} others"));
+            self.fail_always(p.n, format_args!("BOUNDED: starts an observer's SNAP sync beside {running} others"));
         } else if view.syncs_before.len() >= limit {
             self.reach(Situation::SyncLimited);
         }
     }
 
-    pub fn check_shutdown_begins(&mut self, p: &mut Process, aborts: bool) {
+    pub fn shutdown_begins(&mut self, p: &mut Process, aborts: bool) {
         p.role.stop = Some(Stop { since_ms: self.clock(p.n), aborts });
         if !aborts && p.commits() && !p.status.mode.forwards() && p.member.outstanding() > 0 {
             self.reach(Situation::ShutdownWithWrites);
@@ -470,10 +492,10 @@ impl World {
     }
 
     /// A leader that stops before its timeout has committed all that it proposed. An abort has applied all of the log.
-    pub fn check_stopped(&mut self, p: &mut Process) {
+    pub fn stopped(&mut self, p: &mut Process) {
         p.role.has_stopped = true;
         let Some(Stop { since_ms, aborts }) = p.role.stop else { return self.fail(p.n, "stops unasked") };
-        let files = &self.nodes[p.n].files;
+        let files = &self.state.files[p.n];
         let (zxid, last) = (p.tree().zxid(), files.transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
         let is_early = self.clock(p.n) - since_ms < self.plan.settings.times.tick_ms;
         let leads = p.role.is_established || self.plan.is_standalone;
@@ -483,8 +505,8 @@ impl World {
         }
     }
 
-    pub fn check_fatal(&mut self, p: &Process, fatal: Fatal) {
-        self.fail(p.n, format_args!("exits, although self-healing is on: {fatal:?}"));
+    pub fn fatal(&mut self, p: &Process, fatal: Fatal) {
+        self.fail_always(p.n, format_args!("exits, although self-healing is on: {fatal:?}"));
     }
 }
 

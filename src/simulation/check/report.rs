@@ -1,20 +1,20 @@
 //! Asks a server what the admin commands ask, in whatever state it is, and compares the answers with what the driver and
 //! the other checkers know.
 
+use super::Check;
 use crate::member::{Mode, Now};
 use crate::simulation::driver::Process;
 use crate::simulation::network::MASTER;
-use crate::simulation::world::World;
 use crate::telemetry::metrics::Readings;
 
-impl World {
-    pub fn check_report(&mut self, p: &mut Process, now: Now) {
+impl Check<'_> {
+    pub fn report(&mut self, p: &mut Process, now: Now) {
         let (zxid, mut readings) = (p.tree().zxid(), Readings::new(self.plan.settings.provider));
         p.member.readings_into(now, zxid, &mut readings);
-        let files = &self.nodes[p.n].files;
+        let files = &self.state.files[p.n];
         for (zxid, digest) in p.member.digests() {
             if files.is_whole_at(zxid)
-                && files.harm.is_none()
+                && !files.is_harmed
                 && self.history.digest_at(zxid).is_some_and(|known| known as i64 != digest)
             {
                 self.history.fail(format!("server {}: D11: reports another digest for {zxid}", p.n + 1));

@@ -1,8 +1,8 @@
 //! Watches session expiry on a leader or a standalone server (D13): no session expires while its requests are read, or
 //! would be read if the server were not stalled, and none counts as expired before its close is proposed.
 
+use super::Check;
 use crate::simulation::driver::Process;
-use crate::simulation::world::World;
 use crate::state::engine::Standing;
 use crate::wire::jute::{Decode, Reader};
 use crate::wire::proto::session::SessionId;
@@ -16,18 +16,17 @@ const UNNOTICED_MS: i64 = 400;
 /// When this server last read from each session, by its own clock and by the world's.
 pub type LastReads = HashMap<SessionId, (i64, i64)>;
 
-impl World {
+impl Check<'_> {
     /// A reactor is about to read a request.
-    pub fn check_client_input(&mut self, p: &mut Process, session: Option<SessionId>) {
+    pub fn client_input(&mut self, p: &mut Process, session: Option<SessionId>) {
         // The proposal to close a session may wait behind a barrier. The expiry is checked against what was read before it.
-        let is_open = |session: &SessionId| p.member.engine().sessions.standing(*session) != Standing::Closing;
-        if let Some(session) = session.filter(|_| p.commits() && !p.status.mode.forwards()).filter(is_open) {
+        if let Some(session) = session.filter(|_| p.commits() && !p.status.mode.forwards() && !p.member.is_blocked()) {
             p.role.last_reads.insert(session, (self.clock(p.n), self.now));
         }
     }
 
     /// Looks at a new proposal.
-    pub(super) fn check_expiry(&mut self, p: &Process, zxid: Zxid, record: &[u8]) {
+    pub(super) fn expiry(&mut self, p: &Process, zxid: Zxid, record: &[u8]) {
         let header = TxnHeader::decode(&mut Reader::unlimited(record)).expect("the core has encoded it");
         let (session, timeout_ms) = (header.client_id, i64::from(self.plan.session_timeout_ms));
         if header.op != OpCode::CLOSE_SESSION.0 {
@@ -57,7 +56,7 @@ impl World {
     }
 
     /// A client that learns that its session has expired must find the deletion of its nodes on the way.
-    pub fn check_closing_sessions(&mut self, p: &Process) {
+    pub fn closing_sessions(&mut self, p: &Process) {
         if !p.commits() || p.status.mode.forwards() || p.member.is_blocked() {
             return;
         }

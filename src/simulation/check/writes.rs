@@ -230,7 +230,7 @@ fn refusal(txn: &Txn<'_>) -> ErrorCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::simulation::world::World;
+    use crate::simulation::plan::Plan;
     use crate::wire::proto::Zxid;
     use bytes::Bytes;
 
@@ -238,7 +238,7 @@ mod tests {
 
     /// A history in which a session makes `/a`, sends a write and gets this transaction.
     fn history(write: Write, op: OpCode, txn: &Txn<'_>) -> History {
-        let mut plan = World::new(0).plan;
+        let mut plan = Plan::example();
         (plan.sessions, plan.has_orphan) = (Sessions::Global, false);
         let mut history = History::new(&plan, first("server.1=10.0.0.1:2888:3888\n"));
         let create = Write::create("/a".into(), Bytes::new(), CreateKind::Persistent);

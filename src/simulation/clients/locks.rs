@@ -42,7 +42,9 @@ impl World {
     pub(super) fn holder_acts(&mut self, c: usize) {
         let interval_ms = i64::from(self.plan.session_timeout_ms) / 3 - self.plan.client_pause_ms - LATENCY_MAX_MS;
         match self.clients[c].liveness.pinged_at {
-            None => self.write(c, Write::create("/e0".into(), "lock".into(), CreateKind::Ephemeral)),
+            None => {
+                self.write(c, Write::create(format!("{}/e0", self.plan.root), "lock".into(), CreateKind::Ephemeral))
+            }
             Some(at) if self.now - at >= interval_ms => self.ping(c),
             Some(_) => return,
         }

@@ -64,10 +64,6 @@ pub struct Connection {
     pub is_closed: bool,
     /// The server's mode when it first replied.
     pub served_in: Option<Mode>,
-    /// When the server last read from it or answered, by the server's clock.
-    pub read_ms: i64,
-    /// The pause of the reactors in which it was held, if the server has not answered since.
-    pub held_in: Option<u64>,
     /// With the times of arrival.
     pub to_server: VecDeque<(i64, ToServer)>,
     to_client: VecDeque<(i64, ToClient)>,
@@ -174,7 +170,7 @@ impl World {
         // Only its own server knows a local session.
         let stays = client.session != 0 && !client.is_global && self.chance(0.8);
         let node = if stays || self.chance(0.15) { self.clients[c].server } else { self.index(self.nodes.len()) };
-        if self.nodes[node].process.is_none() {
+        if self.nodes[node].process.is_none() || self.nodes[node].is_misconfigured {
             return;
         }
         let (id, reactor) = (self.next_number(), self.index(self.plan.settings.reactors.into()) as u16);
@@ -202,6 +198,12 @@ impl World {
         self.clients[c].disconnected();
     }
 
+    /// The application restarts. A server would refuse it for good if it had seen a zxid of a lost history.
+    pub fn restart_client(&mut self, c: usize) {
+        self.leave(c);
+        self.clients[c].forget_session();
+    }
+
     /// A restore has replaced the data, without any watch event.
     pub fn forget_data(&mut self, c: usize) {
         self.leave(c);
@@ -210,7 +212,7 @@ impl World {
     }
 
     fn client_note(&self, c: usize, what: std::fmt::Arguments<'_>) {
-        if self.verbose {
+        if self.journal.is_verbose {
             eprintln!("{:>6} client {c} ({:#x}) {what}", self.now, self.clients[c].session);
         }
     }

@@ -71,7 +71,7 @@ impl World {
         let roll = self.index(100);
         let client = &mut self.clients[c];
         let mover = client.mover.as_mut().expect("the caller has looked");
-        let path = format!("/m{c}.{}", mover.generation);
+        let path = format!("{}/m{c}.{}", self.plan.root, mover.generation);
         if client.pending.iter().any(|pending| pending.request == Request::Write(Write::CloseSession)) {
             return;
         }

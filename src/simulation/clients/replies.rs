@@ -111,7 +111,7 @@ impl World {
                 }
                 self.check_read(c, path, &found, zxid, before);
                 let kind = match (*op, &found) {
-                    (OpCode::GET_CHILDREN2, _) => Some(Kind::Child),
+                    (_, Found::Children(_)) => Some(Kind::Child),
                     (op, Found::Nothing) => (op == OpCode::EXISTS).then_some(Kind::Exist),
                     _ => Some(Kind::Data),
                 };

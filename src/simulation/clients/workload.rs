@@ -25,7 +25,7 @@ impl World {
         match self.index(1_000) {
             0..5 => self.leave(c),
             5..100 => self.ping(c),
-            100..200 if c == ADMIN && self.plan.reconfigures => {
+            100..200 if c == ADMIN && self.may_reconfigure => {
                 let members = self.draw_membership();
                 self.write(c, Write::Reconfigure { members });
             }
@@ -36,7 +36,9 @@ impl World {
     }
 
     fn send_request(&mut self, c: usize) {
-        let (path, ephemeral) = (format!("/n{}", self.index(6)), format!("/e{}", self.index(6)));
+        let root = self.plan.root;
+        let top = if root.is_empty() { "/" } else { root };
+        let (path, ephemeral) = (format!("{root}/n{}", self.index(6)), format!("{root}/e{}", self.index(6)));
         // A read-only server may show transactions that are never committed, so its events cannot be checked.
         let may_watch = !self.clients[c].is_read_only;
         let is_reader = self.plan.has_reader && c == self.clients.len() - 1;
@@ -49,18 +51,18 @@ impl World {
             }
             25..37 => {
                 let watch = may_watch && self.chance(0.6);
-                self.read(c, OpCode::GET_CHILDREN2, "/".into(), watch);
+                self.read(c, OpCode::GET_CHILDREN2, top.into(), watch);
             }
             37..44 => self.sync(c),
             44..50 if may_watch => {
-                let path = if self.chance(0.5) { "/".into() } else { path };
+                let path = if self.chance(0.5) { top.into() } else { path };
                 let kind = if self.chance(0.5) { Kind::Recursive } else { Kind::Persistent };
                 let mode = i32::from(kind == Kind::Recursive);
                 let body = PathModeRequest { path: Some(path.as_str().into()), mode }.to_bytes();
                 self.request(c, Request::AddWatch { path, kind }, OpCode::ADD_WATCH, &body);
             }
             50..52 if may_watch => {
-                let path = if self.chance(0.5) { "/".into() } else { path };
+                let path = if self.chance(0.5) { top.into() } else { path };
                 let body = PathModeRequest { path: Some(path.as_str().into()), mode: ANY_WATCH }.to_bytes();
                 self.request(c, Request::RemoveWatches { path }, OpCode::REMOVE_WATCHES, &body);
             }
@@ -74,23 +76,28 @@ impl World {
     fn draw_write(&mut self, c: usize, path: String, ephemeral: String) -> Write {
         self.clients[c].counter += 1;
         let data = Bytes::from(format!("{c}.{}", self.clients[c].counter));
+        let (root, is_setup) = (self.plan.root, self.clients[c].counter.is_power_of_two());
         match self.index(90) {
+            _ if is_setup && !root.is_empty() => Write::create(root.into(), data, CreateKind::Persistent),
+            42 if self.plan.sets_root_acl => Write::SetAcl { path: "/".into(), acl: self.index(32) as i32 },
             0..6 => Write::Set { path, data, version: self.index(4) as i32 },
             6..20 => Write::create(path, data, CreateKind::Persistent),
             20..29 => Write::Delete { path },
             29..38 => Write::create(ephemeral, data, CreateKind::Ephemeral),
             38..42 => Write::Delete { path: ephemeral },
             42..45 => Write::SetAcl { path, acl: self.index(32) as i32 },
-            45..50 => Write::Multi { set: path, data, create: format!("/n{}", self.index(6)) },
+            45..50 => Write::Multi { set: path, data, create: format!("{root}/n{}", self.index(6)) },
             50 if self.clients[c].pending.is_empty() && self.chance(0.7) => Write::CloseSession,
             51 => Write::Undecodable,
-            52..54 => Write::Create { path: "/private".into(), data, kind: CreateKind::Persistent, is_private: true },
-            54..57 => Write::Set { path: "/private".into(), data, version: -1 },
-            57..60 => Write::create("/container".into(), data, CreateKind::Container),
-            60..63 => Write::create("/container/child".into(), data, CreateKind::Persistent),
-            63..66 => Write::Delete { path: "/container/child".into() },
-            66..68 => Write::create(format!("/ttl{}", self.index(2)), data, CreateKind::Ttl(300)),
-            68..70 => Write::Set { path: "/ttl0".into(), data, version: -1 },
+            52..54 => {
+                Write::Create { path: format!("{root}/private"), data, kind: CreateKind::Persistent, is_private: true }
+            }
+            54..57 => Write::Set { path: format!("{root}/private"), data, version: -1 },
+            57..60 => Write::create(format!("{root}/container"), data, CreateKind::Container),
+            60..63 => Write::create(format!("{root}/container/child"), data, CreateKind::Persistent),
+            63..66 => Write::Delete { path: format!("{root}/container/child") },
+            66..68 => Write::create(format!("{root}/ttl{}", self.index(2)), data, CreateKind::Ttl(300)),
+            68..70 => Write::Set { path: format!("{root}/ttl0"), data, version: -1 },
             _ => Write::Set { path, data, version: -1 },
         }
     }

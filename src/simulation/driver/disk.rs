@@ -6,9 +6,8 @@ use crate::consensus::zab::LinkId;
 use crate::disk::procedures::{Loaded, LogEntry, Receive, SnapshotJob, TxnLog};
 use crate::disk::{SimDisk, StoreError};
 use crate::member::{Done, Input, Job, MembershipChange};
-use crate::simulation::check::{read_backup, snapshot_of};
+use crate::simulation::check::{SnapshotEnd, read_backup};
 use crate::simulation::coverage::{Fault, Situation};
-use crate::simulation::network::SnapshotEnd;
 use crate::simulation::plan::{INIT_MS, empty_tree};
 use crate::simulation::world::World;
 use crate::wire::proto::Zxid;
@@ -47,6 +46,8 @@ pub struct DiskThreads {
     pub unlogged_bytes: usize,
     /// The last transaction that the core has seen logged in its current role.
     pub logged: Zxid,
+    /// The last one that the log thread has written in that role.
+    pub(super) written: Zxid,
     /// A thread that reads input is writing the log, until about then.
     pub inline_until: Option<i64>,
     /// The last write was slow. The log measures that with a real clock, which does not run here.
@@ -72,6 +73,7 @@ impl DiskThreads {
             is_flushing: false,
             unlogged_bytes: 0,
             logged: Zxid::ZERO,
+            written: Zxid::ZERO,
             inline_until: None,
             was_slow: false,
             has_been_slow: false,
@@ -89,6 +91,11 @@ impl DiskThreads {
 
     pub fn is_syncing(&self) -> bool {
         self.is_syncing
+    }
+
+    /// Closes the open log file. No record may be queued.
+    pub(super) fn roll(&mut self) -> Result<(), StoreError> {
+        self.log.flush(&[], |_| {})
     }
 
     /// Whether the server would hold its snapshot lock.
@@ -116,7 +123,8 @@ impl World {
     }
 
     pub(super) fn append(&mut self, p: &mut Process, zxid: Zxid, record: Bytes, since_us: i64) {
-        self.check_append(p, zxid, &record);
+        self.check().append(p, zxid, &record);
+        self.nodes[p.n].wrote_data_at = self.now;
         p.disk.unlogged_bytes += record.len();
         p.disk.queued.push(LogEntry { zxid, record, since_us });
     }
@@ -141,10 +149,11 @@ impl World {
     }
 
     pub(super) fn write_log(&mut self, p: &mut Process) -> Result<(), Death> {
-        let (disk, durable) = (&mut p.disk, &mut self.nodes[p.n].files.durable);
+        let disk = &mut p.disk;
         let taken = std::mem::take(&mut disk.taken);
-        disk.log.write(&disk.queued[..taken], |group| *durable = group.last)?;
+        disk.log.write(&disk.queued[..taken], |group| self.check().logged(p.n, group.last))?;
         let Some(last) = disk.queued.drain(..taken).next_back().map(|entry| entry.zxid) else { return Ok(()) };
+        disk.written = last;
         if disk.inline_until.take().is_some() {
             p.stall.ends(self.clock(p.n));
             return self.report_logged(p, last);
@@ -167,13 +176,13 @@ impl World {
 
     /// Writes all that is queued, and returns the last transaction of it.
     pub(super) fn flush_log(&mut self, p: &mut Process) -> Result<Option<Zxid>, Death> {
-        let (queued, durable) = (std::mem::take(&mut p.disk.queued), &mut self.nodes[p.n].files.durable);
-        p.disk.log.flush(&queued, |group| *durable = group.last)?;
+        let queued = std::mem::take(&mut p.disk.queued);
+        p.disk.log.flush(&queued, |group| self.check().logged(p.n, group.last))?;
         Ok(queued.last().map(|entry| entry.zxid))
     }
 
     pub(super) fn start_snapshot(&mut self, p: &mut Process) {
-        if !p.disk.is_locked() {
+        if !p.disk.is_locked() && p.repair.is_none() {
             p.disk.snapshot = Some(self.nodes[p.n].storage.begin_snapshot(false));
             self.later(p.n, 0, 10, Task::SnapshotStep);
         }
@@ -195,11 +204,7 @@ impl World {
         match stepped {
             Ok(None) => p.disk.snapshot = Some(job),
             Ok(Some(snapshot)) => {
-                self.say(p.n, format_args!("has written snapshot {}", snapshot.zxid));
-                self.report.snapshots += 1;
-                if snapshot.zxid > self.nodes[p.n].files.durable {
-                    self.fail(p.n, format_args!("D1: completes snapshot {} ahead of its log", snapshot.zxid));
-                }
+                self.check().snapshot_written(p.n, snapshot.zxid);
                 self.maybe_start_purge(p);
             }
             Err(_) => {}
@@ -212,9 +217,9 @@ impl World {
     }
 
     pub(super) fn start_job(&mut self, p: &mut Process, job: Job) {
-        self.check_job(p, &job);
+        self.check().job(p, &job);
         match job {
-            Job::FlushLog { .. } => p.disk.is_flushing = true,
+            Job::FlushLog { .. } => (p.disk.is_flushing, p.is_leader, p.repair) = (true, false, None),
             Job::Truncate(..) => p.disk.is_syncing = true,
             Job::ReceiveSnapshot { link, zxid } => {
                 p.disk.is_syncing = true;
@@ -234,15 +239,14 @@ impl World {
         let storage = self.nodes[p.n].storage.clone();
         let done = match job {
             Job::WriteEpoch(file, epoch) => {
-                if !self.is_calm && self.chance(0.01) {
-                    self.burn_fuse(p.n, 6);
-                }
+                self.risk_power_cut(p.n, 0.01, 6);
+                self.nodes[p.n].wrote_epoch_at = self.now;
                 storage.write_epoch(file, epoch)?;
-                self.check_epoch_written(p, file, epoch);
+                self.check().epoch_written(p, file, epoch);
                 Done::Saved
             }
             Job::SaveMembership(change) => {
-                if p.role.is_leader && matches!(*change, MembershipChange::Propose(_)) {
+                if p.is_leader && matches!(*change, MembershipChange::Propose(_)) {
                     self.disturb_reconfiguration(p.n);
                 }
                 let membership = p.membership.as_mut().expect("a standalone server has no membership");
@@ -254,17 +258,17 @@ impl World {
             }
             Job::SaveMemberState(state) => storage.save_member_state(&state).map(|()| Done::Saved)?,
             Job::SetDataAside(reason) => {
-                if !self.is_calm && self.chance(0.1) {
-                    self.burn_fuse(p.n, 20);
-                }
-                self.check_data_given_up(p.n, &reason);
+                self.risk_power_cut(p.n, 0.1, 20);
+                self.nodes[p.n].wrote_data_at = self.now;
+                p.disk.received.iter().for_each(|end| self.check().snapshot_accepted(p.n, end));
+                self.check().data_given_up(p.n, &reason, true);
                 self.reach(Situation::DataReplaced);
                 storage.set_data_aside(&reason)?;
                 Done::Saved
             }
             Job::Reload => {
                 let loaded = storage.load()?;
-                self.check_loaded(p.n, &loaded);
+                self.check().loaded(p.n, &loaded);
                 reloaded(loaded, None)
             }
             Job::CompleteSync => {
@@ -280,7 +284,7 @@ impl World {
                 p.disk.is_flushing = false;
                 self.flush_log(p)?.into_iter().try_for_each(|zxid| self.report_logged(p, zxid))?;
                 let epochs = (!self.plan.is_standalone).then(|| storage.epochs(last)).transpose();
-                Done::Flushed(self.check_flushed(p, last, epochs)?)
+                Done::Flushed(self.check().flushed(p, last, epochs)?)
             }
             Job::Truncate(zxid, has_served) => self.truncate(p, zxid, has_served)?,
             Job::ReceiveSnapshot { .. } => unreachable!("it runs when its bytes have arrived"),
@@ -294,13 +298,13 @@ impl World {
     pub(super) fn finish_job(&mut self, p: &mut Process, Finished(done): Finished) -> Result<(), Death> {
         let is_flush = matches!(*done, Done::Flushed(_));
         if is_flush {
-            p.disk.logged = Zxid::ZERO;
+            (p.disk.logged, p.disk.written) = (Zxid::ZERO, Zxid::ZERO);
         }
         p.disk.is_syncing &= !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed);
         let is_deferred = p.member.is_blocked();
         self.step(p, Input::JobDone(*done))?;
         if is_flush && !is_deferred && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {
-            self.compare_with_disk(p);
+            self.check().compare_with_disk(p);
         }
         if is_flush {
             self.plan_false_election(p);
@@ -312,25 +316,22 @@ impl World {
         self.note(p.n, "truncates to", zxid.0, 0);
         self.report.truncations += 1;
         self.finish_snapshot(p);
-        if !self.is_calm && self.chance(0.1) {
-            self.burn_fuse(p.n, 12);
-        }
-        let node = &mut self.nodes[p.n];
-        // What was durable may be gone from here on, also if the truncation is not finished.
-        let durable = node.files.durable;
-        node.files.durable = durable.min(zxid);
-        match node.storage.truncate(zxid, has_served, |empty| p.shared.tree.replace(empty)) {
+        self.risk_power_cut(p.n, 0.1, 12);
+        self.nodes[p.n].wrote_data_at = self.now;
+        match self.nodes[p.n].storage.truncate(zxid, has_served, |empty| p.shared.tree.replace(empty)) {
             Ok(loaded) => {
-                node.files.fuzzy_until = node.files.fuzzy_until.min(zxid);
-                self.check_loaded(p.n, &loaded);
+                self.check().truncated(p.n, zxid, true);
+                self.check().loaded(p.n, &loaded);
                 Ok(reloaded(loaded, None))
             }
             Err(error @ StoreError::CannotTruncate { .. }) => {
-                node.files.durable = durable;
                 self.report.stuck += 1;
                 Ok(Done::CannotTruncate(error.to_string()))
             }
-            Err(error) => Err(self.check_disk_error(p.n, "D10: TRUNC sync", error)),
+            Err(error) => {
+                self.check().truncated(p.n, zxid, false);
+                Err(self.check().disk_error(p.n, "D10: TRUNC sync", error))
+            }
         }
     }
 
@@ -363,10 +364,10 @@ impl World {
                 if p.disk.received.take().is_some() {
                     self.fail(p.n, format_args!("cannot read the leader's snapshot: {why}"));
                 }
-                self.check_loaded(p.n, &loaded);
+                self.check().loaded(p.n, &loaded);
                 reloaded(*loaded, Some(why.to_string()))
             }
-            Err(error) => return Err(self.check_disk_error(p.n, "D7: reload after a SNAP sync", error)),
+            Err(error) => return Err(self.check().disk_error(p.n, "D7: reload after a SNAP sync", error)),
         };
         self.later(p.n, 0, 2, Task::JobDone(Finished(Box::new(done))));
         Ok(())
@@ -374,21 +375,15 @@ impl World {
 
     fn install_snapshot(&mut self, p: &mut Process, zxid: Zxid) -> Result<Done, Death> {
         let end = p.disk.received.take().expect("the snapshot was received whole");
-        self.note(p.n, "installs snapshot", zxid.0, end.fuzzy_until.0);
         self.report.copies += 1;
-        self.check_snapshot_source(p, &end);
-        // A Java server that had this member's place leaves the old files. If they go beyond the snapshot, its own next
-        // start is wrong (ZOOKEEPER-4837), so that case is left out. It also leaves no marker of an incomplete sync,
+        // A Java server that had this member's place leaves the old files. It leaves no marker of an incomplete sync,
         // without which read-only mode cannot know that the snapshot is fuzzy.
-        let may_be_java = !self.is_calm && self.plan.settings.read_only_after_ms.is_none();
-        let files = &self.nodes[p.n].files;
-        let as_java = may_be_java && files.durable < zxid && !files.is_damaged && self.chance(self.plan.java_syncs);
-        let replaced = snapshot_of(&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), zxid);
-        if !self.is_calm && self.chance(0.3) {
-            self.burn_fuse(p.n, 30);
-        }
+        let may_be_java = !self.is_calm && self.plan.settings.read_only_after_ms.is_none() && self.history.is_single();
+        let as_java = may_be_java && self.checker.files(p.n).are_behind(zxid) && self.chance(self.plan.java_syncs);
+        self.check().install_begins(p.n, zxid, end, as_java);
+        self.risk_power_cut(p.n, 0.3, 30);
         let node = &mut self.nodes[p.n];
-        node.files.begin_install(zxid, end, replaced, as_java);
+        node.wrote_data_at = self.now;
         if as_java {
             node.storage.write_snapshot(&*p.tree(), true)?;
             node.storage.epochs(zxid)?;
@@ -396,12 +391,13 @@ impl World {
         } else {
             node.storage.install_snapshot(zxid, &*p.tree())?;
         }
-        self.nodes[p.n].files.finish_install(zxid, as_java);
+        self.nodes[p.n].verified_at = self.now;
+        self.check().installed(p.n, zxid, as_java);
         Ok(Done::Installed)
     }
 
     pub(super) fn restore(&mut self, p: &mut Process, backup: Vec<u8>) -> Result<(), Death> {
-        if p.disk.restoring.is_some() || p.status.is_stopping {
+        if p.disk.restoring.is_some() || p.repair.is_some() || p.status.is_stopping {
             return Ok(());
         }
         self.finish_snapshot(p);
@@ -413,11 +409,8 @@ impl World {
     fn save_restored(&mut self, p: &mut Process) -> Result<Done, Death> {
         let zxid = p.tree().zxid();
         self.note(p.n, "saves the restored tree as", zxid.0, 0);
-        self.commit_log(p.n);
-        self.nodes[p.n].files.restoring = p.disk.restoring.clone().map(|backup| (zxid, backup));
-        if !self.is_calm && self.chance(0.2) {
-            self.burn_fuse(p.n, 8);
-        }
+        self.check().begin_restore(p.n, zxid, p.disk.restoring.clone());
+        self.risk_power_cut(p.n, 0.2, 8);
         let storage = &self.nodes[p.n].storage;
         let is_saved = match storage.write_snapshot(&*p.tree(), false) {
             Err(error) if storage.may_have_snapshot_since(zxid) => return Err(error.into()),
@@ -425,6 +418,13 @@ impl World {
         };
         self.finish_restore(p.n, is_saved.then_some(zxid));
         Ok(Done::RestoreSaved(is_saved))
+    }
+
+    /// The newest snapshot of server `n` is that of `zxid`, which may be a restored backup.
+    pub(super) fn finish_restore(&mut self, n: usize, zxid: Option<Zxid>) {
+        if self.check().finish_restore(n, zxid) {
+            (0..self.clients.len()).for_each(|c| self.forget_data(c));
+        }
     }
 
     pub(super) fn restored(&mut self, p: &mut Process, zxid: Option<Zxid>) {

@@ -9,8 +9,7 @@ use crate::consensus::zab::ServerId;
 use crate::disk::procedures::Storage;
 use crate::disk::{SimDisk, StoreError};
 use crate::member::{Input, Member, Recovered, Stall};
-use crate::simulation::accidents::OldCopy;
-use crate::simulation::check::{Files, RoleView, first_tree};
+use crate::simulation::check::first_tree;
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::ensemble::{first, read_config};
 use crate::simulation::plan::{CONFIG_FILE, Plan};
@@ -27,13 +26,15 @@ pub enum Death {
     PowerCut,
     /// It stops because its disk has failed.
     DiskFailure,
+    /// It starts again because its disk is full.
+    DiskFull,
     /// It stops on purpose.
     Exit,
 }
 
 impl From<StoreError> for Death {
-    fn from(_: StoreError) -> Self {
-        Death::DiskFailure
+    fn from(error: StoreError) -> Self {
+        if matches!(error, StoreError::DiskFull { .. }) { Death::DiskFull } else { Death::DiskFailure }
     }
 }
 
@@ -43,9 +44,19 @@ pub struct Node {
     pub storage: Storage<SimDisk>,
     pub incarnation: u64,
     pub process: Option<Box<Process>>,
-    /// What the checkers expect on its disk.
-    pub files: Files,
-    pub old_copy: Option<OldCopy>,
+    /// When a server last began to change snapshots or logs by a transaction or a sync, and when an epoch file.
+    pub wrote_data_at: i64,
+    pub wrote_epoch_at: i64,
+    /// All files that a start needs were written or verified since then.
+    pub verified_at: i64,
+    /// Writes or fsyncs may fail.
+    pub has_disk_faults: bool,
+    /// Since its last start on a healthy disk, writes without an fsync may have been lost.
+    pub may_have_lost_writes: bool,
+    was_full: bool,
+    /// A volume is missing or wrong, or a file is unreadable. The server may refuse to start, and gets no clients.
+    pub is_misconfigured: bool,
+    drift_per_mille: i64,
     /// It does not start.
     pub is_off: bool,
     pub clock_offset_ms: i64,
@@ -73,8 +84,14 @@ impl Node {
             storage,
             incarnation: 0,
             process: None,
-            files: Files::default(),
-            old_copy: None,
+            wrote_data_at: 0,
+            wrote_epoch_at: 0,
+            verified_at: 0,
+            has_disk_faults: false,
+            may_have_lost_writes: false,
+            was_full: false,
+            is_misconfigured: false,
+            drift_per_mille: plan.drift_per_mille[n],
             is_off: false,
             clock_offset_ms: 0,
             wall_offset_ms: 0,
@@ -82,6 +99,16 @@ impl Node {
             slow_until: 0,
             hangs_until: 0,
         }
+    }
+
+    /// Its monotonic clock at the time `now`.
+    pub fn clock(&self, now: i64) -> i64 {
+        now + now * self.drift_per_mille / 1_000 + self.clock_offset_ms
+    }
+
+    /// Its process, if that serves undisturbed.
+    pub fn steady(&self) -> Option<&Process> {
+        self.process.as_deref().filter(|p| p.is_steady())
     }
 }
 
@@ -99,31 +126,49 @@ impl World {
                 return self.run_task(n, Task::Start);
             }
             Err(_) if self.nodes[n].disk.is_dead() => {
-                self.nodes[n].disk.power_cut();
+                self.cut_power(n);
                 self.count(Fault::PowerDuringStart);
             }
-            Err(Refusal::Store(StoreError::Io { .. } | StoreError::DiskFull { .. } | StoreError::Poisoned { .. })) => {}
-            // A real server that its own files do not list needs its operator anyway, who prepares it to join again.
-            Err(Refusal::Outdated { .. }) if self.nodes[n].files.is_damaged && !self.lists_itself(n) => self.wipe(n),
-            Err(error) => self.fail(n, format_args!("D5/D7: does not start: {error}")),
+            Err(Refusal::Store(StoreError::DiskFull { .. })) => self.nodes[n].was_full = true,
+            Err(Refusal::Store(StoreError::Io { .. } | StoreError::Poisoned { .. }))
+                if self.nodes[n].has_disk_faults => {}
+            Err(error) => {
+                self.say(n, format_args!("does not start: {error}"));
+                if !self.nodes[n].is_misconfigured {
+                    self.history.fail(format!("server {}: D5/D7: does not start: {error}", n + 1));
+                }
+            }
         }
         self.within(100, 1_500, Event::Boot(n));
     }
 
-    fn lists_itself(&self, n: usize) -> bool {
-        let me = n as ServerId + 1;
-        read_config(&self.plan, &self.nodes[n].disk, me)
-            .is_ok_and(|config| config.more.ensemble.members.contains_key(&me))
+    /// Kills the process of server `n`, which then stays down until [`World::switch_on`].
+    pub fn switch_off(&mut self, n: usize, death: Death) {
+        self.kill(n, death);
+        self.nodes[n].disk.burn_fuse(u64::MAX);
+        self.nodes[n].is_off = true;
+    }
+
+    pub fn switch_on(&mut self, n: usize) {
+        if std::mem::take(&mut self.nodes[n].is_off) {
+            self.within(0, 100, Event::Boot(n));
+        }
     }
 
     /// The same steps as `Server::start`.
     fn start_process(&mut self, n: usize) -> Result<Box<Process>, Refusal> {
         let (disk, storage, me) = (self.nodes[n].disk.clone(), self.nodes[n].storage.clone(), n as ServerId + 1);
         let config = read_config(&self.plan, &disk, me)?;
+        if std::mem::take(&mut self.nodes[n].was_full) {
+            self.reach(Situation::RoomMade);
+            crate::disk::remove_unfinished(&disk, storage.dirs())?;
+            crate::disk::forget_superseded(&disk, storage.dirs())?;
+            storage.purge();
+        }
         storage.open(|_| Ok(()))?;
-        self.check_watermark(n);
         let mut loaded = storage.load()?;
-        self.check_loaded(n, &loaded);
+        self.finish_restore(n, loaded.recovered.snapshot.as_ref().map(|(name, _)| name.zxid));
+        self.check().loaded(n, &loaded);
         let mut membership = None;
         if !self.plan.is_standalone {
             let config_node = loaded.tree.get(CONFIG).and_then(|node| node.data());
@@ -133,7 +178,7 @@ impl World {
                 membership.back_up()?;
             }
             membership.start()?;
-            self.check_configuration(n, membership.active());
+            self.check().configuration(n, membership.active());
         }
         let started = storage.finish_start(&mut loaded)?;
         self.note(n, "starts at", loaded.tree.zxid().0, loaded.is_partial.into());
@@ -172,17 +217,21 @@ impl World {
             has_backpressure: false,
             sent_votes: Default::default(),
             received_votes: Default::default(),
-            heard_from: Default::default(),
+            is_leader: false,
+            repair: None,
+            has_lost_files: false,
             leader_read_ms: 0,
-            role: RoleView::new(self.next_number()),
+            role: self.check().new_role(),
         });
         if p.commits() {
-            self.check_begins_to_serve(&mut p);
+            self.check().begins_to_serve(&mut p);
         }
         if started.wants_snapshot {
             self.start_snapshot(&mut p);
         }
         self.maybe_start_purge(&mut p);
+        self.plan_scrub(n);
+        self.nodes[n].may_have_lost_writes = self.nodes[n].has_disk_faults;
         Ok(p)
     }
 
@@ -199,16 +248,17 @@ impl World {
         let (what, fault) = match death {
             Death::Kill => ("is killed", Some(Fault::Kill)),
             Death::PowerCut => ("loses power", Some(Fault::PowerCut)),
-            Death::DiskFailure => ("stops for its disk", Some(Fault::DiskFailure)),
+            Death::DiskFailure | Death::DiskFull => ("stops for its disk", Some(Fault::DiskFailure)),
             Death::Exit => ("exits", None),
         };
         self.note(n, what, 0, 0);
+        self.nodes[n].was_full = death == Death::DiskFull;
         fault.into_iter().for_each(|fault| self.count(fault));
         // The next process sees what this one has not synced, and may lose it too.
         let loses_power_next = is_in_disk_call && death == Death::Kill && !self.is_calm && self.chance(0.5);
         self.nodes[n].dies_after = loses_power_next.then(|| (self.index(12), Death::PowerCut));
         match death {
-            Death::PowerCut => self.nodes[n].disk.power_cut(),
+            Death::PowerCut => self.cut_power(n),
             _ => self.nodes[n].disk.orphan_files(),
         }
         let is_silent = death == Death::PowerCut && self.chance(0.5);
@@ -227,22 +277,25 @@ impl World {
             return Ok(());
         }
         self.note(p.n, if aborts { "aborts" } else { "shuts down" }, 0, 0);
-        self.check_shutdown_begins(p, aborts);
+        self.check().shutdown_begins(p, aborts);
         self.step(p, if aborts { Input::Abort } else { Input::Shutdown })
     }
 
     pub(super) fn stopped(&mut self, p: &mut Process) {
-        self.check_stopped(p);
+        self.check().stopped(p);
         self.later(p.n, 0, 10, Task::Exit);
     }
 
     /// What follows [`crate::member::Output::Stopped`].
     pub(super) fn exit(&mut self, p: &mut Process) -> Result<(), Death> {
-        self.flush_log(p)?;
+        let last = self.flush_log(p)?;
         for reactor in 0..self.plan.settings.reactors {
             self.run_reactor(p, reactor, None);
         }
         self.reach(if p.role.is_aborted() { Situation::Abort } else { Situation::Shutdown });
+        if p.has_lost_files {
+            self.rescue(p, last)?;
+        }
         Err(Death::Exit)
     }
 }

@@ -2,19 +2,24 @@
 //! a decision here would be one that the simulator does not test.
 //!
 //! This file has the process, its timer and the outputs. `lifecycle` starts and ends a process, and `disk`, `peers`,
-//! `purge` and `reactors` stand in for the server's threads of those names.
+//! `purge`, `reactors`, `rescue` and `scrub` stand in for the server's threads. `hazards` has the faults that must strike
+//! in the middle of a procedure, and `standalone` runs a standalone server on a member's directory.
 
 mod disk;
+mod hazards;
 mod lifecycle;
 mod peers;
 mod purge;
 mod reactors;
+mod rescue;
+mod scrub;
+mod standalone;
 
 pub use lifecycle::{Death, Node};
 pub use peers::Link;
 pub use reactors::Shared;
 
-use super::check::{RoleView, Servers};
+use super::check::RoleView;
 use super::coverage::{Fault, Situation};
 use super::network::{Ballot, LEARNER};
 use super::world::{Event, World};
@@ -24,7 +29,7 @@ use crate::consensus::membership::Membership;
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::disk::SimDisk;
 use crate::disk::procedures::PurgeJob;
-use crate::member::{Input, Job, Member, Mode, Output, Port, Stall, Status};
+use crate::member::{Input, Job, Member, Mode, Now, Output, Port, Stall, Status};
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use disk::{DiskThreads, Finished};
@@ -72,7 +77,7 @@ pub enum Task {
     Restore(Vec<u8>),
     /// An admin command such as `mntr`.
     Report,
-    CorruptTree,
+    Scrub,
     Shutdown,
     Abort,
     Exit,
@@ -107,8 +112,11 @@ pub struct Process {
     /// The newest notification for each server.
     pub sent_votes: BTreeMap<usize, Ballot>,
     pub received_votes: VecDeque<(usize, Ballot)>,
-    /// The servers whose notifications it has read.
-    pub heard_from: Servers,
+    /// It has opened the quorum port in its current role.
+    pub is_leader: bool,
+    repair: Option<scrub::Repair>,
+    /// Its data directories were removed under it.
+    has_lost_files: bool,
     /// While it served: when it last read from its leader, or last was the leader.
     pub leader_read_ms: i64,
     /// What the checkers remember about the current role.
@@ -134,7 +142,12 @@ impl Process {
         self.status.mode.serves() && self.status.mode != Mode::ReadOnly
     }
 
-    /// The same, or it is a leader that hands over.
+    /// The same, and it neither stops nor waits for a file to be written.
+    pub fn is_steady(&self) -> bool {
+        self.commits() && !self.status.is_stopping && !self.member.is_blocked()
+    }
+
+    /// Whether it commits, or is a leader that hands over.
     pub fn is_in_epoch(&self) -> bool {
         self.commits() || self.status.epoch_start != Zxid::ZERO
     }
@@ -164,11 +177,15 @@ impl Process {
 impl World {
     /// The monotonic clock of server `n`.
     pub fn clock(&self, n: usize) -> i64 {
-        self.now + self.now * self.plan.drift_per_mille[n] / 1_000 + self.nodes[n].clock_offset_ms
+        self.nodes[n].clock(self.now)
     }
 
     pub fn wall_clock(&self, n: usize) -> i64 {
         WALL_START_MS + self.now + self.nodes[n].wall_offset_ms
+    }
+
+    fn time_of(&self, p: &Process) -> Now {
+        p.stall.now(self.clock(p.n) * 1_000, self.wall_clock(p.n))
     }
 
     /// Schedules a task for the current process of server `n`, after a random delay.
@@ -227,13 +244,11 @@ impl World {
             Task::SnapshotTimeout(since) => self.time_out_snapshot(p, since),
             Task::Restore(backup) => self.restore(p, backup),
             Task::Report => {
-                self.check_report(p, p.stall.now(self.clock(p.n) * 1_000, self.wall_clock(p.n)));
+                let now = self.time_of(p);
+                self.check().report(p, now);
                 Ok(())
             }
-            Task::CorruptTree => {
-                self.corrupt_tree(p);
-                Ok(())
-            }
+            Task::Scrub => self.scrub(p),
             Task::Shutdown => self.shut_down(p, false),
             Task::Abort => self.shut_down(p, true),
             Task::Exit => self.exit(p),
@@ -248,14 +263,14 @@ impl World {
         let is_from_leader =
             matches!(&input, Input::Packets { link, .. } if p.links.get(link).is_some_and(|it| it.side == LEARNER));
         let (was_paused, pause_changes) = (p.shared.is_paused(), p.shared.pause_changes.get());
-        if (is_from_leader || p.role.is_leader || !p.commits()) && !was_paused {
+        if (is_from_leader || p.is_leader || !p.commits()) && !was_paused {
             p.leader_read_ms = self.clock(n);
         }
-        p.member.handle(p.stall.now(self.clock(n) * 1_000, self.wall_clock(n)), input, &p.shared, &mut outputs);
+        p.member.handle(self.time_of(p), input, &p.shared, &mut outputs);
         if was_paused && p.shared.pause_changes.get() != pause_changes {
-            self.check_resumed(p, &outputs);
+            self.check().resumed(p, &outputs);
         }
-        self.check_step(p);
+        self.check().step(p);
         for output in outputs.drain(..) {
             if let Some((left, death)) = &mut self.nodes[n].dies_after {
                 let death = *death;
@@ -268,7 +283,7 @@ impl World {
             self.perform(p, output)?;
         }
         p.outputs = outputs;
-        self.check_applied_ahead(p);
+        self.check().applied_ahead(p);
         self.check_wakes(p);
         self.start_log_write(p);
         self.resume_readers(p);
@@ -283,19 +298,19 @@ impl World {
         match output {
             Output::SendVote { to, notification, extension } => {
                 if extension.as_ref().and_then(Extension::voter_report).is_none() {
-                    self.check_vote(p, to, &notification);
+                    self.check().vote(p, to, &notification);
                     p.sent_votes.insert(to as usize - 1, (notification.clone(), extension.clone()));
                 }
                 self.send_vote(p.n, to as usize - 1, (notification, extension));
             }
             Output::Configuration(configuration) => {
-                self.check_configuration(p.n, &configuration.active);
+                self.check().configuration(p.n, &configuration.active);
                 p.sent_votes.clear();
             }
             Output::Dial { link, to, port, timeout_ms } => self.dial(p, link, to, port, timeout_ms),
             Output::Listen(port) => {
                 p.listening = port;
-                p.role.is_leader |= port == Some(Port::Quorum);
+                p.is_leader |= port == Some(Port::Quorum);
             }
             Output::Send { link, packet } => self.send(p, link, &packet),
             Output::Transfer { link, what } => self.start_transfer(p, link, what),
@@ -303,18 +318,18 @@ impl World {
             Output::Append { zxid, record, since_us } => self.append(p, zxid, record, since_us),
             Output::Job(job) => self.start_job(p, job),
             Output::SaveCommitted(committed) => {
-                self.check_committed_marker(p.n, Zxid(committed.zxid));
+                self.check().committed_marker(p.n, Zxid(committed.zxid));
                 self.nodes[p.n].storage.save_committed(&committed);
             }
             Output::Wake(reactor) => self.wake(p, reactor),
             Output::Status(status) => {
                 let before = std::mem::replace(&mut p.status, status);
-                self.check_status(p, before);
+                self.check().status(p, before);
             }
             Output::Restored(zxid) => self.restored(p, zxid),
             Output::Stopped => self.stopped(p),
             Output::Fatal(fatal) => {
-                self.check_fatal(p, fatal);
+                self.check().fatal(p, fatal);
                 return Err(Death::Exit);
             }
             Output::NoQuorum { .. } => drop(p.member.explain_election(|_| true)),
@@ -346,7 +361,7 @@ impl World {
             self.reach(Situation::Stall);
         }
         self.step(p, Input::Timeout)?;
-        self.check_closing_sessions(p);
+        self.check().closing_sessions(p);
         Ok(())
     }
 }

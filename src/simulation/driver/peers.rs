@@ -60,9 +60,6 @@ fn decode(bytes: &[u8]) -> impl Iterator<Item = Packet> + use<> {
 impl World {
     pub(super) fn read_votes(&mut self, p: &mut Process) -> Result<(), Death> {
         while let Some((from, (notification, extension))) = p.received_votes.pop_front() {
-            if extension.as_ref().is_none_or(|extension| extension.voter_report().is_none()) {
-                p.heard_from.insert(from);
-            }
             self.step(p, Input::Vote { from: from as ServerId + 1, notification, extension })?;
         }
         Ok(())
@@ -71,7 +68,7 @@ impl World {
     /// Committed transactions must survive any result of an election.
     pub(super) fn plan_false_election(&mut self, p: &Process) {
         // A member that has forgotten its promises relies on the election to find the current leader.
-        let may_err = self.plan.false_elections && self.nodes[p.n].files.harm.is_none();
+        let may_err = self.plan.false_elections && !self.checker.files(p.n).is_harmed() && self.history.is_single();
         let Some(active) = p.active().filter(|_| may_err && self.chance(0.4)) else { return };
         let voters: Vec<ServerId> = active.voters().map(|member| member.id).collect();
         let leader =
@@ -90,7 +87,7 @@ impl World {
 
     pub(super) fn dial(&mut self, p: &mut Process, link: LinkId, to: ServerId, port: Port, timeout_ms: i64) {
         let number = self.next_number();
-        p.role.awaits_vote = false;
+        self.check().dials(p);
         p.dials.push(Dial { number, link, to: to as usize - 1, port, deadline: self.now + timeout_ms });
         self.later(p.n, 1, 8, Task::Dial(number));
     }
@@ -138,14 +135,14 @@ impl World {
             return self.fail(p.n, "sends a packet in the middle of a transfer");
         }
         for packet in decode(bytes) {
-            self.check_sent(p, link, &packet);
+            self.check().sent(p, link, &packet);
             self.transmit(wire, side, Message::Packet(packet));
         }
     }
 
     /// Reads what has arrived, for as long as the core wants it.
     pub(super) fn read_wire(&mut self, p: &mut Process, wire: u64, side: usize) -> Result<(), Death> {
-        while let Some(message) = self.peek_message(wire, side).filter(|_| !self.is_over()) {
+        while let Some(message) = self.peek_message(wire, side).filter(|_| !self.has_failed()) {
             let Some(link) = self.wires[&wire].ends[side].link else {
                 self.accept(p, wire)?;
                 continue;
@@ -196,15 +193,11 @@ impl World {
             && matches!(self.peek_message(wire, side), Some(Message::Packet(_)))
             && let Some(Message::Packet(packet)) = self.take_message(wire, side)
         {
-            self.check_received(p, link, &packet);
+            self.check().received(p, link, &packet);
             packets.push(packet);
         }
-        if p.role.is_leader
-            && !p.commits()
-            && packets[0].kind == kind::ACK
-            && std::mem::take(&mut self.corrupts_next_leader)
-        {
-            self.corrupt_tree(p);
+        if p.is_leader && !p.commits() && packets[0].kind == kind::ACK {
+            self.corrupt_new_leader(p);
         }
         if packets.len() > 1 {
             self.reach(Situation::PacketBatch);
@@ -237,7 +230,7 @@ impl World {
             Transfer::Queued => Sending::Queued,
             Transfer::Log { head, from, to, .. } => Sending::Log { head, range: (from, to) },
             Transfer::Snapshot => {
-                self.check_snap_sync(p, id);
+                self.check().snap_sync(p, id);
                 Sending::Snapshot(SnapshotStream::default())
             }
         };
@@ -278,7 +271,7 @@ impl World {
             Sending::Snapshot(mut stream) => {
                 let (mut bytes, tree) = (Vec::new(), p.shared.tree.borrow());
                 let has_more = stream.step(&*tree, 1 + self.index(12), &mut bytes);
-                let end = (!has_more).then(|| self.nodes[p.n].files.snapshot_end(&tree, &self.history));
+                let end = (!has_more).then(|| self.check().snapshot_sent(p.n, &tree));
                 self.transmit(wire, MASTER, Message::Snapshot { bytes, end });
                 if has_more {
                     link.transfer = Some(Sending::Snapshot(stream));

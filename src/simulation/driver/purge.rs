@@ -28,9 +28,7 @@ impl World {
         if p.disk.is_locked() {
             return self.later(p.n, 1, 100, Task::PurgeStep);
         }
-        if !self.is_calm && self.chance(0.01) {
-            self.burn_fuse(p.n, 8);
-        }
+        self.risk_power_cut(p.n, 0.01, 8);
         let has_time = self.chance(0.8);
         p.purge.take_if(|job| !job.step(has_time));
         if self.nodes[p.n].disk.is_dead() {

@@ -151,10 +151,10 @@ impl World {
             });
             match message {
                 ToServer::Bytes(bytes) => {
-                    connection.read_ms = now_ms;
+                    self.check().input(p.n, id);
                     let session = thread.reactor.connection(number).and_then(reactor::Connection::session);
                     self.say(p.n, format_args!("reads {} bytes of connection {id}", bytes.len()));
-                    self.check_client_input(p, session);
+                    self.check().client_input(p, session);
                     self.turn(p, reactor, Some((number, &bytes)))?;
                 }
                 ToServer::Fin => self.close_connection(p, reactor, number)?,
@@ -190,7 +190,7 @@ impl World {
     /// Gives a reactor its deliveries and input, and sends its output. Returns the connections to close.
     pub(super) fn run_reactor(&mut self, p: &mut Process, id: u16, input: Option<(Number, &[u8])>) -> Vec<Number> {
         if input.is_some() {
-            self.check_tree_is_whole(p);
+            self.check().tree_is_whole(p);
         }
         let (now_ms, mailbox, mut sent) = (self.clock(p.n), p.shared.mailbox(id), Vec::new());
         let ReactorThread { reactor, turn, connections, stale_handshakes, is_woken, .. } =
@@ -223,7 +223,7 @@ impl World {
         turn.close.sort_unstable();
         let close = std::mem::take(&mut turn.close);
         for (connection, bytes) in sent {
-            self.check_output(p, connection, &bytes);
+            self.check().output(p, connection, &bytes);
             self.connections.entry(connection).and_modify(|connection| {
                 connection.served_in.get_or_insert(p.status.mode);
             });
@@ -232,7 +232,7 @@ impl World {
         let thread = &p.reactors[usize::from(id)];
         for (number, connection) in thread.connections.iter().filter(|_| p.shared.is_paused()) {
             if thread.reactor.connection(*number).is_some_and(|it| it.session().is_some()) && !close.contains(number) {
-                self.check_held(p, *connection);
+                self.check().held(p, *connection);
             }
         }
         close

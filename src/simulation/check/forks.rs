@@ -1,0 +1,160 @@
+//! The checks that hold whatever the injector has done, also with several histories: a member keeps what it has served
+//! (H3), the members of one leader serve one tree (H6), and dropped writes stay on disk (H7).
+
+use super::Check;
+use super::files::{Files, Transactions};
+use super::history::is_same;
+use crate::simulation::coverage::Situation;
+use crate::simulation::driver::Process;
+use crate::wire::proto::Zxid;
+use crate::wire::proto::txn::{Txn, TxnRecord};
+use bytes::Bytes;
+use hashbrown::HashMap;
+
+/// A member that has served a transaction for this long without a disturbance has had the time to record it.
+const RECORD_MS: i64 = 400;
+/// A longer time between two steps of a member is a pause.
+const STEP_GAP_MAX_MS: i64 = 150;
+
+pub type Transaction = (Zxid, Bytes);
+
+/// What the members of one leader have served.
+#[derive(Default)]
+struct Served {
+    transactions: Transactions,
+    /// The digest of the tree, by the number of applied transactions.
+    digests: HashMap<usize, u64>,
+}
+
+#[derive(Default)]
+pub struct Forks {
+    /// By the number of the leader's role.
+    served: HashMap<u64, Served>,
+    /// The leader for which UPTODATE was sent on each wire.
+    pub leaders: HashMap<u64, u64>,
+}
+
+/// A member has served `count` transactions since `since`, and was last seen at `seen`.
+#[derive(Debug, Clone, Copy)]
+pub struct Ripening {
+    count: usize,
+    since: i64,
+    seen: i64,
+}
+
+fn contains(history: &[Transaction], (zxid, record): &Transaction) -> bool {
+    history.binary_search_by_key(zxid, |(zxid, _)| *zxid).is_ok_and(|at| is_equal(&history[at].1, record))
+}
+
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    is_same(one, other) || is_same(other, one)
+}
+
+fn changes_znode((_, record): &Transaction) -> bool {
+    let changes = |txn| !matches!(txn, Txn::CreateSession { .. } | Txn::CloseSession { .. } | Txn::Error { .. });
+    TxnRecord::decode(record).is_ok_and(|record| changes(record.txn))
+}
+
+impl Files {
+    /// Whether a client has changed a znode in this history.
+    pub fn has_writes(&self) -> bool {
+        self.transactions[..self.count_until(self.durable)].iter().any(changes_znode)
+    }
+}
+
+impl Check<'_> {
+    /// A serving member has applied its transactions from number `from` up to `count` (H6).
+    pub(super) fn agrees_with_leader(&mut self, p: &Process, from: usize, count: usize) {
+        let (Some(leader), files) = (p.role.leader, &self.state.files[p.n]) else { return };
+        if self.history.is_single() {
+            // The comparison with the one history is stricter.
+            return;
+        }
+        let served = self.state.forks.served.entry(leader).or_default();
+        let (own, known) = (&files.transactions[..count], served.transactions.len());
+        served.transactions.extend(own.iter().skip(known).cloned());
+        let odd = own.iter().zip(&served.transactions).skip(from).find(|(own, other)| !is_equal(&own.1, &other.1));
+        if let Some((own, other)) = odd.map(|(own, other)| (own.0, other.0)) {
+            return self
+                .fail_always(p.n, format_args!("H6: serves {own} where its leader's history has another {other}"));
+        }
+        let (tree, last) = (p.tree(), own.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
+        let is_comparable = files.is_whole_at(tree.zxid()) && last >= tree.last_transaction();
+        if is_comparable && *served.digests.entry(count).or_insert(tree.digest()) != tree.digest() {
+            self.fail_always(p.n, format_args!("H6: serves another tree at {last} than a member of the same leader"));
+        }
+    }
+
+    /// Notes what a member must keep from now on.
+    pub(super) fn ripen(&mut self, p: &mut Process) {
+        let (files, now) = (&mut self.state.files[p.n], self.now);
+        let is_undisturbed = p.commits()
+            && !p.status.is_stopping
+            && !p.member.is_blocked()
+            && !self.nodes[p.n].has_disk_faults
+            && !files.is_diverged
+            && !files.has_wrong_digests
+            && p.tree().is_logged(p.tree().zxid());
+        let before = p.role.ripening.take().filter(|before| now - before.seen <= STEP_GAP_MAX_MS);
+        let Some(count) = p.role.applied.filter(|_| is_undisturbed) else { return };
+        p.role.ripening = Some(match before {
+            Some(before) if now - before.since < RECORD_MS => Ripening { seen: now, ..before },
+            _ => {
+                let last = before.and_then(|before| files.transactions[..before.count].last());
+                if let Some(last) = last.filter(|(zxid, _)| *zxid > p.status.epoch_start) {
+                    files.kept = Some(last.clone());
+                }
+                Ripening { count, since: now, seen: now }
+            }
+        });
+    }
+
+    /// A fault may have destroyed what member `n` has recorded without an fsync.
+    pub fn record_lost(&mut self, n: usize) {
+        self.state.files[n].kept = None;
+    }
+
+    /// A standalone server has acknowledged a transaction on the directory of member `n`.
+    pub fn written_standalone(&mut self, n: usize, zxid: Zxid, record: Bytes) {
+        let (files, transaction) = (&mut self.state.files[n], (zxid, record));
+        files.suffer();
+        if changes_znode(&transaction) {
+            files.standalone_write = Some(transaction.clone());
+        }
+        files.transactions.push(transaction);
+    }
+
+    /// The operator has chosen the data of member `chosen`. The others may drop theirs.
+    pub fn chosen(&mut self, chosen: usize) {
+        for (n, files) in self.state.files.iter_mut().enumerate() {
+            files.may_yield = n != chosen || files.is_damaged;
+        }
+    }
+
+    /// Member `n` continues with `history` in place of its own (H3).
+    pub(super) fn keeps(&mut self, n: usize, history: &[Transaction], how: &str) {
+        let files = &mut self.state.files[n];
+        let kept = files.kept.take_if(|kept| !contains(history, kept));
+        let written = files.standalone_write.take_if(|written| !contains(history, written));
+        let Some(dropped) = written.or(kept.clone()) else { return };
+        let has_competitor = history.iter().any(|other| changes_znode(other) && !contains(&files.transactions, other));
+        let (may_yield, zxid) = (files.may_yield, kept.as_ref().unwrap_or(&dropped).0);
+        if changes_znode(&dropped) && self.nodes[n].disk.holds(&dropped.1) {
+            files.dropped = Some(dropped);
+        }
+        self.reach(Situation::WritesDropped);
+        if kept.is_some() && !may_yield {
+            self.fail_always(n, format_args!("H3: {how} without {zxid}, which it has served as committed"));
+        } else if !has_competitor && !may_yield {
+            self.fail_always(n, format_args!("H3: {how} without the standalone write {zxid}, which has no competitor"));
+        }
+    }
+
+    /// No purge has removed the acknowledged write that member `n` has dropped (H7).
+    pub(super) fn still_has_dropped(&mut self, n: usize) {
+        let dropped = self.state.files[n].dropped.as_ref().filter(|(_, record)| !self.nodes[n].disk.holds(record));
+        if let Some(zxid) = dropped.map(|(zxid, _)| *zxid) {
+            self.fail_always(n, format_args!("H7: no file has the acknowledged write {zxid} that it has dropped"));
+        }
+    }
+}
