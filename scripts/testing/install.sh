@@ -73,7 +73,7 @@ install_required() {
         image | docker | package) need_venv && need_image_base ;;
         formats) has rpmbuild qemu-aarch64 aarch64-linux-gnu-gcc || packages rpm qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross ;;
         hbase-kerberos) need_java curator && need_kazoo && { has krb5kdc || packages krb5-kdc krb5-admin-server; } ;;
-        interruptions) need_java && { has strace || packages strace; } ;;
+        interruptions | runbooks) need_java && { has strace || packages strace; } ;;
         helm | kubernetes) need_venv && need_ip && need_openssl ;;
         gozk | faults) need_java && need_go ;;
         partial-failures | upgrade | saturation) need_java && { has tc nft git || packages iproute2 nftables git; } ;;

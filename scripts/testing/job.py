@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -96,6 +97,11 @@ class Job:
 
     def output(self) -> str:
         return self.log.read_text(errors="replace")
+
+    def demand(self) -> Step:
+        """Returns what the step still needs. Cargo unlocks its directory when it begins to run the tests."""
+        has_compiled = self.step.name == "rust" and " Running " in self.output()
+        return replace(self.step, uses_cargo=False) if has_compiled else self.step
 
     def poll(self) -> Counts | None:
         """Returns the result if the step has ended. Stops a step that has exceeded its time limit."""

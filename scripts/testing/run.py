@@ -74,7 +74,7 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
     try:
         while options.keep_going or not any(counts.failed for counts in results.values()):
             passed = {job.step.name for job, counts in results.items() if not counts.failed}
-            while step := next_step(waiting, [job.step for job in running], passed, cores):
+            while step := next_step(waiting, [job.demand() for job in running], passed, cores):
                 waiting.remove(step)
                 limit = number_from_environment("STEP_SECONDS", 86400 if options.full or step in SLOW else 3600)
                 running.append(Job(step, ["scripts/testing/steps.sh", step.name, *options.steps], limit))

@@ -29,7 +29,7 @@ is_chosen() { [[ " ${CHOSEN[*]} " =~ \ ($1)\  ]]; }
 
 needs_build() { [ -z "$GIVEN_SERVER" ] || is_chosen 'differential|differential-long|kill9|campaigns'; }
 step_toolchain() {
-    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|package|formats|crate|docker|upgrade|saturation|simulation|fuzz'; then
+    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|package|formats|crate|docker|upgrade|runbooks|saturation|simulation|fuzz'; then
         need_rust
     fi
 }
@@ -107,16 +107,17 @@ step_differential() { compat-tests/stress/differential/run --ops 20000; }
 step_differential-long() { compat-tests/stress/differential/run --ops 1000000; }
 step_hostile() { HOSTILE_CONNECTIONS="${HOSTILE_CONNECTIONS:-3000}" compat-tests/run hostile; }
 ensembles() { compat-tests/ensemble/parallel.py "$SERVER_CMD" "$JAVA_SERVER" "$@"; }
+# The scenarios that take long and repeat what the simulator or another step proves run only in ensemble-long.
 step_ensemble() {
-    ensembles scenario:ox-members,ox-leader-dies,ox-leader-stops,mixed-leader-stops,ox-everybody-dies,ox-empty-member \
-        scenario:java-leads,ox-leads,mixed-leader-dies,ox-leads-java38,ox-leads-java310,java-holds-its-folder \
+    ensembles scenario:ox-members,ox-leader-stops,mixed-leader-stops,ox-everybody-dies,ox-empty-member \
+        scenario:java-leads,ox-leads,ox-leads-java38,ox-leads-java310,java-holds-its-folder \
         reconfig:ox-1-3-5-3,ox-roles-change,mixed-1-3-5-3-ox-first,ox-joins-while-proposed,java-joins-while-proposed \
         reconfig:java-hears-a-modest-vote,ox-hears-a-modest-vote,ox-misses-the-hand-over,ox-stops-while-proposed \
-        reconfig:java-is-to-come,ox-is-to-come-before-all-have-heard \
-        sessions:ox-read-only,ox-unsure-leader,ox-lone-writer,ox-quiet-term,mixed-local-upgrading \
-        sessions:ox-leads-late-handshake,ox-leads-long-farewell \
+        reconfig:java-is-to-come \
+        sessions:ox-read-only,ox-unsure-leader,ox-quiet-term,mixed-local-upgrading \
+        sessions:ox-leads-late-handshake \
         mixed:java-leads-log-is-cut,ox-leads-everything-is-copied,java-leads-watches-move,java-leads-unfit-requests \
-        mixed:ox-leads-quotas-and-reaping,ox-leads-syncs-between-writes,java-observes-observer-master \
+        mixed:java-observes-observer-master \
         addresses:ox-address-changes,ox-own-name-is-unknown,ox-all-addresses-of-ipv6 \
         disks:ox-disk-of-the-leader-hangs,ox-copy-does-not-fit \
         secure:ox-leads-tls-and-sasl,java-leads-tls,ox-certificates-are-renewed \
@@ -124,6 +125,10 @@ step_ensemble() {
         answers peers failover
 }
 step_ensemble-long() { ensembles scenario reconfig sessions mixed folders healing disks addresses peers secure tickets answers failover; }
+step_runbooks() {
+    local release
+    release="$(compat-tests/stress/partial/programs.sh release)" && RELEASE_PROGRAM="${release% server}" ensembles runbooks histories
+}
 step_migration() { compat-tests/ensemble/clients.sh migration leader-changes; }
 step_kafka-ensemble() { compat-tests/ensemble/clients.sh kafka-leader-changes; }
 step_clients() {
@@ -169,7 +174,7 @@ step_hbase-kerberos() { compat-tests/ensemble/clients.sh hbase-kerberos; }
 step_interruptions() {
     only_oxkeeper
     compat-tests/tools/interruptions.py "${SERVER_CMD% server}" &&
-        compat-tests/tools/interruptions.py "${SERVER_CMD% server}" --java --only restore subtrees
+        compat-tests/tools/interruptions.py "${SERVER_CMD% server}" --java --only restore replace subtrees
 }
 
 # The lock keeps two steps from running apt or Maven at the same time.
