@@ -145,6 +145,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found a damaged or missing data file"
           description: "The server replaces the file from memory. Its log names the file. Check the disk, and whether another program changes the data directories."
+      - alert: OxkeeperCorruption
+        expr: increase(oxkeeper_tree_rebuilds_total[1h]) > 0 or increase(oxkeeper_quorum_checksum_errors_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} doubted its data in memory, or received a damaged quorum packet"
+          description: "The server has rebuilt its data from its files, or has reconnected. Its log has the reason. Check the machine's memory and the network."
       - alert: OxkeeperMemberSick
         expr: oxkeeper_sick > 0
         for: 1m

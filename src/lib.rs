@@ -50,6 +50,7 @@ mod commands;
 pub mod config;
 mod consensus;
 mod disk;
+mod lineage;
 mod member;
 #[doc(hidden)]
 pub mod mutant;

@@ -72,6 +72,10 @@ mutants! {
     CommittedDiscarded = "a member gives up committed transactions for a leader that lacks them",
     StandaloneRunIgnored = "a member rejoins with what a standalone server wrote to its directory",
     DivergenceServed = "a member goes on serving after a digest mismatch",
+    DisputedTreeLeads = "a member whose tree differs from its leader's keeps that tree and may be elected",
+    FingerprintIgnored = "a learner compares only the digests of transactions, and nothing in a sync or while idle",
+    MemoryNotVerified = "a flipped bit in memory stays until a write or a snapshot meets it",
+    SnapshotNotVerified = "a flipped bit in memory is written to a snapshot, or sent to a learner",
     EarlierVotersIgnored = "a leader with a changed server list needs no majority of the earlier one",
     SyncUnconfirmed = "a leader answers a sync without asking a quorum whether it still leads",
     HeldWriteRepeated = "a held write is submitted again although the new history has it",
@@ -85,6 +89,9 @@ mutants! {
     ClientsWaitForSlowDisk = "a member with a slow disk applies nothing ahead of its log",
     DiskJudgedAlone = "a disk counts as sick although those of a quorum are as slow",
     SnapshotAheadOfLog = "a snapshot is completed before the log has all transactions that it shows",
+    LineageIgnored = "a member does not compare its lineage with those of its peers",
+    ProgressIgnored = "a member counts although a peer knows that it has acknowledged more than it has",
+    IncompleteVoterCounts = "a member whose files are an incomplete copy counts like an intact one",
 }
 
 #[cfg(any(test, feature = "simulation"))]

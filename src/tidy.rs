@@ -14,12 +14,13 @@ const RULES: &[(&str, &str)] = &[
     ("wire::jute", ""),
     ("wire::printable", ""),
     ("wire::proto", "wire::jute"),
+    ("lineage", "wire"),
     ("config", "wire"),
     ("os", "config"),
     ("policy::guard", "wire"),
     ("policy::throttle", "wire"),
     ("disk::fs", "mutant wire config"),
-    ("disk::format", "mutant wire disk::fs"),
+    ("disk::format", "mutant wire lineage disk::fs"),
     // The items that disk/mod.rs re-exports. None of them depends on the tree or on consensus.
     ("disk", "disk::fs disk::format"),
     ("store", "disk"),
@@ -40,17 +41,18 @@ const RULES: &[(&str, &str)] = &[
     ("client", "wire config security"),
     ("consensus::zab", "mutant wire config disk"),
     ("consensus::election", "mutant wire config consensus::zab"),
-    ("consensus::extension", "wire consensus::zab consensus::election"),
+    ("consensus::summary", "wire lineage"),
+    ("consensus::extension", "wire consensus::summary consensus::zab consensus::election"),
     ("consensus::membership", "mutant wire config disk consensus::zab"),
     ("survey", "config security::tls disk wire"),
-    ("state::tree", "wire security::auth"),
+    ("state::tree", "wire lineage security::auth"),
     (
         "state::engine",
         "mutant wire config security::auth policy::throttle disk telemetry::metrics consensus::zab consensus::election state::tree",
     ),
     ("reactor", "mutant wire policy security::auth telemetry::audit telemetry::metrics telemetry::talkers state"),
-    ("member", "mutant wire config policy security::auth disk telemetry consensus state reactor"),
-    ("disk::procedures", "mutant wire config os disk consensus state"),
+    ("member", "mutant wire lineage config policy security::auth disk telemetry consensus state reactor"),
+    ("disk::procedures", "mutant wire lineage config os disk consensus state"),
     ("server", "mutant wire config os policy security disk telemetry consensus survey state reactor member"),
     ("simulation", "mutant wire config policy security::auth disk telemetry consensus state reactor member"),
     ("commands::terminal", "wire::printable"),
@@ -87,7 +89,7 @@ const RULES: &[(&str, &str)] = &[
 /// The modules and layers that run unchanged in the simulator.
 const PURE: &str = "wire policy security::mechanism security::auth security::kerberos::protocol \
                     telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::election \
-                    consensus::extension state reactor member";
+                    consensus::extension consensus::summary lineage state reactor member";
 
 /// The parts of `std` that a pure module must not use. Atomic counters are allowed.
 const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";

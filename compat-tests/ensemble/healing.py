@@ -124,7 +124,8 @@ def newest_log(files: Path) -> Path:
 
 def remove(files: Path, pattern: str) -> None:
     for path in files.glob(pattern):
-        path.unlink()
+        if path.is_file():
+            path.unlink()
 
 
 def flip_snapshots(files: Path) -> None:

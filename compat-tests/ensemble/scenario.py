@@ -29,11 +29,11 @@ from free_ports import free_ports  # noqa: E402
 IDLE_MS = 600000
 
 
-def wait_for(condition, patience=40):
+def wait_for(condition, patience=40, pause=0.02):
     end = time.time() + patience
     while not condition():
         assert time.time() < end, "it has not come to that"
-        time.sleep(0.02)
+        time.sleep(pause)
 
 
 class Skip(Exception):

@@ -157,6 +157,21 @@ def restore(run: Run) -> None:
         assert run.state("new", "--from-log-dir", "logs", "--zxid", expected[0]) == expected
 
 
+def replace(run: Run) -> None:
+    """A server finds the old data or the restored data, or does not start."""
+    run.unpack("small")
+    (run.work / "zoo.cfg").write_text(f"dataDir={run.work}/data\nclientPort=1\n")
+    old, expected, before = run.state("data"), run.state("data", "--zxid", "0x10"), collections.Counter(run.files().values())
+    command = ["restore", "zoo.cfg", "zoo.cfg", "--replace", "--zxid", "0x10"]
+    for _ in run.on_files(*command):
+        with tempfile.TemporaryDirectory(dir=run.home) as copy:
+            shutil.copytree(run.work / "data", copy, dirs_exist_ok=True)
+            with run.server(f"dataDir={copy}", java=run.options.java) as port:
+                assert not port or zk.word(port, "srvr").split("Zxid: ")[1].split()[0] in (old[0], expected[0])
+        run.ok(*command)
+        assert run.state("data") == expected and not before - collections.Counter(run.files().values())
+
+
 def recover(run: Run) -> None:
     run.unpack("log-flip-body-mid", "a")
     run.unpack("log-flip-body-mid", "b")
@@ -274,7 +289,7 @@ def members(run: Run) -> None:
 
 
 def main() -> None:
-    scenarios = {one.__name__: one for one in (backup, restore, recover, purge, txnlog, init, subtrees, members)}
+    scenarios = {one.__name__: one for one in (backup, restore, replace, recover, purge, txnlog, init, subtrees, members)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=lambda name: Path(shutil.which(name) or name).resolve())
     parser.add_argument("--only", nargs="+", choices=scenarios, default=list(scenarios))

@@ -12,6 +12,7 @@
 //! A later version may add tags, and numbers at the end of a field that has no list. Readers skip both.
 
 use crate::consensus::election::Notification;
+use crate::consensus::summary::Summary;
 use crate::consensus::zab::{LinkId, Packet, ServerId, kind};
 use crate::wire::jute::{DecodeError, Encode, Reader};
 use crate::wire::proto::Zxid;
@@ -59,6 +60,13 @@ pub enum Field {
     Voter(VoterReport),
     /// The zxid up to which each session has received its watch events. It is the last field of its packet.
     Receipts(Vec<(SessionId, Zxid)>),
+    /// The sums over the sender's znodes, ACLs and sessions after this transaction.
+    Fingerprint(Zxid, [u32; 3]),
+    /// In a vote: the sender's tree has differed from this leader's, and agrees with the sender's files.
+    Dispute(ServerId),
+    Summary(Box<Summary>),
+    /// The last committed transaction that each voter has acknowledged.
+    Progress(Vec<(ServerId, Zxid)>),
 }
 
 /// The periodic message from a serving learner to the leader.
@@ -110,6 +118,10 @@ impl Field {
                 (8, [&[it.lacks_quorum.into(), it.is_replaceable.into(), it.commit_wait_ms], &it.live[..]].concat())
             }
             Field::Voter(it) => (9, [&[it.wants_election.into(), it.serving_epoch], &it.receives[..]].concat()),
+            Field::Fingerprint(zxid, sums) => (20, [zxid.0].into_iter().chain(sums.map(i64::from)).collect()),
+            Field::Dispute(leader) => (21, vec![*leader]),
+            Field::Summary(summary) => (11, summary.to_numbers()),
+            Field::Progress(pairs) => (12, pairs.iter().flat_map(|(voter, zxid)| [*voter, zxid.0]).collect()),
             Field::Receipts(pairs) => (10, pairs.iter().flat_map(|(session, zxid)| [*session, zxid.0]).collect()),
         }
     }
@@ -139,8 +151,14 @@ impl Field {
             (9, &[wants, serving_epoch, ref receives @ ..]) => {
                 Field::Voter(VoterReport { wants_election: wants != 0, serving_epoch, receives: receives.into() })
             }
+            (11, _) => Field::Summary(Summary::from_numbers(numbers).ok_or(DecodeError::Value(11))?.into()),
+            (12, pairs) => Field::Progress(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
-            (1..=9, _) => return Err(DecodeError::Value(tag.into())),
+            (20, &[zxid, znodes, acls, sessions, ..]) => {
+                Field::Fingerprint(Zxid(zxid), [znodes, acls, sessions].map(|sum| sum as u32))
+            }
+            (21, &[leader, ..]) => Field::Dispute(leader),
+            (1..=9 | 20 | 21, _) => return Err(DecodeError::Value(tag.into())),
             _ => return Ok(None),
         }))
     }
@@ -190,6 +208,10 @@ impl Extension {
         Extension::decode(frame.get(NOTIFICATION_HEAD + notification.config.len()..)?).ok()
     }
 
+    pub fn summary(&self) -> Option<&Summary> {
+        self.0.iter().find_map(|field| if let Field::Summary(summary) = field { Some(&**summary) } else { None })
+    }
+
     pub fn voter_report(&self) -> Option<&VoterReport> {
         self.0.iter().find_map(|field| if let Field::Voter(report) = field { Some(report) } else { None })
     }
@@ -204,16 +226,26 @@ pub fn announce(encoded: Bytes, is_wanted: impl FnOnce() -> bool) -> Bytes {
     if !Reader::unlimited(&encoded).int().is_ok_and(is_greeting) || !is_wanted() {
         return encoded;
     }
+    attach(encoded, &Extension::default())
+}
+
+/// Adds an extension to the `authinfo` of an encoded packet.
+pub fn attach(encoded: Bytes, extension: &Extension) -> Bytes {
     let packet = Packet::decode(&mut BytesMut::from(encoded), usize::MAX);
     let mut packet = packet.ok().flatten().expect("this server has encoded it");
-    packet.ids.get_or_insert_default().push(Id::new(SCHEME, BASE64_STANDARD.encode(Extension::default().encode())));
+    packet.ids.get_or_insert_default().push(Id::new(SCHEME, BASE64_STANDARD.encode(extension.encode())));
     packet.encode()
+}
+
+/// The extensions in the `authinfo` of a packet.
+pub fn attached(packet: &Packet) -> impl Iterator<Item = Extension> {
+    let ids = packet.ids.iter().flatten().filter(|id| id.scheme == SCHEME);
+    ids.filter_map(|id| Extension::decode(&BASE64_STANDARD.decode(id.id.as_bytes()).ok()?).ok())
 }
 
 /// Whether this is a FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet with the announcement.
 pub fn is_announced(packet: &Packet) -> bool {
-    let decodes = |id: &Id| BASE64_STANDARD.decode(id.id.as_bytes()).is_ok_and(|it| Extension::decode(&it).is_ok());
-    is_greeting(packet.kind) && packet.ids.iter().flatten().any(|id| id.scheme == SCHEME && decodes(id))
+    is_greeting(packet.kind) && attached(packet).next().is_some()
 }
 
 #[cfg(test)]
@@ -227,6 +259,8 @@ mod tests {
         Extension(vec![
             Field::Via(7),
             Field::Departed,
+            Field::Fingerprint(Zxid(1), [2, 3, u32::MAX]),
+            Field::Dispute(2),
             Field::Claims(vec![1, -2]),
             Field::Releases(vec![]),
             Field::Refusals(vec![3]),
@@ -234,6 +268,13 @@ mod tests {
             Field::Confirmation { sent_ms: 4, quorum_age_ms: 6 },
             Field::Leader(LeaderReport { lacks_quorum: false, is_replaceable: true, commit_wait_ms: 8, live: vec![1] }),
             Field::Voter(VoterReport { wants_election: true, serving_epoch: 9, receives: vec![2, 3] }),
+            Field::Summary(Box::new(Summary {
+                choice: Some(true),
+                rank: (1, Zxid(2)),
+                lineage: crate::lineage::Lineage::default().ending_at(Zxid(3)).chosen_at(4),
+                ..Summary::default()
+            })),
+            Field::Progress(vec![(1, Zxid(2))]),
             Field::Receipts(vec![(1, Zxid(2))]),
         ])
     }

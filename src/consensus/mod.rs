@@ -5,4 +5,5 @@
 pub mod election;
 pub(crate) mod extension;
 pub mod membership;
+pub(crate) mod summary;
 pub mod zab;

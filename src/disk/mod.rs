@@ -38,9 +38,12 @@ pub use procedures::diff::between;
 pub(crate) use procedures::live_files::{LiveFiles, Loss};
 pub use procedures::purge::{Purged, RETAIN_MIN, purge};
 pub use procedures::recovery::epochs::{examine_epochs, forget_logs, settle_epochs};
+pub(crate) use procedures::recovery::replay::examine_end;
 pub use procedures::recovery::replay::{
     Fresh, RecoverOptions, Recovered, examine, initialize_done, looks_whole, recover,
 };
+pub(crate) use procedures::recovery::verdict::{EpochRepair, Shortfall, misplaced_logs};
+pub(crate) use procedures::replace::{KEPT_REASON, kept};
 pub use procedures::snapshot_schedule::SnapshotPolicy;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use procedures::supersede::INCOMPLETE;

@@ -228,20 +228,7 @@ impl<S: SharedTree> Step<'_, S> {
         if requester.map_or_else(|| is_foreign() && self.member.pending.barrier_of(session).is_none(), |_| has_moved) {
             self.member.engine.sessions.set_moved(session);
         }
-        if tree.digest_enabled() && !self.member.is_partial {
-            self.check_digest(tree, &record);
-        }
-    }
-
-    fn check_digest(&mut self, tree: &Tree, record: &TxnRecord<'_>) {
-        self.member.digests.sample(record.header.zxid(), tree.digest());
-        if self.member.role.learning().is_some() {
-            self.member.digests.compare(record, tree, &mut self.member.metrics.readings);
-            // During a sync, a digest mismatch is acted on only when this member is about to serve.
-            if self.member.mode().forwards() {
-                self.leave_if_diverged();
-            }
-        }
+        self.check_digest(tree, &record);
     }
 
     /// Whether a reactor needs every change. The results that are kept for held clients may register watches.

@@ -8,6 +8,7 @@ use super::sessions::moved_session;
 use super::{Disconnect, Fatal, Member, Output, Process, SharedTree, Step};
 use crate::consensus::extension::{self, Field};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, ServerId, kind};
+use crate::disk::EpochFile;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 
@@ -70,6 +71,7 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     pub(super) fn send(&mut self, link: LinkId, packet: Bytes) {
+        let packet = self.with_summary(link, packet);
         let packet = extension::announce(packet, || match link {
             LEADER => self.member.settings.has_extension,
             _ => self.member.role.learners().is_some_and(|learners| learners.has_extension(link)),
@@ -94,6 +96,9 @@ impl<S: SharedTree> Step<'_, S> {
                 continue;
             }
             self.note_announcement(link, &packet);
+            if !self.examine_learner(link, &packet) {
+                return;
+            }
             self.member.count_ack(link, &packet, self.now);
             // A server that stops or hands over takes no writes. A sync that was answered after a dropped write would seem to
             // confirm it.
@@ -164,7 +169,10 @@ impl<S: SharedTree> Step<'_, S> {
                 continue;
             }
             self.note_announcement(LEADER, &packet);
-            self.inherit_server_lists(&packet);
+            self.examine_leader(&packet);
+            if self.member.ending.is_some() {
+                break;
+            }
             self.member.count_commit(what);
             let learning = self.member.role.as_learner();
             if learning.stage == Stage::Greeting {
@@ -190,10 +198,10 @@ impl<S: SharedTree> Step<'_, S> {
         let (Leading { leader, foreign, .. }, mut out) = (self.member.role.as_leader(), Vec::new());
         // A voter that has decided to stay out votes with -1, and still has that history.
         let is_known = |last: Zxid| foreign.get(&member).is_some_and(|known| last == *known || last == Zxid(-1));
-        match vote {
-            Some(vote) if is_known(vote.zxid) => leader.send_leader_info(link, now_ms, &mut out),
-            Some(vote) if leader.epoch() < Some(vote.epoch) || leader.never_proposed(vote.zxid) => {
-                foreign.insert(member, vote.zxid);
+        match leader.rank_of(link).or(vote.map(|vote| (vote.epoch, vote.zxid))) {
+            Some((_, last)) if is_known(last) => leader.send_leader_info(link, now_ms, &mut out),
+            Some((epoch, last)) if leader.epoch() < Some(epoch) || leader.never_proposed(last) => {
+                foreign.insert(member, last);
                 leader.reject_foreign_voter(link, now_ms, &mut out);
             }
             _ => leader.outrun(link, accepted, None, now_ms, &mut out),
@@ -229,7 +237,6 @@ impl<S: SharedTree> Step<'_, S> {
             );
         } else {
             quorum.stale_leaders_since_ms = None;
-            self.epoch_offered(epoch);
         }
         self.member.ending.is_none()
     }
@@ -278,6 +285,9 @@ impl<S: SharedTree> Step<'_, S> {
         let leads = matches!(self.member.role, Role::Leading(_));
         match output {
             zab::Output::Apply(zxid) => return Some(zxid),
+            // A learner whose tree differs must not count towards the quorum with which the leader begins to serve.
+            zab::Output::WriteEpoch(EpochFile::Current, _) if !leads && self.compare_with_leader() => {}
+            zab::Output::Send { link: LEADER, .. } if self.member.digests.is_leaving => {}
             zab::Output::Send { link, packet } => self.send(link, packet),
             zab::Output::Close { link, why } => self.close_link(link, Some(why)),
             zab::Output::WriteEpoch(file, epoch) => self.write_epoch(file, epoch),

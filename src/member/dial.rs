@@ -216,7 +216,6 @@ impl<S: SharedTree> Step<'_, S> {
         if self.member.quorum().wants_snapshot || is_observer_master && self.member.is_partial {
             learner.want_copy();
         }
-        self.restrict(&mut learner, epochs, dial.leader);
         self.member.digests.begin_role();
         if is_observer_master {
             tracing::info!(master, "connected to a follower's observerMasterPort");

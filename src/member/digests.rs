@@ -1,8 +1,15 @@
-//! The tree's digest after each transaction: sampled for the `hash` command, and on a learner compared with the digest
-//! that the leader prepared.
+//! Compares a learner's tree with its leader's: by the digest in each transaction, and under a leader with the extension
+//! also by the fingerprint, in each sync and once a tick. Samples the digest for the `hash` command.
+//!
+//! Must not decide what follows from a mismatch: [`super::divergence`] does.
 
+use super::role::Role;
+use super::{SharedTree, Step};
+use crate::consensus::extension::{Extension, Field};
+use crate::consensus::zab::{LEADER, LinkId};
+use crate::mutant::{self, Mutant};
 use crate::state::engine::Divergence;
-use crate::state::tree::Tree;
+use crate::state::tree::{Fingerprint, Tree};
 use crate::telemetry::metrics::{self, Readings};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::{DIGEST_VERSION, TxnRecord};
@@ -12,18 +19,42 @@ use std::collections::VecDeque;
 const INTERVAL: i64 = 128;
 /// `DataTree.DIGEST_LOG_LIMIT`.
 const SAMPLES_MAX: usize = 1024;
+/// A leader applies a transaction only when its own log has it. If it lags by more transactions, a comparison is skipped.
+const FINGERPRINTS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct Digests {
     /// Oldest first.
     pub samples: VecDeque<(Zxid, i64)>,
+    /// The role ends for a mismatch, so the leader gets no further acknowledgement.
+    pub is_leaving: bool,
+    /// The comparisons of fingerprints since the start.
+    pub comparisons: u64,
     /// The last transaction of a SNAP sync. A fuzzy snapshot may hold parts of it early, so digests up to here can differ.
     synced: Zxid,
-    divergence: Divergence,
-    /// The last transaction that was compared.
-    compared: Zxid,
-    has_mismatch: bool,
+    /// The comparison under a leader without the extension, and its last transaction.
+    tolerant: Divergence,
+    compared: Option<Zxid>,
+    /// The first mismatch under a leader with the extension.
+    exact: Option<Mismatch>,
+    has_logged_mismatch: bool,
     repair: Repair,
+    /// This learner's latest fingerprints, oldest first. The start of the epoch stands for the end of all earlier epochs.
+    own: VecDeque<(Zxid, Fingerprint)>,
+    /// The leader's fingerprint after a transaction that this learner has yet to apply.
+    expected: Option<(Zxid, Fingerprint)>,
+    /// When this server next sends its fingerprint to its learners.
+    share_ms: i64,
+}
+
+/// The trees differ after the transaction `zxid`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Mismatch {
+    pub zxid: Zxid,
+    /// Only the session tables differ.
+    pub is_of_sessions: bool,
+    /// A leader without a lineage has sent transactions of earlier epochs that do not fit this tree.
+    pub may_be_foreign: bool,
 }
 
 /// The result of the last repair in the current role.
@@ -40,7 +71,8 @@ enum Repair {
 impl Digests {
     /// A connection to a leader begins, or this server leads.
     pub fn begin_role(&mut self) {
-        *self = Digests { samples: std::mem::take(&mut self.samples), ..Digests::default() };
+        let samples = std::mem::take(&mut self.samples);
+        *self = Digests { samples, comparisons: self.comparisons, ..Digests::default() };
     }
 
     pub fn snapshot_completed(&mut self, synced: Zxid) {
@@ -54,10 +86,21 @@ impl Digests {
 
     /// Whether nothing shows that the tree differs from the leader's.
     pub fn agree(&self) -> bool {
-        self.divergence.since().is_none() || self.repair == Repair::Futile
+        self.exact.is_none() && self.tolerant.since().is_none() || self.repair == Repair::Futile
     }
 
-    pub fn sample(&mut self, zxid: Zxid, digest: u64) {
+    /// Whether a digest of a leader without the extension has been compared.
+    pub fn has_compared(&self) -> bool {
+        self.compared.is_some()
+    }
+
+    /// The difference from the leader of `epoch`.
+    pub fn mismatch(&self, epoch: i64) -> Option<Mismatch> {
+        let at = |zxid: Zxid| Mismatch { zxid, is_of_sessions: false, may_be_foreign: i64::from(zxid.epoch()) < epoch };
+        self.exact.or(self.compared.map(at)).filter(|_| !self.agree())
+    }
+
+    fn sample(&mut self, zxid: Zxid, digest: u64) {
         if zxid.0 % INTERVAL == 0 && zxid > self.synced {
             self.samples.push_back((zxid, digest as i64));
             if self.samples.len() > SAMPLES_MAX {
@@ -66,35 +109,141 @@ impl Digests {
         }
     }
 
-    /// Compares the tree with the digest of the transaction that was just applied.
+    fn logged(&self, record: &TxnRecord<'_>) -> Option<u64> {
+        let digest = record.digest.filter(|it| it.version == DIGEST_VERSION && record.header.zxid() > self.synced);
+        digest.map(|digest| digest.tree_digest as u64)
+    }
+
+    /// Compares the tree with the digest of the transaction that was just applied, which a Java server may have prepared.
     pub fn compare(&mut self, record: &TxnRecord<'_>, tree: &Tree, readings: &mut Readings) {
         let zxid = record.header.zxid();
-        self.divergence.transaction(&record.txn);
-        let Some(expected) = record.digest.filter(|digest| digest.version == DIGEST_VERSION && zxid > self.synced)
-        else {
-            return;
-        };
-        if expected.tree_digest as u64 != tree.digest() {
+        if self.compared.is_none() {
+            self.tolerant.tree(tree);
+        }
+        self.tolerant.transaction(&record.txn);
+        let Some(logged) = self.logged(record) else { return };
+        self.tolerant.compare_after(record, logged, tree);
+        self.compared = Some(zxid);
+        if logged != tree.digest() {
             readings.add(metrics::DIGEST_MISMATCHES_COUNT, 1);
-            if !std::mem::replace(&mut self.has_mismatch, true) {
-                self.divergence.tree(tree);
+            if !std::mem::replace(&mut self.has_logged_mismatch, true) {
                 tracing::error!(
                     %zxid,
-                    "digest mismatch: this member's data differs from the leader's (harmless if the leader is a Java \
-                     server and a sequence counter is exhausted, or if its charset is not UTF-8 and paths contain \
-                     non-ASCII characters). Compare the members' snapshots with `oxkeeper snapshot compare`"
+                    "digest mismatch: this member's data may differ from the leader's (healthy Java leaders cause this \
+                     too, for example if a sequence counter is exhausted, or if their charset is not UTF-8 and paths \
+                     contain non-ASCII characters). Compare the members' snapshots with `oxkeeper snapshot compare`"
                 );
             }
         }
-        self.divergence.compare(zxid, expected.tree_digest as u64, tree);
-        self.compared = zxid;
+        self.confirm_repair();
+    }
+
+    fn confirm_repair(&mut self) {
         if self.repair == Repair::Unconfirmed {
-            self.repair = if self.divergence.since().is_some() { Repair::Futile } else { Repair::Effective };
+            self.repair = if self.agree() { Repair::Effective } else { Repair::Futile };
         }
     }
 
-    /// The transaction that shows a difference from the leader of `epoch`. Older ones have another leader's digests.
-    pub fn mismatch(&self, epoch: i64) -> Option<Zxid> {
-        (!self.agree() && i64::from(self.compared.epoch()) == epoch).then_some(self.compared)
+    /// Records whether the znodes, the ACLs and the sessions differ from those of a leader with the extension.
+    fn note_exact(&mut self, zxid: Zxid, [znodes, acls, sessions]: [bool; 3], readings: &mut Readings) {
+        if znodes || acls || sessions {
+            readings.add(metrics::DIGEST_MISMATCHES_COUNT, 1);
+            self.exact.get_or_insert_with(|| {
+                tracing::error!(%zxid, znodes, acls, sessions, "digest mismatch: this member's data differs from the leader's");
+                Mismatch { zxid, is_of_sessions: !znodes && !acls, may_be_foreign: false }
+            });
+        }
+        self.confirm_repair();
+    }
+
+    /// Records the fingerprint after `zxid`, and compares the leader's if it is due.
+    fn note_own(&mut self, zxid: Zxid, fingerprint: Fingerprint, readings: &mut Readings) {
+        self.own.pop_back_if(|(last, _)| *last == zxid);
+        if self.own.len() == FINGERPRINTS_MAX {
+            self.own.pop_front();
+        }
+        self.own.push_back((zxid, fingerprint));
+        if let Some((at, leaders)) = self.expected.take_if(|(at, _)| *at <= zxid)
+            && let Ok(index) = self.own.binary_search_by_key(&at, |(zxid, _)| *zxid)
+        {
+            let own = self.own[index].1;
+            self.comparisons += 1;
+            let differs = [own.znodes != leaders.znodes, own.acls != leaders.acls, own.sessions != leaders.sessions];
+            self.note_exact(at, differs, readings);
+        }
+    }
+}
+
+impl<S: SharedTree> Step<'_, S> {
+    /// Runs after each transaction, under the write lock.
+    pub(super) fn check_digest(&mut self, tree: &Tree, record: &TxnRecord<'_>) {
+        let (zxid, has_digest) = (record.header.zxid(), tree.digest_enabled() && !self.member.is_partial);
+        let (digests, readings) = (&mut self.member.digests, &mut self.member.metrics.readings);
+        if has_digest {
+            digests.sample(zxid, tree.digest());
+        }
+        let differs = has_digest && digests.logged(record).is_some_and(|logged| logged != tree.digest());
+        match &self.member.role {
+            Role::Leading(_) if differs => tree.set_fault(format!("it does not have the digest prepared for {zxid}")),
+            // Any server may have prepared the earlier epochs. The fingerprint of the sync covers them.
+            Role::Learning(it) if it.has_extension && i64::from(zxid.epoch()) == it.learner.epoch() => {
+                digests.note_own(zxid, tree.fingerprint(), readings);
+                if differs {
+                    digests.note_exact(zxid, [true, false, false], readings);
+                }
+            }
+            Role::Learning(it) if !it.has_extension && has_digest => digests.compare(record, tree, readings),
+            _ => {}
+        }
+        // During a sync, a mismatch is acted on at NEWLEADER and at UPTODATE.
+        if !self.member.digests.agree() && self.member.mode().forwards() {
+            self.leave_if_differs(tree);
+        }
+    }
+
+    /// On a learner that has all of the earlier epochs: compares the tree as it is. Returns whether the learner leaves.
+    pub(super) fn compare_with_leader(&mut self) -> bool {
+        let epoch_start = Zxid(self.member.role.as_learner().learner.epoch() << 32);
+        let (zxid, fingerprint) = self.shared.read(|tree| (tree.zxid().max(epoch_start), tree.fingerprint()));
+        self.member.digests.note_own(zxid, fingerprint, &mut self.member.metrics.readings);
+        self.leave_if_diverged()
+    }
+
+    pub(super) fn fingerprint_received(&mut self, zxid: Zxid, fingerprint: Fingerprint) {
+        if !mutant::is(Mutant::FingerprintIgnored) {
+            // A learner that lags would never reach the newest one.
+            self.member.digests.expected.get_or_insert((zxid, fingerprint));
+        }
+        if self.member.mode().forwards() {
+            self.compare_with_leader();
+        }
+    }
+
+    pub(super) fn fingerprint_at(&self, zxid: Zxid) -> Field {
+        let Fingerprint { znodes, acls, sessions } = self.shared.read(Tree::fingerprint);
+        Field::Fingerprint(zxid, [znodes, acls, sessions])
+    }
+
+    /// On a leader or an observer master.
+    pub(super) fn send_fingerprint(&mut self, link: LinkId) {
+        let epoch = match &self.member.role {
+            Role::Leading(leading) if leading.learners.has_extension(link) => leading.leader.epoch(),
+            Role::Learning(learning) if learning.learners.has_extension(link) => Some(learning.learner.epoch()),
+            _ => None,
+        };
+        if let Some(epoch) = epoch {
+            let zxid = self.shared.read(Tree::zxid).max(Zxid(epoch << 32));
+            self.send(link, Extension(vec![self.fingerprint_at(zxid)]).packet());
+        }
+    }
+
+    /// Runs with the periodic checks.
+    pub(super) fn share_fingerprint(&mut self) {
+        if self.now.ms() >= self.member.digests.share_ms && !self.has_faulty_tree() {
+            self.member.digests.share_ms = self.now.ms() + self.member.settings.times.tick_ms;
+            for link in self.extended_links().into_iter().filter(|link| *link != LEADER) {
+                self.send_fingerprint(link);
+            }
+        }
     }
 }

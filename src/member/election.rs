@@ -67,16 +67,19 @@ impl<S: SharedTree> Step<'_, S> {
     fn begin_voting(&mut self) {
         let now_ms = self.now.ms();
         self.forget_lost_configuration();
-        let may_be_read = !self.member.is_partial && self.member.quorum().healing.trusts_data();
+        self.review_dispute();
+        let may_be_read = !self.member.is_partial
+            && self.member.quorum().healing.trusts_data()
+            && self.member.quorum().divergence.guard().is_none();
         let Role::Looking(leaderless, looking) = &mut self.member.role else { unreachable!("the caller has checked") };
         let (redial_ms, report_ms) = (now_ms + EARLY_REDIAL_MS, now_ms + ORDINARY_ELECTION_MS);
         *looking = Looking::Voting { since_ms: now_ms, redial_ms, report_ms };
         if let Some(after_ms) = self.member.settings.read_only_after_ms.filter(|_| may_be_read) {
             leaderless.read_only = ReadOnly::DueAt(now_ms + after_ms);
         }
-        let (last, epoch) = (leaderless.history.last(), leaderless.epochs.current);
+        let last = leaderless.history.last();
         assert!(leaderless.history.logged() >= last, "D9: the vote names {last}, which is not on disk");
-        let (last, epoch) = self.member.own_vote(last, epoch);
+        let (last, epoch) = self.member.quorum().own_vote(last);
         self.step_election(|election, out| election.look(last, epoch, now_ms, out));
         let quorum = self.member.quorum();
         if let Some(failed) = quorum.failover.avoided_leader() {
@@ -90,15 +93,20 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         let now_ms = self.now.ms();
-        self.voter_seen(from, notification);
+        self.tree_described(from, extension);
+        if self.leave_if_faulty() {
+            self.member.quorum().election.rest();
+        }
+        let Some(notification) = &self.screen_vote(from, notification, extension) else { return };
         let quorum = self.member.quorum();
         if quorum.failover.ignores(notification) {
             return;
         }
-        if quorum.healing.shuns(from, notification, now_ms) {
+        let voter = quorum.election.membership().is_voter(from).then_some(from);
+        if quorum.divergence.shuns(voter, notification, now_ms) {
             // Only a new round withdraws a vote.
             let candidate = quorum.election.vote().leader;
-            if quorum.election.state() == PeerState::Looking && quorum.healing.is_supporter(candidate, now_ms) {
+            if quorum.election.state() == PeerState::Looking && quorum.divergence.is_supporter(candidate, now_ms) {
                 let voters = quorum.election.membership().clone();
                 self.restart_election(voters);
             }
@@ -117,8 +125,7 @@ impl<S: SharedTree> Step<'_, S> {
     /// The configuration has changed. An election that is running starts over.
     pub(super) fn restart_election(&mut self, voters: election::Membership) {
         let (last, now_ms) = (self.member.role.history().last(), self.now.ms());
-        let epoch = if let Role::Looking(leaderless, _) = &self.member.role { leaderless.epochs.current } else { 0 };
-        let (last, epoch) = self.member.own_vote(last, epoch);
+        let (last, epoch) = self.member.quorum().own_vote(last);
         self.step_election(|election, out| election.install(voters, last, epoch, now_ms, out));
     }
 
@@ -132,7 +139,7 @@ impl<S: SharedTree> Step<'_, S> {
         for output in out {
             match output {
                 election::Output::Send(to, notification) => {
-                    let extension = self.member.settings.has_extension.then(Extension::default);
+                    let extension = self.vote_extension(to).map(|extension| self.describe_tree(extension));
                     self.emit(Output::SendVote { to, notification, extension });
                 }
                 election::Output::Decided(_, vote) => self.elected(vote.leader),
@@ -183,9 +190,9 @@ impl<S: SharedTree> Step<'_, S> {
         if !self.member.quorum().membership.observes() {
             self.member.metrics.readings.record(metrics::ELECTION_TIME, took_ms);
         }
-        self.note_elected(leaderless.epochs);
+        self.note_elected();
         let quorum = self.member.quorum();
-        if leader == quorum.me && (quorum.healing.is_damaged() || quorum.commitment.stays_out) {
+        if leader == quorum.me && !(quorum.healing.may_lead() && quorum.divergence.may_lead()) {
             // Followers that have not noticed this server's restart still name it.
             quorum.election.rest();
             self.look(leaderless, self.now.ms() + self.member.settings.check_interval_ms);

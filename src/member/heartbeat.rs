@@ -220,7 +220,9 @@ impl<S: SharedTree> Step<'_, S> {
             match field {
                 Field::Refusals(sessions) => sessions.into_iter().for_each(|id| self.member.leases.refuse(id)),
                 Field::Confirmation { sent_ms, quorum_age_ms } => self.round_trip_completed(sent_ms, quorum_age_ms),
+                Field::Fingerprint(zxid, sums) => self.fingerprint_received(zxid, sums.into()),
                 Field::Leader(report) => self.member.role.as_learner().report = report,
+                Field::Progress(voters) => self.progress_reported(&voters),
                 _ => {}
             }
         }
@@ -275,7 +277,8 @@ impl<S: SharedTree> Step<'_, S> {
         }
         self.member.role.as_leader().claims.received(by, now_ms);
         if !answer.is_empty() {
-            let report = self.member.leader_report(now_ms).map(Field::Leader);
+            let report =
+                self.member.leader_report(now_ms).map(Field::Leader).into_iter().chain(self.member.progress_report());
             self.send(link, Extension(via.map(Field::Via).into_iter().chain(answer).chain(report).collect()).packet());
         }
     }

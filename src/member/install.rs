@@ -51,13 +51,16 @@ impl<S: SharedTree> Step<'_, S> {
         if let Some(why) = loss {
             self.data_lost(why);
         }
+        if self.member.ending.is_none() && self.member.role.learning().is_some() {
+            self.sync_base_reached();
+        }
     }
 
     pub(super) fn snapshot_received(&mut self, mut tree: Tree) {
         if !self.accepts_snapshot(&tree) {
             return self.emit(Output::Job(Job::Reload));
         }
-        self.set_distrusted_data_aside();
+        self.prepare_for_snapshot(&tree);
         if !self.member.engine.rules().reconfig {
             put_configuration(&self.member.quorum().membership, &mut tree, self.now.wall_ms);
         }
@@ -71,14 +74,19 @@ impl<S: SharedTree> Step<'_, S> {
         self.emit(Output::Job(Job::InstallSnapshot(zxid)));
     }
 
-    fn replace_tree(&mut self, mut tree: Tree, is_partial: bool) {
+    pub(super) fn replace_tree(&mut self, mut tree: Tree, is_partial: bool) {
         self.member.is_partial = is_partial;
         self.member.digests.samples.clear();
         self.shared.write(|current| std::mem::swap(current, &mut tree));
         self.reset_sessions();
     }
 
-    pub(super) fn files_replaced(&mut self) {
+    pub(super) fn snapshot_installed(&mut self) {
+        self.files_replaced();
+        self.sync_base_reached();
+    }
+
+    fn files_replaced(&mut self) {
         let learning = self.member.role.as_learner();
         assert_eq!(learning.stage, Stage::ReplacingFiles, "files were replaced outside a sync");
         learning.stage = Stage::Syncing;

@@ -177,7 +177,7 @@ pub enum Transfer {
     Snapshot,
 }
 
-/// Work on files. The first six are barriers: until one is done, the core holds back its later outputs and defers
+/// Work on files. The first seven are barriers: until one is done, the core holds back its later outputs and defers
 /// other inputs, so the driver may run it on any thread, outside its lock.
 #[derive(Debug)]
 pub enum Job {
@@ -188,8 +188,11 @@ pub enum Job {
     /// Saves the state of self-healing. Answer: [`Done::Saved`].
     SaveMemberState(MemberState),
     /// Sets all snapshots and logs aside for this reason, before a [`Job::InstallSnapshot`]. Answer: [`Done::Saved`].
-    SetDataAside(String),
-    /// Removes the markers of an incomplete SNAP sync and of a forced election. A failure is only logged. Answer: [`Done::Saved`].
+    /// No purge removes them if they may be the only copy of acknowledged writes.
+    SetDataAside { reason: String, is_only_copy: bool },
+    /// Durably replaces the record of what is committed with an earlier one. Answer: [`Done::Saved`].
+    LowerCommitted(Committed),
+    /// Removes the marker of an incomplete SNAP sync. A failure is only logged. Answer: [`Done::Saved`].
     CompleteSync,
     /// Reads `oraclePath`. Answer: [`Done::Oracle`].
     ReadOracle,
@@ -208,6 +211,9 @@ pub enum Job {
     InstallSnapshot(Zxid),
     /// Loads the files again, because the received tree is refused. Answer: [`Done::Reloaded`].
     Reload,
+    /// Waits for a running snapshot, drops the tree and builds it from the files, which end at this transaction. No
+    /// snapshot may begin until it is done. Answer: [`Done::Rebuilt`].
+    RebuildTree(Zxid),
     /// Writes the restored tree, which is now the shared one. Answer: [`Done::RestoreSaved`].
     SaveRestored,
 }
@@ -215,10 +221,18 @@ pub enum Job {
 impl Job {
     /// Whether the core waits for this job before it does anything else.
     pub fn is_barrier(&self) -> bool {
-        use Job::{CompleteSync, ReadOracle, SaveMemberState, SaveMembership, SetDataAside, WriteEpoch};
+        use Job::{
+            CompleteSync, LowerCommitted, ReadOracle, SaveMemberState, SaveMembership, SetDataAside, WriteEpoch,
+        };
         matches!(
             self,
-            WriteEpoch(..) | SaveMembership(_) | SaveMemberState(_) | SetDataAside(_) | CompleteSync | ReadOracle
+            WriteEpoch(..)
+                | SaveMembership(_)
+                | SaveMemberState(_)
+                | SetDataAside { .. }
+                | LowerCommitted(_)
+                | CompleteSync
+                | ReadOracle
         )
     }
 }
@@ -252,6 +266,7 @@ pub enum Done {
     /// The leader's snapshot, with its zxid set.
     Received(Box<Tree>),
     Installed,
+    Rebuilt(Box<Tree>),
     /// Whether the restored tree is on disk. If not, the files are unchanged.
     RestoreSaved(bool),
 }

@@ -61,6 +61,7 @@ impl<S: SharedTree> Step<'_, S> {
                 learning.learner.tick(read_until_ms, &mut out);
                 learning.learner.watch_disk(now_ms, &mut out);
             }
+            Role::Flushing(Flushing { next: Next::Rebuilt(_), .. }) => {}
             Role::Flushing(flushing) if now_ms - flushing.reported_ms >= REPORT_INTERVAL_MS => {
                 flushing.reported_ms = now_ms;
                 tracing::error!(
@@ -86,8 +87,8 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn lead(&mut self, leaderless: Leaderless) {
         self.leave_read_only(leaderless.read_only);
         let (now_ms, times) = (self.now.ms(), self.member.settings.times);
-        let Leaderless { history, mut epochs, .. } = leaderless;
-        let safeguards = self.member.safeguards(&mut epochs);
+        let Leaderless { history, epochs, .. } = leaderless;
+        let safeguards = self.member.safeguards(history.last());
         self.member.digests.begin_role();
         let (quorum, mut out) = (self.member.quorum(), Vec::new());
         quorum.stale_leaders_since_ms = None;
@@ -95,6 +96,7 @@ impl<S: SharedTree> Step<'_, S> {
         let leader = Leader::with_safeguards(quorum.me, term, (history, epochs), safeguards, times, now_ms, &mut out);
         let (phase, warn_ms) = (Phase::Establishing, now_ms + times.sync_ms);
         self.member.role = Role::Leading(Leading::new(leader, phase, warn_ms, self.now));
+        self.review_dispute();
         self.emit(Output::Listen(Some(Port::Quorum)));
         self.publish_status();
         self.schedule_check();
@@ -166,6 +168,9 @@ impl<S: SharedTree> Step<'_, S> {
         let ending = self.member.ending.take();
         if self.member.process == Process::Stopped {
             self.enter_stopped();
+        } else if ending.is_some() && self.member.quorum.is_none() {
+            assert!(self.has_faulty_tree(), "a standalone server leaves its role only to rebuild its tree");
+            self.flush(Next::Election { not_before_ms: 0 });
         } else if let Some(ending) = ending {
             self.step_down(ending);
         }
@@ -178,6 +183,7 @@ impl<S: SharedTree> Step<'_, S> {
         let (me, observes) = (quorum.me, quorum.membership.observes() && quorum.successor.is_none());
         match self.member.role.leader(me).filter(|leader| *leader != me) {
             Some(leader) => tracing::warn!(leader, why, "disconnected from the leader"),
+            None if matches!(self.member.role, Role::Looking(..)) => tracing::warn!(why, "leaving the election"),
             None => tracing::warn!(why, "stepping down as leader"),
         }
         if observes {
@@ -234,6 +240,8 @@ impl<S: SharedTree> Step<'_, S> {
         self.reset_sessions();
         let Role::Flushing(Flushing { mut history, next, .. }) = self.member.role.take() else { unreachable!() };
         match next {
+            Next::Rebuilt(_) => unreachable!("the log was flushed during a rebuild"),
+            Next::Election { not_before_ms } if self.has_faulty_tree() => self.begin_rebuild(history, not_before_ms),
             Next::Election { not_before_ms } => {
                 let last = history.forget_epoch_start();
                 self.shared.write(|tree| tree.set_zxid(last));
@@ -241,7 +249,7 @@ impl<S: SharedTree> Step<'_, S> {
                     history.reset(committed);
                 }
                 let mut epochs = epochs.expect("a member of an ensemble reads its epochs");
-                self.epochs_read(&mut epochs);
+                self.epochs_read(&mut epochs, last);
                 self.look(Leaderless { history, epochs, read_only: ReadOnly::Off }, not_before_ms);
             }
             Next::Restore(tree) => self.replace_data(history, tree),
@@ -300,13 +308,17 @@ impl<S: SharedTree> Step<'_, S> {
         } else {
             self.shared.write(|current| std::mem::swap(current, &mut previous));
         }
+        self.resume_standalone();
+        self.emit(Output::Restored(is_saved.then_some(self.member.role.history().last())));
+    }
+
+    /// A standalone server serves again, with another tree.
+    pub(super) fn resume_standalone(&mut self) {
         let leading = self.shared.read(|tree| Leading::standalone(tree, &self.member.settings, self.now));
-        let zxid = leading.leader.history().last();
         self.member.role = Role::Leading(leading);
         self.member.digests = Default::default();
         self.reset_sessions();
         self.publish_status();
-        self.emit(Output::Restored(is_saved.then_some(zxid)));
     }
 
     /// A member first finishes the requests that it has taken, so that its clients know whether they happened. A quorum

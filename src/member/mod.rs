@@ -7,9 +7,10 @@
 //! A read enters the core only if a later write of its connection carries it. A write passes through [`requests`], then
 //! [`propose`] on a leader or [`forward`] on a learner, then [`broadcast`], and ends in [`apply`]. A change of role
 //! passes through [`lifecycle`], [`election`] and [`dial`], and then [`sync`] on the leader and [`install`] on the
-//! learner. [`healing`] and [`committed`] protect the ensemble from members that have lost data. [`hold`] keeps clients
+//! learner. [`healing`] protects the ensemble from members that have lost data. [`hold`] keeps clients
 //! connected between two roles, and [`handover`] is a planned change of the leader. [`heartbeat`] drives the handling
-//! of partial failures: [`lease`] and [`claims`], [`failover`], [`slow_disk`] and [`health`].
+//! of partial failures: [`lease`] and [`claims`], [`failover`], [`slow_disk`] and [`health`]. [`digests`] and [`memory`] find a
+//! wrong tree, and [`divergence`] decides whose it is.
 //!
 //! State belongs to types with private fields, such as `HeldClients`, `Forwarding`, `LearnerSessions`, `SessionExpiry` and
 //! `Leases`. The methods of [`Step`] connect these types and emit their results.
@@ -18,11 +19,11 @@ mod apply;
 mod barrier;
 mod broadcast;
 mod claims;
-mod committed;
 mod contacts;
 mod containers;
 mod dial;
 mod digests;
+mod divergence;
 mod election;
 mod failover;
 mod forward;
@@ -36,6 +37,7 @@ mod install;
 mod io;
 mod lease;
 mod lifecycle;
+mod memory;
 mod metrics;
 mod observer_master;
 mod pending;
@@ -58,6 +60,7 @@ mod voter_reports;
 
 pub use contacts::Contacts;
 pub use guard::Guard;
+pub use healing::{binds, shortfall};
 pub use health::{Cause, Health, Sickness};
 pub use io::*;
 pub use metrics::{ms, record_age};
@@ -120,6 +123,7 @@ pub struct Member {
     next_heartbeat_ms: Option<i64>,
     barrier: barrier::Barrier,
     digests: digests::Digests,
+    memory: memory::MemoryCheck,
     warned_sequences: sequences::Warned,
     metrics: metrics::Metrics,
     random: SmallRng,
@@ -142,7 +146,7 @@ struct Quorum {
     election: Election,
     membership: Membership<()>,
     healing: healing::Healing,
-    commitment: committed::Commitment,
+    divergence: divergence::Divergence,
     failover: failover::Failover,
     reports: voter_reports::VoterReports,
     disk: slow_disk::DiskLag,
@@ -173,8 +177,8 @@ impl Quorum {
         Quorum {
             me: membership.me(),
             election,
-            healing: healing::Healing::new(&markers, loss, tree.zxid(), &membership),
-            commitment: committed::Commitment::new(markers, tree),
+            healing: healing::Healing::new(markers, loss, tree, &membership),
+            divergence: Default::default(),
             failover: Default::default(),
             reports: voter_reports::VoterReports::new(settings.health),
             disk: Default::default(),
@@ -229,6 +233,7 @@ impl Member {
             next_heartbeat_ms: None,
             barrier: Default::default(),
             digests: Default::default(),
+            memory: Default::default(),
             warned_sequences: Default::default(),
             random: SmallRng::seed_from_u64(seed),
             #[cfg(any(test, feature = "simulation"))]
@@ -274,7 +279,7 @@ impl Member {
             return urgent;
         }
         let election = self.quorum.as_ref().and_then(|quorum| quorum.election.deadline_ms());
-        let sweep = self.local_expiry.deadline();
+        let sweep = earliest([self.local_expiry.deadline(), self.memory.deadline()]);
         earliest([self.next_tick_ms, self.next_check_ms, election, sweep, urgent, self.role.deadline()])
     }
 
@@ -368,7 +373,8 @@ impl<S: SharedTree> Step<'_, S> {
             Done::Reloaded { tree, is_partial, loss, failure } => self.reloaded(*tree, is_partial, loss, failure),
             Done::CannotTruncate(why) => self.cannot_truncate(&why),
             Done::Received(tree) => self.snapshot_received(*tree),
-            Done::Installed => self.files_replaced(),
+            Done::Installed => self.snapshot_installed(),
+            Done::Rebuilt(tree) => self.rebuilt(*tree),
             Done::RestoreSaved(is_saved) => self.restore_saved(is_saved),
         }
     }
@@ -382,6 +388,8 @@ impl<S: SharedTree> Step<'_, S> {
         }
         if self.member.next_check_ms.is_some_and(|at_ms| now_ms >= at_ms) {
             self.share_receipts();
+            self.share_fingerprint();
+            self.review_dispute();
             self.check_timeouts();
         }
         self.close_overdue_clients();
@@ -392,6 +400,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.read_only_if_due();
         self.election_timeout();
         self.dial_if_due();
+        self.check_memory();
     }
 
     /// Passes an output to the driver, or withholds it behind an outstanding barrier.

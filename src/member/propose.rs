@@ -185,6 +185,9 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Sends a batch to the log and to the followers. `times` are those of its preparation.
     pub(super) fn propose(&mut self, mut batch: Batch, times: LockTimes) {
+        if self.leave_if_faulty() {
+            return;
+        }
         self.member.metrics.count_session_closes(batch.session_closes, times);
         // BOUNDED: the history counts the bytes of records, and a long request that was refused has a short one.
         if batch.records.capacity() > 2 * batch.records.len() + RECORD_OVERHEAD {

@@ -10,7 +10,7 @@ use crate::wire::proto::session::SessionId;
 
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn share_receipts(&mut self) {
-        let links = self.receipt_links();
+        let links = self.extended_links();
         if !links.is_empty() {
             self.send_receipts(&self.member.engine.sessions.take_receipts(), &links);
         }
@@ -21,14 +21,14 @@ impl<S: SharedTree> Step<'_, S> {
         while let Some(Field::Receipts(mut receipts)) = extension.0.pop_if(|field| matches!(field, Field::Receipts(_)))
         {
             receipts.retain(|(session, zxid)| self.member.engine.sessions.add_receipt(*session, *zxid));
-            let mut links = self.receipt_links();
+            let mut links = self.extended_links();
             links.retain(|link| *link != from);
             self.send_receipts(&receipts, &links);
         }
     }
 
     /// The synchronized peers that have the extension.
-    fn receipt_links(&self) -> Vec<LinkId> {
+    pub(super) fn extended_links(&self) -> Vec<LinkId> {
         match &self.member.role {
             Role::Leading(leading) => {
                 leading.leader.serving_links().filter(|link| leading.learners.has_extension(*link)).collect()

@@ -106,6 +106,7 @@ impl Member {
         self.metrics.readings.turn(now.ms());
         readings.merge(&self.metrics.readings);
         self.engine.count_into(readings);
+        self.memory.readings_into(readings);
         if self.mode().serves() {
             readings.set(metrics::CONNECTION_DROP_PROBABILITY, self.throttle.drop_chance());
         }
@@ -119,6 +120,7 @@ impl Member {
                 "",
                 self.hold.as_ref().map_or(0, HeldClients::connections) as f64,
             );
+            readings.set_own(metrics::TREE_COMPARISONS_TOTAL, "", self.digests.comparisons as f64);
             readings.set_own(metrics::REPAIRS_TOTAL, "", f64::from(quorum.healing.repairs));
         }
         readings.set_own(metrics::QUEUE_LENGTH, "commit", self.pending.len() as f64);

@@ -10,6 +10,7 @@ use super::containers::ContainerManager;
 use super::dial::Dial;
 use super::failover::Silence;
 use super::forward::Forwarding;
+use super::memory::Rebuild;
 use super::session_expiry::SessionExpiry;
 use super::sessions::LearnerSessions;
 use super::sync::LearnerLinks;
@@ -55,8 +56,12 @@ impl Flushing {
 
 /// What follows a flush.
 pub(super) enum Next {
-    Election { not_before_ms: i64 },
+    Election {
+        not_before_ms: i64,
+    },
     Restore(Box<Tree>),
+    /// The log is written out, and the tree is being rebuilt.
+    Rebuilt(Box<Rebuild>),
 }
 
 /// What a member has from the end of a flush until it leads or learns. The tree holds the whole log.
@@ -276,7 +281,7 @@ impl Role {
     pub fn has_file_job(&self) -> bool {
         match self {
             Role::Learning(learning) => learning.stage == Stage::ReplacingFiles,
-            Role::Flushing(flushing) => matches!(flushing.next, Next::Restore(_)),
+            Role::Flushing(flushing) => matches!(flushing.next, Next::Restore(_) | Next::Rebuilt(_)),
             Role::Restoring(..) => true,
             _ => false,
         }

@@ -81,6 +81,8 @@ pub struct Settings {
     pub refuses_sequence_overflow: bool,
     /// `selfHealing.enabled`.
     pub self_healing: bool,
+    /// `forceSync`.
+    pub force_sync: bool,
     /// `holdClients.enabled`.
     pub holds_clients: bool,
     /// `leaderServes`.
@@ -151,6 +153,7 @@ impl Settings {
             has_key_scheme: config.auth_schemes().contains(crate::security::auth::key::SCHEME),
             refuses_sequence_overflow: config.sequence_overflow_refuse(),
             self_healing: config.self_healing_enabled(),
+            force_sync: config.force_sync,
             holds_clients: config.hold_clients_enabled(),
             leader_serves: config.leader_serves,
             standalone_enabled: config.standalone_enabled,

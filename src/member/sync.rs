@@ -91,7 +91,8 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// The first step runs from the timer, after the remaining outputs of Zab's current step.
     pub(super) fn begin_sync(&mut self, link: LinkId, member: ServerId, peer: Zxid) {
-        let catch_up = CatchUp::new(if self.member.settings.force_snapshot_sync { Zxid(-1) } else { peer });
+        let sends_snapshot = self.member.settings.force_snapshot_sync || self.must_send_snapshot(link, peer);
+        let catch_up = CatchUp::new(if sends_snapshot { Zxid(-1) } else { peer });
         let sync = Sync { member, peer, catch_up, permit: Permit::None, due_ms: Some(self.now.ms()) };
         self.learner_links().syncs.insert(link, sync);
     }
@@ -131,12 +132,16 @@ impl<S: SharedTree> Step<'_, S> {
         let mut out = Vec::new();
         let what = match self.next_sync_step(link, &mut out) {
             Err(violation) => return self.close_link(link, Some(format!("the sync failed: {violation}"))),
+            Ok(next) if self.withholds_sync(member, matches!(next, Next::Copy(_))) => {
+                return self.close_link(link, Some("no quorum has confirmed this server's data yet".into()));
+            }
             Ok(Next::Pause) => return,
             Ok(Next::Turn { by_copy }) => {
                 return self.request_permit(link, if by_copy { Kind::Snap } else { Kind::Diff });
             }
             Ok(Next::Joined(plan, head)) => {
                 head.into_iter().for_each(|head| self.send(link, head.encode()));
+                self.send_fingerprint(link);
                 self.perform(out);
                 return self.sync_sent(link, plan);
             }

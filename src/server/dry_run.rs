@@ -8,8 +8,13 @@ use super::net::addresses::socket_at;
 use super::net::endpoint::Endpoint;
 use super::{ServerError, check, clients, peers, start};
 use crate::config::{Config, Member};
+use crate::consensus::membership::parse;
+use crate::consensus::membership::startup::{RESET_FILE, is_from_reconfig};
+use crate::consensus::zab::Voters;
+use crate::disk::markers::{MemberState, Phase};
 use crate::disk::procedures::Storage;
 use crate::disk::{Disk, DryDisk, StoreError, process_scan};
+use crate::member::binds;
 use crate::os::resolver::look_up;
 use crate::state::tree::NodeId;
 use crate::wire::proto::{Zxid, acl};
@@ -18,6 +23,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// A running server may purge a file while it is read.
 const ATTEMPTS_BESIDE_A_SERVER: usize = 3;
+const RECOVER: &str = "stop all members and run `oxkeeper recover ZOO_CFG` on the one with the newest data";
 
 /// The state that a start would recover from the data directories.
 pub(crate) struct DataSummary {
@@ -75,9 +81,14 @@ pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataS
             result = attempt();
         }
     }
-    let start::Recovery { config, data, .. } = result?;
+    let start::Recovery { config, data, storage, .. } = result?;
     if let Some(loss) = &data.loss {
-        tracing::error!("this member cannot use its data, and would replace it with the leader's: {loss}");
+        tracing::error!(
+            "this member cannot use its data, and would replace it with the leader's: {loss}. If the other members \
+             cannot elect one, {RECOVER}"
+        );
+    } else if let (Some(state), Some(me), true) = (storage.markers().state, config.more.my_id, config.is_quorum()) {
+        predict_guards(&storage, &state, me, data.tree.zxid());
     }
     let (tree, mut pending, mut largest_data) = (&data.tree, vec![NodeId::ROOT], 0);
     while let Some(node) = pending.pop().map(|id| tree.node(id)) {
@@ -92,6 +103,41 @@ pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataS
         largest_data,
         has_open_root: tree.world_permissions(tree.node(NodeId::ROOT).acl()) & acl::ALL == acl::ALL,
     })
+}
+
+/// Logs the guards that the record of member `me` will cause, beside usable data that ends at `last`.
+fn predict_guards(storage: &Storage<DryDisk>, state: &MemberState, me: i64, last: Zxid) {
+    let active = &storage.config().more.ensemble;
+    if !storage.config().self_healing_enabled() || matches!(state.phase, Phase::Chosen { .. }) {
+        return;
+    }
+    let lists = state.server_lists.iter().filter_map(|text| parse(text.as_bytes()).ok());
+    let binding =
+        lists.filter(|list| !is_from_reconfig(active) && binds(list, active, me)).map(|list| Voters::of(&list));
+    for earlier in binding.filter(|earlier| !earlier.is_quorum(|id| active.members.contains_key(&id))) {
+        tracing::warn!(
+            "this member would not lead (earlier_voters): the server list has no majority of the earlier voters {:?}, \
+             which may have another leader. If they are stopped for good, run `touch {}` on each remaining member",
+            Vec::from_iter(earlier.ids()),
+            storage.dirs().snapshots.join(RESET_FILE).display()
+        );
+    }
+    if !storage.heals() {
+        return;
+    }
+    let why = crate::member::shortfall(state, me, last, true);
+    if let Some(why) = why.or_else(|| (state.phase == Phase::Rejoining).then(|| "it has yet to synchronize".into())) {
+        tracing::warn!(
+            "this member's data may be incomplete ({why}), so it would serve only with a quorum of other members, or \
+             when all voters are running. If that cannot happen, {RECOVER}"
+        );
+    } else if let Some(after) = state.standalone_writes_after(last) {
+        tracing::warn!(
+            "a standalone server wrote to this member's data after {after}. Start this member before the others: its \
+             writes are kept only if they have committed none since. To keep them in any case, stop all members and run \
+             `oxkeeper recover ZOO_CFG` here"
+        );
+    }
 }
 
 /// Whether two listeners on one host exclude each other.

@@ -108,7 +108,7 @@ impl Security {
 pub(super) struct Recovery<D> {
     /// The configuration, with the membership from the data directory.
     pub config: Config,
-    storage: Storage<D>,
+    pub storage: Storage<D>,
     membership: Option<Membership<D>>,
     pub data: procedures::Loaded,
     start: procedures::Started,

@@ -174,13 +174,13 @@ def restore_backup(reader: Reader) -> None:
     reader.follow(BACKUP, "Back up on a schedule")
     cli(reader, "set /app/config v2")
     reader.follow(BACKUP, "Restore a backup")
+    check_members(reader)
     expect_app(reader, MEMBERS)
 
     reader.follow(BACKUP, "Download a snapshot over HTTP")
     cli(reader, "set /app/config v3")
-    for host in MEMBERS:
-        reader.shell(host, f"rm -r {DATA}.before-restore")
-    reader.follow(BACKUP, "Restore a backup", values={"/mnt/backup/week-47": "/mnt/backup/snapshot"})
+    reader.follow(BACKUP, "Restore on every member", values={"/mnt/backup/week-47": "/mnt/backup/snapshot"})
+    check_members(reader)
     expect_app(reader, MEMBERS)
 
 
@@ -207,10 +207,11 @@ def delete_by_mistake(reader: Reader) -> dict[str, str]:
 
 def restore_point_in_time(reader: Reader) -> None:
     values = delete_by_mistake(reader)
-    reader.follow(BACKUP, "Restore to a point in time", steps=[2])
-    reader.follow(BACKUP, "Restore a backup", steps=[1, 2])
-    reader.follow(BACKUP, "Restore to a point in time", steps=[4], values=values)
-    reader.follow(BACKUP, "Restore a backup", steps=[4, 5])
+    reader.follow(BACKUP, "Restore to a point in time", steps=[1])
+    reader.follow(BACKUP, "Restore a backup", steps=[1])
+    reader.follow(BACKUP, "Restore to a point in time", steps=[2], values=values)
+    reader.follow(BACKUP, "Restore a backup", steps=[3])
+    check_members(reader)
     expect_app(reader, MEMBERS, "[before, config]")
 
 
@@ -263,10 +264,11 @@ def lost_quorum(reader: Reader) -> None:
     reader.follow(RECOVERY, "Find out what is wrong")
     for host in ("zk2", "zk3"):
         reader.lab.destroy(host)
-    reader.follow(RECOVERY, "Recover from quorum loss", steps=[1, 2, 3])
+    reader.follow(RECOVERY, "Recover from quorum loss", steps=[1, 2])
     for host in ("zk2", "zk3"):
         configure(reader, host, zoo_cfg)
-    reader.follow(RECOVERY, "Recover from quorum loss", steps=[5, 6])
+    reader.follow(RECOVERY, "Recover from quorum loss", steps=[3])
+    check_members(reader)
     expect_app(reader, MEMBERS)
 
 
@@ -284,8 +286,12 @@ def superseded_files(reader: Reader) -> None:
     reader.shell("zk1", "systemctl start oxkeeper")
     wait_until_serving(reader, ["zk1"])
     expect(cli(reader, "ls /"), "[zookeeper]", "the tree after the unsafe order")
+    reader.follow(RECOVERY, "Recover from quorum loss", steps=[1])
+    for host in MEMBERS:
+        reader.shell(host, "sed -i /^selfHealing/d /etc/zookeeper/zoo.cfg")
     reader.follow(RECOVERY, "Recover from superseded files")
-    reader.follow(RECOVERY, "Recover from quorum loss", steps=[5, 6])
+    reader.follow(RECOVERY, "Recover from quorum loss", steps=[3])
+    check_members(reader)
     expect_app(reader, MEMBERS)
 
 

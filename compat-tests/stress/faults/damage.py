@@ -74,11 +74,12 @@ def erase(member: Member) -> str:
     return "wiped"
 
 
-def run_standalone(campaign: Campaign, member: Member) -> str:
-    """Writes through a standalone server, on a port that the other clients do not know. These writes must vanish."""
+def run_standalone(campaign: Campaign, member: Member, count: int) -> str:
+    """Writes through a standalone server, on a port that the other clients do not know. These writes must vanish,
+    so the caller ensures that the ensemble has a competing one."""
     member.start(standalone=True)
     session = Session({member.n: (member.address()[0], STANDALONE_CLIENT)}, lambda _: member.n, [], 5)
-    end, count = time.monotonic() + STANDALONE_PATIENCE_S, campaign.random.choice([0, 1, 20, 200])
+    end = time.monotonic() + STANDALONE_PATIENCE_S
     while session.socket is None and member.ended() is None and time.monotonic() < end:
         with contextlib.suppress(Gone):
             session.connect()
@@ -95,16 +96,17 @@ def run_standalone(campaign: Campaign, member: Member) -> str:
     return f"ran standalone, with {count} writes"
 
 
-def strike(campaign: Campaign, harm: Callable[[Member], str], while_running: bool = False) -> None:
+def strike(campaign: Campaign, harm: Callable[[Member], str], while_running: bool = False, competes: bool = False) -> None:
     """Harms Oxkeeper members and restarts them. Half of the time they are then the only running members that have
-    acknowledged the last writes, so that an election with their votes would lose those writes."""
+    acknowledged the last writes, so that an election with their votes would lose those writes.
+    With `competes`, the others instead acknowledge a write while the harmed members are down."""
     members, chance = campaign.members, campaign.random
     if not campaign.quiet():
         return
     victims = campaign.ours(campaign.target() if chance.random() < 0.5 else campaign.some())
     victims = victims or chance.sample(campaign.ours(members), 1)
     others = [n for n in members if n not in victims]
-    lagging = chance.sample(others, len(members) // 2) if chance.random() < 0.5 else []
+    lagging = chance.sample(others, len(members) // 2) if chance.random() < 0.5 and not competes else []
     absent = [n for n in others if n not in lagging] if lagging else []
     for n in lagging:
         members[n].kill()
@@ -122,6 +124,8 @@ def strike(campaign: Campaign, harm: Callable[[Member], str], while_running: boo
     for n in victims:
         if not while_running:
             campaign.note(n, harm(members[n]))
+    if competes and not campaign.write_through_all(others, campaign.patience):
+        campaign.violation("LIVE", f"the members do not serve without {victims}")
     for n in (*victims, *lagging):
         members[n].start()
     if absent:
@@ -150,7 +154,9 @@ def lost_file(campaign: Campaign) -> None:
 
 
 def standalone(campaign: Campaign) -> None:
-    strike(campaign, lambda member: run_standalone(campaign, member))
+    """Without a competing write the ensemble may adopt those of the run, so that run has only a session."""
+    count = campaign.random.choice([0, 0, 1, 20, 200])
+    strike(campaign, lambda member: run_standalone(campaign, member, count), competes=count > 0)
 
 
 def wipe(campaign: Campaign) -> None:

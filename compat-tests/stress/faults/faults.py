@@ -3,7 +3,7 @@
 operation, faults by chance, and a checker. Needs root; without it, the campaign is skipped aloud.
 
   faults.py --judge FILE         judges the kept history of a round again
-  faults.py --server COMMAND [--java COMMAND] [--minutes N] [--seed S] [--members 3] [--mix ox,java,ox] [--clients 8]
+  faults.py --server COMMAND [--java COMMAND] [--release COMMAND] [--minutes N] [--seed S] [--members 3] [--mix ox,java,ox] [--clients 8]
             [--tick 500] [--round 45] [--snap-count 5000] [--faults kill,wipe] [--porcupine PROGRAM] [--linearizable-reads] [--keep]
 
 A violation names the seed and keeps the files of its round. The last line is 'N passed, N failed, N skipped'.
@@ -75,7 +75,7 @@ class Campaign:
         # Of the current round. `prober` is a client that never runs: it holds the values and the history of the faults' own sessions.
         self.current_base, self.workers, self.prober = "", [], None
         extra = [f"snapCount={args.snap_count}"] + [f"linearizableReads.prefixes={LINEARIZABLE}"] * args.linearizable_reads
-        commands = {"ox": args.server, "java": args.java}
+        commands = {"ox": args.server, "java": args.java, "release": args.release}
         for n, kind in enumerate(kinds, 1):
             folder = f"{self.work}/{n}"
             os.makedirs(folder)
@@ -453,6 +453,7 @@ def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--server", required=True)
     parser.add_argument("--java", default="")
+    parser.add_argument("--release", default="")
     parser.add_argument("--minutes", type=float, default=20)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 30))
     parser.add_argument("--members", type=int, default=3)
@@ -468,6 +469,8 @@ def main():
     parser.add_argument("--go-on", action="store_true", help="do not stop at a violation")
     parser.add_argument("--keep", action="store_true")
     args = parser.parse_args()
+    if args.mix and not set(args.mix.split(",")) <= {"ox", "java", "release"}:
+        parser.error("--mix takes ox, java or release for each member")
     if args.linearizable_reads and "java" in args.mix:
         parser.error("Java members have no linearizable reads")
     why = missing()

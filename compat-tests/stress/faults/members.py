@@ -76,7 +76,7 @@ class Member:
         self.command, self.process, self.paused = shlex.split(command), None, False
         self.home = disk.mount if disk else f"{folder}/disk"
         os.makedirs(f"{folder}/conf", exist_ok=True)
-        lines = [f"dataDir={self.home}/data", f"tickTime={tick}", "initLimit=20", "syncLimit=6", f"admin.enableServer={str(kind == 'ox').lower()}",
+        lines = [f"dataDir={self.home}/data", f"tickTime={tick}", "initLimit=20", "syncLimit=6", f"admin.enableServer={str(kind != 'java').lower()}",
                  "4lw.commands.whitelist=*", "preAllocSize=1024", "maxClientCnxns=0"]
         if n % 2 == 1:
             # The trees are small: as leaders these bring others up to date from their log files, the others copy everything.

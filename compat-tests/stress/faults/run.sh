@@ -12,6 +12,7 @@ fi
 args=(--server "$SERVER_CMD")
 # Members of Java are asked for by --mix.
 case " $* " in *java*) resolve zookeeper || exit 1; args+=(--java "$LIB/java-server") ;; esac
+case " $* " in *release*) release="$("$COMPAT/stress/partial/programs.sh" release)" || exit 1; args+=(--release "$release") ;; esac
 if command -v go >/dev/null; then
     (cd "$COMPAT/stress/faults/porcupine" && GOPATH="$CACHE/go" go build -modcacherw -buildvcs=false -o "$CACHE/porcupine" .) || exit 1
     args+=(--porcupine "$CACHE/porcupine")

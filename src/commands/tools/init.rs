@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::json;
 
-use super::backup::remove_staging;
 use super::in_use;
 use super::output::{Failure, Output};
+use super::tool_disk::remove_staging;
 use crate::commands::output_file::{self, Readers};
 use crate::disk::{Dirs, Disk, RealDisk, StoreError};
 

@@ -179,7 +179,7 @@ pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], tog
         if walk.last && (together || writer != Writer::Unknown) {
             let snapshot = dirs.list_snapshots(&RealDisk).ok().and_then(|all| Some(all.first()?.zxid));
             let last = previous.max(snapshot).unwrap_or_default();
-            if let Some(durable) = watermark.missing_after(last, time_ms) {
+            if let Some(durable) = watermark.lost_after(&RealDisk, dirs, last, time_ms) {
                 walk.report.findings.retain(|finding| finding.category != Category::Unfinished);
                 let end = walk.report.end;
                 let text = format!(

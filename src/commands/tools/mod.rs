@@ -15,6 +15,7 @@ mod preflight;
 mod purge;
 mod recover;
 mod snapshot;
+mod tool_disk;
 mod txnlog;
 
 #[cfg(test)]
@@ -86,7 +87,7 @@ pub(crate) enum Command {
     Doctor(doctor::Doctor),
     /// Create the data directories of a new server.
     Init(init::Init),
-    /// Recover from quorum loss: compare the surviving data directories, and start a new ensemble from the newest.
+    /// Recover from quorum loss: make one member's data the ensemble's, or compare several members and choose the newest.
     Recover(recover::Recover),
 }
 

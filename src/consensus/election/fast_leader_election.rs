@@ -198,9 +198,9 @@ impl Election {
         }
     }
 
-    /// Reports that the role has ended. Notifications are not answered until the next election starts.
+    /// Reports that the role has ended, or ends an election. Notifications are not answered until the next one starts.
     pub fn rest(&mut self) {
-        self.is_between_roles = true;
+        (self.search, self.is_between_roles) = (None, true);
     }
 
     /// Moves to `round` and resets the proposal.
@@ -262,6 +262,7 @@ impl Election {
         self.search = None;
         self.is_between_roles = false;
         self.missed.clear();
+        self.was_unanimous = false;
         self.electors = None;
         self.current.leader = leader;
         self.state = self.state_under(leader);
@@ -628,6 +629,16 @@ mod tests {
         for (from, leader, round, expected) in [(2, 3, 1, false), (1, 1, 2, false), (2, 3, 2, true), (2, 2, 1, true)] {
             assert_eq!(election.is_abandoned_by(from, &looking(leader, round)), expected, "{from} {leader} {round}");
         }
+    }
+
+    #[test]
+    fn a_designated_leader_was_not_elected_unanimously() {
+        let mut election = supported();
+        election.receive(1, &looking(3, 1), 0, &mut Vec::new());
+        election.tick(FINALIZE_WAIT_MS, &mut Vec::new());
+        assert!(election.was_unanimous());
+        election.hand_over(2);
+        assert!(!election.was_unanimous());
     }
 
     #[test]

@@ -147,6 +147,8 @@ struct Link {
     done_without: bool,
     /// A later connection has the same server id.
     is_replaced: bool,
+    /// See [`Leader::introduce`].
+    introduction: Option<safeguards::Introduction>,
 }
 
 impl Link {
@@ -183,7 +185,7 @@ pub struct Leader {
     /// The members whose ACKEPOCH counts. The value is false for an observer.
     accepted: BTreeMap<ServerId, bool>,
     safeguards: Safeguards,
-    /// Members that have no data of this ensemble.
+    /// Members that have no data of this ensemble, or less than they may have acknowledged.
     empty: BTreeSet<ServerId>,
     /// The last zxid that each voter has acknowledged on its latest connection. Includes this server's own log.
     logged: BTreeMap<ServerId, Zxid>,
@@ -235,9 +237,9 @@ impl Leader {
         out: &mut Vec<Output>,
     ) -> Self {
         let mut leader = Leader {
+            empty: BTreeSet::from_iter((epochs.current <= 0 || safeguards.is_incomplete).then_some(me)),
+            initial: safeguards.rank.unwrap_or((epochs.current, history.last())),
             safeguards,
-            empty: BTreeSet::from_iter((epochs.current <= 0).then_some(me)),
-            initial: (epochs.current, history.last()),
             epoch: epochs.accepted + 1,
             credible_epoch_max: epochs.accepted + EPOCHS_AHEAD_MAX,
             phase_deadline_ms: now_ms + times.init_ms,
@@ -397,6 +399,7 @@ impl Leader {
             revalidations: 0,
             done_without: false,
             is_replaced: false,
+            introduction: None,
         };
         self.links.insert(link, opened);
     }

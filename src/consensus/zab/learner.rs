@@ -156,6 +156,11 @@ impl Learner {
         self.abstains = Some(current);
     }
 
+    /// Reports this current epoch in place of the one on disk.
+    pub(crate) fn claim_epoch(&mut self, current: i64) {
+        self.epochs.current = current;
+    }
+
     /// The leader's epoch, or 0 before LEADERINFO.
     pub(crate) fn epoch(&self) -> i64 {
         self.epoch

@@ -11,6 +11,8 @@ use crate::disk::fs::{Disk, read_small, replace_small};
 
 /// The read limit, which exceeds the length of any valid epoch.
 const LENGTH_MAX: usize = 64;
+/// The epochs that another one can follow. -1 is that of a member without a database.
+pub(crate) const EPOCHS: std::ops::Range<i64> = -1..i32::MAX as i64;
 
 /// One of the two epoch files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,12 +33,21 @@ pub struct Epochs {
 }
 
 impl EpochFile {
-    pub(crate) fn path(self, dirs: &Dirs) -> PathBuf {
-        dirs.snapshots.join(match self {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
             EpochFile::Accepted => "acceptedEpoch",
             EpochFile::Current => "currentEpoch",
-        })
+        }
     }
+
+    pub(crate) fn path(self, dirs: &Dirs) -> PathBuf {
+        dirs.snapshots.join(self.name())
+    }
+}
+
+/// The epoch in a file, unless the file is missing, unreadable or holds none of [`EPOCHS`].
+pub(crate) fn valid_epoch(disk: &impl Disk, dirs: &Dirs, which: EpochFile) -> Option<i64> {
+    read_epoch(disk, dirs, which).ok().flatten().filter(|epoch| EPOCHS.contains(epoch))
 }
 
 /// Reads an epoch file. Returns `None` if it does not exist.

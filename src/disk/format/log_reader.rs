@@ -81,7 +81,7 @@ pub struct LogEnd {
 /// Reads logs, oldest record first.
 pub struct LogReader<D: Disk> {
     disk: D,
-    dir: PathBuf,
+    dirs: Dirs,
     files: Vec<LogName>,
     /// The file after the one that is open.
     next_file: usize,
@@ -99,7 +99,8 @@ pub struct LogReader<D: Disk> {
     backwards: u64,
     /// Read before the logs are listed, so that it is not ahead of them while a server writes.
     watermark: Watermark,
-    watermark_path: PathBuf,
+    /// The transaction in the watermark, if the logs are a copy that ends before it.
+    unreached: Option<Zxid>,
     /// The latest timestamp of the records seen.
     time_ms: i64,
     /// The entries of `ends` at which a file has to be truncated.
@@ -140,7 +141,7 @@ impl<D: Disk> LogReader<D> {
         let next_file = files.iter().rposition(|file| file.zxid <= from).unwrap_or(0);
         Ok(LogReader {
             disk: disk.clone(),
-            dir: dirs.logs.clone(),
+            dirs: dirs.clone(),
             files,
             next_file,
             open: None,
@@ -153,7 +154,7 @@ impl<D: Disk> LogReader<D> {
             empty_tail: None,
             backwards: 0,
             watermark,
-            watermark_path: watermark::path_in(dirs),
+            unreached: None,
             time_ms: i64::MIN,
             cuts: Vec::new(),
             finished: false,
@@ -191,6 +192,11 @@ impl<D: Disk> LogReader<D> {
     /// The latest timestamp of the records seen so far.
     pub(crate) fn time_ms(&self) -> i64 {
         self.time_ms
+    }
+
+    /// After the last record: the transaction in `durableZxid`, if the logs are a copy that ends before it.
+    pub(crate) fn unreached(&self) -> Option<Zxid> {
+        self.unreached
     }
 
     /// The last file, if no transaction was ever written to it.
@@ -247,7 +253,7 @@ impl<D: Disk> LogReader<D> {
         let Some(name) = self.files.get(self.next_file) else { return Ok(false) };
         let last = self.next_file + 1 == self.files.len();
         self.next_file += 1;
-        let path = self.dir.join(&name.name);
+        let path = self.dirs.logs.join(&name.name);
         let file = Arc::new(self.disk.open(&path).map_err(StoreError::io(&path, "open the log"))?);
         match header(&path, &*file, last)? {
             Header::Good => {
@@ -291,8 +297,11 @@ impl<D: Disk> LogReader<D> {
             return Ok(());
         }
         let last = self.seen.max(self.previous).unwrap_or(Zxid::ZERO);
-        let Some(durable) = self.watermark.missing_after(last, self.time_ms) else { return Ok(()) };
-        let (path, offset) = self.last_end.clone().unwrap_or_else(|| (self.dir.clone(), 0));
+        let Some(durable) = self.watermark.lost_after(&self.disk, &self.dirs, last, self.time_ms) else {
+            self.unreached = self.watermark.missing_after(last, self.time_ms);
+            return Ok(());
+        };
+        let (path, offset) = self.last_end.clone().unwrap_or_else(|| (self.dirs.logs.clone(), 0));
         let mut what = format!("the logs end with transaction {last}, but they had been synced up to {durable}");
         // The missing records had been fsynced, so an apparent torn tail is damage.
         let flawed = self.cuts.last_mut().filter(|cut| cut.path == path);
@@ -301,7 +310,8 @@ impl<D: Disk> LogReader<D> {
             None => what + ": the newest log is missing, truncated or damaged",
         };
         if !self.options.accept_damage {
-            let remedy = format!("{}. {}", remedy_for_loss(), watermark::remedy_if_intended(&self.watermark_path));
+            let remedy =
+                format!("{}. {}", remedy_for_loss(), watermark::remedy_if_intended(&watermark::path_in(&self.dirs)));
             return Err(StoreError::Damaged { path, offset, what, remedy });
         }
         let mut end = LogEnd { path, offset, what, records_behind: 0, unsynced: false, blocks_original: false };

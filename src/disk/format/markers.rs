@@ -1,25 +1,28 @@
-//! The marker files with which a member protects committed transactions, in `version-2` of `dataDir`. Apache ZooKeeper
-//! ignores them. `member` interprets them; this module must not depend on it.
+//! Stores the state record and the last committed transaction, in files that Apache ZooKeeper ignores. `member`
+//! interprets them; this module must not depend on it. [`super::state_json`] has the encoding.
 //!
-//! `memberState` and `committedZxid` consist of one line of JSON and one with its CRC-32. If a file is missing, the
-//! member skips the corresponding checks and behaves as Apache ZooKeeper does.
+//! `memberState` is replaced atomically, and decides if it is valid. `memberState.copy`, beside the logs, holds the
+//! sector of `committedZxid` and then the record. It is overwritten in place, which costs one fsync.
 
-use super::epoch::{EpochFile, read_epoch, write_epoch};
+pub use super::member_state::{Committed, Markers, MemberState, Phase};
+pub use super::state_json::FileNotes;
+
+use super::epoch::{EpochFile, valid_epoch};
+use super::state_json::{SECTOR, decode_committed, decode_state, encode_committed, encode_state};
 use crate::disk::fs::dirs::Dirs;
 use crate::disk::fs::error::StoreError;
-use crate::disk::fs::set_aside::remove;
+use crate::disk::fs::set_aside::remove_durably;
 use crate::disk::fs::{Disk, DiskFile, read_small, replace_small};
-use crate::wire::proto::Zxid;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 pub const STATE: &str = "memberState";
-const COMMITTED: &str = "committedZxid";
-/// While this file exists and the current epoch is 0, the snapshots and logs are not loaded. It holds the reason.
+pub const STATE_COPY: &str = "memberState.copy";
+pub const COMMITTED: &str = "committedZxid";
+/// [`Phase::Replacing`] for a release that reads version 1 of the record. It is written before the first data file is
+/// renamed, and applies until there is a current epoch again.
 pub const DATA_LOST: &str = "dataLost";
-/// Created by `oxkeeper recover`, and removed when the member serves.
+/// [`Phase::Chosen`] for a release that reads version 1 of the record.
 pub const FORCE_ELECTION: &str = "forceElection";
 /// Exists while `oxkeeper recover` replaces files.
 pub const RECOVERY_JOURNAL: &str = "unfinished-recovery.json";
@@ -27,182 +30,241 @@ pub const RECOVERY_JOURNAL: &str = "unfinished-recovery.json";
 pub const RESCUE_STAGING: &str = "rescue.tmp";
 /// Exists in [`RESCUE_STAGING`] while those files replace the data.
 pub const RESCUE_JOURNAL: &str = "journal.json";
-/// All marker files. They describe the data beside them, and become invalid when that data is replaced.
-pub const MARKERS: [&str; 4] = [STATE, COMMITTED, DATA_LOST, FORCE_ELECTION];
-/// [`COMMITTED`] is rewritten in place, so it must fit into one sector.
-const SECTOR: usize = 512;
+/// The files of this module. They describe the data beside them, and become invalid when that data is replaced.
+pub const MARKERS: [&str; 5] = [STATE, COMMITTED, STATE_COPY, DATA_LOST, FORCE_ELECTION];
 const STATE_BYTES_MAX: usize = 16 << 20;
 const REASON_BYTES_MAX: usize = 4096;
 
-/// The persistent facts about a member and its ensemble. A change is durable before the member acts on it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberState {
-    /// The values of `acceptedEpoch` before and after its next update. Any other value shows that Apache ZooKeeper or
-    /// an operator has used the directory since; `memberState` and `committedZxid` are then out of date.
-    pub accepted: RangeInclusive<i64>,
-    /// The server lists under which a leader may be serving.
-    pub server_lists: Vec<String>,
-    /// The voters with which this member has had no contact since they were first listed.
-    pub never_seen: Vec<i64>,
-    /// The member has no data, but its configuration, another voter or the operator has shown that the ensemble had
-    /// some.
-    pub had_data: bool,
-    /// The last transaction before a standalone server was started on the directory; -1 if it found no database.
-    pub standalone_after: Option<i64>,
-    /// The member had no data, and has not finished its first sync. Its files may lack transactions that it once
-    /// acknowledged.
-    pub is_joining: bool,
+/// A file that a restart needs and cannot use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Damage {
+    pub path: PathBuf,
+    pub what: String,
 }
 
-impl MemberState {
-    /// The initial state of a member with this accepted epoch.
-    pub fn new(accepted: i64) -> Self {
-        MemberState {
-            accepted: accepted..=accepted,
-            server_lists: Vec::new(),
-            never_seen: Vec::new(),
-            had_data: false,
-            standalone_after: None,
-            is_joining: false,
-        }
-    }
-
-    /// The last zxid from the ensemble, if a standalone server has written since. `last` is the last zxid on disk.
-    pub(crate) fn standalone_writes_after(&self, last: Zxid) -> Option<Zxid> {
-        self.standalone_after.filter(|after| *after < last.0).map(|after| Zxid(after.max(0)))
-    }
-}
-
-/// A transaction that is known to be committed, and a fingerprint of the history up to it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Committed {
-    pub zxid: i64,
-    /// How many top-level znodes had ever been created.
-    pub creations: i32,
-    /// The czxid and the ctime of up to [`Committed::NODES_MAX`] top-level znodes.
-    pub nodes: Vec<(i64, i64)>,
-    /// Whether `nodes` lists all top-level znodes.
-    pub is_complete: bool,
-    /// A leader of a later epoch lacked this transaction. Its successors lack it too, although their zxids are higher.
-    pub is_lost_elsewhere: bool,
-}
-
-impl Committed {
-    pub const NODES_MAX: usize = 9;
-}
-
-/// All marker files of a member.
+/// All that the files of this module say, and their condition.
 #[derive(Debug, Clone, Default)]
-pub struct Markers {
-    pub state: Option<MemberState>,
-    pub committed: Committed,
-    pub forces_election: bool,
+pub struct Record {
+    pub markers: Markers,
+    pub files: FileNotes,
+    pub damage: Vec<Damage>,
+    /// There was a record, and neither copy is usable. A member is then [`Phase::Rejoining`].
+    pub is_lost: bool,
+    /// A copy is missing, damaged, of an earlier version or behind. A crash can cause that too.
+    pub needs_rewrite: bool,
+    /// `committedZxid` is from before Apache ZooKeeper used the directory.
+    has_outdated_committed: bool,
 }
 
 impl Markers {
-    /// Reads the marker files, ignoring those that are missing, damaged or out of date.
+    /// Reads the best copy of the record, unless it is out of date.
     pub fn read(disk: &impl Disk, dirs: &Dirs) -> Markers {
-        let accepted = read_epoch(disk, dirs, EpochFile::Accepted).ok().flatten();
-        let state = read::<MemberState>(disk, dirs, STATE)
-            .filter(|state| accepted.is_none_or(|accepted| state.accepted.contains(&accepted)));
-        let exists = |name| disk.is_file(&dirs.snapshots.join(name));
-        Markers {
-            committed: state.as_ref().and_then(|_| read(disk, dirs, COMMITTED)).unwrap_or_default(),
-            forces_election: exists(FORCE_ELECTION) && (state.is_some() || !exists(STATE)),
-            state,
+        Record::read(disk, dirs).markers
+    }
+}
+
+impl Record {
+    pub fn read(disk: &impl Disk, dirs: &Dirs) -> Record {
+        let mut record = Record::read_copies(disk, dirs);
+        let [accepted, current] = [EpochFile::Accepted, EpochFile::Current].map(|file| valid_epoch(disk, dirs, file));
+        let Markers { state, committed } = &mut record.markers;
+        let stored = state.clone();
+        if record.is_lost && (accepted.or(current).is_some() || committed.zxid > 0) {
+            *state = Some(MemberState { phase: Phase::Rejoining, ..MemberState::new(accepted.unwrap_or(0)) });
+        }
+        // One raised epoch file can be a flipped bit. Two show that another server has synchronized the directory.
+        let is_outdated = state.take_if(|state| accepted.min(current) > Some(0.max(*state.accepted.end()))).is_some();
+        if state.is_none() {
+            (*committed, record.files.incomplete, record.has_outdated_committed) = (Committed::default(), vec![], true);
+        }
+        let initial = || MemberState::new(accepted.unwrap_or(0));
+        if !is_outdated && disk.is_file(&dirs.snapshots.join(FORCE_ELECTION)) {
+            import_forced_election(state.get_or_insert_with(initial));
+        }
+        match (read_loss(disk, dirs), state.as_mut().map(|state| &mut state.phase)) {
+            (Some(why), _) if current < Some(1) => state.get_or_insert_with(initial).phase = Phase::Replacing(why),
+            (Some(_), Some(phase @ Phase::Replacing(_))) => *phase = Phase::Rejoining,
+            (_, Some(phase @ Phase::Founding)) if committed.zxid > 0 => *phase = Phase::Rejoining,
+            _ => {}
+        }
+        record.needs_rewrite |= *state != stored || disk.is_file(&dirs.snapshots.join(DATA_LOST));
+        record
+    }
+
+    /// Chooses between the copies.
+    fn read_copies(disk: &impl Disk, dirs: &Dirs) -> Record {
+        let mut damage = Vec::new();
+        let first = read_file(disk, dirs.snapshots.join(STATE), &mut damage, decode_state);
+        let second = read_file(disk, dirs.logs.join(STATE_COPY), &mut damage, |bytes| {
+            let (sector, rest) = bytes.split_at_checked(SECTOR).ok_or("it is truncated")?;
+            Ok((decode_committed(sector)?, decode_state(rest)?))
+        });
+        let committed = read_file(disk, dirs.snapshots.join(COMMITTED), &mut damage, decode_committed);
+        let (spare, second) = second.filter(|(_, second)| first.as_ref().is_none_or(|first| first == second)).unzip();
+        let spare = spare.filter(|spare| spare.zxid > 0);
+        for (name, did_exist) in [(STATE, second.is_some() || committed.is_some()), (COMMITTED, spare.is_some())] {
+            let path = dirs.snapshots.join(name);
+            if did_exist && !disk.is_file(&path) {
+                damage.push(Damage { path, what: "it is missing".into() });
+            }
+        }
+        let (needs_rewrite, found) = (first != second || !damage.is_empty(), first.or(second));
+        let is_lost = found.is_none() && !damage.is_empty();
+        let (state, files) = found.unwrap_or_default();
+        let markers = Markers { state, committed: committed.or(spare).unwrap_or_default() };
+        Record { markers, files, damage, is_lost, needs_rewrite, has_outdated_committed: false }
+    }
+
+    /// Replaces both copies durably, and a damaged `committedZxid` too. The record must have been read from `dirs`.
+    pub fn write(&self, disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
+        let (Markers { state, committed }, path) = (&self.markers, |name| dirs.snapshots.join(name));
+        let (sector, text) = (encode_committed(committed), encode_state(state.as_ref(), &self.files));
+        // Outdated files go first, or they would become valid again.
+        if self.has_outdated_committed {
+            remove_if_present(disk, dirs, COMMITTED)?;
+        } else if self.is_damaged(&path(COMMITTED)) {
+            replace(disk, &path(COMMITTED), &sector)?;
+        }
+        let is_chosen = state.as_ref().is_some_and(|state| matches!(state.phase, Phase::Chosen { .. }));
+        if !is_chosen {
+            end_forced_election(disk, dirs)?;
+        }
+        // A log directory that is missing, or is not the recorded one, must look the same at the next start.
+        let has_log_dir = disk.is_dir(&dirs.logs) && self.moved_log_dir(dirs).is_none();
+        let (copy_path, copy_text) = (dirs.logs.join(STATE_COPY), sector + &text);
+        let copy = disk.open_write(&copy_path).ok().filter(|_| has_log_dir && !self.is_damaged(&copy_path));
+        if has_log_dir && copy.is_none() {
+            replace(disk, &copy_path, &copy_text)?;
+        }
+        replace(disk, &path(STATE), &text)?;
+        if let Some(copy) = copy {
+            overwrite(&copy, &copy_text).map_err(StoreError::io(&copy_path, "write the file"))?;
+        }
+        if is_chosen && !disk.is_file(&path(FORCE_ELECTION)) {
+            replace(disk, &path(FORCE_ELECTION), "")?;
+        }
+        match valid_epoch(disk, dirs, EpochFile::Current) {
+            Some(1..) => remove_if_present(disk, dirs, DATA_LOST),
+            _ => Ok(()),
         }
     }
+
+    /// The recorded log directory, if `dirs` has another one.
+    pub fn moved_log_dir(&self, dirs: &Dirs) -> Option<&str> {
+        self.files.log_dir.as_deref().filter(|_| self.files.log_dir != separate_log_dir(dirs))
+    }
+
+    fn is_damaged(&self, path: &Path) -> bool {
+        self.damage.iter().any(|damage| damage.path == path)
+    }
 }
 
-fn read<T: DeserializeOwned>(disk: &impl Disk, dirs: &Dirs, name: &str) -> Option<T> {
-    let bytes = read_small(disk, &dirs.snapshots.join(name), STATE_BYTES_MAX).ok()?;
-    serde_json::from_str(verified(&bytes)?).ok()
+/// The value of [`FileNotes::log_dir`] for these directories.
+pub fn separate_log_dir(dirs: &Dirs) -> Option<String> {
+    let path = std::path::absolute(&dirs.logs).ok().filter(|_| dirs.logs != dirs.snapshots)?;
+    Some(path.to_string_lossy().into_owned())
 }
 
-fn verified(bytes: &[u8]) -> Option<&str> {
-    let (json, sum) = str::from_utf8(bytes).ok()?.trim_end().split_once('\n')?;
-    (u32::from_str_radix(sum, 16) == Ok(crc32fast::hash(json.as_bytes()))).then_some(json)
+fn import_forced_election(state: &mut MemberState) {
+    if !matches!(state.phase, Phase::Chosen { .. } | Phase::Replacing(_)) {
+        (state.phase, state.standalone_after) = (Phase::Chosen { rolls_back: false }, None);
+    }
 }
 
-/// The path of `memberState`, if its checksum is wrong. The file is replaced atomically, so no crash explains that.
-pub fn damaged_state(disk: &impl Disk, dirs: &Dirs) -> Option<PathBuf> {
-    let path = dirs.snapshots.join(STATE);
-    read_small(disk, &path, STATE_BYTES_MAX).is_ok_and(|bytes| verified(&bytes).is_none()).then_some(path)
+/// Adds to `damage` if the file exists and cannot be used.
+fn read_file<T>(
+    disk: &impl Disk,
+    path: PathBuf,
+    damage: &mut Vec<Damage>,
+    decode: impl FnOnce(&[u8]) -> Result<T, String>,
+) -> Option<T> {
+    let decoded = match read_small(disk, &path, STATE_BYTES_MAX) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => return None,
+        Err(error) => Err(format!("it cannot be read: {error}")),
+        Ok(bytes) => decode(&bytes),
+    };
+    decoded.map_err(|what| damage.push(Damage { path, what })).ok()
 }
 
-/// The path of `committedZxid`, if its checksum is wrong.
-pub fn damaged_committed(disk: &impl Disk, dirs: &Dirs) -> Option<PathBuf> {
-    let path = dirs.snapshots.join(COMMITTED);
-    read_small(disk, &path, STATE_BYTES_MAX).is_ok_and(|bytes| verified(&bytes).is_none()).then_some(path)
+/// The reason in [`DATA_LOST`], if that file exists.
+fn read_loss(disk: &impl Disk, dirs: &Dirs) -> Option<String> {
+    let path = dirs.snapshots.join(DATA_LOST);
+    disk.is_file(&path).then(|| match read_small(disk, &path, REASON_BYTES_MAX) {
+        Ok(reason) => String::from_utf8_lossy(&reason).trim_end().to_owned(),
+        Err(error) => format!("{} cannot be read: {error}", path.display()),
+    })
 }
 
-fn encode(value: &impl Serialize) -> String {
-    let json = serde_json::to_string(value).expect("markers hold numbers and strings");
-    format!("{json}\n{:08x}\n", crc32fast::hash(json.as_bytes()))
+fn replace(disk: &impl Disk, path: &Path, text: &str) -> Result<(), StoreError> {
+    replace_small(disk, path, text.as_bytes()).map_err(StoreError::io(path, "write the file"))
 }
 
-/// Replaces the state durably. Outdated markers are removed first, or they would become valid again.
+/// Pads with spaces, so that the length rarely changes and the fsync has no metadata to write.
+fn overwrite(file: &impl DiskFile, text: &str) -> io::Result<()> {
+    let mut bytes = text.as_bytes().to_vec();
+    bytes.resize(text.len().next_multiple_of(SECTOR).max(STATE_BYTES_MAX.min(file.len()? as usize)), b' ');
+    file.write_all_at(&bytes, 0).and_then(|()| file.sync_data())
+}
+
+/// Replaces the member's part of the record durably.
 pub fn write_member_state(disk: &impl Disk, dirs: &Dirs, state: &MemberState) -> Result<(), StoreError> {
-    let valid = Markers::read(disk, dirs);
-    if valid.state.is_none() {
-        remove_durably(disk, dirs, COMMITTED)?;
-    }
-    if !valid.forces_election {
-        remove_durably(disk, dirs, FORCE_ELECTION)?;
-    }
-    let path = dirs.snapshots.join(STATE);
-    replace_small(disk, &path, encode(state).as_bytes()).map_err(StoreError::io(&path, "write the file"))
+    let mut record = Record::read(disk, dirs);
+    record.markers.state = Some(state.clone());
+    record.write(disk, dirs)
 }
 
 /// Creates `committedZxid` in advance. Creation takes two fsyncs, and a member that is killed during them would have
 /// recorded nothing.
 pub fn create_committed(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
-    if disk.is_file(&dirs.snapshots.join(COMMITTED)) {
-        Ok(())
-    } else {
-        write_committed(disk, dirs, &Committed::default())
+    match disk.is_file(&dirs.snapshots.join(COMMITTED)) {
+        true => Ok(()),
+        false => write_committed(disk, dirs, &Markers::read(disk, dirs).committed),
     }
 }
 
-/// Overwrites `committedZxid` in place. Only its creation is fsynced, because an older value still names a committed
-/// transaction.
+/// Overwrites `committedZxid` and its copy in place. Only its creation is fsynced, because an older value still names
+/// a committed transaction.
 pub fn write_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed) -> Result<(), StoreError> {
-    let (path, text) = (dirs.snapshots.join(COMMITTED), format!("{:SECTOR$}", encode(committed)));
-    let written = match disk.open_write(&path) {
-        Ok(file) => file.write_all_at(text.as_bytes(), 0),
-        Err(_) => replace_small(disk, &path, text.as_bytes()),
-    };
-    written.map_err(StoreError::io(&path, "write the file"))
+    put_committed(disk, dirs, committed, false)
 }
 
-/// The reason why the files must not be loaded, if [`mark_data_lost`] was called and the directory has not been
-/// synchronized with a leader since.
-pub fn data_loss(disk: &impl Disk, dirs: &Dirs) -> Option<String> {
-    let reason = read_small(disk, &dirs.snapshots.join(DATA_LOST), REASON_BYTES_MAX).ok()?;
-    let has_synchronized = matches!(read_epoch(disk, dirs, EpochFile::Current), Ok(Some(1..)));
-    (!has_synchronized).then(|| String::from_utf8_lossy(&reason).trim_end().to_owned())
+/// Like [`write_committed`], but durable: for a value that is lower than the recorded one.
+pub fn lower_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed) -> Result<(), StoreError> {
+    put_committed(disk, dirs, committed, true)
 }
 
-/// Keeps later starts from loading the files, and leaves valid epoch files. With a current epoch of 0, a Java server
-/// that is started on the remaining files does not win an election against a member that has the data.
-pub fn mark_data_lost(disk: &impl Disk, dirs: &Dirs, reason: &str) -> Result<(), StoreError> {
-    let path = dirs.snapshots.join(DATA_LOST);
-    replace_small(disk, &path, format!("{reason}\n").as_bytes()).map_err(StoreError::io(&path, "write the file"))?;
-    if !matches!(read_epoch(disk, dirs, EpochFile::Accepted), Ok(Some(0..))) {
-        let accepted = Markers::read(disk, dirs).state.map_or(0, |state| 0.max(*state.accepted.end()));
-        write_epoch(disk, dirs, EpochFile::Accepted, accepted)?;
+fn put_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed, syncs: bool) -> Result<(), StoreError> {
+    let sector = encode_committed(committed);
+    for (path, creates) in [(dirs.snapshots.join(COMMITTED), true), (dirs.logs.join(STATE_COPY), false)] {
+        match disk.open_write(&path) {
+            Ok(file) => (file.write_all_at(sector.as_bytes(), 0))
+                .and_then(|()| if syncs { file.sync_data() } else { Ok(()) })
+                .map_err(StoreError::io(&path, "write the file"))?,
+            Err(_) if creates => replace(disk, &path, &sector)?,
+            Err(_) => {}
+        }
     }
-    write_epoch(disk, dirs, EpochFile::Current, 0)
+    Ok(())
 }
 
-/// Removes [`DATA_LOST`] after a leader's snapshot has replaced the lost data.
-pub fn end_data_loss(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
-    remove_durably(disk, dirs, DATA_LOST)
+/// The reason why the files must not be loaded, if their replacement was interrupted.
+pub fn data_loss(disk: &impl Disk, dirs: &Dirs) -> Option<String> {
+    match Markers::read(disk, dirs).state?.phase {
+        Phase::Replacing(reason) => Some(reason),
+        _ => None,
+    }
 }
 
-/// Removes [`FORCE_ELECTION`] once the member serves and no longer needs the operator's override.
+/// Prepares the directory for other servers before its data files are renamed. An earlier release no longer loads
+/// them. Without `currentEpoch`, a Java server starts with the epoch of the remaining files.
+pub fn mark_data_lost(disk: &impl Disk, dirs: &Dirs, reason: &str) -> Result<(), StoreError> {
+    remove_if_present(disk, dirs, EpochFile::Current.name())?;
+    replace(disk, &dirs.snapshots.join(DATA_LOST), &format!("{reason}\n"))
+}
+
+/// Removes [`FORCE_ELECTION`] once the member no longer needs the operator's override.
 pub fn end_forced_election(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
-    remove_durably(disk, dirs, FORCE_ELECTION)
+    remove_if_present(disk, dirs, FORCE_ELECTION)
 }
 
 /// Fails during an unfinished save from memory. The directories may then hold the files of two histories, which only a
@@ -217,86 +279,6 @@ pub fn refuse_unfinished_rescue(disk: &impl Disk, dirs: &Dirs) -> Result<(), Sto
     Err(StoreError::Folder { path, why: why.into() })
 }
 
-fn remove_durably(disk: &impl Disk, dirs: &Dirs, name: &str) -> Result<(), StoreError> {
-    let path = dirs.snapshots.join(name);
-    if !disk.is_file(&path) {
-        return Ok(());
-    }
-    remove(disk, &path)?;
-    disk.sync_dir(&dirs.snapshots).map_err(StoreError::io(&dirs.snapshots, "sync the directory"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::SimDisk;
-    use std::path::Path;
-
-    fn member() -> (SimDisk, Dirs) {
-        let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
-        dirs.open(&disk, true).unwrap();
-        write_epoch(&disk, &dirs, EpochFile::Accepted, 3).unwrap();
-        write_member_state(&disk, &dirs, &MemberState::new(3)).unwrap();
-        (disk, dirs)
-    }
-
-    #[test]
-    fn the_largest_committed_marker_fits_into_a_sector() {
-        let nodes = vec![(i64::MAX, 9_999_999_999_999); Committed::NODES_MAX];
-        assert!(
-            encode(&Committed {
-                zxid: i64::MAX,
-                creations: i32::MIN,
-                nodes,
-                is_complete: false,
-                is_lost_elsewhere: false
-            })
-            .len()
-                <= SECTOR
-        );
-    }
-
-    #[test]
-    fn markers_stay_invalid_once_another_server_has_accepted_an_epoch() {
-        let (disk, dirs) = member();
-        write_committed(&disk, &dirs, &Committed { zxid: 7, ..Committed::default() }).unwrap();
-        assert_eq!(Markers::read(&disk, &dirs).committed.zxid, 7);
-        disk.install(&dirs.snapshots.join(FORCE_ELECTION), Vec::new());
-        assert!(Markers::read(&disk, &dirs).forces_election);
-        write_epoch(&disk, &dirs, EpochFile::Accepted, 4).unwrap();
-        assert_eq!(Markers::read(&disk, &dirs).state, None);
-        write_member_state(&disk, &dirs, &MemberState::new(4)).unwrap();
-        assert_eq!(Markers::read(&disk, &dirs).committed, Committed::default());
-        assert!(!Markers::read(&disk, &dirs).forces_election);
-    }
-
-    #[test]
-    fn a_changed_byte_never_gives_another_state() {
-        let (disk, dirs) = member();
-        let (path, whole) = (dirs.snapshots.join(STATE), encode(&MemberState::new(3)).into_bytes());
-        for at in 0..whole.len() {
-            let mut damaged = whole.clone();
-            damaged[at] ^= 4;
-            disk.install(&path, damaged);
-            assert!(Markers::read(&disk, &dirs).state.is_none_or(|state| state == MemberState::new(3)), "byte {at}");
-        }
-    }
-
-    #[test]
-    fn a_loss_leaves_valid_epochs_on_a_member_that_had_no_database() {
-        let (disk, dirs) = member();
-        write_epoch(&disk, &dirs, EpochFile::Accepted, -1).unwrap();
-        write_member_state(&disk, &dirs, &MemberState::new(-1)).unwrap();
-        mark_data_lost(&disk, &dirs, "a snapshot is damaged").unwrap();
-        assert_eq!(read_epoch(&disk, &dirs, EpochFile::Accepted).unwrap(), Some(0));
-    }
-
-    #[test]
-    fn a_loss_ends_when_any_server_has_synchronized() {
-        let (disk, dirs) = member();
-        mark_data_lost(&disk, &dirs, "a log is damaged").unwrap();
-        assert_eq!(data_loss(&disk, &dirs).as_deref(), Some("a log is damaged"));
-        write_epoch(&disk, &dirs, EpochFile::Current, 3).unwrap();
-        assert_eq!(data_loss(&disk, &dirs), None);
-    }
+fn remove_if_present(disk: &impl Disk, dirs: &Dirs, name: &str) -> Result<(), StoreError> {
+    if disk.is_file(&dirs.snapshots.join(name)) { remove_durably(disk, &dirs.snapshots, name) } else { Ok(()) }
 }

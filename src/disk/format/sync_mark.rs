@@ -36,9 +36,20 @@ fn decode(bytes: &[u8], sector_end: u64) -> Option<u64> {
 
 /// Appends padding and a mark to a group of records that will be written at `start`.
 pub(super) fn append(group: &mut Vec<u8>, start: u64) {
-    let sector_end = (start + (group.len() + FRAME_HEAD + LENGTH) as u64).next_multiple_of(SECTOR);
+    let sector_end = position_after(start + group.len() as u64);
     group.resize((sector_end - start) as usize - LENGTH, 0);
     group.extend_from_slice(&encode(start, sector_end));
+}
+
+/// The bytes that [`append`] adds to a group from `start` to `end`.
+pub(super) fn after(start: u64, end: u64) -> Vec<u8> {
+    let sector_end = position_after(end);
+    [&vec![0; (sector_end - end) as usize - LENGTH][..], &encode(start, sector_end)].concat()
+}
+
+/// Where the mark of a group that ends at `end` ends.
+fn position_after(end: u64) -> u64 {
+    (end + (FRAME_HEAD + LENGTH) as u64).next_multiple_of(SECTOR)
 }
 
 /// Whether `bytes`, which end at `end` in the file, are padding: zeros, and possibly a mark.

@@ -15,11 +15,16 @@ use super::log_framing::{
 use super::read_buffer::ReadBuffer;
 use super::sync_mark;
 use crate::disk::fs::{DiskFile, FileStream};
+use crate::wire::jute::{Decode, Reader};
+use crate::wire::proto::Zxid;
+use crate::wire::proto::txn::TxnHeader;
 
 /// The most bytes that a server writes between two fsyncs, not counting the last record.
 pub(super) const UNSYNCED_MAX: u64 = 8 << 20;
 /// Records whose timestamps are further apart were not in the page cache together: Linux writes dirty pages after 30 s.
 const UNSYNCED_MAX_MS: i64 = 60_000;
+/// Bytes of an implausibly long record that are read at a time.
+const PIECE_BYTES: usize = 64 << 10;
 /// The modulus of both halves of an Adler-32.
 const ADLER_BASE: i64 = 65_521;
 
@@ -32,6 +37,15 @@ pub(crate) enum Writer {
     Unsynced,
     /// Apache ZooKeeper or an earlier release, or the log is not the newest.
     Unknown,
+    /// The log is a copy, perhaps of a running server's. Its later parts may have been read after later writes, so a
+    /// sync mark says nothing about the earlier parts.
+    Copied,
+}
+
+impl Writer {
+    fn is_known(self) -> bool {
+        matches!(self, Writer::Synced | Writer::Unsynced)
+    }
 }
 
 /// Why the records of a log stop.
@@ -65,7 +79,7 @@ pub(crate) struct Flaw {
 }
 
 /// Returns the length of the valid frame at the start of `input`, or the reason why there is none. A body longer than
-/// `body_max` is accepted only if the file contains all of it.
+/// `body_max` is accepted only if it is valid, which is checked before it is buffered.
 pub(super) fn check_frame<F: DiskFile>(
     input: &mut ReadBuffer<FileStream<F>>,
     file: &F,
@@ -75,7 +89,7 @@ pub(super) fn check_frame<F: DiskFile>(
         let clean = input.bytes().iter().all(|byte| *byte == 0);
         return Ok(Err(if clean { StopReason::EndOfFile } else { StopReason::Partial }));
     }
-    let mut head = crate::wire::jute::Reader::unlimited(input.bytes());
+    let mut head = Reader::unlimited(input.bytes());
     let (Ok(stored), Ok(length)) = (head.long(), head.int()) else { return Ok(Err(StopReason::Partial)) };
     if length == 0 {
         return Ok(Err(StopReason::Padding));
@@ -83,7 +97,7 @@ pub(super) fn check_frame<F: DiskFile>(
     let Ok(body_len) = usize::try_from(length) else { return Ok(Err(StopReason::Length(length))) };
     let total = FRAME_HEAD + body_len + 1;
     let (long, end) = (body_len > body_max, input.position() + total as u64);
-    if long && end > file.len()? {
+    if long && (end > file.len()? || !is_valid_body(file, end - 1 - body_len as u64, end - 1, stored)?) {
         return Ok(Err(StopReason::Length(length)));
     }
     if !input.ensure(total)? {
@@ -97,6 +111,36 @@ pub(super) fn check_frame<F: DiskFile>(
         (true, false) => Err(StopReason::Checksum { stored, computed, end }),
         (false, body_is_good) => Err(StopReason::NoMark { byte, end, body_is_good }),
     })
+}
+
+/// Verifies the body from `offset` to `end` and its end marker, in constant memory.
+fn is_valid_body(file: &impl DiskFile, mut offset: u64, end: u64, stored: i64) -> io::Result<bool> {
+    let (mut buffer, mut sum) = (vec![0; PIECE_BYTES], simd_adler32::Adler32::new());
+    file.read_full_at(&mut buffer[..1], end)?;
+    if buffer[0] != END_OF_RECORD {
+        return Ok(false);
+    }
+    while let count @ 1.. = file.read_full_at(&mut buffer[..PIECE_BYTES.min((end - offset) as usize)], offset)? {
+        sum.write(&buffer[..count]);
+        offset += count as u64;
+    }
+    Ok(i64::from(sum.finish()) == stored)
+}
+
+/// Whether the log is exactly as a write of transactions up to `last` left it: its last fsync group is complete, and is
+/// followed by its own sync mark. The next write would have overwritten that mark, and no damage brings it back.
+pub(super) fn ends_with_write<F: DiskFile>(file: &Arc<F>, body_max: usize, last: Zxid) -> io::Result<bool> {
+    let Some(start) = sync_mark::find(&**file, 0)? else { return Ok(false) };
+    let mut input = ReadBuffer::new(FileStream::new(file.clone(), start), start);
+    while let Ok(total) = check_frame(&mut input, &**file, body_max)? {
+        let header = TxnHeader::decode(&mut Reader::unlimited(&input.bytes()[FRAME_HEAD..total]));
+        if !header.is_ok_and(|header| header.zxid() <= last) {
+            return Ok(false);
+        }
+        input.consume(total);
+    }
+    let padding = sync_mark::after(start, input.position());
+    Ok(input.position() > start && input.ensure(padding.len())? && input.bytes().starts_with(&padding))
 }
 
 /// The classification of an offset at which a reader found no valid record.
@@ -127,7 +171,8 @@ pub(super) fn examine<F: DiskFile>(file: &Arc<F>, offset: u64, body_max: usize, 
         body_max,
         writer,
     };
-    let was_synced = sync_mark::find(&**file, offset)?.is_some_and(|durable| durable > offset);
+    let was_synced =
+        writer != Writer::Copied && sync_mark::find(&**file, offset)?.is_some_and(|durable| durable > offset);
     let is_damage = was_synced || evidence.has_other_length()? || evidence.was_closed()?;
     if stop == StopReason::Padding && evidence.later.is_none() && !is_damage {
         return Ok(Verdict::End);
@@ -186,7 +231,7 @@ impl<F: DiskFile> Evidence<'_, F> {
         Ok(match self.writer {
             Writer::Unsynced => true,
             Writer::Synced => is_near,
-            Writer::Unknown => is_near && self.time_span_ms()? <= UNSYNCED_MAX_MS,
+            Writer::Unknown | Writer::Copied => is_near && self.time_span_ms()? <= UNSYNCED_MAX_MS,
         })
     }
 
@@ -194,7 +239,7 @@ impl<F: DiskFile> Evidence<'_, F> {
     /// removes.
     fn was_closed(&self) -> io::Result<bool> {
         let length = self.file.len()?;
-        if self.writer != Writer::Unknown || length.is_multiple_of(SECTOR) {
+        if self.writer.is_known() || length.is_multiple_of(SECTOR) {
             return Ok(false);
         }
         Ok(match self.stop {
@@ -233,7 +278,7 @@ impl<F: DiskFile> Evidence<'_, F> {
     /// difference by coincidence. So if the writer is known, and the watermark provides better evidence, only a single
     /// flipped bit counts.
     fn one_byte_explains(&self, stored: i64, computed: i64, end: u64) -> io::Result<bool> {
-        let is_plausible = |change: u8| change.is_power_of_two() || (change != 0 && self.writer == Writer::Unknown);
+        let is_plausible = |change: u8| change.is_power_of_two() || (change != 0 && !self.writer.is_known());
         let mut changes = (stored ^ computed).to_be_bytes().into_iter().filter(|change| *change != 0);
         if stored >> 32 != 0 || (changes.next().is_some_and(is_plausible) && changes.next().is_none()) {
             return Ok(true);
@@ -291,5 +336,24 @@ impl StopReason {
             text += &format!(", and {} good records follow from offset {} on", later.records, later.first);
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{Disk, SimDisk};
+
+    #[test]
+    fn a_long_record_is_buffered_only_if_it_is_valid() {
+        let (disk, body) = (SimDisk::new(0), vec![END_OF_RECORD; 4 << 20]);
+        for (change, expected) in [(0, Ok(FRAME_HEAD + body.len() + 1)), (1, Err(StopReason::Length(4 << 20)))] {
+            let (sum, length) = (checksum(&body) ^ change, body.len() as i32);
+            disk.install("/log".as_ref(), [&sum.to_be_bytes()[..], &length.to_be_bytes(), &body, b"B"].concat());
+            let file = Arc::new(disk.open("/log".as_ref()).unwrap());
+            let mut input = ReadBuffer::new(FileStream::new(file.clone(), 0), 0);
+            assert_eq!(check_frame(&mut input, &*file, 1024).unwrap(), expected);
+            assert_eq!(input.bytes().len() > body.len() / 2, expected.is_ok());
+        }
     }
 }

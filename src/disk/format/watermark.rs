@@ -8,13 +8,18 @@
 //!
 //! Each fact is one line of fixed length with a checksum of its own, so that different threads can update different
 //! lines in place. A missing or invalid line is ignored.
+//!
+//! In a copy of a running server's directory, or beside a restored backup, the file can be ahead of the log. It therefore
+//! records its own identity and that of the newest snapshots.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::epoch::{EpochFile, read_epoch};
-use super::torn_tail::Writer;
-use crate::disk::fs::dirs::Dirs;
+use super::epoch::{EpochFile, valid_epoch};
+use super::log_framing::SECTOR;
+use super::log_reader::{LOG_LENGTH_MIN, ReadOptions};
+use super::torn_tail::{Writer, ends_with_write};
+use crate::disk::fs::dirs::{Dirs, length};
 use crate::disk::fs::error::StoreError;
 use crate::disk::fs::set_aside::remove;
 use crate::disk::fs::{Disk, DiskFile, read_small};
@@ -24,8 +29,10 @@ use crate::wire::proto::Zxid;
 pub(crate) const WATERMARK: &str = "durableZxid";
 /// A tag of four letters, two numbers of 16 hex digits, a CRC-32 of 8 hex digits, separators and a newline.
 const LINE: usize = 48;
-/// Epoch changes that are remembered; older ones are dropped.
-const LINKS_MAX: usize = 64;
+/// Epoch changes that are remembered; older ones are dropped. With the other lines, they fill the 68 that are read.
+const LINKS_MAX: usize = 63;
+/// The second number of the `file` line for a log that was synced at each commit, and has been closed.
+const CLOSED: i64 = 3;
 /// Stands for an epoch file that does not exist.
 const NO_EPOCH: i64 = i64::MIN;
 
@@ -36,13 +43,15 @@ enum Line {
     Epochs,
     Log,
     Snapshot,
+    /// Earlier releases have their first link here, and remove this line at their start.
+    Identities,
     /// The first of up to [`LINKS_MAX`] lines that record epoch changes.
     Link,
 }
 
 impl Line {
     fn tag(self) -> &'static str {
-        ["last", "epoc", "file", "snap", "link"][self as usize]
+        ["last", "epoc", "file", "snap", "iden", "link"][self as usize]
     }
 
     fn offset(self) -> u64 {
@@ -94,7 +103,7 @@ pub(crate) struct Durable {
 /// The decoded content of `durableZxid`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Watermark {
-    /// The last durable transaction. `None` also if the epoch files have changed without this file: another
+    /// The last durable transaction. `None` also if an epoch file was raised without this file: another
     /// implementation has then run as a member of the ensemble, and may have truncated the log.
     last: Option<Durable>,
     /// The log that Oxkeeper began last, and whether it syncs each commit there (`forceSync`).
@@ -103,21 +112,83 @@ pub(crate) struct Watermark {
     snapshot: Option<Zxid>,
     /// The first transaction of an epoch, and the transaction before it. Zxids alone do not show a gap between the two.
     links: Vec<(Zxid, Zxid)>,
+    origin: Origin,
+}
+
+/// Whether the watermark is beside the files for which it was written.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Origin {
+    /// It is, as far as the file identities show.
+    #[default]
+    Original,
+    /// The directory was copied while no log was open, so the logs must be complete.
+    ClosedCopy,
+    /// The directory was copied, perhaps from a running server.
+    Copy,
+    /// Other snapshots have replaced the original ones.
+    Replaced,
+}
+
+impl Origin {
+    fn of<D: Disk>(disk: &D, dirs: &Dirs, (first, second): (i64, i64), is_closed: bool) -> Origin {
+        let [own, recorded @ ..] = [first >> 32, first, second >> 32, second].map(|half| half as u32);
+        if own != 0 && identity(disk, &path_in(dirs)).is_some_and(|found| found != own) {
+            // An open log ends with padding.
+            let newest = dirs.list_logs(disk).ok().and_then(|mut logs| logs.pop());
+            let bytes = newest.and_then(|log| length(disk, &dirs.logs.join(log.name)).ok()).unwrap_or(0);
+            let was_open = bytes < LOG_LENGTH_MIN || bytes.is_multiple_of(SECTOR);
+            return if is_closed && !was_open { Origin::ClosedCopy } else { Origin::Copy };
+        }
+        let mut present = snapshot_identities(disk, dirs).peekable();
+        let is_other = |found: Option<u32>| found.is_some_and(|found| !recorded.contains(&found));
+        let is_replaced = recorded[0] != 0 && present.peek().is_some() && present.all(is_other);
+        if is_replaced { Origin::Replaced } else { Origin::Original }
+    }
+}
+
+fn identity<D: Disk>(disk: &D, path: &Path) -> Option<u32> {
+    Some(crc32fast::hash(&disk.open(path).ok()?.identity()?.to_be_bytes()))
+}
+
+/// Newest first.
+fn snapshot_identities<D: Disk>(disk: &D, dirs: &Dirs) -> impl Iterator<Item = Option<u32>> {
+    let snapshots = dirs.list_snapshots(disk).unwrap_or_default().into_iter();
+    snapshots.map(|snapshot| identity(disk, &dirs.snapshots.join(snapshot.name)))
+}
+
+/// The identities of the watermark and of the three newest snapshots, in 32 bits each; 0 for an unknown one.
+fn identities<D: Disk>(disk: &D, dirs: &Dirs) -> (i64, i64) {
+    let mut all = [identity(disk, &path_in(dirs))].into_iter().chain(snapshot_identities(disk, dirs));
+    let [a, b, c, d] = [(); 4].map(|()| i64::from(all.next().flatten().unwrap_or(0)));
+    (a << 32 | b, c << 32 | d)
 }
 
 impl Watermark {
     /// Reads the file. A missing or unreadable file gives an empty watermark.
     pub(crate) fn read<D: Disk>(disk: &D, dirs: &Dirs) -> Self {
+        match Watermark::read_with(disk, dirs, |identities, is_closed| Origin::of(disk, dirs, identities, is_closed)) {
+            // The other lines describe files that are gone.
+            Watermark { last, origin: origin @ Origin::Replaced, .. } => {
+                Watermark { last, origin, ..Watermark::default() }
+            }
+            watermark => watermark,
+        }
+    }
+
+    fn read_with<D: Disk>(disk: &D, dirs: &Dirs, origin_of: impl FnOnce((i64, i64), bool) -> Origin) -> Self {
         let max = (Line::Link as usize + LINKS_MAX) * LINE;
         let Ok(bytes) = read_small(disk, &path_in(dirs), max) else { return Watermark::default() };
         let get = |line: Line| line.decode(bytes.chunks(LINE).nth(line as usize)?);
-        let links = bytes.chunks(LINE).skip(Line::Link as usize).filter_map(|line| Line::Link.decode(line));
-        let is_current = get(Line::Epochs) == Some(epochs(disk, dirs));
+        let links = bytes.chunks(LINE).filter_map(|line| Line::Link.decode(line));
+        let (accepted, current) = epochs(disk, dirs);
+        let is_current = get(Line::Epochs).is_some_and(|recorded| accepted <= recorded.0 && current <= recorded.1);
+        let is_closed = get(Line::Log).is_some_and(|(_, mode)| mode == CLOSED);
         Watermark {
             last: get(Line::Last).filter(|_| is_current).map(|(zxid, time_ms)| Durable { zxid: Zxid(zxid), time_ms }),
             log: get(Line::Log).map(|(first, synced)| (Zxid(first), synced != 0)),
             snapshot: get(Line::Snapshot).map(|(zxid, _)| Zxid(zxid)),
             links: links.map(|(first, before)| (Zxid(first), Zxid(before))).collect(),
+            origin: get(Line::Identities).map(|identities| origin_of(identities, is_closed)).unwrap_or_default(),
         }
     }
 
@@ -125,6 +196,28 @@ impl Watermark {
     /// logs.
     pub(crate) fn missing_after(&self, last: Zxid, time_ms: i64) -> Option<Zxid> {
         self.last.filter(|durable| last < durable.zxid && time_ms <= durable.time_ms).map(|durable| durable.zxid)
+    }
+
+    /// Like [`Watermark::missing_after`], but `None` if the logs are a copy that was made before that transaction.
+    pub(crate) fn lost_after<D: Disk>(&self, disk: &D, dirs: &Dirs, last: Zxid, time_ms: i64) -> Option<Zxid> {
+        let is_excused = || self.may_be_live_copy() || self.log_ends_with_write(disk, dirs, last);
+        self.missing_after(last, time_ms).filter(|_| !is_excused())
+    }
+
+    /// Whether the directory is a copy, or its data files were replaced.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.origin != Origin::Original
+    }
+
+    fn may_be_live_copy(&self) -> bool {
+        matches!(self.origin, Origin::Copy | Origin::Replaced)
+    }
+
+    /// Whether the newest log is as the write of `last` left it. If later transactions are missing, it is a copy. This
+    /// needs no identities, so it covers the files of earlier releases and files that were overwritten in place.
+    pub(crate) fn log_ends_with_write<D: Disk>(&self, disk: &D, dirs: &Dirs, last: Zxid) -> bool {
+        let file = self.log.and_then(|(first, _)| disk.open(&dirs.log_path(first)).ok());
+        file.is_some_and(|file| ends_with_write(&file.into(), ReadOptions::default().body_max, last).unwrap_or(false))
     }
 
     /// Whether `zxid` directly follows `after`: as the next of its epoch, or as the first of a later one.
@@ -141,8 +234,9 @@ impl Watermark {
     /// How the log that begins with `first` was written.
     pub(crate) fn writer_of(&self, first: Zxid) -> Writer {
         match self.log {
-            Some((log, true)) if log == first => Writer::Synced,
             Some((log, false)) if log == first => Writer::Unsynced,
+            _ if self.may_be_live_copy() => Writer::Copied,
+            Some((log, true)) if log == first => Writer::Synced,
             _ => Writer::Unknown,
         }
     }
@@ -171,20 +265,21 @@ impl Watermark {
         let time_ms = kept.map_or(time_ms, |durable| durable.time_ms.max(time_ms));
         self.last = if replayed { Some(Durable { zxid: last, time_ms }) } else { kept };
         self.links.retain(|(first, _)| *first <= last);
-        self.log = None;
+        (self.log, self.origin) = (None, Origin::Original);
         let write = || self.write(disk, dirs).inspect_err(|error| warn(dirs, error));
         if self != Watermark::default() && (write().is_ok() || was_read) { Ok(()) } else { forget(disk, dirs) }
     }
 
     fn write<D: Disk>(&self, disk: &D, dirs: &Dirs) -> io::Result<D::File> {
+        let file = disk.open_write(&path_in(dirs)).or_else(|_| create(disk, dirs))?;
         let lines = [
             Line::Last.encode(self.last.map(|last| (last.zxid.0, last.time_ms))),
             Line::Epochs.encode(Some(epochs(disk, dirs))),
             Line::Log.encode(self.log.map(|(first, synced)| (first.0, i64::from(synced)))),
             Line::Snapshot.encode(self.snapshot.map(|zxid| (zxid.0, 0))),
+            Line::Identities.encode(Some(identities(disk, dirs))),
         ];
         let bytes = [lines.as_flattened(), &self.encode_links()].concat();
-        let file = disk.open_write(&path_in(dirs)).or_else(|_| create(disk, dirs))?;
         file.write_all_at(&bytes, 0)?;
         file.set_len(bytes.len() as u64)?;
         file.sync_data()?;
@@ -202,6 +297,8 @@ impl Watermark {
 /// recovery could miss a gap there.
 pub(crate) struct OpenWatermark<F> {
     file: F,
+    /// The first transaction of the log, if each commit is synced.
+    synced_log: Option<Zxid>,
     time_ms: i64,
     has_warned: bool,
 }
@@ -209,7 +306,7 @@ pub(crate) struct OpenWatermark<F> {
 impl<F: DiskFile> OpenWatermark<F> {
     /// Records that the log with the first transaction `first` has been created.
     pub fn begin_log<D: Disk<File = F>>(disk: &D, dirs: &Dirs, first: Zxid, force_sync: bool) -> Option<Self> {
-        let mut watermark = Watermark::read(disk, dirs);
+        let mut watermark = Watermark::read_with(disk, dirs, |_, _| Origin::Original);
         watermark.log = Some((first, force_sync));
         watermark.links.retain(|(other, _)| *other < first);
         let before = watermark.last.map(|last| last.zxid).filter(|before| before.epoch() < first.epoch());
@@ -224,7 +321,12 @@ impl<F: DiskFile> OpenWatermark<F> {
         let begun = begin().inspect_err(|error| warn(dirs, error));
         let has_warned = begun.is_err();
         let file = begun.or_else(|_| disk.open_write(&path_in(dirs))).ok()?;
-        Some(OpenWatermark { file, time_ms: watermark.last.map_or(i64::MIN, |last| last.time_ms), has_warned })
+        Some(OpenWatermark {
+            file,
+            synced_log: force_sync.then_some(first),
+            time_ms: watermark.last.map_or(i64::MIN, |last| last.time_ms),
+            has_warned,
+        })
     }
 
     /// Records that the log has been synced up to a transaction. Does not sync.
@@ -237,8 +339,9 @@ impl<F: DiskFile> OpenWatermark<F> {
         }
     }
 
-    /// Makes the last [`OpenWatermark::raise`] durable.
+    /// Makes the last [`OpenWatermark::raise`] durable, and records that the log is closed.
     pub fn close(self) -> io::Result<()> {
+        self.synced_log.iter().try_for_each(|first| Line::Log.write(&self.file, Some((first.0, CLOSED))))?;
         self.file.sync_data()
     }
 }
@@ -277,6 +380,7 @@ pub(super) fn epochs_changed<D: Disk>(disk: &D, dirs: &Dirs) {
 /// To be called after a snapshot has become durable under its final name.
 pub(super) fn snapshot_completed<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) {
     update(disk, dirs, Line::Snapshot, (zxid.0, 0));
+    update(disk, dirs, Line::Identities, identities(disk, dirs));
 }
 
 /// Writes one line, if the file exists. Losing the update only makes the next recovery less strict.
@@ -298,7 +402,7 @@ fn create<D: Disk>(disk: &D, dirs: &Dirs) -> io::Result<D::File> {
 }
 
 fn epochs<D: Disk>(disk: &D, dirs: &Dirs) -> (i64, i64) {
-    let read = |which| read_epoch(disk, dirs, which).ok().flatten().unwrap_or(NO_EPOCH);
+    let read = |which| valid_epoch(disk, dirs, which).unwrap_or(NO_EPOCH);
     (read(EpochFile::Accepted), read(EpochFile::Current))
 }
 

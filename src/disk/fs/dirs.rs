@@ -166,8 +166,10 @@ impl Dirs {
         let Some(newest) = self.list_snapshots(disk)?.into_iter().next() else { return Ok(None) };
         let why = format!(
             "the transaction log directory is missing; without it, all writes after {} are lost. Mount the disk (in a container, the \
-             volume) of dataLogDir, or move the logs there. If the logs no longer exist, create the directory",
+             volume) of dataLogDir, or move the logs there. If the logs no longer exist, create the directory: \
+             `mkdir -p {}`",
             newest.name,
+            self.logs.display(),
         );
         Ok(Some(StoreError::Folder { path: self.logs.clone(), why }))
     }

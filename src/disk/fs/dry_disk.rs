@@ -34,6 +34,7 @@ pub(crate) struct DryFile(Arc<Mutex<Content>>);
 #[derive(Debug, Default)]
 struct Content {
     real: Option<File>,
+    identity: Option<u64>,
     /// From this offset on, the real file reads as zeros.
     real_end: u64,
     len: u64,
@@ -49,11 +50,16 @@ impl DryDisk {
     /// Hides later writes of a running server, so that its directories look as they would after a crash. The marker
     /// files are copied first, because they must not be ahead of the log.
     pub(crate) fn freeze(&self, dirs: &Dirs) -> io::Result<()> {
+        // A member writes no data while its log directory is missing.
+        if !dirs.logs.is_dir() {
+            return Ok(());
+        }
         for dir in [&dirs.snapshots, &dirs.logs] {
             for name in RealDisk.list(dir)?.iter().filter(|name| !name.contains('.')) {
                 let path = dir.join(name);
                 if path.metadata().is_ok_and(|file| file.len() <= SMALL_BYTES_MAX) {
                     let copy = DryFile::default();
+                    locked(&copy.0).identity = File::open(&path)?.identity();
                     copy.write_all_at(&read_small(&RealDisk, &path, SMALL_BYTES_MAX as usize)?, 0)?;
                     locked(&self.0).files.insert(path, Some(copy));
                 }
@@ -117,8 +123,8 @@ impl Disk for DryDisk {
             return file.clone().ok_or_else(|| io::ErrorKind::NotFound.into());
         }
         let real = File::open(path)?;
-        let len = real.len()?;
-        Ok(DryFile(Arc::new(Mutex::new(Content { real: Some(real), real_end: len, len, pages: BTreeMap::new() }))))
+        let (len, identity, pages) = (real.len()?, real.identity(), BTreeMap::new());
+        Ok(DryFile(Arc::new(Mutex::new(Content { real: Some(real), identity, real_end: len, len, pages }))))
     }
 
     fn open_write(&self, path: &Path) -> io::Result<DryFile> {
@@ -206,6 +212,10 @@ fn page_of(offset: u64) -> (u64, usize) {
 impl DiskFile for DryFile {
     fn len(&self) -> io::Result<u64> {
         Ok(locked(&self.0).len)
+    }
+
+    fn identity(&self) -> Option<u64> {
+        locked(&self.0).identity
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {

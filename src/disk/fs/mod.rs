@@ -80,6 +80,12 @@ pub trait DiskFile: Send + Sync + 'static {
     /// follow.
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
 
+    /// A number that stays the same while the file is written or renamed, and that a copy of it does not have. `None`
+    /// if the file system has none.
+    fn identity(&self) -> Option<u64> {
+        None
+    }
+
     /// Whether the length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

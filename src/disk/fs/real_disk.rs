@@ -138,6 +138,13 @@ impl DiskFile for File {
         Ok(self.metadata()?.len())
     }
 
+    /// Inode numbers are reused, so the birth time is included. The device number is not: it can change at a reboot.
+    fn identity(&self) -> Option<u64> {
+        let file = self.metadata().ok()?;
+        let born = file.created().ok().and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+        Some(file.ino().rotate_left(32) ^ born.unwrap_or_default().as_nanos() as u64)
+    }
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         FileExt::read_at(self, buffer, offset)
     }

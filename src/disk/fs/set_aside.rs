@@ -47,3 +47,9 @@ pub(crate) fn remove<D: Disk>(disk: &D, path: &Path) -> Result<(), StoreError> {
         removed => removed.map_err(StoreError::io(path, "remove the file")),
     }
 }
+
+/// Removes a file and fsyncs its directory.
+pub(crate) fn remove_durably<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<(), StoreError> {
+    remove(disk, &dir.join(name))?;
+    disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
+}

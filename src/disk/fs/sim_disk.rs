@@ -145,6 +145,8 @@ struct Inode {
     failed_syncs: u64,
     /// The file may be renamed and removed, but not written.
     read_only: bool,
+    /// The first inode of a file that [`SimDisk::install`] has overwritten.
+    identity: Option<InodeId>,
 }
 
 impl SimDisk {
@@ -157,7 +159,8 @@ impl SimDisk {
             faults: Faults::default(),
             counts: FaultCounts::default(),
             inodes: BTreeMap::new(),
-            next_inode: 0,
+            // Files on different disks have different identities.
+            next_inode: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1,
             durable_names: names.clone(),
             names,
             name_changes: Vec::new(),
@@ -238,15 +241,17 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(fork)) }
     }
 
-    /// Creates a durable file and its parent directories, for tests that start from given data.
+    /// Creates a durable file and its parent directories, for tests that start from given data. An existing file keeps
+    /// its identity.
     pub fn install(&self, path: &Path, content: Vec<u8>) {
+        let identity = self.open(path).ok().and_then(|file| file.identity());
         let mut state = self.lock();
         let parents: Vec<_> = path.ancestors().skip(1).map(Path::to_owned).collect();
         for dir in parents {
             state.names.set(&dir, Some(Entry::Dir));
             state.durable_names.set(dir, Some(Entry::Dir));
         }
-        let id = state.new_inode(Inode { durable: content.clone(), content, ..Inode::default() });
+        let id = state.new_inode(Inode { durable: content.clone(), content, identity, ..Inode::default() });
         state.names.set(path, Some(Entry::File(id)));
         state.durable_names.set(path, Some(Entry::File(id)));
     }
@@ -674,6 +679,10 @@ impl DiskFile for SimFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.sync_with(Inode::sync)
+    }
+
+    fn identity(&self) -> Option<u64> {
+        self.with(|_, inode| Ok(inode.identity.unwrap_or(self.inode))).ok()
     }
 
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {

@@ -101,9 +101,13 @@ impl LiveFiles {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Expects the directories that are at the configured paths now.
-    pub(crate) fn expect_directories(&self) -> Result<(), StoreError> {
+    /// Expects the directories that are at the configured paths now, unless they are expected already. A member creates
+    /// a missing log directory only during a sync.
+    fn expect_directories(&self) -> Result<(), StoreError> {
         for path in [&self.dirs.snapshots, &self.dirs.logs] {
+            if !path.is_dir() || self.state().directories.iter().any(|known| known.path == *path) {
+                continue;
+            }
             let file = File::open(path).map_err(StoreError::io(path, "open the directory"))?;
             let directory = Expected::opened(path.clone(), Some(file), Zxid::ZERO);
             self.state().directories.push(directory);
@@ -111,8 +115,12 @@ impl LiveFiles {
         Ok(())
     }
 
-    /// Expects the newest snapshot and the logs after it, which end at `last`. No log may be open.
+    /// Expects the directories, the newest snapshot and the logs after it, which end at `last`. No log may be open.
     pub(crate) fn expect_files(&self, last: Zxid) -> Result<(), StoreError> {
+        self.expect_directories()?;
+        if !self.state().directories.iter().any(|known| known.path == self.dirs.logs) {
+            return Ok(());
+        }
         let found = |path: PathBuf, last| length(&RealDisk, &path).map(|bytes| Expected::closed(path, bytes, last));
         let newest = self.dirs.list_snapshots(&RealDisk)?.into_iter().next();
         let covered = newest.as_ref().map(|snapshot| snapshot.zxid);

@@ -5,10 +5,15 @@
 //! outlives a procedure: the driver decides when one runs. [`super::format`] has the file formats.
 
 pub(super) mod diff;
+pub(crate) mod disaster_recovery;
+mod full_disk;
 pub(super) mod live_files;
 mod log;
 pub(super) mod purge;
+mod rebuild;
+mod record;
 pub(super) mod recovery;
+pub(super) mod replace;
 mod rescue;
 mod scrub;
 mod snapshot;
@@ -21,12 +26,15 @@ mod tests;
 mod tree_builder;
 pub(super) mod truncate;
 
+pub(crate) use crate::disk::markers::Damage;
+pub(crate) use full_disk::free_superseded;
 pub(crate) use log::{Group, LogEntry, TxnLog};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use purge::PurgeJob;
+pub(crate) use rebuild::REBUILD_TREE;
 pub(crate) use recovery::startup::{LoadTimes, Loaded, Started};
-pub(crate) use rescue::{Journal, RescueState};
-pub(crate) use scrub::{Damage, Findings};
+pub(crate) use rescue::{Journal, Observed};
+pub(crate) use scrub::Findings;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use snapshot::SnapshotJob;
 pub(crate) use snapshot::{NODES_PER_STEP, ReadTree, Snapshot, SnapshotStream};
@@ -37,7 +45,7 @@ use crate::disk::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
 use crate::state::tree::{OwnerRules, Tree};
 use crate::wire::proto::Zxid;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// With less free space than this, plus the size of the newest snapshot, space is short.
 const FREE_BYTES_MIN: u64 = 64 << 20;
@@ -50,6 +58,7 @@ pub(crate) struct Storage<D> {
     disk: D,
     dirs: Dirs,
     config: Arc<Config>,
+    record_lock: Arc<Mutex<()>>,
     now_us: Arc<dyn Fn() -> i64 + Send + Sync>,
 }
 
@@ -57,7 +66,7 @@ impl<D: Disk> Storage<D> {
     /// Touches no file. `now_us` only measures durations for metrics and log lines; no decision depends on it.
     pub(crate) fn new(disk: D, config: &Config, now_us: impl Fn() -> i64 + Send + Sync + 'static) -> Self {
         let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-        Storage { disk, dirs, config: Arc::new(config.clone()), now_us: Arc::new(now_us) }
+        Storage { disk, dirs, config: Arc::new(config.clone()), record_lock: Arc::default(), now_us: Arc::new(now_us) }
     }
 
     /// The same settings for other directories.
@@ -84,9 +93,18 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Reads both epochs, and repairs the files if they lag behind the log, which ends at `last`. A member calls this
-    /// before each election.
+    /// before each election. The files stay as they are beside data that could not be loaded.
     pub(crate) fn epochs(&self, last: Zxid) -> Result<Epochs, StoreError> {
-        disk::settle_epochs(&self.disk, &self.dirs, last)
+        let Storage { disk, dirs, .. } = self;
+        if last < Zxid::ZERO
+            && self.heals()
+            && (disk::markers::data_loss(disk, dirs).is_some()
+                || !dirs.list_snapshots(disk)?.is_empty()
+                || !dirs.list_logs(disk)?.is_empty())
+        {
+            return Ok(self.epochs_without_data());
+        }
+        disk::settle_epochs(disk, dirs, last)
     }
 
     /// Replaces an epoch file durably. After an error the member must stop.

@@ -6,13 +6,25 @@
 
 use super::{ReadTree, Storage};
 use crate::consensus::membership::startup::STATE_FILES;
-use crate::disk::markers::{self, Markers, MemberState, RESCUE_JOURNAL, RESCUE_STAGING};
+use crate::disk::format::epoch::valid_epoch;
+use crate::disk::fs::set_aside::remove_durably;
+use crate::disk::markers::{self, Markers, MemberState, RESCUE_JOURNAL, RESCUE_STAGING, STATE_COPY};
 use crate::disk::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 const JOURNAL_BYTES_MAX: usize = 64 << 20;
+/// The read limit for `myid` and the membership's files.
+const TEXT_BYTES_MAX: usize = 16 << 20;
+
+/// What a running server has last seen in its own files.
+pub(crate) struct Observed {
+    epochs: Epochs,
+    membership: [Option<Vec<u8>>; STATE_FILES.len()],
+    /// The record at the start. A standalone server on a member's directory has one too, and never changes it.
+    markers: Markers,
+}
 
 /// The state that a server saves in addition to its tree.
 #[derive(Default)]
@@ -37,6 +49,48 @@ pub(crate) struct Journal {
 }
 
 impl<D: Disk> Storage<D> {
+    /// To be called once the data is loaded.
+    pub(crate) fn begin_watch(&self) -> Observed {
+        let epochs = Epochs { accepted: 0, current: 0 };
+        let mut seen = Observed { epochs, membership: Default::default(), markers: self.markers() };
+        self.observe(&mut seen, || true);
+        seen
+    }
+
+    /// Reads the epochs and the membership. `is_own` then tells whether the directory is still this server's.
+    pub(crate) fn observe(&self, seen: &mut Observed, is_own: impl FnOnce() -> bool) {
+        let Storage { disk, dirs, .. } = self;
+        let [accepted, current] = [EpochFile::Accepted, EpochFile::Current].map(|file| valid_epoch(disk, dirs, file));
+        let membership =
+            STATE_FILES.map(|name| disk::read_small(disk, &dirs.snapshots.join(name), TEXT_BYTES_MAX).ok());
+        // A higher accepted epoch is safe whatever its source. A lower one could let this member follow an older
+        // leader after it has sent ACKEPOCH to a newer one.
+        seen.epochs.accepted = seen.epochs.accepted.max(accepted.unwrap_or(0));
+        if is_own() {
+            seen.epochs.current = current.unwrap_or(seen.epochs.current);
+            seen.membership.iter_mut().zip(membership).for_each(|(kept, read)| *kept = read.or(kept.take()));
+        }
+    }
+
+    /// The state to save beside the tree. `known` is what a member holds in memory; its current epoch describes the
+    /// tree, whatever the file said.
+    pub(crate) fn rescue_state(
+        &self,
+        seen: &Observed,
+        known: Option<(Epochs, Markers)>,
+        is_partial: bool,
+    ) -> RescueState {
+        let mut member = known.or_else(|| seen.markers.state.is_some().then(|| (seen.epochs, seen.markers.clone())));
+        if let Some((epochs, _)) = &mut member {
+            epochs.accepted = epochs.accepted.max(seen.epochs.accepted);
+        }
+        // The directory may have been replaced by another member's.
+        let found = disk::read_small(&self.disk, &disk::folder_of(&self.dirs.snapshots).join("myid"), TEXT_BYTES_MAX);
+        let found = found.ok().and_then(|text| String::from_utf8_lossy(&text).split_whitespace().next()?.parse().ok());
+        let my_id = self.config.more.my_id.filter(|id| self.config.is_quorum() && found != Some(*id));
+        RescueState { my_id, is_partial, member, membership: seen.membership.clone() }
+    }
+
     pub(crate) fn rescue_staging(&self) -> PathBuf {
         self.dirs.snapshots.join(RESCUE_STAGING)
     }
@@ -78,9 +132,8 @@ impl<D: Disk> Storage<D> {
             if let Some(state) = markers.state.clone() {
                 markers::write_member_state(disk, &staging, &MemberState { accepted: accepted..=accepted, ..state })?;
                 markers::write_committed(disk, &staging, &markers.committed)?;
-            }
-            if markers.forces_election {
-                write(markers::FORCE_ELECTION, b"")?;
+                // The next start writes the second copy, which belongs into the log directory.
+                remove_durably(disk, &dir, STATE_COPY)?;
             }
         }
         for (name, content) in STATE_FILES.iter().zip(&state.membership) {
@@ -149,7 +202,7 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Moves files durably. The fsyncs also cover the moves of an earlier, interrupted process.
-    fn move_files(&self, names: &BTreeSet<String>, from: &Path, to: &Path) -> Result<(), StoreError> {
+    pub(super) fn move_files(&self, names: &BTreeSet<String>, from: &Path, to: &Path) -> Result<(), StoreError> {
         if !self.disk.is_dir(to) {
             if names.is_empty() {
                 return Ok(());
@@ -181,7 +234,7 @@ impl<D: Disk> Storage<D> {
 mod tests {
     use super::*;
     use crate::disk::SimDisk;
-    use crate::disk::markers::Committed;
+    use crate::disk::markers::{Committed, Phase};
     use crate::disk::procedures::tests::member;
     use crate::wire::proto::Zxid;
 
@@ -198,9 +251,8 @@ mod tests {
 
     fn stage(storage: &Storage<SimDisk>) -> Result<Journal, StoreError> {
         let markers = Markers {
-            state: Some(MemberState { standalone_after: Some(1), ..MemberState::new(3) }),
+            state: Some(MemberState { standalone_after: Some(1), ..MemberState::chosen(3, 0, false) }),
             committed: Committed { zxid: OWN.0, ..Committed::default() },
-            forces_election: true,
         };
         let epochs = Epochs { accepted: 4, current: 3 };
         let state = RescueState { my_id: Some(7), member: Some((epochs, markers)), ..Default::default() };
@@ -228,8 +280,8 @@ mod tests {
 
                 storage.open(|_| Ok(())).unwrap();
                 let last = storage.load().unwrap().tree.zxid();
-                let (epochs, Markers { state, committed, forces_election }) =
-                    (storage.epochs(last).unwrap(), storage.markers());
+                let (epochs, Markers { state, committed }) = (storage.epochs(last).unwrap(), storage.markers());
+                let forces_election = state.as_ref().is_some_and(|state| matches!(state.phase, Phase::Chosen { .. }));
                 let standalone_after = state.and_then(|state| state.standalone_after);
                 let found = (last, epochs.accepted, epochs.current, standalone_after, committed.zxid, forces_election);
                 if staged.is_ok() || last == OWN {

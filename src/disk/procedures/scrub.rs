@@ -2,7 +2,7 @@
 //! of use. It checks checksums and the order of zxids, and builds no tree. Must not depend on a clock: the driver
 //! paces the steps, and discards a pass during which the server has replaced files.
 
-use super::Storage;
+use super::{Damage, Storage};
 use crate::disk::{
     Decompress, Disk, DiskFile, EpochFile, LogName, SUPERSEDED, SnapshotName, StoreError, Watermark, folder_of,
 };
@@ -21,13 +21,6 @@ const SEAL_BYTES: usize = 13;
 const ZXID_END: usize = 20;
 /// The size of the sync mark that a killed server leaves in the padding of its log.
 const SYNC_MARK_BYTES: usize = 16;
-
-/// A file that a restart needs and cannot use.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Damage {
-    pub(crate) path: PathBuf,
-    pub(crate) what: String,
-}
 
 /// The result of a pass: at most one damaged snapshot, and the first damage in the logs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -85,8 +78,8 @@ impl<D: Disk> Storage<D> {
 
     /// The epoch files that do not contain `epoch`. Both must contain it while a member serves in that epoch.
     pub(crate) fn scrub_epochs(&self, epoch: i64) -> Vec<(EpochFile, Damage)> {
-        let check = |(which, name): (EpochFile, &str)| {
-            let (path, mut bytes) = (self.dirs.snapshots.join(name), Vec::new());
+        let check = |which: EpochFile| {
+            let (path, mut bytes) = (which.path(&self.dirs), Vec::new());
             let read = Blocks::open(&self.disk, &path).and_then(|file| file.take(64).read_to_end(&mut bytes));
             let text = String::from_utf8_lossy(&bytes);
             let what = match read {
@@ -96,8 +89,7 @@ impl<D: Disk> Storage<D> {
             };
             Some((which, Damage { path, what }))
         };
-        let files = [(EpochFile::Accepted, "acceptedEpoch"), (EpochFile::Current, "currentEpoch")];
-        files.into_iter().filter_map(check).collect()
+        [EpochFile::Accepted, EpochFile::Current].into_iter().filter_map(check).collect()
     }
 
     /// Renames the damaged files to `superseded-*`. The snapshot `fresh` must be durable, and must cover all logs that

@@ -9,6 +9,7 @@ use crate::mutant::{self, Mutant};
 use crate::state::tree::{SnapshotWalk, Tree};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -46,15 +47,27 @@ fn begin_walk(tree: &impl ReadTree) -> (SnapshotWalk, Vec<(i64, i32)>, Zxid) {
         (SnapshotWalk::begin(tree), sessions, tree.last_transaction())
     });
     sessions.sort_unstable();
+    if !walk.has_intact_tables(&sessions) && !mutant::is(Mutant::SnapshotNotVerified) {
+        tree.read(|tree| tree.set_fault("the ACLs or the sessions do not match their checksums".into()));
+    }
     (walk, sessions, zxid)
 }
 
-/// Encodes up to `count` nodes. Returns how many, and whether the walk has more.
+/// Fails if the tree has a fault, which must reach neither a file nor a peer.
+fn ensure_intact(tree: &impl ReadTree) -> io::Result<()> {
+    let refuse = |why: &str| Err(io::Error::other(format!("the data in memory is in doubt: {why}")));
+    tree.read(|tree| tree.fault().map_or(Ok(()), refuse))
+}
+
+/// Verifies and encodes up to `count` nodes. Returns how many, and whether the walk has more.
 fn encode_nodes(walk: &mut SnapshotWalk, tree: &impl ReadTree, count: usize, out: &mut Vec<u8>) -> (u64, bool) {
     let mut nodes = 0;
     let more = tree.read(|tree| {
         walk.chunk(tree, count, |path, node, acl_key| {
             nodes += 1;
+            if !mutant::is(Mutant::SnapshotNotVerified) {
+                tree.verify_node(path, node);
+            }
             encode_node(out, path, node.data(), acl_key, &node.stat);
         })
     });
@@ -65,17 +78,25 @@ fn encode_nodes(walk: &mut SnapshotWalk, tree: &impl ReadTree, count: usize, out
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotStream {
     walk: Option<SnapshotWalk>,
+    /// Why the stream has stopped before its end marker. The connection must end.
+    pub(crate) failure: Option<io::Error>,
 }
 
 impl SnapshotStream {
     /// Appends the next part, with up to `nodes` nodes, to `out`. Returns false when that was the last part.
     pub(crate) fn step(&mut self, tree: &impl ReadTree, nodes: usize, out: &mut Vec<u8>) -> bool {
+        let start = out.len();
         let walk = self.walk.get_or_insert_with(|| {
             let (walk, sessions, _) = begin_walk(tree);
             encode_tables(out, &sessions, walk.acls().iter().map(|(key, list)| (*key, &**list)));
             walk
         });
         let (_, more) = encode_nodes(walk, tree, nodes, out);
+        self.failure = ensure_intact(tree).err();
+        if self.failure.is_some() {
+            out.truncate(start);
+            return false;
+        }
         if !more {
             out.extend_from_slice(&STREAM_END);
         }
@@ -176,6 +197,10 @@ impl<D: Disk> SnapshotJob<D> {
             attempt.nodes += nodes;
             attempt.end = (!more).then(|| tree.read(|tree| (tree.last_transaction(), tree.digest() as i64)));
         }
+        // A standalone server that saves its state after the loss of its files has no better copy.
+        if self.waits_for_log || self.storage.config.is_quorum() {
+            ensure_intact(tree).map_err(StoreError::io(&self.storage.dirs.snapshots, "take a snapshot"))?;
+        }
         // D1: recovery completes a fuzzy snapshot from the log, so every transaction that the snapshot reflects must be
         // logged first.
         let waits = self.waits_for_log && !mutant::is(Mutant::SnapshotAheadOfLog);
@@ -206,7 +231,7 @@ impl<D: Disk> SnapshotJob<D> {
     }
 
     fn finish(&self, attempt: Attempt<D>, (last, digest): (Zxid, i64)) -> Result<Snapshot, StoreError> {
-        let Storage { disk, dirs, config, now_us } = &self.storage;
+        let Storage { disk, dirs, config, now_us, .. } = &self.storage;
         let Attempt { writer, zxid, nodes, started_us, .. } = attempt;
         let digest = TxnDigest { version: DIGEST_VERSION, tree_digest: if last == Zxid::ZERO { 0 } else { digest } };
         // A partial snapshot omits the last zxid too, because a Java server would parse that section as the missing

@@ -12,7 +12,7 @@ use crate::disk::format::snapshot_reader::SnapshotSummary;
 use crate::disk::format::watermark;
 use crate::disk::fs::dirs::{Dirs, LogName, SPACE_TEST, SnapshotName, length};
 use crate::disk::fs::error::StoreError;
-use crate::disk::fs::set_aside::{CUT, SUPERSEDED, remove, set_aside, superseded};
+use crate::disk::fs::set_aside::{CUT, SUPERSEDED, remove, remove_durably, set_aside, superseded};
 use crate::disk::fs::{Disk, DiskFile, copy_data, read_small, replace_small};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
@@ -147,11 +147,6 @@ fn zxid_of(path: &Path) -> Option<Zxid> {
     LogName::parse(name).map(|log| log.zxid).or_else(|| SnapshotName::parse(name).map(|snapshot| snapshot.zxid))
 }
 
-fn remove_durably<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<(), StoreError> {
-    remove(disk, &dir.join(name))?;
-    disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
-}
-
 /// Before a truncation, copies the records from `offset` on, which begin with `zxid`, to a log of their own. A failure,
 /// such as a full disk, only logs a warning.
 pub(super) fn set_tail_aside<D: Disk>(disk: &D, log: &Path, zxid: Zxid, offset: u64) {
@@ -197,10 +192,15 @@ const BEGUN: &str = "begun-copy";
 /// Marks the start of a SNAP sync, before the leader's snapshot is written under this zxid. `durableZxid` stays until
 /// [`supersede`] removes the logs: after a crash, recovery reads those logs and must still detect lost transactions.
 pub fn begin_copy<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+    mark_incomplete(disk, dirs, zxid)?;
+    write_marker(disk, dirs, BEGUN, [zxid].into_iter())
+}
+
+/// Lists the snapshot of `zxid` in [`INCOMPLETE`].
+pub(super) fn mark_incomplete<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
     // Keep the snapshot of the previous SNAP sync marked, because recovery may load it after a power failure.
     let before = incomplete(disk, dirs)?.filter(|before| *before != zxid && !mutant::is(Mutant::CopyBeforeForgotten));
-    write_marker(disk, dirs, INCOMPLETE, before.into_iter().chain([zxid]))?;
-    write_marker(disk, dirs, BEGUN, [zxid].into_iter())
+    write_marker(disk, dirs, INCOMPLETE, before.into_iter().chain([zxid]))
 }
 
 /// Records that the log has all transactions that complete the snapshot of a SNAP sync. This needs no fsync: after a

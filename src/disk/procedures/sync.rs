@@ -39,7 +39,7 @@ impl<D: Disk> Storage<D> {
         let has_served = has_served && self.config.serialize_last_processed_zxid_enabled;
         disk::truncate_served(&self.disk, &self.dirs, zxid, self.sync_read_options(), has_served)?;
         let kept = mutant::is(Mutant::UncommittedTreeKept).then_some(swap_tree(self.empty_tree()));
-        let mut loaded = self.load()?;
+        let mut loaded = self.reload()?;
         if loaded.tree.zxid() != zxid && loaded.loss.is_none() {
             let why = format!("the data ends at {} after TRUNC to {zxid}", loaded.tree.zxid());
             return Err(StoreError::Folder { path: self.dirs.logs.clone(), why });
@@ -66,7 +66,7 @@ impl<D: Disk> Storage<D> {
             Ok(unread) => unread,
             Err(why) => {
                 let kept = mutant::is(Mutant::PartialCopyKept).then_some(replay.tree);
-                let mut reloaded = Box::new(self.load()?);
+                let mut reloaded = Box::new(self.reload()?);
                 if let Some(mut kept) = kept {
                     kept.set_zxid(reloaded.tree.zxid());
                     reloaded.tree = kept;
@@ -87,12 +87,18 @@ impl<D: Disk> Storage<D> {
         // Remove the files that a much earlier sync has superseded.
         disk::forget_outdated(&self.disk, &self.dirs)?;
         disk::begin_copy(&self.disk, &self.dirs, zxid)?;
+        if self.heals() {
+            let present = self.dirs.list_snapshots(&self.disk)?;
+            self.update_record(|record| {
+                record.files.incomplete.retain(|noted| present.iter().any(|it| it.zxid.0 == *noted && it.zxid != zxid));
+                record.files.incomplete.push(zxid.0);
+            })?;
+        }
         let snapshot = self.write_snapshot(tree, true)?;
         // The Java server refuses to start on data that is newer than its epoch, and NEWLEADER may come much later.
         self.epochs(zxid)?;
         // Transactions that the leader's history lacks were never committed, so the old files are not needed.
         disk::supersede(&self.disk, &self.dirs, zxid)?;
-        disk::markers::end_data_loss(&self.disk, &self.dirs)?;
         Ok(snapshot)
     }
 
@@ -107,7 +113,8 @@ impl<D: Disk> Storage<D> {
         {
             tracing::debug!(%error, "cannot create the file for the last committed transaction");
         }
-        if let Err(error) = disk::end_copy(&self.disk, &self.dirs) {
+        let noted = self.update_record(|record| record.files.incomplete.clear());
+        if let Err(error) = noted.and_then(|()| disk::end_copy(&self.disk, &self.dirs)) {
             tracing::warn!(%error, "cannot record that the SNAP sync is complete; after a restart this server serves no clients until \
                  it has synchronized with a leader");
         }

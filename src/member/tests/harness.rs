@@ -308,7 +308,11 @@ impl World {
         match *job {
             Job::WriteEpoch(EpochFile::Accepted, epoch) => self.epochs.accepted = epoch,
             Job::WriteEpoch(EpochFile::Current, epoch) => self.epochs.current = epoch,
-            Job::SaveMembership(_) | Job::SaveMemberState(_) | Job::SetDataAside(_) | Job::CompleteSync => {}
+            Job::SaveMembership(_)
+            | Job::SaveMemberState(_)
+            | Job::SetDataAside { .. }
+            | Job::LowerCommitted(_)
+            | Job::CompleteSync => {}
             Job::ReadOracle => return Some(Done::Oracle(self.oracle_grants)),
             Job::FlushLog { .. } => return Some(Done::Flushed(self.member.quorum.is_some().then_some(self.epochs))),
             _ => return None,

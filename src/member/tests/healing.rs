@@ -2,10 +2,8 @@
 
 use super::connecting::tree_at;
 use super::*;
-use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::zab::ServerId;
-use crate::disk::markers::{Committed, MemberState};
-use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
+use crate::disk::markers::{Committed, MemberState, Phase};
 
 /// A member of three whose log ends at transaction 5 of epoch 1.
 fn with_data() -> Setup {
@@ -23,12 +21,12 @@ fn damaged() -> Setup {
     })
 }
 
-fn guard(world: &World) -> Option<&'static str> {
+pub fn guard(world: &World) -> Option<&'static str> {
     world.member.guard().map(Guard::label)
 }
 
 /// The zxid and the epoch of the last vote.
-fn own_vote(world: &World) -> (Zxid, i64) {
+pub fn own_vote(world: &World) -> (Zxid, i64) {
     let vote = |output: &Output| match output {
         Output::SendVote { notification, .. } => Some((notification.vote.zxid, notification.vote.epoch)),
         _ => None,
@@ -45,14 +43,17 @@ fn offer_epoch(world: &mut World, epoch: u32) -> (Zxid, i32) {
 }
 
 fn sets_data_aside(world: &World) -> bool {
-    world.has_output(|output| matches!(output, Output::Job(Job::SetDataAside(_))))
+    world.has_output(|output| matches!(output, Output::Job(Job::SetDataAside { .. })))
 }
 
 /// Server 2 sends a snapshot, and the member serves in epoch 2.
 fn take_snapshot(world: &mut World) {
     world.leader_sends(kind::SNAP, z(9), &[]);
     assert!(!sets_data_aside(world), "the files stay until the snapshot has arrived");
-    world.finish_job(Done::Received(tree_at(z(9))));
+    let mut tree = tree_at(z(8));
+    let header = TxnHeader { client_id: SESSION, cxid: 0, zxid: z(9).0, time_ms: 0, op: OpCode::CREATE.0 };
+    tree.apply(&header, &create_txn("/later", CreateKind::Persistent), None);
+    world.finish_job(Done::Received(tree));
     assert!(sets_data_aside(world));
     world.finish_job(Done::Installed);
     world.leader_sends(kind::NEWLEADER, Zxid::new(2, 0), &[]);
@@ -94,26 +95,27 @@ fn a_damaged_member_neither_leads_nor_serves_read_only_clients() {
 }
 
 #[test]
-fn writes_of_a_standalone_run_lose_every_election_and_are_set_aside() {
+fn writes_of_a_standalone_run_are_set_aside_for_those_of_a_stock_leader() {
     let mut world =
         with_data().with(|setup| setup.markers.state.as_mut().unwrap().standalone_after = Some(z(3).0)).start();
-    assert_eq!((own_vote(&world), guard(&world)), ((z(3), 0), Some("standalone")));
+    assert_eq!((own_vote(&world), guard(&world)), ((z(4), 1), Some("standalone")));
     assert_eq!(offer_epoch(&mut world, 2), (Zxid(-1), 0));
     take_snapshot(&mut world);
 }
 
 #[test]
-fn writes_of_a_standalone_run_do_not_spread_if_old_votes_elect_their_member() {
+fn writes_of_a_standalone_run_do_not_replace_a_stock_voters_later_transaction() {
     let mut world =
         with_data().with(|setup| setup.markers.state.as_mut().unwrap().standalone_after = Some(z(3).0)).lead();
-    connect_learner(&mut world, 2, 1, z(3));
-    connect_learner(&mut world, 3, 1, z(3));
+    connect_learner(&mut world, 2, 1, z(4));
     assert_eq!((world.epochs.current, world.member.elected()), (1, None));
 }
 
 #[test]
 fn a_member_counts_as_empty_until_its_first_sync_is_complete() {
-    for setup in [damaged(), Setup::ensemble(&[1, 2, 3], &[])] {
+    for (setup, epoch, phase) in
+        [(damaged(), 1, Phase::Rejoining), (Setup::ensemble(&[1, 2, 3], &[]), 0, Phase::Founding)]
+    {
         let mut world = setup.start();
         offer_epoch(&mut world, 2);
         world.leader_sends(kind::SNAP, z(9), &[]);
@@ -122,7 +124,8 @@ fn a_member_counts_as_empty_until_its_first_sync_is_complete() {
         // The installation has raised the file to the epoch of the snapshot.
         world.epochs.current = 1;
         world.peer_closes(world.leader_link());
-        assert_eq!(own_vote(&world), (z(9), 0));
+        assert_eq!(own_vote(&world), (z(9), epoch));
+        assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().phase, phase);
 
         offer_epoch(&mut world, 3);
         world.leader_sends(kind::DIFF, z(9), &[]);
@@ -162,12 +165,11 @@ fn a_wiped_voter_counts_only_when_all_voters_are_present() {
 #[test]
 fn only_a_voter_that_is_ahead_ends_the_wait_for_empty_voters() {
     for (member, leads_on) in [(2, false), (6, true)] {
-        let mut world =
-            with_data().with(|setup| setup.markers.state.as_mut().unwrap().standalone_after = Some(z(3).0)).lead();
+        let mut world = with_data().with(|setup| setup.markers.state.as_mut().unwrap().phase = Phase::Rejoining).lead();
         world.greet(2, kind::FOLLOWERINFO);
         connect_learner(&mut world, 3, 0, Zxid(-1));
         world.peer_closes(2);
-        connect_learner(&mut world, member, 1, z(3));
+        connect_learner(&mut world, member, 1, z(6));
         assert_eq!(world.member.elected().is_some(), leads_on, "{member}");
     }
 }
@@ -176,7 +178,7 @@ fn only_a_voter_that_is_ahead_ends_the_wait_for_empty_voters() {
 fn an_empty_voter_counts_if_it_has_never_run_or_the_operator_says_so() {
     let changes: [fn(&mut Setup); 3] = [
         |setup| setup.markers.state.as_mut().unwrap().never_seen = vec![2],
-        |setup| setup.markers.forces_election = true,
+        |setup| setup.markers.state.as_mut().unwrap().phase = Phase::Chosen { rolls_back: false },
         |setup| setup.member.self_healing = false,
     ];
     for change in changes {
@@ -224,6 +226,7 @@ fn only_uncommitted_transactions_are_given_up() {
 #[test]
 fn a_refused_history_stays_refused_when_it_has_grown_and_after_a_restart() {
     let mut world = with_data().with(|setup| setup.markers.committed.zxid = z(4).0).start();
+    world.member.quorum().election.set_epoch(2);
     offer_epoch(&mut world, 2);
     world.leader_sends(kind::TRUNC, z(3), &[]);
     let Some(Output::SaveCommitted(saved)) = world.outputs.iter().find(|it| matches!(it, Output::SaveCommitted(_)))
@@ -238,13 +241,8 @@ fn a_refused_history_stays_refused_when_it_has_grown_and_after_a_restart() {
 
 #[test]
 fn a_newer_snapshot_of_another_history_is_refused() {
-    let known = Committed {
-        zxid: z(4).0,
-        creations: 1,
-        nodes: vec![(z(2).0, 77)],
-        is_complete: true,
-        is_lost_elsewhere: false,
-    };
+    let known =
+        Committed { zxid: z(4).0, creations: 1, nodes: vec![(z(2).0, 77)], is_complete: true, ..Committed::default() };
     let mut world = with_data().with(|setup| setup.markers.committed = known).start();
     offer_epoch(&mut world, 2);
     world.leader_sends(kind::SNAP, z(9), &[]);
@@ -256,46 +254,6 @@ fn a_newer_snapshot_of_another_history_is_refused() {
     assert!(matches!(world.outputs.last(), Some(Output::Job(Job::Reload))));
     world.finish_job(Done::Reloaded { tree: tree_at(z(5)), is_partial: false, loss: None, failure: None });
     assert_eq!((world.status.mode, guard(&world)), (Mode::Looking, Some("foreign_history")));
-}
-
-/// The leader commits transaction 1 with a digest that this follower does not have.
-fn diverge(world: &mut World) {
-    let header = TxnHeader { client_id: SESSION, cxid: 1, zxid: z(1).0, time_ms: 0, op: OpCode::CREATE.0 };
-    let (txn, digest) =
-        (create_txn("/a", CreateKind::Persistent), TxnDigest { version: DIGEST_VERSION, tree_digest: 1 });
-    let mut record = Vec::new();
-    TxnRecord { header, txn, digest: Some(digest) }.encode(&mut record);
-    world.leader_sends(kind::PROPOSAL, z(1), &record);
-    world.leader_commits(1);
-}
-
-#[test]
-fn a_member_stops_serving_at_a_digest_mismatch_and_asks_the_same_leader_for_a_snapshot() {
-    for (epoch, takes_snapshot) in [(1, true), (2, false)] {
-        let mut world = World::follower();
-        let client = world.resume(0);
-        diverge(&mut world);
-        assert!(world.is_closed(client));
-        assert_eq!((world.status.mode, guard(&world)), (Mode::Looking, Some("diverged")));
-        world.advance(TIMES.tick_ms);
-        assert_eq!(offer_epoch(&mut world, epoch).0 == Zxid(-1), takes_snapshot);
-    }
-}
-
-#[test]
-fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
-    let voters = [1, 2, 3, 4, 5];
-    let mut world = Setup::ensemble(&voters, &[]).follow();
-    diverge(&mut world);
-    world.advance(TIMES.tick_ms);
-    // After a pause, server 3 votes for a candidate, and this member then votes for the expected one.
-    for (pause_ms, leader, expected) in [(0, 3, 3), (0, 2, 1), (0, 3, 1), (5_000, 3, 3)] {
-        world.advance(pause_ms);
-        let vote = Vote { leader, zxid: z(9), ..world.member.quorum().election.vote() };
-        let notification = Notification::new(PeerState::Looking, vote, &servers(&voters, &[], 0));
-        world.input(Input::Vote { from: 3, notification, extension: None });
-        assert_eq!(world.member.quorum().election.vote().leader, expected);
-    }
 }
 
 /// The member installs the snapshot of a leader of five voters that has last served with the `earlier` ones.

@@ -2,11 +2,11 @@
 //! the decisions.
 
 use crate::config::Config;
+use crate::disk::procedures::free_superseded;
 use crate::disk::{Dirs, Disk, RealDisk};
 use crate::os::clock::Clock;
 use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
 use crate::server::ServerError;
-use crate::server::disk_threads::autopurge::forget_superseded;
 use crate::server::driver::Driver;
 use crate::state::tree::Tree;
 use hashbrown::HashMap;
@@ -92,7 +92,7 @@ fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
     let (began, ended) = budget.measured(&usage);
     // Repeated at every measurement, because a SNAP sync during the shortage supersedes more files.
     if budget.lacks_disk() {
-        forget_superseded(dirs);
+        free_superseded(&RealDisk, dirs);
     }
     let mb = |bytes: u64| bytes >> 20;
     for shortage in began {

@@ -2,7 +2,6 @@
 
 use super::snapshots::Snapshotter;
 use crate::config::Config;
-use crate::disk::{self, Dirs, RealDisk};
 use crate::policy::guard::Budget;
 use crate::server::{ServerError, thread};
 use std::sync::Arc;
@@ -57,16 +56,5 @@ fn purge_paced(snapshotter: &Snapshotter, has_time: impl Fn() -> bool) {
         }
         drop(lock);
         std::thread::sleep((step_began.elapsed() * PAUSE_FACTOR).min(CHECK_INTERVAL));
-    }
-}
-
-/// Frees space by removing the files that a SNAP or TRUNC sync has superseded.
-pub(in crate::server) fn forget_superseded(dirs: &Dirs) {
-    match disk::forget_superseded(&RealDisk, dirs) {
-        Ok(files) if files.is_empty() => {}
-        Ok(files) => {
-            tracing::warn!(?files, "disk space is short: removed the files that a SNAP or TRUNC sync had superseded")
-        }
-        Err(error) => tracing::error!(%error, "cannot remove the files that a SNAP or TRUNC sync superseded"),
     }
 }

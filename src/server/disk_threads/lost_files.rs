@@ -5,11 +5,9 @@
 
 use super::Host;
 use super::snapshots::Snapshotter;
-use crate::config::{self, Config};
-use crate::consensus::membership::startup::STATE_FILES;
-use crate::disk::markers::Markers;
-use crate::disk::procedures::{Journal, RescueState};
-use crate::disk::{self, Dirs, EpochFile, Epochs, FolderLock, Loss, RealDisk, StoreError, folder_of};
+use crate::config::Config;
+use crate::disk::procedures::{Journal, Observed};
+use crate::disk::{self, Dirs, FolderLock, Loss, RealDisk, StoreError};
 use crate::server::{ServerError, locked, thread};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,21 +28,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const ATTEMPTS_MAX: u64 = 3;
 /// One in this many failed attempts is logged.
 const ATTEMPTS_PER_MESSAGE: u64 = 30;
-const EPOCH_FILES: [EpochFile; 2] = [EpochFile::Accepted, EpochFile::Current];
 
 /// Watches the data files of one server.
 pub(in crate::server) struct Rescue {
     host: Arc<dyn Host>,
     snapshotter: Arc<Snapshotter>,
     dirs: Dirs,
-    /// Set on a member of an ensemble.
-    my_id: Option<i64>,
-    /// A member's [`EPOCH_FILES`] as last read.
-    epochs: Mutex<[i64; 2]>,
-    /// The membership's [`STATE_FILES`] as last read.
-    membership: Mutex<[Option<Vec<u8>>; STATE_FILES.len()]>,
-    /// The markers at the start. A standalone server on a member's directory has them too, and never changes them.
-    markers: Markers,
+    is_member: bool,
+    observed: Mutex<Observed>,
     stop_requested: AtomicBool,
 }
 
@@ -57,16 +48,13 @@ impl Rescue {
     ) -> Result<Arc<Rescue>, ServerError> {
         let dirs = snapshotter.storage().dirs().clone();
         dirs.sync_parents();
-        snapshotter.files.expect_directories()?;
         snapshotter.expect_files()?;
         Ok(Arc::new(Rescue {
-            markers: snapshotter.storage().markers(),
+            observed: Mutex::new(snapshotter.storage().begin_watch()),
             host,
             snapshotter,
             dirs,
-            my_id: config.more.my_id.filter(|_| config.is_quorum()),
-            epochs: Mutex::default(),
-            membership: Mutex::default(),
+            is_member: config.is_quorum(),
             stop_requested: AtomicBool::new(false),
         }))
     }
@@ -110,21 +98,11 @@ impl Rescue {
 
     /// Checks the files. Also caches the epochs and the membership, unless the directory has been lost or replaced.
     fn check(&self) -> Option<Loss> {
-        let read = |which| disk::read_epoch(&RealDisk, &self.dirs, which).ok().flatten();
-        let found = (self.my_id.is_some() || self.markers.state.is_some()).then(|| EPOCH_FILES.map(read));
-        let membership = STATE_FILES.map(|name| fs::read(self.dirs.snapshots.join(name)).ok());
-        let loss = self.snapshotter.files.check();
-        let is_own = !matches!(loss, Some(Loss::Active(_)));
-        if let Some([accepted, current]) = found {
-            let mut epochs = locked(&self.epochs);
-            // A higher accepted epoch is safe whatever its source. A lower one could let this member follow an older
-            // leader after it has sent ACKEPOCH to a newer one.
-            epochs[0] = epochs[0].max(accepted.unwrap_or(0));
-            epochs[1] = current.filter(|_| is_own).unwrap_or(epochs[1]);
-        }
-        for (kept, read) in locked(&self.membership).iter_mut().zip(membership) {
-            *kept = read.filter(|_| is_own).or(kept.take());
-        }
+        let mut loss = None;
+        self.snapshotter.storage().observe(&mut locked(&self.observed), || {
+            loss = self.snapshotter.files.check();
+            !matches!(loss, Some(Loss::Active(_)))
+        });
         loss
     }
 
@@ -147,7 +125,7 @@ impl Rescue {
                 let source = io::Error::other(format!("the state is saved in {}", snapshot.display()));
                 return Err(StoreError::Io { path, doing: USE_LOST_FILE, source });
             }
-            Err(why) if self.my_id.is_some() => format!("The state is not saved ({why}). {}", disk::MEMBER_REMEDY),
+            Err(why) if self.is_member => format!("The state is not saved ({why}). {}", disk::MEMBER_REMEDY),
             Err(why) => format!("The state is NOT saved ({why}); restore a backup before you start the server again"),
         };
         Err(StoreError::Folder { path, why: format!("removed, renamed or replaced while the server ran. {outcome}") })
@@ -163,7 +141,7 @@ impl Rescue {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(error) => error,
             };
-            let may_give_up = self.my_id.is_some() || self.stop_requested.load(Ordering::Relaxed);
+            let may_give_up = self.is_member || self.stop_requested.load(Ordering::Relaxed);
             if attempts % ATTEMPTS_PER_MESSAGE == 0 {
                 tracing::error!(
                     %error,
@@ -193,8 +171,9 @@ impl Rescue {
         // Another server may have started on the new directories.
         let _lock = FolderLock::take(dirs)?;
         let (storage, now_ms) = (self.snapshotter.storage(), jiff::Timestamp::now().as_millisecond());
+        let state = storage.rescue_state(&locked(&self.observed), self.host.persistent_state(), self.host.is_partial());
         let usable = staged.take().filter(|(_, journal)| storage.can_install_rescue(journal));
-        let usable = usable.map_or_else(|| storage.stage_rescue(self.host.tree(), &self.state(), now_ms), Ok);
+        let usable = usable.map_or_else(|| storage.stage_rescue(self.host.tree(), &state, now_ms), Ok);
         // Remove the files of a failed attempt, because the disk may be full.
         let (snapshot, journal) = &*staged.insert(usable.inspect_err(|_| drop(storage.discard_rescue()))?);
         dirs.sync_parents();
@@ -207,21 +186,9 @@ impl Rescue {
         tracing::warn!(
             snapshot = %snapshot.display(),
             ?displaced,
-            "the state is saved; any other files of the data directories were moved to the displaced-* subdirectories"
+            "the state is saved; any other files of the data directories were moved to the displaced-* subdirectories. \
+             If they are a backup to restore, stop the server and run `oxkeeper restore --replace DISPLACED ZOO_CFG`"
         );
         Ok(snapshot.clone())
-    }
-
-    /// The state to save beside the tree. The core's epochs may be newer than those last read from the files.
-    fn state(&self) -> RescueState {
-        let [accepted, current] = *locked(&self.epochs);
-        let inherited = || self.markers.state.is_some().then(|| (Epochs { accepted, current }, self.markers.clone()));
-        let member = self.host.persistent_state().or_else(inherited).map(|(known, markers)| {
-            (Epochs { accepted: known.accepted.max(accepted), current: known.current.max(current) }, markers)
-        });
-        // The directory may have been replaced by another member's.
-        let found = config::read_my_id(&folder_of(&self.dirs.snapshots)).ok().flatten();
-        let my_id = self.my_id.filter(|_| found != self.my_id);
-        RescueState { my_id, is_partial: self.host.is_partial(), member, membership: locked(&self.membership).clone() }
     }
 }

@@ -1,11 +1,10 @@
 //! Handles fatal errors. After a full disk or lost data files, the process restarts itself. After any other failure, it
 //! exits with the code that Apache ZooKeeper uses.
 
-use super::autopurge;
 use super::lost_files::USE_LOST_FILE;
 use crate::config::Config;
-use crate::disk::procedures::Storage;
-use crate::disk::{self, Dirs, Disk, FolderLock, RealDisk, SPACE_TO_RESTART, StoreError, WRITE_SNAPSHOT};
+use crate::disk::procedures::{REBUILD_TREE, Storage};
+use crate::disk::{Dirs, FolderLock, StoreError};
 use crate::os::clock::Clock;
 use crate::server::ServerError;
 use crate::telemetry::log_output;
@@ -17,10 +16,6 @@ const DISK_WAS_FULL: &str = "OXKEEPER_DISK_WAS_FULL";
 /// After this time a start is tried even with less free space than planned: the tree may have shrunk, or the volume may
 /// be small.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
-/// No start is tried unless this many bytes can be written.
-const RETRY_BYTES_MIN: u64 = 1 << 20;
-/// The free space that a start waits for is at most the size of the volume divided by this.
-const VOLUME_PER_MARGIN: u64 = 16;
 
 /// Executes this program again in the same process, if `error` is a full disk or lost data files whose state has been
 /// saved. That closes all connections and discards all state that is not on disk. Returns for any other error, or if
@@ -42,6 +37,7 @@ pub fn start_over(error: &ServerError) {
         ServerError::Store(StoreError::Io { doing: USE_LOST_FILE, .. }) => {
             tracing::warn!(%error, "starting again from the saved state");
         }
+        ServerError::Store(StoreError::Io { doing: REBUILD_TREE, .. }) => tracing::warn!(%error, "starting again"),
         _ => return,
     }
     log_output::flush();
@@ -64,52 +60,32 @@ pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl 
         }
         return;
     };
-    let margin = margin(dirs);
-    // The removal of a snapshot that did not fit has freed its space. More than that is needed, or a member would
-    // request a SNAP sync from its leader once a second.
-    let freed_bytes = if doing == WRITE_SNAPSHOT { RealDisk.free_space(&dirs.snapshots).unwrap_or(0) } else { 0 };
+    let wanted = storage.space_to_restart(&doing.to_string_lossy(), volume_bytes(dirs));
     let _guard = while_waiting();
     loop {
         let advice = if storage.purges() { "" } else { "; autopurge is off (autopurge.purgeInterval)" };
-        tracing::warn!(wanted_bytes = freed_bytes + margin, "waiting for free space in {dirs}{advice}");
-        let has_purged = make_room(&storage);
+        tracing::warn!(wanted_bytes = wanted.snapshots, "waiting for free space in {dirs}{advice}");
+        let removed = FolderLock::take(dirs).and_then(|_lock| storage.make_room());
+        let has_purged =
+            removed.inspect_err(|error| tracing::warn!(%error, "cannot remove obsolete files")).unwrap_or(false);
         // If the purge has freed any space, try a start at once.
         let retry_at = Instant::now() + if has_purged { Duration::ZERO } else { RETRY_PAUSE };
         while Instant::now() < retry_at {
             std::thread::sleep(Duration::from_secs(1));
-            if has_space(dirs, freed_bytes, margin) {
+            if storage.has_space(wanted) {
                 return tracing::info!("there is enough free space; starting again");
             }
         }
-        if dirs.can_write(&RealDisk, RETRY_BYTES_MIN) {
+        if storage.may_retry_start() {
             return tracing::info!("starting again with little free space");
         }
     }
 }
 
-/// Free bytes that each directory should have before a start. A small volume may never have [`SPACE_TO_RESTART`].
-fn margin(dirs: &Dirs) -> u64 {
+/// The size of the smaller volume.
+fn volume_bytes(dirs: &Dirs) -> u64 {
     let sizes = [&dirs.snapshots, &dirs.logs].into_iter().filter_map(|dir| rustix::fs::statvfs(dir).ok());
-    let shares = sizes.map(|size| size.f_blocks.saturating_mul(size.f_frsize) / VOLUME_PER_MARGIN);
-    shares.fold(SPACE_TO_RESTART, u64::min).max(RETRY_BYTES_MIN)
-}
-
-/// A directory that cannot be measured ends the wait: the start creates it, or reports what is wrong with it.
-fn has_space(dirs: &Dirs, freed_bytes: u64, margin: u64) -> bool {
-    let has = |dir, bytes| RealDisk.free_space(dir).ok().is_none_or(|free| free >= bytes);
-    has(&dirs.snapshots, freed_bytes + margin) && has(&dirs.logs, margin) && dirs.can_write(&RealDisk, margin)
-}
-
-/// Removes the files that no server will read, unless another server has locked the directories. Returns whether
-/// autopurge removed any.
-fn make_room(storage: &Storage<RealDisk>) -> bool {
-    let dirs = storage.dirs();
-    let removed = FolderLock::take(dirs).and_then(|_lock| {
-        disk::remove_unfinished(&RealDisk, dirs)?;
-        autopurge::forget_superseded(dirs);
-        Ok(storage.purge())
-    });
-    removed.inspect_err(|error| tracing::warn!(%error, "cannot remove obsolete files")).unwrap_or(false)
+    sizes.map(|size| size.f_blocks.saturating_mul(size.f_frsize)).min().unwrap_or(u64::MAX)
 }
 
 /// The path to execute. If an upgrade has replaced the binary, Linux still provides the running one in `/proc`.
@@ -126,16 +102,6 @@ pub(in crate::server) fn restart_or_exit(error: &ServerError) -> ! {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_wait_for_space_ends_when_the_directory_is_removed() {
-        let top = tempfile::tempdir().unwrap();
-        let dirs = Dirs::new(top.path(), None);
-        dirs.open(&RealDisk, true).unwrap();
-        assert!(!has_space(&dirs, u64::MAX / 2, RETRY_BYTES_MIN));
-        std::fs::remove_dir(&dirs.snapshots).unwrap();
-        assert!(has_space(&dirs, u64::MAX / 2, RETRY_BYTES_MIN));
-    }
 
     #[test]
     fn a_program_that_was_replaced_can_start_again() {

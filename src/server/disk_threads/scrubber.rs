@@ -88,7 +88,7 @@ impl Scrubber {
         let durable = self.host.tree().read(Tree::last_logged);
         let (generation, mut scrub) = (snapshotter.generation(), snapshotter.storage().begin_scrub(durable)?);
         drop(lock);
-        let are_epochs_intact = self.check_epochs()?;
+        let are_controls_intact = self.check_control_files()?;
         let rate = f64::from(snapshotter.storage().config().scrub_bytes_per_second());
         while let Some(bytes) = scrub.step() {
             self.bytes += bytes;
@@ -110,7 +110,7 @@ impl Scrubber {
         }
         self.passes += 1;
         self.publish();
-        Ok(is_clean && are_epochs_intact)
+        Ok(is_clean && are_controls_intact)
     }
 
     fn publish(&self) {
@@ -129,18 +129,19 @@ impl Scrubber {
         self.snapshotter.count_damaged(1);
     }
 
-    /// Repairs a member's epoch files. Returns whether both were intact.
-    fn check_epochs(&self) -> Result<bool, StoreError> {
-        let (storage, mut result) = (self.snapshotter.storage(), Ok(true));
+    /// Repairs the epoch files and the state record. Returns whether all were intact.
+    fn check_control_files(&self) -> Result<bool, StoreError> {
+        let (storage, mut result) = (self.snapshotter.storage(), Ok(Vec::new()));
         if storage.config().is_quorum() {
             self.host.with_serving_epoch(&mut |epoch| {
-                let damaged = storage.scrub_epochs(epoch);
-                damaged.iter().for_each(|(_, damage)| self.report(damage, "writing it again"));
-                let written = damaged.iter().try_for_each(|(which, _)| storage.write_epoch(*which, epoch));
-                result = written.map(|()| damaged.is_empty());
+                result = storage.repair_control_files(self.host.persistent_state().map(|(_, known)| (epoch, known)));
             });
+        } else {
+            result = storage.repair_control_files(None);
         }
-        result
+        let repaired = result?;
+        repaired.iter().for_each(|damage| self.report(damage, "writing it again"));
+        Ok(repaired.is_empty())
     }
 
     /// Returns the current zxid of the tree once the log has reached it, or `None` if the server stops serving first.

@@ -54,7 +54,13 @@ impl Driver {
             Job::WriteEpoch(file, epoch) => (self.storage.write_epoch(file, epoch), "write the epoch file"),
             Job::SaveMembership(change) => (self.save_membership(*change), "save the membership"),
             Job::SaveMemberState(state) => (self.storage.save_member_state(&state), "save the member's state"),
-            Job::SetDataAside(reason) => (self.storage.set_data_aside(&reason), "set the data files aside"),
+            Job::SetDataAside { reason, is_only_copy } => {
+                (self.storage.set_data_aside(&reason, is_only_copy), "set the data files aside")
+            }
+            Job::LowerCommitted(committed) => {
+                self.lock().committed = None;
+                (self.storage.lower_committed(&committed), "record the last committed transaction")
+            }
             Job::CompleteSync => {
                 self.storage.complete_sync();
                 return Done::Saved;
@@ -83,11 +89,13 @@ impl Driver {
         let mut sync_lock = None;
         for task in jobs {
             let Task::Job(job, link) = task else {
+                // A barrier must not lower the value between these two steps.
+                let _no_barrier = locked(&self.epoch_files);
                 let committed = self.lock().committed.take();
                 committed.iter().for_each(|committed| self.storage.save_committed(committed));
                 continue;
             };
-            if matches!(job, Job::Truncate(..) | Job::ReceiveSnapshot { .. }) {
+            if matches!(job, Job::Truncate(..) | Job::ReceiveSnapshot { .. } | Job::RebuildTree(_)) {
                 self.lock().is_replacing_files = true;
                 sync_lock = Some(snapshotter.lock_for_sync());
             }
@@ -132,7 +140,10 @@ impl Driver {
                 snapshotter.record(&self.storage.install_snapshot(zxid, &self.tree)?);
                 Done::Installed
             }
-            Job::Reload => reloaded(self.storage.load()?, None),
+            Job::Reload => reloaded(self.storage.reload()?, None),
+            Job::RebuildTree(last) => {
+                Done::Rebuilt(Box::new(self.storage.rebuild_tree(last, |empty| self.tree.swap(empty))?))
+            }
             Job::SaveRestored => {
                 let saved = snapshotter.write_restored();
                 if let (Err(error), Some(waiting)) = (&saved, &self.lock().restore) {

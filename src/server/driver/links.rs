@@ -13,7 +13,6 @@ use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
 use crate::telemetry::metrics;
 use std::io::{self, BufWriter, Write};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,7 +104,7 @@ impl Host for Driver {
         self.lock().member.readings().record(metrics::SOCKET_CLOSING_TIME, took.as_millis() as i64);
     }
 
-    fn transfer(&self, link: LinkId, what: Transfer, socket: &TcpStream) -> io::Result<()> {
+    fn transfer(&self, link: LinkId, what: Transfer, socket: &mut dyn Write) -> io::Result<()> {
         let mut out = BufWriter::with_capacity(TRANSFER_BUFFER, socket);
         let is_sent = match what {
             Transfer::Queued => true,
@@ -119,7 +118,7 @@ impl Host for Driver {
                     has_more = stream.step(&self.tree, NODES_PER_STEP, &mut part);
                     out.write_all(&part)?;
                 }
-                true
+                stream.failure.map_or(Ok(true), Err)?
             }
         };
         out.flush()?;

@@ -267,6 +267,9 @@ impl Driver {
         let mut state = self.lock();
         state.member.readings_into(self.now(), self.tree.read(Tree::zxid), readings);
         readings.set_own(metrics::QUEUE_LENGTH, "log", state.log.entries.len() as f64);
+        if let Some(network) = &state.network {
+            readings.set_own(metrics::QUORUM_CHECKSUM_ERRORS_TOTAL, "", network.peers.checksum_errors() as f64);
+        }
     }
 
     /// Resets the core's metrics, for `srst`.

@@ -3,15 +3,16 @@
 //! not depend on the state of the protocol.
 
 use super::Peers;
+use super::frames::{self, WrongChecksum};
 use crate::consensus::zab::{LinkId, Packet, Violation, kind};
 use crate::member::Transfer;
 use crate::server::{locked, thread};
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
-use std::io::{self, IoSlice, Read};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
@@ -32,6 +33,8 @@ const FLUSHES_MAX: usize = 4;
 pub struct Backlog {
     packets: AtomicUsize,
     links: AtomicUsize,
+    /// The links that have ended for a wrong checksum.
+    pub checksum_errors: AtomicUsize,
 }
 
 impl Backlog {
@@ -53,12 +56,25 @@ pub struct PacketReader {
     max: usize,
     /// The number of handshake packets that are still expected. They are limited to about one [`CHUNK`].
     handshake_packets: usize,
+    has_greeting: bool,
+    /// Set if the first packet had a checksum.
+    frames: Option<frames::Decoder>,
+    has_wrong_checksum: bool,
 }
 
 impl PacketReader {
     /// Creates a reader for packets with at most `max` bytes of data.
     pub fn new(socket: TcpStream, max: usize) -> Self {
-        PacketReader { socket, buffer: BytesMut::new(), chunk: vec![0; CHUNK].into(), max, handshake_packets: 0 }
+        PacketReader {
+            socket,
+            buffer: BytesMut::new(),
+            chunk: vec![0; CHUNK].into(),
+            max,
+            handshake_packets: 0,
+            has_greeting: false,
+            frames: None,
+            has_wrong_checksum: false,
+        }
     }
 
     /// Creates a reader for a learner's connection. Its first two packets, FOLLOWERINFO or OBSERVERINFO and then
@@ -70,8 +86,11 @@ impl PacketReader {
     /// The next packet, if it has been read already.
     fn buffered_packet(&mut self) -> io::Result<Option<Packet>> {
         let invalid = |violation| io::Error::new(io::ErrorKind::InvalidData, violation);
-        let packet = Packet::decode(&mut self.buffer, self.max).map_err(invalid)?;
-        if packet.is_some() {
+        let mut packet = Packet::decode(&mut self.buffer, self.max).map_err(invalid)?;
+        if let Some(packet) = &mut packet {
+            if !std::mem::replace(&mut self.has_greeting, true) {
+                self.open_greeting(packet).map_err(|error| self.refuse(error))?;
+            }
             self.handshake_packets = self.handshake_packets.saturating_sub(1);
         } else if self.handshake_packets > 0 && self.buffer.len() > CHUNK {
             return Err(invalid(Violation::new("handshake packet is longer than 64 KB")));
@@ -79,10 +98,37 @@ impl PacketReader {
         Ok(packet)
     }
 
+    /// A learner sends nothing more until it has LEADERINFO, so in both directions frames follow the first packet.
+    fn open_greeting(&mut self, packet: &mut Packet) -> Result<(), WrongChecksum> {
+        if frames::open_greeting(packet)? {
+            self.frames.insert(frames::Decoder::default()).decode(&self.buffer.split(), &mut self.buffer)?;
+        }
+        Ok(())
+    }
+
+    fn refuse(&mut self, error: WrongChecksum) -> io::Error {
+        self.has_wrong_checksum = true;
+        self.buffer.clear();
+        let _ = self.socket.shutdown(Shutdown::Both);
+        io::Error::new(io::ErrorKind::InvalidData, error)
+    }
+
+    /// Reads from the socket once, and adds to the buffer what is verified or has no checksum. Returns false at the end.
+    fn fill(&mut self) -> io::Result<bool> {
+        let count = if self.has_wrong_checksum { 0 } else { self.socket.read(&mut self.chunk)? };
+        match self.frames.as_mut().filter(|_| count > 0) {
+            Some(frames) => {
+                frames.decode(&self.chunk[..count], &mut self.buffer).map_err(|error| self.refuse(error))?
+            }
+            None => self.buffer.extend_from_slice(&self.chunk[..count]),
+        }
+        Ok(count > 0)
+    }
+
     /// Waits for a packet, and returns it with those that arrived along with it. While an incomplete packet exceeds a
-    /// [`CHUNK`], calls `hold` with its current length before each read; an error ends the read.
+    /// [`CHUNK`] or a frame is arriving, calls `hold` with the packet's current length; an error ends the read.
     fn read_batch(&mut self, mut hold: impl FnMut(usize) -> Result<(), Violation>) -> io::Result<Vec<Packet>> {
-        let mut packets = Vec::new();
+        let (mut packets, mut is_frame_arriving) = (Vec::new(), false);
         loop {
             while !packets.last().is_some_and(ends_batch)
                 && let Some(packet) = self.buffered_packet()?
@@ -92,12 +138,12 @@ impl PacketReader {
             if !packets.is_empty() {
                 return Ok(packets);
             }
-            if self.buffer.len() > CHUNK {
+            if std::mem::take(&mut is_frame_arriving) || self.buffer.len() > CHUNK {
                 hold(self.buffer.len()).map_err(|violation| io::Error::new(io::ErrorKind::InvalidData, violation))?;
             }
-            match self.socket.read(&mut self.chunk) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(count) => self.buffer.extend_from_slice(&self.chunk[..count]),
+            match self.fill() {
+                Ok(false) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(true) => is_frame_arriving = self.frames.as_ref().is_some_and(frames::Decoder::is_within_frame),
                 Err(error) if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) => {}
                 Err(error) => return Err(error),
             }
@@ -116,7 +162,7 @@ impl PacketReader {
     }
 }
 
-/// Whether files must change before the next packet is read. A snapshot follows a SNAP packet without any framing.
+/// Whether files must change before the next packet is read. A snapshot follows a SNAP packet without a length.
 pub(super) fn ends_batch(packet: &Packet) -> bool {
     matches!(packet.kind, kind::TRUNC | kind::SNAP)
 }
@@ -124,9 +170,10 @@ pub(super) fn ends_batch(packet: &Packet) -> bool {
 /// Reads the raw bytes after the last decoded packet, such as a snapshot.
 impl Read for PacketReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.buffer.is_empty() {
+        if self.buffer.is_empty() && self.frames.is_none() {
             return self.socket.read(out);
         }
+        while self.buffer.is_empty() && self.fill()? {}
         let count = out.len().min(self.buffer.len());
         out[..count].copy_from_slice(&self.buffer.split_to(count));
         Ok(count)
@@ -136,8 +183,11 @@ impl Read for PacketReader {
 /// An entry of the send queue.
 #[derive(Debug)]
 enum Item {
-    /// An encoded packet, or its unsent remainder.
-    Packet(Bytes),
+    /// An encoded packet, or the unsent remainder of a write.
+    Packet {
+        bytes: Bytes,
+        needs_frame: bool,
+    },
     Transfer(Box<Transfer>),
 }
 
@@ -161,11 +211,15 @@ struct Shared {
     /// Wakes the sending thread.
     handed_over: Condvar,
     all: Arc<Backlog>,
+    /// The peer's first packet had a checksum. It is set before the core sees that packet, and the core's lock orders it
+    /// with every answer.
+    is_framed: AtomicBool,
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
         self.all.links.fetch_sub(1, Ordering::Relaxed);
+        self.all.checksum_errors.fetch_add(locked(&self.reader).has_wrong_checksum.into(), Ordering::Relaxed);
     }
 }
 
@@ -205,11 +259,13 @@ impl Queue {
     }
 
     /// Takes packets off the front, a little more than a [`CHUNK`] at most unless one of them is longer.
-    fn take(&mut self) -> VecDeque<Bytes> {
+    fn take(&mut self) -> Batch {
         let (mut taken, mut bytes) = (VecDeque::new(), 0);
+        let needs_frame = matches!(self.items.front(), Some(Item::Packet { needs_frame: true, .. }));
+        let is_alike = |item: &mut Item| matches!(item, Item::Packet { needs_frame: it, .. } if *it == needs_frame);
         while bytes < CHUNK
             && taken.len() < SLICES_MAX
-            && let Some(Item::Packet(packet)) = self.items.pop_front_if(|item| matches!(item, Item::Packet(_)))
+            && let Some(Item::Packet { bytes: packet, .. }) = self.items.pop_front_if(is_alike)
         {
             bytes += packet.len();
             taken.push_back(packet);
@@ -217,13 +273,39 @@ impl Queue {
         if self.items.is_empty() {
             self.items.shrink_to(SLICES_MAX);
         }
-        taken
+        Batch { packets: taken, bytes, needs_frame }
+    }
+}
+
+/// Packets that are written together.
+struct Batch {
+    packets: VecDeque<Bytes>,
+    bytes: usize,
+    needs_frame: bool,
+}
+
+impl Batch {
+    /// See [`send`]. Returns what the socket has not accepted.
+    fn send(mut self, socket: &TcpStream, flags: i32) -> io::Result<VecDeque<Bytes>> {
+        if self.needs_frame {
+            let framed = frames::encode(self.packets.iter().map(|packet| &packet[..]), self.bytes);
+            self.packets.clear();
+            self.packets.push_back(framed.into());
+        }
+        send(socket, &mut self.packets, flags).map(|()| self.packets)
     }
 }
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         locked(&self.queue)
+    }
+
+    /// Adds a packet to the backlog.
+    fn enqueued(&self, queue: &mut Queue, packet: &Bytes) {
+        queue.packets += 1;
+        queue.bytes += packet.len();
+        self.all.packets.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Subtracts packets that were sent or dropped from the backlog.
@@ -264,8 +346,14 @@ impl Link {
 
     fn new(id: LinkId, peer: SocketAddr, socket: TcpStream, reader: PacketReader, all: Arc<Backlog>) -> Link {
         all.links.fetch_add(1, Ordering::Relaxed);
-        let shared =
-            Shared { socket, reader: reader.into(), queue: Mutex::default(), handed_over: Condvar::new(), all };
+        let shared = Shared {
+            socket,
+            reader: reader.into(),
+            queue: Mutex::default(),
+            handed_over: Condvar::new(),
+            all,
+            is_framed: false.into(),
+        };
         Link { id, peer, since: SystemTime::now(), shared: Arc::new(shared) }
     }
 
@@ -276,7 +364,10 @@ impl Link {
 
     /// Reads and counts a batch: see [`PacketReader::read_batch`].
     pub(super) fn read(&self, hold: impl FnMut(usize) -> Result<(), Violation>) -> io::Result<Vec<Packet>> {
-        let packets = self.reader().read_batch(hold)?;
+        let mut reader = self.reader();
+        let packets = reader.read_batch(hold)?;
+        self.shared.is_framed.store(reader.frames.is_some(), Ordering::Relaxed);
+        drop(reader);
         let traffic = &mut self.shared.lock().traffic;
         traffic.received += packets.len() as u64;
         traffic.requests += packets.iter().filter(|packet| packet.kind == kind::REQUEST).count() as u64;
@@ -285,20 +376,24 @@ impl Link {
 
     /// Queues a packet. Returns whether the caller must call [`Link::flush`]; otherwise a flush is due already.
     pub fn send(&self, packet: Bytes) -> bool {
+        let is_framed = self.shared.is_framed.load(Ordering::Relaxed);
+        let (packet, needs_frame) = match packet.first_chunk().map(|kind| i32::from_be_bytes(*kind)) {
+            Some(kind::FOLLOWERINFO | kind::OBSERVERINFO) => (frames::seal_greeting(packet), false),
+            Some(kind::LEADERINFO) if is_framed => (frames::seal_greeting(packet), false),
+            _ => (packet, is_framed),
+        };
         let mut queue = self.shared.lock();
         if queue.closed {
             return false;
         }
-        queue.packets += 1;
-        queue.bytes += packet.len();
-        self.shared.all.packets.fetch_add(1, Ordering::Relaxed);
+        self.shared.enqueued(&mut queue, &packet);
         queue.traffic.queued += 1;
         if let Some(zxid) = packet.get(4..).and_then(<[u8]>::first_chunk).map(|zxid| i64::from_be_bytes(*zxid))
             && zxid > 0
         {
             queue.traffic.last_zxid = zxid;
         }
-        queue.push(Item::Packet(packet))
+        queue.push(Item::Packet { bytes: packet, needs_frame })
     }
 
     /// The traffic counters, the number of unsent packets, and their bytes.
@@ -329,23 +424,27 @@ impl Link {
                 // The thread that is writing checks the queue again when it has finished.
                 break;
             }
-            let mut packets = queue.take();
-            if packets.is_empty() {
+            let batch = queue.take();
+            let (count, bytes) = (batch.packets.len(), batch.bytes);
+            if count == 0 {
                 break;
             }
             queue.busy = true;
             drop(queue);
-            let count = packets.len();
-            let sent = send(&shared.socket, &mut packets, libc::MSG_DONTWAIT);
+            let sent = batch.send(&shared.socket, libc::MSG_DONTWAIT);
             queue = shared.lock();
             queue.busy = false;
-            match sent {
+            let unsent = match sent {
                 _ if queue.closed => return,
                 Err(error) => return shared.close(&mut queue, Some(format!("cannot send: {error}"))),
-                Ok(bytes) => shared.dequeued(&mut queue, count - packets.len(), bytes),
-            }
-            if !packets.is_empty() {
-                packets.into_iter().rev().for_each(|packet| queue.items.push_front(Item::Packet(packet)));
+                Ok(unsent) => unsent,
+            };
+            shared.dequeued(&mut queue, count, bytes);
+            if !unsent.is_empty() {
+                for bytes in unsent.into_iter().rev() {
+                    shared.enqueued(&mut queue, &bytes);
+                    queue.items.push_front(Item::Packet { bytes, needs_frame: false });
+                }
                 break;
             }
         }
@@ -377,10 +476,10 @@ impl Link {
     }
 }
 
-/// Writes and removes packets from the front of `packets`, and returns the number of bytes written. With `MSG_DONTWAIT`
-/// it stops when the socket is full; otherwise it blocks.
-fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Result<usize> {
-    let (socket, mut bytes) = (socket2::SockRef::from(socket), 0);
+/// Writes and removes packets from the front of `packets`. With `MSG_DONTWAIT` it stops when the socket is full;
+/// otherwise it blocks.
+fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Result<()> {
+    let socket = socket2::SockRef::from(socket);
     while !packets.is_empty() {
         let sent = match packets.len() {
             1 => socket.send_with_flags(&packets[0], flags),
@@ -392,7 +491,6 @@ fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Re
             Err(error) if error.kind() == WouldBlock && flags == libc::MSG_DONTWAIT => break,
             Err(error) => return Err(error),
         };
-        bytes += sent;
         while let Some(whole) = packets.pop_front_if(|packet| packet.len() <= sent) {
             sent -= whole.len();
         }
@@ -400,12 +498,12 @@ fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Re
             first.advance(sent);
         }
     }
-    Ok(bytes)
+    Ok(())
 }
 
 impl Shared {
     /// The sending thread. `transfer` writes to the socket itself.
-    fn run(&self, transfer: impl Fn(Transfer, &TcpStream) -> io::Result<()>) {
+    fn run(&self, transfer: impl Fn(Transfer, &mut dyn Write) -> io::Result<()>) {
         let mut queue = self.lock();
         while !queue.closed {
             queue = match queue.busy || queue.items.is_empty() {
@@ -419,23 +517,28 @@ impl Shared {
     fn send_next<'a>(
         &'a self,
         mut queue: MutexGuard<'a, Queue>,
-        transfer: &impl Fn(Transfer, &TcpStream) -> io::Result<()>,
+        transfer: &impl Fn(Transfer, &mut dyn Write) -> io::Result<()>,
     ) -> MutexGuard<'a, Queue> {
-        let mut packets = queue.take();
-        let (count, next) = (packets.len(), if packets.is_empty() { queue.items.pop_front() } else { None });
+        let batch = queue.take();
+        let (count, bytes) = (batch.packets.len(), batch.bytes);
+        let next = if count == 0 { queue.items.pop_front() } else { None };
         queue.busy = true;
         drop(queue);
         let done = match next {
             Some(Item::Transfer(what)) => {
-                transfer(*what, &self.socket).map(|()| 0).map_err(|error| format!("the sync failed: {error}"))
+                let sent = match self.is_framed.load(Ordering::Relaxed) {
+                    true => transfer(*what, &mut frames::Writer(&self.socket)),
+                    false => transfer(*what, &mut &self.socket),
+                };
+                sent.map_err(|error| format!("the sync failed: {error}"))
             }
-            _ => send(&self.socket, &mut packets, 0).map_err(|error| format!("cannot send: {error}")),
+            _ => batch.send(&self.socket, 0).map(drop).map_err(|error| format!("cannot send: {error}")),
         };
         queue = self.lock();
         queue.busy = false;
         match done {
             _ if queue.closed => {}
-            Ok(bytes) => self.dequeued(&mut queue, count, bytes),
+            Ok(()) => self.dequeued(&mut queue, count, bytes),
             Err(reason) => self.close(&mut queue, Some(reason)),
         }
         queue
@@ -447,7 +550,6 @@ mod tests {
     use super::*;
     use crate::wire::proto::Zxid;
     use crate::wire::proto::acl::Id;
-    use std::io::Write;
     use std::net::TcpListener;
 
     const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
@@ -466,7 +568,7 @@ mod tests {
 
     fn run(link: &Link) -> std::thread::JoinHandle<()> {
         let shared = link.shared.clone();
-        std::thread::spawn(move || shared.run(|_, mut socket| socket.write_all(&packet(1, 100_000).encode())))
+        std::thread::spawn(move || shared.run(|_, socket| socket.write_all(&packet(1, 100_000).encode())))
     }
 
     /// The zxids of the packets that arrive, until the connection ends.
@@ -510,6 +612,28 @@ mod tests {
         }
         link.close(None);
         thread.join().unwrap();
+    }
+
+    #[test]
+    fn packets_and_transfers_travel_in_frames_if_the_learner_has_sent_a_checksum() {
+        for is_framed in [true, false] {
+            let (near, mut far) = sockets();
+            let (link, info) = (link_on(near, Arc::default()), Packet::bare(kind::FOLLOWERINFO, Zxid(0)).encode());
+            far.write_all(&if is_framed { frames::seal_greeting(info) } else { info }).unwrap();
+            link.read(|_| Ok(())).unwrap();
+            link.send(Packet::bare(kind::LEADERINFO, Zxid(7)).encode());
+            // The socket accepts only a part of this packet.
+            link.send(packet(8, 1 << 20).encode());
+            link.transfer(Transfer::Snapshot);
+            link.send(packet(9, 10).encode());
+            link.flush();
+            let thread = run(&link);
+            assert_eq!(Vec::from_iter(arriving(far.try_clone().unwrap()).take(4)), [7, 8, 1, 9]);
+            far.write_all(&Packet::bare(kind::ACK, Zxid(9)).encode()).unwrap();
+            assert_eq!(link.read(|_| Ok(())).is_err(), is_framed, "a packet without a frame");
+            link.close(None);
+            thread.join().unwrap();
+        }
     }
 
     #[test]

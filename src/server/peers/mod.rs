@@ -6,6 +6,7 @@
 mod address_book;
 pub(super) mod authentication;
 mod election;
+mod frames;
 mod handshakes;
 mod leader;
 mod learner;
@@ -30,9 +31,8 @@ use address_book::AddressBook;
 use authentication::Credentials;
 use link::Backlog;
 use std::io;
-use std::net::TcpStream;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The member whose connections these are. A call may block while the member takes no input.
@@ -50,7 +50,7 @@ pub(super) trait Host: Send + Sync {
     /// For metrics: closing the socket to the leader took this long.
     fn record_closing(&self, took: Duration);
     /// Writes bulk data to a learner, on the sending thread of its link.
-    fn transfer(&self, link: LinkId, what: Transfer, socket: &TcpStream) -> io::Result<()>;
+    fn transfer(&self, link: LinkId, what: Transfer, out: &mut dyn io::Write) -> io::Result<()>;
 }
 
 /// The state that the election port and the quorum port of one member share.
@@ -89,6 +89,11 @@ impl Peers {
             next_link: AtomicU64::new(1),
             lost_learners: LogLimit::default(),
         }))
+    }
+
+    /// The quorum connections that have ended for a wrong checksum.
+    pub fn checksum_errors(&self) -> usize {
+        self.backlog.checksum_errors.load(Ordering::Relaxed)
     }
 
     /// `initLimit`: the timeout of handshakes and of blocked writes on the quorum port.

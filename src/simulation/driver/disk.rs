@@ -215,7 +215,7 @@ impl World {
         self.check_job(p, &job);
         match job {
             Job::FlushLog { .. } => p.disk.is_flushing = true,
-            Job::Truncate(..) => p.disk.is_syncing = true,
+            Job::Truncate(..) | Job::RebuildTree(_) => p.disk.is_syncing = true,
             Job::ReceiveSnapshot { link, zxid } => {
                 p.disk.is_syncing = true;
                 self.finish_snapshot(p);
@@ -252,20 +252,25 @@ impl World {
                 }
                 Done::Saved
             }
+            Job::LowerCommitted(known) => storage.lower_committed(&known).map(|()| Done::Saved)?,
             Job::SaveMemberState(state) => storage.save_member_state(&state).map(|()| Done::Saved)?,
-            Job::SetDataAside(reason) => {
+            Job::SetDataAside { reason, is_only_copy } => {
                 if !self.is_calm && self.chance(0.1) {
                     self.burn_fuse(p.n, 20);
                 }
                 self.check_data_given_up(p.n, &reason);
                 self.reach(Situation::DataReplaced);
-                storage.set_data_aside(&reason)?;
+                storage.set_data_aside(&reason, is_only_copy)?;
                 Done::Saved
             }
             Job::Reload => {
                 let loaded = storage.load()?;
                 self.check_loaded(p.n, &loaded);
                 reloaded(loaded, None)
+            }
+            Job::RebuildTree(last) => {
+                self.finish_snapshot(p);
+                Done::Rebuilt(Box::new(storage.rebuild_tree(last, |empty| p.shared.tree.replace(empty))?))
             }
             Job::CompleteSync => {
                 storage.complete_sync();
@@ -296,7 +301,8 @@ impl World {
         if is_flush {
             p.disk.logged = Zxid::ZERO;
         }
-        p.disk.is_syncing &= !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed);
+        p.disk.is_syncing &=
+            !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed | Done::Rebuilt(_));
         let is_deferred = p.member.is_blocked();
         self.step(p, Input::JobDone(*done))?;
         if is_flush && !is_deferred && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {

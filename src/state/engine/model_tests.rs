@@ -282,6 +282,7 @@ fn a_fuzzy_snapshot_and_the_log_are_the_state() {
         let recovered = recover(&disk, &dirs, &RecoverOptions::default(), &mut found).unwrap();
         assert_eq!(recovered.snapshot.unwrap().0.zxid, zxid);
         assert_eq!((found.digest_mismatches, found.first_mismatch), (0, None), "seed {seed}");
+        assert_eq!(found.tree.fingerprint(), live.tree.fingerprint(), "seed {seed}");
         assert_same(&dump(found), &dump(live), &format!("seed {seed}, from {zxid} to {last}"));
     }
     assert!(overtaken > 500, "{overtaken}");

@@ -11,6 +11,9 @@ use hashbrown::{HashMap, HashSet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+/// A write does not verify a node with more data, because a large parent would slow down every create.
+const VERIFIED_BYTES_MAX: usize = 16 << 10;
+
 /// The ACL of a node that may not be in the tree yet.
 #[derive(Debug, Clone)]
 pub(super) enum AclOf {
@@ -82,7 +85,12 @@ impl Outstanding {
         }
         let is_closing =
             |node: &Node| matches!(tree.owner(node), Owner::Session(owner) if self.closing.contains(&owner));
-        tree.get(path).filter(|node| !is_closing(node)).map(|node| NodeView {
+        let node = tree.get(path).filter(|node| !is_closing(node))?;
+        // A transaction would make a flipped version or sequence counter durable on all members.
+        if node.data_len() <= VERIFIED_BYTES_MAX {
+            tree.verify_node(path, node);
+        }
+        Some(NodeView {
             stat: node.stat,
             children: node.children().len() as i64,
             acl: AclOf::Stored(node.acl()),

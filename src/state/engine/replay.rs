@@ -167,7 +167,7 @@ impl Restore for Replay {
         // A Java server reads the digest for a snapshot while transactions are applied: only the log's digest is
         // evidence.
         if let Some(logged) = logged.filter(|_| is_past_fuzzy_range) {
-            self.divergence.compare(zxid, logged, &self.tree);
+            self.divergence.compare_after(record, logged, &self.tree);
         }
     }
 }

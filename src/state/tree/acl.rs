@@ -2,7 +2,7 @@
 //! only after the counter wraps, so a snapshot in progress can refer to ids while the tree changes.
 
 use crate::security::auth::IndexedAcl;
-use crate::wire::proto::acl::{Acl, READ};
+use crate::wire::proto::acl::{ALL, Acl, READ};
 use hashbrown::HashMap;
 use std::sync::Arc;
 
@@ -41,6 +41,7 @@ struct Entry {
     world: i32,
     /// Memory for the list and its index, about.
     bytes: usize,
+    checksum: u32,
 }
 
 /// All lists in use.
@@ -74,12 +75,12 @@ impl AclTable {
             return *id;
         }
         let id = self.next_id();
-        let world = list.iter().filter(|acl| is_world_anyone(acl)).fold(0, |perms, acl| perms | acl.perms);
+        let (world, checksum) = (world_permissions(list), checksum_of(list));
         let bytes = list.iter().map(|acl| ENTRY_BYTES + acl.id.scheme.len() + acl.id.id.len()).sum();
         let list: AclList = list.into();
         self.ids.insert(list.clone(), id);
         self.by_address.insert(list.as_ptr() as usize, id);
-        self.lists.insert(id, Entry { acl: IndexedAcl::new(list), nodes: 0, world, bytes });
+        self.lists.insert(id, Entry { acl: IndexedAcl::new(list), nodes: 0, world, bytes, checksum });
         id
     }
 
@@ -158,9 +159,58 @@ impl AclTable {
         self.lists.get(&id).map_or(0, |entry| entry.world)
     }
 
+    /// The checksum that a list had when it was interned.
+    pub(super) fn checksum(&self, id: AclId) -> u32 {
+        match id {
+            AclId::OPEN => 0,
+            id => self.lists.get(&id).map_or_else(|| checksum_of(self.lost.list()), |entry| entry.checksum),
+        }
+    }
+
+    /// The sum of the checksums of all lists, including the one that stands for a lost list.
+    pub(super) fn checksum_of_all(&self) -> u32 {
+        self.lists.values().map(|entry| entry.checksum).fold(self.checksum(AclId::UNRESOLVED), u32::wrapping_add)
+    }
+
+    /// The size of a list, or `None` if it does not match its checksum.
+    pub(super) fn verify(&self, id: AclId) -> Option<usize> {
+        let Some(Entry { acl, world, bytes, checksum, .. }) = self.lists.get(&id) else { return Some(0) };
+        (checksum_of(acl.list()) == *checksum && world_permissions(acl.list()) == *world).then_some(*bytes)
+    }
+
+    /// See [`super::Flip::Acl`].
+    #[cfg(any(test, feature = "simulation"))]
+    pub(super) fn flip(&mut self, id: AclId) -> bool {
+        let Some(entry) = self.lists.get_mut(&id).filter(|entry| !entry.acl.list().is_empty()) else { return false };
+        self.ids.remove(entry.acl.list());
+        self.by_address.remove(&(entry.acl.list().as_ptr() as usize));
+        let mut list = entry.acl.list().to_vec();
+        list[0].perms ^= crate::wire::proto::acl::ADMIN;
+        entry.acl = IndexedAcl::new(list.into());
+        true
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (AclId, &AclList)> {
         self.lists.iter().map(|(id, entry)| (*id, entry.acl.list()))
     }
+}
+
+/// The CRC-32 of a list. It is 0 for each form in which servers store the open ACL.
+pub(super) fn checksum_of(list: &[Acl]) -> u32 {
+    if matches!(list, [only] if only.perms == ALL && is_world_anyone(only)) {
+        return 0;
+    }
+    let mut hasher = crc32fast::Hasher::new();
+    for acl in list {
+        for part in [&acl.perms.to_be_bytes()[..], acl.id.scheme.as_bytes(), b":", acl.id.id.as_bytes()] {
+            hasher.update(part);
+        }
+    }
+    hasher.finalize()
+}
+
+fn world_permissions(list: &[Acl]) -> i32 {
+    list.iter().filter(|acl| is_world_anyone(acl)).fold(0, |perms, acl| perms | acl.perms)
 }
 
 fn is_world_anyone(acl: &Acl) -> bool {

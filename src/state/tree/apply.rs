@@ -65,11 +65,11 @@ impl Tree {
         let context = Context { client_id: header.client_id, zxid: header.zxid, time_ms: header.time_ms };
         let outcome = match txn {
             Txn::CreateSession { timeout_ms } => {
-                self.sessions.insert(header.client_id, *timeout_ms);
+                self.set_session(header.client_id, Some(*timeout_ms));
                 Outcome::Done
             }
             Txn::CloseSession { paths } => {
-                self.sessions.remove(&header.client_id);
+                self.set_session(header.client_id, None);
                 self.close_session(context, paths.as_deref(), &mut changes);
                 Outcome::Done
             }
@@ -79,6 +79,7 @@ impl Tree {
         // Advance the zxid only after the whole transaction. Replay from a zxid that was set in the middle of a multi
         // would skip the remaining operations.
         if header.zxid() > self.zxid {
+            self.observer.observe(self.last_transaction(), header);
             (self.zxid, self.transaction) = (header.zxid(), header.zxid());
         }
         outcome
@@ -145,8 +146,7 @@ impl Tree {
         };
         if let Some(existing) = self.find(full) {
             // A fuzzy snapshot contains the node, but its ACL may be newer than the snapshot's ACL table.
-            let old = std::mem::replace(&mut self.pages.get_mut(existing).acl, acl);
-            self.acls.drop_node(old);
+            self.replace_acl(existing, full, acl);
             // The snapshot may have serialized the parent before this child was created.
             if op == OpCode::CREATE {
                 self.raise_cversion(parent, parent_path, txn.parent_cversion, context.zxid);
@@ -261,8 +261,7 @@ impl Tree {
     fn set_acl(&mut self, full: &str, acl: &[Acl], version: i32) -> Result<Outcome<'static>, ErrorCode> {
         let id = self.find(full).ok_or(ErrorCode::NO_NODE)?;
         let acl = if acl.is_empty() { AclId::OPEN } else { self.acls.intern(acl) };
-        let old = std::mem::replace(&mut self.pages.get_mut(id).acl, acl);
-        self.acls.drop_node(old);
+        self.replace_acl(id, full, acl);
         self.change_stat(id, full, |stat| stat.aversion = version);
         let node = self.node(id);
         Ok(Outcome::Set(self.stat(node)))
@@ -312,12 +311,10 @@ impl Tree {
             (old, new) => *old = new.map(Into::into),
         }
         touch(&mut node.stat);
-        if self.digest_enabled {
-            // The root is both "" and "/". Its digest uses the empty path.
-            let new = digest::of(if id == NodeId::ROOT { "" } else { full }, data, &node.stat);
-            self.digest = digest::replace(self.digest, full, std::mem::replace(&mut node.digest, new), new);
-        }
-        let after = node.data_len() as u64;
+        // The root is both "" and "/". Its digest uses the empty path.
+        let new = digest::of(if id == NodeId::ROOT { "" } else { full }, data, &node.stat);
+        let (old, after) = (node.replace_digest(new), node.data_len() as u64);
+        self.sum_node(full, old, new);
         self.data_size = self.data_size - before + after;
         self.quotas.grown(&self.pages, id, Usage { nodes: 0, bytes: after as i64 - before as i64 });
     }

@@ -8,25 +8,33 @@ mod acl;
 mod apply;
 mod change;
 pub mod digest;
+mod fingerprint;
+mod history;
 mod index;
 mod node;
 mod quota;
 mod recent_changes;
 mod restore;
 mod sequences;
+mod verify;
 mod walk;
 
 pub use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
 pub use acl::{AclId, AclList};
 pub use apply::Outcome;
 pub use change::{Audience, Change, ChangeKind};
+pub(crate) use fingerprint::Fingerprint;
 pub use node::{Node, NodeId, Owner, OwnerRules};
 pub use quota::{Exceeded, Quota};
 pub(crate) use recent_changes::PastChange;
 pub use restore::RestoreError;
 pub(crate) use sequences::{SEQUENCE_RESERVE, is_sequence_exhausted};
+#[cfg(any(test, feature = "simulation"))]
+pub(crate) use verify::Flip;
+pub(crate) use verify::Verification;
 pub use walk::{SnapshotWalk, Walk};
 
+use crate::lineage::Observer;
 use crate::security::auth::IndexedAcl;
 use crate::wire::proto::records::{Stat, StatPersisted};
 use crate::wire::proto::session::SessionId;
@@ -35,6 +43,7 @@ use compact_str::CompactString;
 use hashbrown::{HashMap, HashSet};
 use index::Index;
 use node::Pages;
+use std::sync::OnceLock;
 
 /// The database of a server: znodes, ACLs, and the sessions with their timeouts.
 #[derive(Debug)]
@@ -54,9 +63,14 @@ pub struct Tree {
     /// `zxid`, except after [`Tree::set_zxid`].
     transaction: Zxid,
     replaced: Zxid,
+    observer: Observer,
     /// The end of the log, while later transactions are applied.
     logged: Option<Zxid>,
     digest: u64,
+    fingerprint: Fingerprint,
+    fault: OnceLock<String>,
+    /// The nodes whose name is not ASCII.
+    non_ascii_names: usize,
     data_size: u64,
     restoring: restore::Restoring,
     recent: Option<Box<recent_changes::RecentChanges>>,
@@ -89,8 +103,12 @@ impl Tree {
             zxid: Zxid::ZERO,
             transaction: Zxid::ZERO,
             replaced: Zxid::ZERO,
+            observer: Observer::default(),
             logged: None,
             digest: 0,
+            fingerprint: Fingerprint::default(),
+            fault: OnceLock::new(),
+            non_ascii_names: 0,
             data_size: 0,
             restoring: restore::Restoring::default(),
             recent: None,
@@ -128,7 +146,7 @@ impl Tree {
         }
     }
 
-    /// Changes a node's data without a transaction, as faulty memory does. Returns whether there is such a node.
+    /// Changes a node's data and its checksums, as a wrongly applied transaction does. Returns whether there is such a node.
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn corrupt(&mut self, path: &str) -> bool {
         let Some(id) = self.find(path) else { return false };
@@ -174,6 +192,7 @@ impl Tree {
     /// Marks this tree as having replaced another tree at `zxid`, as if by one transaction.
     pub fn replace_at(&mut self, zxid: Zxid) {
         (self.zxid, self.transaction, self.replaced) = (zxid, zxid, zxid);
+        self.observer = Observer::default();
         self.recent = None;
     }
 
@@ -191,6 +210,10 @@ impl Tree {
     /// Whether digests are kept.
     pub fn digest_enabled(&self) -> bool {
         self.digest_enabled
+    }
+
+    pub(crate) fn has_non_ascii_path(&self) -> bool {
+        self.non_ascii_names > 0
     }
 
     /// The rules for interpreting a stored `ephemeralOwner`.
@@ -422,9 +445,10 @@ impl Tree {
             parent: NodeId::NONE,
             slot: 0,
             acl,
-            digest: if self.digest_enabled { digest::of("", data, &stat) } else { 0 },
+            checksum: digest::of("", data, &stat) ^ acl.0,
         };
-        self.digest = digest::replace(self.digest, "", 0, node.digest);
+        self.sum_node("", 0, node.digest());
+        self.sum_acl("", AclId::OPEN, acl);
         self.data_size += node.data_len() as u64;
         let id = self.pages.insert(node);
         assert_eq!(id, NodeId::ROOT, "the root is the first node");
@@ -444,9 +468,11 @@ impl Tree {
     ) -> NodeId {
         let siblings = &self.pages.get_mut(parent).children.get_or_insert_default().ids;
         let slot = u32::try_from(siblings.len()).expect("a node has fewer than 2^32 children");
-        let digest = if self.digest_enabled { digest::of(path, data.as_deref(), &stat) } else { 0 };
-        let node = Node { stat, name: CompactString::new(name), data, children: None, parent, slot, acl, digest };
-        self.digest = digest::replace(self.digest, path, 0, node.digest);
+        let checksum = digest::of(path, data.as_deref(), &stat) ^ acl.0;
+        let node = Node { stat, name: CompactString::new(name), data, children: None, parent, slot, acl, checksum };
+        self.sum_node(path, 0, node.digest());
+        self.sum_acl(path, AclId::OPEN, acl);
+        self.non_ascii_names += usize::from(!name.is_ascii());
         let usage = quota::Usage::by(&node);
         self.data_size += (path.len() + node.data_len()) as u64;
         let id = self.pages.insert(node);
@@ -481,9 +507,11 @@ impl Tree {
 
     fn remove_leaf(&mut self, id: NodeId, path: &str) {
         self.index.remove(self.index.hash(path), id);
+        self.sum_node(path, self.node(id).digest(), 0);
+        self.sum_acl(path, self.node(id).acl, AclId::OPEN);
         let node = self.pages.get(id);
         assert!(node.children().is_empty(), "removing {path:?} would orphan {} children", node.children().len());
-        self.digest = digest::replace(self.digest, path, node.digest, 0);
+        self.non_ascii_names -= usize::from(!node.name.is_ascii());
         let (parent, slot, owner, acl) = (node.parent, node.slot, node.stat.ephemeral_owner, node.acl);
         self.data_size -= (path.len() + node.data_len()) as u64;
         if sequences::is_ending(node.stat.cversion) {
@@ -524,14 +552,15 @@ impl Tree {
     /// Changes the stat of a node, and the digests with it.
     fn change_stat(&mut self, id: NodeId, path: &str, change: impl FnOnce(&mut StatPersisted)) {
         let node = self.pages.get_mut(id);
-        let (stat_before, digest_before) = (node.stat, node.digest);
+        let stat_before = node.stat;
         change(&mut node.stat);
-        if self.digest_enabled {
-            node.digest = digest::with_stat(digest_before, &stat_before, &node.stat);
-            self.digest = digest::replace(self.digest, path, digest_before, node.digest);
-        }
+        let after = digest::with_stat(node.digest(), &stat_before, &node.stat);
+        let before = node.replace_digest(after);
+        self.sum_node(path, before, after);
     }
 }
 
+#[cfg(test)]
+mod checksum_tests;
 #[cfg(test)]
 mod tests;

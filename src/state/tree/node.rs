@@ -90,8 +90,8 @@ pub struct Node {
     /// Position in the parent's children.
     pub(super) slot: u32,
     pub(super) acl: AclId,
-    /// CRC-32 of path, data and stat; 0 when digests are off.
-    pub(super) digest: u32,
+    /// [`Node::digest`] XOR the id of the ACL, so that a verification covers that id too.
+    pub(super) checksum: u32,
 }
 
 /// The fields that only a node with children needs.
@@ -136,9 +136,20 @@ impl Node {
         self.parent
     }
 
-    /// CRC-32 of path, data and stat; 0 when digests are off.
+    /// CRC-32 of path, data and stat.
     pub(crate) fn digest(&self) -> u32 {
-        self.digest
+        self.checksum ^ self.acl.0
+    }
+
+    /// Returns the previous digest.
+    pub(super) fn replace_digest(&mut self, digest: u32) -> u32 {
+        std::mem::replace(&mut self.checksum, digest ^ self.acl.0) ^ self.acl.0
+    }
+
+    /// Returns the previous ACL.
+    pub(super) fn replace_acl(&mut self, acl: AclId) -> AclId {
+        self.checksum ^= self.acl.0 ^ acl.0;
+        std::mem::replace(&mut self.acl, acl)
     }
 
     /// The interned ACL.

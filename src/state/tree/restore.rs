@@ -48,7 +48,7 @@ impl Restoring {
 impl Tree {
     /// Adds a session from the snapshot.
     pub fn restore_session(&mut self, session: SessionId, timeout_ms: i32) {
-        self.sessions.insert(session, timeout_ms);
+        self.set_session(session, Some(timeout_ms));
     }
 
     /// Adds an entry of the snapshot's ACL table.
@@ -140,6 +140,7 @@ impl Tree {
         }
         let mut bare = Tree::bare(self.rules, self.digest_enabled);
         std::mem::swap(&mut bare.sessions, &mut self.sessions);
+        bare.fingerprint.sessions = self.fingerprint.sessions;
         std::mem::swap(&mut bare.acls, &mut self.acls);
         std::mem::swap(&mut bare.restoring, &mut self.restoring);
         *self = bare;

@@ -23,6 +23,10 @@ impl Tree {
         }
     }
 
+    pub(crate) fn has_exhausted_sequence(&self) -> bool {
+        self.ending_sequences.iter().any(|id| is_sequence_exhausted(&self.node(*id).stat))
+    }
+
     /// The numbers left and the path of each parent whose counter is near its end, the nearest first.
     pub(crate) fn ending_sequences(&self) -> Vec<(i32, String)> {
         let path = |id| if id == NodeId::ROOT { "/".into() } else { self.path(id) };

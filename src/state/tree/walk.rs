@@ -1,7 +1,7 @@
 //! The walk for a fuzzy snapshot: some nodes at a time, parents before children, while transactions go on in between. A
 //! node that was deleted or replaced since its parent was visited is skipped; the log has it.
 
-use super::{AclId, AclList, Node, NodeId, Tree};
+use super::{AclId, AclList, Node, NodeId, Tree, acl, fingerprint};
 
 /// A walk over the whole tree, to be continued chunk by chunk.
 #[derive(Debug, Default)]
@@ -62,6 +62,8 @@ pub struct SnapshotWalk {
     zxid: i64,
     /// The last node that was left out.
     left_out: Option<String>,
+    /// The checksums of the ACL table and of the session table when the walk began.
+    checksums: (u32, u32),
 }
 
 impl SnapshotWalk {
@@ -71,7 +73,14 @@ impl SnapshotWalk {
         // A placeholder for ACLs that are lost, or that log replay will set.
         acls.extend(tree.acl(AclId::UNRESOLVED).map(|list| (AclId::UNRESOLVED.key(), list.clone())));
         acls.sort_by_key(|(key, _)| *key);
-        SnapshotWalk { walk: Walk::default(), acls, zxid: tree.zxid().0, left_out: None }
+        let checksums = (tree.acls.checksum_of_all(), tree.fingerprint.sessions);
+        SnapshotWalk { walk: Walk::default(), acls, zxid: tree.zxid().0, left_out: None, checksums }
+    }
+
+    /// Whether the ACL table, and the sessions that were read along with it, match their checksums.
+    pub(crate) fn has_intact_tables(&self, sessions: &[(i64, i32)]) -> bool {
+        let acls = self.acls.iter().map(|(_, list)| acl::checksum_of(list)).fold(0, u32::wrapping_add);
+        (acls, fingerprint::of_sessions(sessions.iter().copied())) == self.checksums
     }
 
     /// The ACL table, sorted by key.
@@ -81,7 +90,7 @@ impl SnapshotWalk {
 
     /// As [`Walk::chunk`], with the key of each node's list.
     pub fn chunk(&mut self, tree: &Tree, count: usize, mut visit: impl FnMut(&str, &Node, i64)) -> bool {
-        let SnapshotWalk { walk, acls, zxid, left_out } = self;
+        let SnapshotWalk { walk, acls, zxid, left_out, .. } = self;
         walk.chunk(tree, count, |path, node| {
             let below = |top: &String| path.strip_prefix(&**top).is_some_and(|rest| rest.starts_with('/'));
             if left_out.as_ref().is_some_and(below) {

@@ -73,6 +73,11 @@ own! {
     READ_AGE_SECONDS = "oxkeeper_read_age_seconds", Gauge, "", "Reads show every write that was acknowledged at least this long ago";
     SEQUENCE_NUMBERS_LEFT = "oxkeeper_sequence_numbers_left", Gauge, "",
         "Fewest sequence numbers that any parent has left; 536870912 means at least that many";
+    TREE_COMPARISONS_TOTAL = "oxkeeper_tree_comparisons_total", Counter, "", "Comparisons of all znodes, ACLs and sessions with the leader's";
+    TREE_REBUILDS_TOTAL = "oxkeeper_tree_rebuilds_total", Counter, "", "Times that the data in memory was in doubt and was rebuilt from the files";
+    MEMORY_CHECK_PASSES_TOTAL = "oxkeeper_memory_check_passes_total", Counter, "", "Completed checks of the data in memory against its checksums";
+    MEMORY_CHECK_HOLD_SECONDS = "oxkeeper_memory_check_hold_seconds", Gauge, "", "Longest hold of the tree's lock in the last completed memory check";
+    QUORUM_CHECKSUM_ERRORS_TOTAL = "oxkeeper_quorum_checksum_errors_total", Counter, "", "Quorum connections that were closed for a wrong checksum";
 }
 
 impl Own {

@@ -7,13 +7,15 @@ use std::path::{Path, PathBuf};
 
 use super::command::discard;
 use crate::commands::tools::output::Failure;
-use crate::commands::tools::recover::{create_dir, give_owner};
+use crate::commands::tools::tool_disk::remove_staging;
 use crate::commands::tools::{in_use, keep_private, unreadable};
 use crate::disk::markers::MARKERS;
+use crate::disk::procedures::disaster_recovery::{Journal, ToolDisk, create_dir, replaceable};
 use crate::disk::restore_placeholder::{self as placeholder, STAGING};
 use crate::disk::{Dirs, Disk, FolderLock, Privacy, RealDisk, SnapshotName, StoreError, WATERMARK, replace_small};
+use crate::wire::proto::Zxid;
 
-/// Locked directories without data.
+/// Locked directories.
 pub struct Destination {
     dirs: Dirs,
     /// Where the files are written.
@@ -26,22 +28,28 @@ pub struct Destination {
 }
 
 impl Destination {
-    /// Locks the directories and writes the placeholder. Fails if they are in use or contain data.
-    pub fn claim(dirs: &Dirs) -> Result<Destination, Failure> {
+    /// Locks the directories and writes the placeholder if they have no snapshot. Fails if they are in use, or if they
+    /// contain data that the restore is not to replace.
+    pub fn claim(dirs: &Dirs, replaces: bool) -> Result<Destination, Failure> {
+        let refuse_data = || if replaces { Ok(()) } else { leftovers(dirs).map(drop) };
         in_use::refuse_if_held(dirs)?;
-        leftovers(dirs)?;
+        refuse_data()?;
         dirs.check(&RealDisk, true)?;
         let missing = both(dirs).into_iter().flat_map(Path::ancestors).filter(|dir| !dir.exists());
         let created = missing.map(Path::to_owned).collect();
-        both(dirs).into_iter().try_for_each(create_dir)?;
+        both(dirs).into_iter().try_for_each(|dir| create_dir(&RealDisk, dir))?;
         let _lock = FolderLock::take(dirs)?;
         let was_unfinished = placeholder::is_unfinished(&RealDisk, dirs)?;
         let staging = Dirs { snapshots: dirs.snapshots.join(STAGING), logs: dirs.logs.join(STAGING) };
         let destination = Destination { dirs: dirs.clone(), staging, created, was_unfinished, _lock };
         // A server may have written here before the lock was taken.
-        leftovers(dirs)?;
-        both(&destination.staging).into_iter().try_for_each(create_dir)?;
-        if !dirs.snapshots.join(placeholder::NAME).is_file() {
+        refuse_data()?;
+        both(&destination.staging).into_iter().try_for_each(|dir| create_dir(&RealDisk, dir))?;
+        // The source may be these directories, so they must hold a whole history.
+        if let Some(journal) = Journal::pending(&RealDisk, dirs)?.filter(|journal| journal.chosen.is_some()) {
+            destination.finish(&journal)?;
+        }
+        if dirs.list_snapshots(&RealDisk)?.is_empty() {
             destination.write_placeholder(&[])?;
         }
         Ok(destination)
@@ -63,11 +71,45 @@ impl Destination {
         }
         both(&self.dirs).into_iter().try_for_each(sync)?;
         discard(&self.staging);
+        self.close_new_dirs(&self.staging, privacy);
+        Ok(())
+    }
+
+    fn close_new_dirs(&self, staging: &Dirs, privacy: Privacy) {
         let is_new = |dir: &&Path| self.was_unfinished || self.created.iter().any(|created| created == dir);
-        for dir in both(&self.dirs).into_iter().filter(is_new).chain(both(&self.staging)) {
+        for dir in both(&self.dirs).into_iter().filter(is_new).chain(both(staging)) {
             keep_private(dir, privacy);
         }
-        Ok(())
+    }
+
+    /// Lets `stage` write the new files, which end with the zxid that it returns. Only then does it move the old ones
+    /// to the subdirectory `aside`.
+    pub fn replace<T>(
+        &self,
+        privacy: Privacy,
+        aside: &str,
+        stage: impl FnOnce(&Dirs) -> Result<(Zxid, T), Failure>,
+    ) -> Result<T, Failure> {
+        let staging = Journal::stage(&RealDisk, &self.dirs)?;
+        self.close_new_dirs(&staging, privacy);
+        let (zxid, staged) = stage(&staging).map_err(|failure| {
+            both(&staging).into_iter().for_each(|dir| drop(fs::remove_dir_all(dir)));
+            remove_staging(&self.dirs);
+            Failure::new(format!("{}\nThe data in {} was not replaced", failure.text, self.dirs))
+        })?;
+        both(&staging).into_iter().for_each(|dir| keep_private(dir, privacy));
+        let mut old = replaceable(&RealDisk, &self.dirs)?;
+        old.retain(|name| name != placeholder::NAME);
+        self.finish(&Journal::commit(&RealDisk, &self.dirs, aside, old, Some(zxid.0))?)?;
+        remove_staging(&self.dirs);
+        sync(&self.dirs.snapshots).map(|()| staged)
+    }
+
+    /// Exchanges the files. The placeholder keeps Apache ZooKeeper out while there is no snapshot.
+    fn finish(&self, journal: &Journal) -> Result<(), Failure> {
+        self.write_placeholder(&[])?;
+        journal.finish(&RealDisk, &self.dirs)?;
+        Ok(placeholder::remove_if_finished(&RealDisk, &self.dirs)?)
     }
 
     /// Moves the staged files into place. The snapshot is last, and completes the restore.
@@ -75,7 +117,7 @@ impl Destination {
         let (mut snapshots, mut others) = (Vec::new(), Vec::new());
         for (from, to) in both(&self.staging).into_iter().zip(both(&self.dirs)) {
             for name in RealDisk.list(from).map_err(|error| unreadable(from, &error))? {
-                give_owner(&from.join(&name), to);
+                RealDisk.give_owner(&from.join(&name), to);
                 let list = if SnapshotName::parse(&name).is_some() { &mut snapshots } else { &mut others };
                 list.push((from.join(&name), to.join(&name)));
             }
@@ -104,11 +146,6 @@ impl Destination {
         written.map_err(StoreError::io(&path, "write the file"))?;
         sync(&self.dirs.snapshots)
     }
-}
-
-/// Removes the staged files of a restore. If that fails in a directory without data, a server reports it.
-pub fn remove_staging(dirs: &Dirs) {
-    both(dirs).into_iter().for_each(|dir| drop(fs::remove_dir_all(dir.join(STAGING))));
 }
 
 /// The log directory, and the snapshot directory if it is another one.

@@ -46,7 +46,7 @@ pub fn end_of(dirs: &Dirs) -> Result<Option<End>, Failure> {
     }
     let snapshot = dirs.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
     let last = end.map(|end| end.zxid).max(snapshot);
-    match last.zip(watermark.missing_after(last.unwrap_or_default(), time_ms)) {
+    match last.zip(watermark.lost_after(&RealDisk, dirs, last.unwrap_or_default(), time_ms)) {
         Some((last, durable)) => Err(Failure::new(format!(
             "{}: the logs end with transaction {last}, but they had been synced up to {durable}: a copy would lack acknowledged \
              transactions. To accept that, or if the logs were copied from a running server, delete {WATERMARK} there",

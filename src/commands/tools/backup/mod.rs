@@ -19,7 +19,6 @@ mod verify;
 pub(super) use command::base_for;
 pub use command::{Backup, backup};
 pub(super) use copy::ExpectedSnapshots;
-pub(super) use destination::remove_staging;
 pub(super) use log_end::end_of;
 pub(super) use restore::target_zxid;
 pub use restore::{RestoreArgs, restore};

@@ -1,7 +1,7 @@
 //! `oxkeeper restore`: creates a data directory from a backup, up to its end, a zxid or a point in time.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
@@ -13,7 +13,10 @@ use super::log_end::end_of;
 use super::manifest::Manifest;
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
 use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, resolve_dirs};
+use crate::config::{Config, SystemProperties};
 use crate::disk::fs::FileStream;
+use crate::disk::markers::MemberState;
+use crate::disk::procedures::disaster_recovery::{aside_at, latest_epoch, record_choice};
 use crate::disk::restore_placeholder::refuse_unfinished;
 use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, LogReader, Privacy, ReadOptions, RealDisk, SnapshotName,
@@ -27,7 +30,7 @@ pub struct RestoreArgs {
     /// A backup, a data directory, a zoo.cfg that names one, or a single snapshot from the admin server.
     backup: PathBuf,
     /// The data directory to create (dataDir), or a zoo.cfg that names dataDir and dataLogDir. They must not contain
-    /// data.
+    /// data, except with --replace.
     dir: PathBuf,
     /// The directory for the restored transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
@@ -46,6 +49,10 @@ pub struct RestoreArgs {
     /// every member. Znodes, sessions and sequence counters are unchanged.
     #[arg(long)]
     new_ensemble: bool,
+    /// Replace the data of a whole ensemble, or of a standalone server. Stop all members, and run this on one with its
+    /// zoo.cfg as DIR. The others take the restored data when they start. All keep their old files.
+    #[arg(long, conflicts_with_all = ["new_ensemble", "log_dir"])]
+    replace: bool,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
@@ -55,8 +62,9 @@ pub struct RestoreArgs {
 pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     let (data_dir, log_dir) = if args.dir.is_file() { configured_dirs(&args.dir)? } else { (args.dir.clone(), None) };
     let to = Dirs::new(&data_dir, args.log_dir.as_deref().or(log_dir.as_deref()));
+    let replaced = args.replace.then(|| config_to_replace(&args.dir)).transpose()?;
     // Reading a large source takes long, so servers are kept out first.
-    let destination = Destination::claim(&to)?;
+    let destination = Destination::claim(&to, args.replace)?;
     let source = match single_snapshot(args).and_then(|single| single.map_or_else(|| source(args), Ok)) {
         Ok(source) => source,
         Err(failure) => {
@@ -65,17 +73,29 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
         }
     };
     let privacy = Privacy::of_data(&source.from).and(Privacy::of(&source.snapshot));
-    let staged = destination.prepare(privacy).and_then(|()| stage(args, &source, &destination.staging));
-    let copied = staged.and_then(|copied| destination.commit(privacy).map(|()| copied)).map_err(|failure| {
-        discard(&destination.staging);
-        Failure::new(format!("{}\nNo server starts on {to} until a restore has finished there", failure.text))
-    })?;
+    let wall_ms = jiff::Timestamp::now().as_millisecond();
+    let copied = match &replaced {
+        Some(config) => destination.replace(privacy, &aside_at(wall_ms), |staging| {
+            let copied = stage(args, &source, staging)?;
+            choose(config, &copied, &to, wall_ms)?;
+            Ok((copied.zxid, copied))
+        })?,
+        None => {
+            let staged = destination.prepare(privacy).and_then(|()| stage(args, &source, &destination.staging));
+            staged.and_then(|copied| destination.commit(privacy).map(|()| copied)).map_err(|failure| {
+                discard(&destination.staging);
+                Failure::new(format!("{}\nNo server starts on {to} until a restore has finished there", failure.text))
+            })?
+        }
+    };
+    let aside = Some(to.snapshots.join(aside_at(wall_ms))).filter(|aside| aside.is_dir());
     let made = copied.time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
     let (nodes, digest) = (copied.nodes(), copied.replay.tree.digest());
     if args.json {
         let result = serde_json::json!({
             "dataDir": data_dir.to_string_lossy(), "zxid": copied.zxid.to_string(), "nodes": nodes,
             "digest": format!("{digest:#x}"), "differences": copied.differences(),
+            "setAsideIn": aside.as_ref().map(|aside| aside.to_string_lossy()),
         });
         writeln!(out, "{result}")?;
     } else {
@@ -85,16 +105,61 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     if let Some(differences) = copied.differences() {
         print_diagnostic(&differences);
     }
-    if args.new_ensemble {
+    if let Some(aside) = aside {
+        print_diagnostic(&format!("The old files are in {}", aside.display()));
+    }
+    if let Some(config) = replaced {
+        if config.is_quorum() {
+            print_diagnostic(
+                "Start this member, and the others once it answers: they take its data. Members that run Apache \
+                 ZooKeeper or an earlier release need `oxkeeper recover --rejoin` first",
+            );
+        }
+    } else if args.new_ensemble {
         print_diagnostic(&format!("Copy {to} onto every member of the new ensemble before the first of them starts"));
     } else if read_epoch(&RealDisk, &to, EpochFile::Current)?.is_some() {
         print_diagnostic(
             "This is the data of a member of an ensemble. If the other members have later data, do not start it with \
              them: run `oxkeeper recover --rejoin` on it first. If all members have lost their data, \
-             use --new-ensemble",
+             use --replace on one member, or --new-ensemble on each",
         );
     }
     Ok(u8::from(copied.replay.digest_mismatches > 0))
+}
+
+/// The configuration of the server whose data `--replace` replaces. A member must be able to pass the data on.
+fn config_to_replace(file: &Path) -> Result<Config, Failure> {
+    let refusal = |why: &str| Failure::new(format!("{}: {why}. Nothing was changed", file.display()));
+    if !file.is_file() {
+        return Err(refusal("with --replace, name the server's zoo.cfg"));
+    }
+    let config = Config::load(file, &SystemProperties::default()).map_err(|error| refusal(&error.to_string()))?;
+    if config.is_quorum() && !config.more.ensemble.voters().any(|voter| Some(voter.id) == config.more.my_id) {
+        return Err(refusal("this member is not a voter and cannot lead: use --replace on a voter"));
+    }
+    if config.is_quorum() && !config.self_healing_enabled() {
+        return Err(refusal(
+            "with selfHealing.enabled=false, the other members would bring their data back: move version-2 away on \
+             every member, and restore there with --new-ensemble",
+        ));
+    }
+    Ok(config)
+}
+
+/// Records beside the staged data that it replaces the data in `old`, and that of all other members.
+fn choose(config: &Config, copied: &HistoryCopy, old: &Dirs, wall_ms: i64) -> Result<(), Failure> {
+    if let Some(differences) = copied.replay.diverged_at().and(copied.differences()).filter(|_| !config.accept_damage) {
+        return Err(Failure::new(differences));
+    }
+    if !config.is_quorum() {
+        return Ok(());
+    }
+    // The zxids must continue above all that a client has seen, and above the version of the configuration.
+    let current = i64::from(copied.zxid.epoch());
+    let known =
+        [latest_epoch(&RealDisk, old)?, latest_epoch(&RealDisk, &copied.dirs)?, config.more.ensemble.version >> 32];
+    let state = MemberState::chosen(known.into_iter().fold(current, i64::max), wall_ms, true);
+    Ok(record_choice(&RealDisk, &copied.dirs, &state, current, true)?)
 }
 
 /// The files to restore from.

@@ -1,11 +1,20 @@
-//! Checks the epoch files, the marker files and myid against the data, as a member does at startup.
+//! Checks the epoch files, the state record and myid against the data, as a member does at startup.
 
 use super::{Finding, Level, Report};
 use crate::commands::tools::output::Failure;
-use crate::commands::tools::recover::{UNDO, data_set_aside, is_interrupted};
-use crate::disk::markers::{self, Markers};
-use crate::disk::{Dirs, EpochFile, MEMBER_REMEDY, RealDisk, examine_epochs, folder_of, read_epoch};
+use crate::commands::tools::tool_disk::{UNDO, data_set_aside};
+use crate::disk::markers::{Damage, Phase, Record};
+use crate::disk::procedures::disaster_recovery::is_interrupted;
+use crate::disk::{
+    Dirs, EpochFile, EpochRepair, KEPT_REASON, RealDisk, Recovered, Shortfall, examine_epochs, folder_of, kept,
+    read_epoch,
+};
 use crate::wire::proto::Zxid;
+
+const DAMAGED: &str = "Start the member: it takes a snapshot from the leader. If the other members cannot elect one, run \
+     `oxkeeper recover`";
+const INCOMPLETE: &str = "Start the member: it serves with a quorum of other members, or when all voters are running. If \
+     that cannot happen, run `oxkeeper recover`";
 
 /// Adds the findings about these files. A standalone server has none of them.
 pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
@@ -15,30 +24,37 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     report.epochs = (accepted, current);
     let last = report.safe.unwrap_or(Zxid::ZERO);
     let of_data = i64::from(last.epoch());
-    match examine_epochs(&RealDisk, dirs, last) {
-        Err(error) => {
+    let record = Record::read(&RealDisk, dirs);
+    let examined = examine_epochs(&RealDisk, dirs, last);
+    match (EpochRepair::plan(&RealDisk, dirs, record.markers.state.as_ref(), last), examined) {
+        (Some(EpochRepair { is_exact, .. }), examined) => {
+            let text = examined.map_or_else(|error| error.cause(), |_| "an epoch file is missing or too low".into());
+            report.findings.push(match is_exact {
+                true => Finding::new(Level::Warning, text).remedy("The next start repairs it from the state record"),
+                false => {
+                    Finding::new(Level::Risk, format!("the member has lost its epochs: {text}")).remedy(INCOMPLETE)
+                }
+            });
+        }
+        (None, Err(error)) => {
             let text = format!("the member cannot use its data: {error}");
             report.findings.push(Finding::new(Level::Risk, text));
         }
-        Ok(settled) => {
+        (None, Ok(settled)) => {
             if let Some(current) = current.filter(|current| settled.current > *current) {
                 report.findings.push(stale_epoch_finding(dirs, current, of_data, settled.current));
             }
             if accepted.is_some() != current.is_some() {
                 let missing = if accepted.is_some() { "currentEpoch" } else { "acceptedEpoch" };
                 let text = format!("{missing} is missing, and a member that forgets its epoch can follow two leaders");
-                let remedy = match Markers::read(&RealDisk, dirs).state {
-                    Some(_) => MEMBER_REMEDY,
-                    None => {
-                        "The next start recreates it from the data. If the file was lost, run `oxkeeper recover --rejoin`"
-                    }
-                };
+                let remedy =
+                    "The next start recreates it from the data. If the file was lost, run `oxkeeper recover --rejoin`";
                 report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
             }
         }
     }
-    check_markers(dirs, last, report);
-    if is_interrupted(dirs) {
+    check_record(record, last, report);
+    if is_interrupted(&RealDisk, dirs) {
         let finding =
             Finding::new(Level::Warning, "`oxkeeper recover` was interrupted while it changed these files".to_owned());
         report.findings.push(finding.remedy("Run the same command again before you start the server"));
@@ -46,6 +62,13 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     for dir in data_set_aside(dirs) {
         let text = format!("{}: data that `oxkeeper recover` has set aside. {UNDO}", dir.display());
         report.findings.push(Finding::new(Level::Fine, text));
+    }
+    for aside in kept(&RealDisk, dirs) {
+        let reason = crate::config::text::read(&aside.snapshots.join(KEPT_REASON)).unwrap_or_default();
+        let reason = reason.trim().escape_debug();
+        let text = format!("{aside}: replaced data that may be the only copy of acknowledged writes ({reason})");
+        let remedy = "`oxkeeper restore` reads it. No purge removes it: delete it when you no longer need it";
+        report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
     }
     let my_id = folder_of(&dirs.snapshots).join("myid");
     if let Ok(text) = crate::config::text::read(&my_id)
@@ -57,34 +80,51 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Reports markers that keep a member from using data that ends at `last`, even if the data files are intact.
-fn check_markers(dirs: &Dirs, last: Zxid, report: &mut Report) {
-    let Markers { state, committed, .. } = Markers::read(&RealDisk, dirs);
-    let remedy = "Start the member: it takes a snapshot from the leader. If the other members cannot elect one, run \
-         `oxkeeper recover`";
-    let risk = |text: String| Finding::new(Level::Risk, text).remedy(remedy);
-    if let Some(why) = markers::data_loss(&RealDisk, dirs) {
-        report
-            .findings
-            .push(risk(format!("the member has marked its data as lost (dataLost): {}", why.escape_debug())));
-    } else if last.0 < committed.zxid && report.held_by.is_none() && report.level() < Level::Risk {
-        let text = format!("the data ends at {last}, but the member had transaction {}", Zxid(committed.zxid));
-        report.findings.push(risk(text));
+/// Reports data that ends before what the server once had. Returns whether a server accepts a fuzzy snapshot without
+/// the logs that complete it.
+pub fn check_shortfall(recovered: &Recovered, unreached: Option<Zxid>, report: &mut Report) -> bool {
+    let record = Record::read(&RealDisk, &report.dirs);
+    // The record of a running server is ahead of the logs that were read before it.
+    let found = Shortfall::find(&RealDisk, &report.dirs, &record, recovered, unreached);
+    let Some(Shortfall { reached, excuse, is_fuzzy }) = found.filter(|_| report.held_by.is_none()) else {
+        return false;
+    };
+    let (who, remedy) = match record.markers.state {
+        Some(_) => ("member", INCOMPLETE),
+        None => ("server", "A server starts without the later transactions"),
+    };
+    let text = format!("the data ends at {}, but the {who} had transaction {reached}", recovered.last_zxid);
+    let parts = if is_fuzzy { "; the snapshot contains some of the missing ones in part" } else { "" };
+    report.findings.push(match excuse {
+        Some(excuse) => Finding::new(Level::Warning, format!("{}: {text}{parts}", excuse.describe())).remedy(remedy),
+        None => Finding::new(Level::Risk, text).remedy(DAMAGED),
+    });
+    is_fuzzy
+}
+
+/// Reports the condition of the state record, and what it says about data that ends at `last`.
+fn check_record(record: Record, last: Zxid, report: &mut Report) {
+    let remedy = if record.is_lost { INCOMPLETE } else { "The next start or scrubbing pass writes the file again" };
+    for Damage { path, what } in &record.damage {
+        report.findings.push(Finding::new(Level::Warning, format!("{}: {what}", path.display())).remedy(remedy));
     }
-    let has_wrong_checksum = |path: std::path::PathBuf| format!("{}: the checksum is wrong", path.display());
-    report.findings.extend(markers::damaged_state(&RealDisk, dirs).map(has_wrong_checksum).map(risk));
-    if let Some(text) = markers::damaged_committed(&RealDisk, dirs).map(has_wrong_checksum) {
-        let remedy = "Until the member serves, it cannot refuse a leader that lacks committed writes: start it last";
-        report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
+    let Some(state) = record.markers.state else { return };
+    if let Phase::Replacing(why) = &state.phase {
+        let text = format!("the member has marked its data as lost (dataLost): {}", why.escape_debug());
+        report.findings.push(Finding::new(Level::Risk, text).remedy(DAMAGED));
+    } else if state.phase == Phase::Rejoining || last.0 < state.acknowledged {
+        let text = "the member may lack transactions that it has acknowledged, until it has synchronized";
+        report.findings.push(Finding::new(Level::Fine, text).remedy(INCOMPLETE));
     }
-    if let Some(after) = state.and_then(|state| state.standalone_writes_after(last)) {
+    if let Some(after) = state.standalone_writes_after(last) {
         let (level, text) = match after {
             Zxid::ZERO => {
                 (Level::Warning, "a standalone server created this database: it has none of the ensemble's data".into())
             }
             _ => (Level::Fine, format!("a standalone server wrote to this member's data after {after}")),
         };
-        let remedy = "If it starts as a member again, it sets those writes aside and takes a snapshot from the leader";
+        let remedy =
+            "If it starts as a member again, it sets those writes aside unless they continue the newest history";
         report.findings.push(Finding::new(level, text).remedy(remedy));
     }
 }

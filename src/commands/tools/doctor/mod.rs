@@ -16,7 +16,7 @@ use super::output::{Failure, Output};
 use super::{OWNERS, in_use, path_exists, unreadable};
 use crate::disk::{
     Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, Watermark,
-    examine, is_incomplete,
+    examine_end, is_incomplete, misplaced_logs,
 };
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
@@ -197,13 +197,15 @@ fn odd_suffix(name: &str) -> bool {
 fn check_recovery(dirs: &Dirs, report: &mut Report) {
     let mut replay = Replay::new(Tree::new(OWNERS, true));
     let result = match [&dirs.snapshots, &dirs.logs].into_iter().find(|dir| !dir.is_dir()) {
-        Some(dir) => Err(StoreError::Folder {
+        Some(dir) => Err(misplaced_logs(&RealDisk, dirs).ok().flatten().unwrap_or_else(|| StoreError::Folder {
             path: dir.clone(),
             why: "this data directory is missing, but the other one exists".into(),
-        }),
-        None => examine(&RealDisk, dirs, &RecoverOptions::default(), &mut replay),
+        })),
+        None => examine_end(&RealDisk, dirs, &RecoverOptions::default(), &mut replay),
     };
-    match result {
+    let is_fuzzy =
+        result.as_ref().is_ok_and(|(recovered, unreached)| epochs::check_shortfall(recovered, *unreached, report));
+    match result.map(|(recovered, _)| recovered) {
         Ok(recovered) if recovered.fresh != Fresh::No => report.findings.push(empty(dirs)),
         Ok(recovered) => match replay.diverged_at().filter(|_| !matches!(is_incomplete(&RealDisk, dirs), Ok(true))) {
             Some(zxid) => {
@@ -211,7 +213,7 @@ fn check_recovery(dirs: &Dirs, report: &mut Report) {
                 // The digests do not show where the history went wrong.
                 report.safe = None;
             }
-            None => loaded(recovered, replay, report),
+            None => loaded(recovered, replay, is_fuzzy, report),
         },
         Err(error) => refused(&error, &replay, report),
     }
@@ -226,7 +228,8 @@ fn refused(error: &StoreError, replay: &Replay, report: &mut Report) {
     report.findings.push(Finding::new(Level::Risk, format!("{effect}: {error}")));
 }
 
-fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
+/// `is_fuzzy`: the snapshot lacks its logs, which has been reported and does not stop a server.
+fn loaded(recovered: Recovered, replay: Replay, is_fuzzy: bool, report: &mut Report) {
     let base = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |(name, _)| name.zxid);
     downgrade_log_findings(base, report);
     for (at, (name, why)) in recovered.skipped.iter().enumerate() {
@@ -250,7 +253,9 @@ fn loaded(recovered: Recovered, replay: Replay, report: &mut Report) {
             .findings
             .push(Finding::new(Level::Warning, text).remedy("Compare this server's tree with another member's"));
     }
-    check_fuzzy_range(&recovered, report);
+    if !is_fuzzy {
+        check_fuzzy_range(&recovered, report);
+    }
     check_unlogged_changes(&recovered, report);
     if report.logs.is_empty() {
         let text = format!("there is a snapshot of {base}, but no log at all: any later writes are missing");

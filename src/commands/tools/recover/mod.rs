@@ -1,9 +1,7 @@
-//! `oxkeeper recover`: after quorum loss, compares the surviving data directories and makes the newest one the start of
-//! the new ensemble; or empties members so that they take the leader's data. It deletes no data, and changes nothing
-//! without `--yes`. Must not depend on the server: they communicate only through the marker files.
+//! `oxkeeper recover`: records on one member that the ensemble continues with its data, after comparing it with the
+//! other members that are named; or empties members so that they take the leader's data. It changes nothing without
+//! `--yes`. Must not depend on the server. `disk::procedures::disaster_recovery` changes the files.
 
-mod history;
-mod journal;
 mod plan;
 mod report;
 #[cfg(test)]
@@ -14,21 +12,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::output::{Failure, Output};
-use super::{in_use, no_log_advice, path_exists, resolve_dirs, unreadable};
+use super::tool_disk::data_set_aside;
+use super::{in_use, no_log_advice, path_exists, resolve_dirs};
 use crate::config::{Config, Ensemble, SystemProperties};
-use crate::disk::markers::{self, Committed, FORCE_ELECTION, Markers};
-use crate::disk::{Dirs, Disk, EpochFile, FolderLock, RealDisk, WATERMARK, read_epoch};
-use crate::wire::proto::Zxid;
-use history::{Files, History};
-use journal::Journal;
-pub(super) use journal::{create_dir, give_owner};
+use crate::disk::markers::{self, FORCE_ELECTION};
+use crate::disk::procedures::disaster_recovery::{Survivor, names_in};
+use crate::disk::{Dirs, EpochFile, FolderLock, RealDisk, WATERMARK, read_epoch};
 use plan::Plan;
-
-/// The name prefix of the subdirectories that keep the old files.
-const ASIDE: &str = "before-recovery-";
-/// How to go back to the data in such a subdirectory.
-pub(super) const UNDO: &str =
-    "To use this data again, run `oxkeeper recover --rejoin`, and move these files back up one level";
 
 /// Arguments of `recover`.
 #[derive(Debug, Args)]
@@ -41,12 +31,16 @@ pub struct Recover {
     /// order.
     #[arg(long)]
     log_dir: Vec<PathBuf>,
-    /// Restore the data that a SNAP or TRUNC sync has replaced (the superseded-* files) instead of the current data.
+    /// Restore the data that a SNAP or TRUNC sync has replaced (superseded-* and kept-*) instead of the current data.
+    /// The other members go back to it too.
     #[arg(long)]
     superseded: bool,
     /// Do not recover from these members: set their data aside, so that they start empty and take the leader's data.
     #[arg(long, conflicts_with = "superseded")]
     rejoin: bool,
+    /// Continue with an empty tree instead of any member's data. All members set their data aside.
+    #[arg(long, conflicts_with_all = ["superseded", "rejoin"])]
+    empty: bool,
     /// Carry the plan out. Without this flag, nothing is changed.
     #[arg(long)]
     yes: bool,
@@ -55,35 +49,18 @@ pub struct Recover {
     json: bool,
 }
 
-/// One member's directories, and what they hold.
+/// A member that the command line names.
 struct Member {
     /// The path as given on the command line.
     name: PathBuf,
-    dirs: Dirs,
+    files: Survivor,
     /// Its server id and its server list, if a zoo.cfg was named.
     id: Option<i64>,
     configured: Option<Ensemble>,
     /// False if its zoo.cfg turns self-healing off.
     heals: bool,
-    /// Why it has marked its data as lost.
-    loss: Option<String>,
-    /// The last transaction of the ensemble, if a standalone server has written after it.
-    standalone_after: Option<Zxid>,
-    committed: Committed,
     /// Where earlier runs have put its data.
     set_aside: Vec<PathBuf>,
-    /// `None` for a file that is missing or damaged.
-    accepted_epoch: Option<i64>,
-    current_epoch: Option<i64>,
-    /// The data that is in place, or the problems that leave none.
-    current: Result<History, Vec<String>>,
-    superseded: Vec<History>,
-    pending: Option<Journal>,
-}
-
-/// Whether a run was interrupted here, and no server has written since.
-pub(super) fn is_interrupted(dirs: &Dirs) -> bool {
-    matches!(Journal::pending(dirs), Ok(Some(_)))
 }
 
 /// Shows the plan, and carries it out with `--yes`.
@@ -144,7 +121,9 @@ fn member_dirs(args: &Recover) -> Result<Vec<(&Path, Dirs)>, Failure> {
             let (dir, remedy) = (dirs.logs.display(), no_log_advice("--log-dir"));
             return Err(Failure::new(format!("{dir}: no transaction log found: {remedy}")));
         }
-        let holds = |dir: &Path, prefix| names_in(dir).map(|names| names.iter().any(|name| name.starts_with(prefix)));
+        let holds = |dir: &Path, prefix| {
+            names_in(&RealDisk, dir).map(|names| names.iter().any(|name| name.starts_with(prefix)))
+        };
         if dirs.logs != dirs.snapshots && (holds(&dirs.snapshots, "log.")? || holds(&dirs.logs, "snapshot.")?) {
             let why = "logs or snapshots are in the wrong directory; check whether dataDir and dataLogDir are swapped";
             return Err(Failure::new(format!("{dirs}: {why}")));
@@ -156,7 +135,7 @@ fn member_dirs(args: &Recover) -> Result<Vec<(&Path, Dirs)>, Failure> {
 
 /// Whether a directory has been used, and nothing shows that its logs were here.
 fn are_logs_elsewhere(dirs: &Dirs) -> Result<bool, Failure> {
-    let names = names_in(&dirs.snapshots)?;
+    let names = names_in(&RealDisk, &dirs.snapshots)?;
     let is_sign = |name: &String| {
         name.contains("log.") || [WATERMARK, FORCE_ELECTION, markers::RECOVERY_JOURNAL].contains(&&**name)
     };
@@ -167,44 +146,12 @@ fn are_logs_elsewhere(dirs: &Dirs) -> Result<bool, Failure> {
 
 fn examine(name: &Path, dirs: Dirs) -> Result<Member, Failure> {
     let config = name.is_file().then(|| Config::load(name, &SystemProperties::default()).ok()).flatten();
-    let epoch = |which| read_epoch(&RealDisk, &dirs, which).ok().flatten();
-    let mut current = Files::current(&dirs)?.best();
-    if let Ok(history) = &mut current
-        && !dirs.logs.is_dir()
-    {
-        history.problems.push(format!("{} is missing: check that its disk is mounted", dirs.logs.display()));
-    }
-    let Markers { state, committed, .. } = Markers::read(&RealDisk, &dirs);
     Ok(Member {
         name: name.to_owned(),
         heals: config.as_ref().is_none_or(Config::self_healing_enabled),
-        loss: markers::data_loss(&RealDisk, &dirs),
-        standalone_after: state.and_then(|state| state.standalone_writes_after(current.as_ref().ok()?.last)),
-        committed,
         set_aside: data_set_aside(&dirs),
         id: config.as_ref().and_then(|config| config.more.my_id),
         configured: config.map(|config| config.more.ensemble),
-        accepted_epoch: epoch(EpochFile::Accepted),
-        current_epoch: epoch(EpochFile::Current),
-        current,
-        superseded: Files::superseded(&dirs)?,
-        pending: Journal::pending(&dirs)?,
-        dirs,
+        files: Survivor::examine(&RealDisk, dirs)?,
     })
-}
-
-/// The subdirectories into which earlier runs have moved snapshots, the oldest first.
-pub(super) fn data_set_aside(dirs: &Dirs) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(&dirs.snapshots).into_iter().flatten().flatten();
-    let ours = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ASIDE)).map(|entry| entry.path());
-    let has_data =
-        |dir: &PathBuf| names_in(dir).is_ok_and(|names| names.iter().any(|name| name.starts_with("snapshot.")));
-    let mut found = Vec::from_iter(ours.filter(has_data));
-    found.sort();
-    found
-}
-
-/// The files of a directory; none if it is missing.
-fn names_in(dir: &Path) -> Result<Vec<String>, Failure> {
-    if path_exists(dir)? { RealDisk.list(dir).map_err(|error| unreadable(dir, &error)) } else { Ok(Vec::new()) }
 }

@@ -4,10 +4,11 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
-use super::history::History;
 use super::plan::{Plan, Start, Work};
-use super::{Member, Recover, UNDO};
+use super::{Member, Recover};
 use crate::commands::tools::output::{Failure, Output, rfc3339};
+use crate::commands::tools::tool_disk::UNDO;
+use crate::disk::procedures::disaster_recovery::{History, Source};
 use crate::wire::proto::Zxid;
 
 /// The steps of the plan, in words.
@@ -19,17 +20,21 @@ fn steps(plan: &Plan<'_>) -> Vec<String> {
         match work {
             Work::Resume(_) => steps.push(format!("{name}: complete the recovery that was interrupted")),
             Work::Prepare(choice) => {
-                let source = if choice.is_superseded { "the superseded data" } else { "the usable data" };
-                steps.push(match choice.rewrites() {
+                let source = match choice.source {
+                    Source::Current(_) => "the usable data",
+                    Source::Superseded(_) => "the superseded data",
+                    Source::EmptyTree => "an empty tree",
+                };
+                steps.push(match choice.source.rewrites() {
                     true => format!("{name}: write {source} as a new snapshot, and move the old files to {aside}/"),
                     false => {
                         format!("{name}: keep the snapshots and logs, and move the epoch and marker files to {aside}/")
                     }
                 });
                 let (accepted, current) = (choice.accepted_epoch, choice.current_epoch);
-                let reset = if choice.resets_membership { " and resetMembership" } else { "" };
+                let reset = if choice.resets_membership { ", create resetMembership" } else { "" };
                 steps.push(format!(
-                    "{name}: write acceptedEpoch {accepted} and currentEpoch {current}, and create forceElection{reset}"
+                    "{name}: write acceptedEpoch {accepted} and currentEpoch {current}{reset}, and record the choice"
                 ));
             }
         }
@@ -45,30 +50,30 @@ fn steps(plan: &Plan<'_>) -> Vec<String> {
 pub fn text(members: &[Member], plan: Option<&Plan<'_>>, out: &mut Output) -> Result<(), Failure> {
     let epoch = |epoch: Option<i64>| epoch.map_or("none".into(), |epoch| epoch.to_string());
     for member in members {
-        writeln!(out, "{} ({})", member.name.display(), member.dirs)?;
-        let lost = if member.loss.is_some() { "; the member has marked its data as lost" } else { "" };
+        writeln!(out, "{} ({})", member.name.display(), member.files.dirs)?;
+        let lost = if member.files.is_replacing() { "; the member has marked its data as lost" } else { "" };
         writeln!(
             out,
             "  epochs: accepted {}, current {}{lost}",
-            epoch(member.accepted_epoch),
-            epoch(member.current_epoch)
+            epoch(member.files.accepted_epoch),
+            epoch(member.files.current_epoch)
         )?;
-        match &member.current {
+        match &member.files.current {
             Ok(history) => describe("data", history, out)?,
             Err(problems) => {
                 writeln!(out, "  data: none that can be used")?;
                 problems.iter().try_for_each(|problem| writeln!(out, "    {problem}"))?;
             }
         }
-        if member.standalone_after == Some(Zxid::ZERO) {
+        if member.files.standalone_after() == Some(Zxid::ZERO) {
             writeln!(
                 out,
                 "    a standalone server created this database: it has none of the ensemble's data, whatever its epochs"
             )?;
-        } else if let Some(after) = member.standalone_after {
+        } else if let Some(after) = member.files.standalone_after() {
             writeln!(out, "    a standalone server wrote its transactions after {after}; the ensemble never had them")?;
         }
-        member.superseded.iter().try_for_each(|history| describe("superseded data", history, out))?;
+        member.files.superseded.iter().try_for_each(|history| describe("superseded data", history, out))?;
         for dir in &member.set_aside {
             writeln!(out, "  not compared: {}. {UNDO}", dir.display())?;
         }
@@ -98,8 +103,8 @@ pub fn conclusion(args: &Recover, out: &mut Output) -> Result<(), Failure> {
         (false, _) => "Nothing was changed. To carry out this plan, run the command again with --yes",
         (true, true) => "Done. Start the member; it takes its data from the leader",
         (true, false) => {
-            "Done. Run `oxkeeper recover --rejoin` on each member that is not named here. Then start the chosen member, \
-             and the others once it answers"
+            "Done. Start the chosen member, and the others once it answers: they take its data. Members that run Apache \
+             ZooKeeper or an earlier release need `oxkeeper recover --rejoin` first"
         }
     };
     Ok(writeln!(out, "{text}")?)
@@ -126,13 +131,13 @@ pub fn json(
     let member = |member: &Member| {
         json!({
             "name": member.name.display().to_string(),
-            "snapshotFolder": member.dirs.snapshots.display().to_string(),
-            "logFolder": member.dirs.logs.display().to_string(),
-            "acceptedEpoch": member.accepted_epoch,
-            "currentEpoch": member.current_epoch,
-            "data": member.current.as_ref().ok().map(history),
-            "problems": member.current.as_ref().map_or_else(|problems| problems, |history| &history.problems),
-            "superseded": member.superseded.iter().map(history).collect::<Value>(),
+            "snapshotFolder": member.files.dirs.snapshots.display().to_string(),
+            "logFolder": member.files.dirs.logs.display().to_string(),
+            "acceptedEpoch": member.files.accepted_epoch,
+            "currentEpoch": member.files.current_epoch,
+            "data": member.files.current.as_ref().ok().map(history),
+            "problems": member.files.current.as_ref().map_or_else(|problems| problems, |history| &history.problems),
+            "superseded": member.files.superseded.iter().map(history).collect::<Value>(),
             "setAsideIn": plan.map(|plan| plan.aside_of(member)),
         })
     };

@@ -9,8 +9,8 @@ use tempfile::TempDir;
 use super::super::testing::{cases, contents, golden, text};
 use super::*;
 use crate::commands::tools::OWNERS;
-use crate::disk::markers::{Committed, DATA_LOST, MARKERS, MemberState};
-use crate::disk::procedures::Storage;
+use crate::disk::markers::{Committed, DATA_LOST, MARKERS, MemberState, Phase};
+use crate::disk::procedures::{Storage, disaster_recovery};
 use crate::disk::{self, LogOptions, LogWriter, ReadOptions};
 use crate::state::tree::Tree;
 use crate::wire::proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
@@ -32,7 +32,7 @@ impl TestMember {
         for (name, text) in [("acceptedEpoch", epoch.to_string()), ("currentEpoch", epoch.to_string())] {
             fs::write(member.file(name), text).unwrap();
         }
-        MARKERS[..2].iter().for_each(|name| fs::write(member.file(name), "old").unwrap());
+        ["memberState", "committedZxid"].iter().for_each(|name| fs::write(member.file(name), "old").unwrap());
         member
     }
 
@@ -70,7 +70,21 @@ impl TestMember {
     }
 
     fn names(&self) -> Vec<String> {
-        journal::all_names(&self.dirs).unwrap()
+        disaster_recovery::all_names(&RealDisk, &self.dirs).unwrap()
+    }
+
+    fn state(&self) -> MemberState {
+        self.storage().markers().state.unwrap()
+    }
+
+    /// Writes the zoo.cfg of a member of three, and returns its path.
+    fn configure(&self, id: i64, more: &str) -> String {
+        let (dir, servers) = (self.name(), "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6");
+        let file = format!("{dir}/zoo.cfg");
+        fs::write(format!("{dir}/myid"), id.to_string()).unwrap();
+        fs::write(&file, format!("dataDir={dir}\nclientPort=2181\ninitLimit=10\nsyncLimit=5\n{servers}{more}"))
+            .unwrap();
+        file
     }
 
     fn flip(&self, name: &str, from_end: usize) {
@@ -138,13 +152,14 @@ fn the_newest_member_is_chosen_and_the_others_are_emptied() {
     for _ in 0..2 {
         assert_eq!(recover(&[&names[..], &["--yes"]].concat())["chosen"], newest.name());
         let kept = ["acceptedEpoch", "currentEpoch", "durableZxid", "forceElection", "log.100000001"];
-        let kept = Vec::from_iter(kept.into_iter().chain(["memberState", "snapshot.0"]).map(String::from));
+        let kept =
+            Vec::from_iter(kept.into_iter().chain(["memberState", "memberState.copy", "snapshot.0"]).map(String::from));
         assert_eq!((newest.names(), newest.start()), (kept, (0x1_0000_0005, 7, 3)));
-        assert_eq!(uncommitted.names(), ["memberState"]);
-        assert_eq!(lagging.names(), ["memberState", "membership"]);
+        assert_eq!(uncommitted.names(), ["memberState", "memberState.copy"]);
+        assert_eq!(lagging.names(), ["memberState", "memberState.copy", "membership"]);
     }
-    assert!(newest.storage().markers().forces_election);
-    assert!(lagging.storage().markers().state.unwrap().had_data && lagging.dirs.may_initialize(&RealDisk));
+    assert_eq!(newest.state().phase, Phase::Chosen { rolls_back: false });
+    assert!(lagging.state().phase == Phase::Rejoining && lagging.dirs.may_initialize(&RealDisk));
     all.iter().zip(&before).for_each(|(member, before)| assert_nothing_deleted(before, member.dir.path()));
 }
 
@@ -164,7 +179,7 @@ fn damaged_data_counts_up_to_its_last_good_transaction() {
     assert_eq!(done["members"][1]["data"]["lostUpTo"], "0x200000002");
     assert_eq!(
         damaged.names(),
-        ["acceptedEpoch", "currentEpoch", "forceElection", "memberState", "snapshot.100000004"]
+        ["acceptedEpoch", "currentEpoch", "forceElection", "memberState", "memberState.copy", "snapshot.100000004"]
     );
     assert_eq!(damaged.start(), (0x1_0000_0004, 2, 1));
     assert_nothing_deleted(&before, damaged.dir.path());
@@ -219,7 +234,10 @@ fn data_that_was_set_aside_is_named_and_can_be_moved_back() {
     for tool in ["doctor", "recover"] {
         assert!(text(&[tool, member.name()]).1.contains(aside.to_str().unwrap()), "{tool}");
     }
-    names_in(&aside).unwrap().iter().for_each(|name| fs::rename(aside.join(name), member.file(name)).unwrap());
+    names_in(&RealDisk, &aside)
+        .unwrap()
+        .iter()
+        .for_each(|name| fs::rename(aside.join(name), member.file(name)).unwrap());
     assert_eq!(recover(&[member.name(), "--yes"])["zxid"], "0x100000003");
 }
 
@@ -267,6 +285,7 @@ fn superseded_files_are_restored_on_request() {
     assert_eq!(recover(&[member.name()])["zxid"], "0x200000001");
     assert_eq!(recover(&[member.name(), "--superseded", "--yes"])["zxid"], "0x100000005");
     assert_eq!((member.start(), member.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
+    assert_eq!(member.state().phase, Phase::Chosen { rolls_back: true });
     assert_refused(&[member.name(), "--superseded"], "no superseded-* files");
 
     let member = TestMember::new(1).log(1, 1..=4, 0).log(1, 5..=6, 0);
@@ -291,9 +310,12 @@ fn an_interrupted_run_is_completed_with_the_same_choice() {
         assert!(done["plan"][1].as_str().unwrap().contains("interrupted"), "{done}");
         assert_eq!(
             damaged.names(),
-            ["acceptedEpoch", "currentEpoch", "forceElection", "memberState", "snapshot.100000004"]
+            ["acceptedEpoch", "currentEpoch", "forceElection", "memberState", "memberState.copy", "snapshot.100000004"]
         );
-        assert_eq!((damaged.start(), other.names()), ((0x1_0000_0004, 1, 1), vec!["memberState".into()]));
+        assert_eq!(
+            (damaged.start(), other.names()),
+            ((0x1_0000_0004, 1, 1), vec!["memberState".into(), "memberState.copy".into()])
+        );
         assert_nothing_deleted(&before, damaged.dir.path());
     }
 }
@@ -409,13 +431,54 @@ fn a_later_epoch_is_not_chosen_over_committed_transactions() {
 #[test]
 fn not_all_voters_can_rejoin_at_once() {
     let members = [1, 2, 3].map(|id| (id, TestMember::new(1).log(1, 1..=3, 0)));
-    let files = members.each_ref().map(|(id, member)| {
-        let (dir, servers) = (member.name(), "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6");
-        let file = format!("{dir}/zoo.cfg");
-        fs::write(format!("{dir}/myid"), id.to_string()).unwrap();
-        fs::write(&file, format!("dataDir={dir}\nclientPort=2181\ninitLimit=10\nsyncLimit=5\n{servers}")).unwrap();
-        file
-    });
+    let files = members.each_ref().map(|(id, member)| member.configure(*id, ""));
     assert_refused(&["--rejoin", &files[0], &files[1], &files[2]], "would start an empty ensemble");
     assert_eq!(recover(&["--rejoin", "--yes", &files[1], &files[2]])["applied"], true);
+}
+
+#[test]
+fn the_lineage_outlives_the_logs_that_a_recovery_replaces() {
+    let member = TestMember::new(2).log(1, 1..=3, 0).log(2, 1..=3, 0);
+    member.flip("log.200000001", 20);
+    for _ in 0..2 {
+        recover(&[member.name(), "--yes"]);
+        let lineage = member.state().lineage;
+        assert_eq!((lineage.entries()[0], lineage.end()), (member.tree.lineage().entries()[0], Zxid::new(2, 2)));
+    }
+}
+
+#[test]
+fn an_empty_tree_is_chosen_only_on_request() {
+    let member = TestMember::new(3);
+    let file = member.configure(1, "");
+    assert_refused(&[&file], "add --empty");
+    recover(&[&file, "--empty", "--yes"]);
+    assert_eq!((member.start(), member.state().phase), ((0, 3, 0), Phase::Chosen { rolls_back: true }));
+}
+
+#[test]
+fn a_restore_replaces_its_own_source_and_a_later_choice_still_rolls_back() {
+    let member = TestMember::new(4).log(1, 1..=3, 0).log(2, 1..=3, 0);
+    let (file, before) = (member.configure(1, ""), contents(member.dir.path()));
+    assert_eq!(text(&["restore", &file, &file, "--replace", "--zxid", "0x100000002"]).0, 0);
+    for _ in 0..2 {
+        assert_eq!((member.start(), member.state().phase), ((0x1_0000_0002, 4, 1), Phase::Chosen { rolls_back: true }));
+        recover(&[&file, "--yes"]);
+    }
+    assert_nothing_deleted(&before, member.dir.path());
+}
+
+#[test]
+fn a_restore_that_cannot_succeed_replaces_nothing() {
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    for (more, zxid, why) in [
+        ("", "0x100000009", "is not in the data"),
+        (":observer", "0x100000002", "not a voter"),
+        ("\nselfHealing.enabled=false", "0x100000002", "--new-ensemble"),
+    ] {
+        let (file, before) = (member.configure(3, more), contents(member.dir.path()));
+        let (code, _, error_text) = text(&["restore", &file, &file, "--replace", "--zxid", zxid]);
+        assert!(code == 1 && error_text.contains(why), "{error_text}");
+        assert_eq!(contents(member.dir.path()), before);
+    }
 }

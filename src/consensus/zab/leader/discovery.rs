@@ -61,7 +61,7 @@ impl Leader {
                 self.epoch = self.epoch.max(accepted.min(self.credible_epoch_max) + 1);
             }
             self.reported.insert(member, !observer);
-            self.empty.extend((accepted <= 0).then_some(member));
+            self.note_standing(id, accepted);
             self.try_choose_epoch(now_ms, out);
         } else if accepted > self.epoch && is_near && !observer && self.active.voters.contains(member) {
             out.push(Output::Outrun { link: id, member, accepted });
@@ -180,7 +180,7 @@ impl Leader {
         let current = Reader::unlimited(packet.data.as_deref().unwrap_or_default()).int();
         let current = i64::from(current.map_err(|_| Violation::new("ACKEPOCH packet lacks the current epoch"))?);
         let (peer, link) = (packet.zxid, self.links.get_mut(&id).expect("the caller checked that the link exists"));
-        let (member, votes) = (link.member, !link.observer);
+        let (member, votes, introduction) = (link.member, !link.observer, link.introduction);
         link.step = Step::Accepted(peer);
         link.deadline_ms = now_ms + self.times.init_ms;
         if self.phase != Phase::Accepting {
@@ -192,6 +192,7 @@ impl Leader {
         // -1 means that the learner had already accepted this epoch, possibly from another leader. It is synchronized,
         // but does not count for the quorum.
         if current != -1 || mutant::is(Mutant::AnyAckEpochCounts) {
+            let (current, peer) = introduction.map_or((current, peer), |it| it.rank);
             if (current, peer) > self.initial && !mutant::is(Mutant::LongerHistoryIgnored) {
                 let why = format!("it is ahead of the leader (current epoch {current}, last zxid {peer})");
                 // A safeguard may be waiting for this very voter. Step down, so that it wins the next election.
@@ -200,7 +201,7 @@ impl Leader {
                 }
                 return Err(Violation(why));
             }
-            self.empty.extend((current == 0).then_some(member));
+            self.note_standing(id, current);
             // A server that lost its data must not help to choose the initial history, unless a safeguard allows it.
             if peer.0 != -1 || current == 0 && self.safeguards.newcomers.is_some() {
                 self.accepted.insert(member, votes);

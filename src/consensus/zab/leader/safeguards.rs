@@ -2,7 +2,8 @@
 //! have another server list.
 
 use super::{Leader, Phase};
-use crate::consensus::zab::{Packet, ServerId, Voters};
+use crate::consensus::zab::{LinkId, Packet, ServerId, Voters};
+use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Id;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +20,23 @@ pub(crate) struct Safeguards {
     pub newcomers: Option<BTreeSet<ServerId>>,
     /// Whether LEADERINFO carries the server lists.
     pub shares_lists: bool,
+    /// Replaces this server's current epoch and last zxid in the comparison with its learners.
+    pub rank: Option<(i64, Zxid)>,
+    /// This server itself counts like a voter without data.
+    pub is_incomplete: bool,
+}
+
+/// What ACKEPOCH cannot say: its zxid both ranks the learner and selects the sync.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Introduction {
+    pub rank: (i64, Zxid),
+    pub is_incomplete: bool,
 }
 
 /// The safeguard that keeps a leader from serving.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Shortfall {
-    /// These voters have no data.
+    /// These voters have no data, or incomplete data.
     Empty(Vec<ServerId>),
     /// Too few of these voters of an earlier server list are connected.
     Earlier(Vec<ServerId>),
@@ -38,6 +50,31 @@ impl Packet {
 }
 
 impl Leader {
+    /// The learner has told its rank in the peer extension, and whether it may have acknowledged more.
+    pub(crate) fn introduce(&mut self, link: LinkId, rank: (i64, Zxid), is_incomplete: bool) {
+        self.links.entry(link).and_modify(|link| link.introduction = Some(Introduction { rank, is_incomplete }));
+    }
+
+    pub(crate) fn rank_of(&self, link: LinkId) -> Option<(i64, Zxid)> {
+        Some(self.links.get(&link)?.introduction?.rank)
+    }
+
+    /// Whether the initial history of the epoch is not chosen yet.
+    pub(crate) fn is_discovering(&self) -> bool {
+        matches!(self.phase, Phase::Discovery | Phase::Accepting)
+    }
+
+    /// Records that a learner which reports this epoch counts only as a voter without data, if that is so.
+    pub(super) fn note_standing(&mut self, link: LinkId, epoch: i64) {
+        let link = &self.links[&link];
+        let is_incomplete = link.introduction.is_some_and(|it| it.is_incomplete);
+        self.empty.extend((is_incomplete || epoch <= 0).then_some(link.member));
+        if is_incomplete && self.active.voters.contains(link.member) {
+            // The ensemble exists, so this leader does not found it.
+            self.safeguards.newcomers.get_or_insert_default();
+        }
+    }
+
     /// The `authinfo` of LEADERINFO: the server lists of which this leader needs a quorum. A learner that has any of
     /// its data can win the next election, and then needs the same quorums, whatever its own configuration says.
     pub(super) fn server_lists(&self) -> Option<Vec<Id>> {

@@ -1,7 +1,7 @@
 //! Reconciles a member's epoch files with the data that it has loaded (D5).
 //! The rules extend those of `org.apache.zookeeper.server.quorum.QuorumPeer.loadDataBase`.
 
-use crate::disk::format::epoch::{EpochFile, Epochs, read_epoch, read_number, write_epoch};
+use crate::disk::format::epoch::{EPOCHS, EpochFile, Epochs, read_epoch, read_number, write_epoch};
 use crate::disk::format::watermark;
 use crate::disk::fs::Disk;
 use crate::disk::fs::dirs::Dirs;
@@ -18,7 +18,7 @@ pub fn settle_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result<
     let epochs = examine_epochs(disk, dirs, last_zxid)?;
     let before = read_epoch(disk, dirs, EpochFile::Current)?;
     // Write `acceptedEpoch` first: after a crash, a start would reject a `currentEpoch` above it.
-    if read_epoch(disk, dirs, EpochFile::Accepted)?.is_none() {
+    if read_epoch(disk, dirs, EpochFile::Accepted)? != Some(epochs.accepted) {
         write_epoch(disk, dirs, EpochFile::Accepted, epochs.accepted)?;
     }
     if before != Some(epochs.current) {
@@ -47,7 +47,11 @@ pub fn examine_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result
     // A member without a database has zxid -1 and epoch -1, as in Apache ZooKeeper.
     let of_data = last_zxid.0 >> 32;
     let mut current = read_epoch(disk, dirs, EpochFile::Current)?.unwrap_or(of_data);
-    let accepted = read_epoch(disk, dirs, EpochFile::Accepted)?;
+    // The -1 ends when the member gets a database.
+    let accepted = read_epoch(disk, dirs, EpochFile::Accepted)?.filter(|accepted| *accepted != -1 || of_data > 0);
+    if (current, of_data) == (-1, 0) {
+        current = 0;
+    }
     if of_data > current {
         let path = EpochFile::Current.path(dirs);
         current = if accepted.is_some_and(|accepted| accepted >= of_data) {
@@ -70,6 +74,10 @@ pub fn examine_epochs<D: Disk>(disk: &D, dirs: &Dirs, last_zxid: Zxid) -> Result
     let accepted = accepted.unwrap_or(of_data);
     if accepted < current {
         let why = format!("the accepted epoch, {accepted}, is less than the current epoch, {current}. {MEMBER_REMEDY}");
+        return Err(StoreError::Epoch { path: EpochFile::Accepted.path(dirs), why });
+    }
+    if !EPOCHS.contains(&accepted) {
+        let why = format!("no epoch can follow {accepted}. Write the value of currentEpoch into this file");
         return Err(StoreError::Epoch { path: EpochFile::Accepted.path(dirs), why });
     }
     Ok(Epochs { accepted, current })

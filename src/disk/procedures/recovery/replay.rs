@@ -113,6 +113,17 @@ pub fn recover<D: Disk>(
     options: &RecoverOptions,
     restore: &mut impl Restore,
 ) -> Result<Recovered, StoreError> {
+    Ok(recover_checked(disk, dirs, options, restore, |_, _| Ok(()))?.0)
+}
+
+/// Like [`recover`]. Before the logs and `durableZxid` are repaired, `check` sees the result of [`examine_end`].
+pub(super) fn recover_checked<D: Disk, T>(
+    disk: &D,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+    restore: &mut impl Restore,
+    check: impl FnOnce(&Recovered, Option<Zxid>) -> Result<T, StoreError>,
+) -> Result<(Recovered, T), StoreError> {
     dirs.open(disk, options.autocreate_dirs)?;
     // The previous process may have been killed between a rename and the directory's fsync. A later power failure must
     // not roll back the state that is loaded here.
@@ -127,6 +138,7 @@ pub fn recover<D: Disk>(
         stranded.push(base.name.clone());
         (recovered, tail) = read_all(disk, dirs, options, restore)?;
     }
+    let checked = check(&recovered, tail.unreached)?;
     if let Some((path, end)) = &tail.last_end {
         make_tail_durable(disk, path, *end)?;
     }
@@ -144,7 +156,7 @@ pub fn recover<D: Disk>(
     if recovered.snapshot.is_none() && recovered.replayed == 0 {
         settle_fresh(disk, dirs, options.autocreate_db, &mut recovered);
     }
-    Ok(recovered)
+    Ok((recovered, checked))
 }
 
 /// Loads the data like [`recover`], but changes nothing on disk. For tools, and for directories that another process
@@ -155,11 +167,21 @@ pub fn examine<D: Disk>(
     options: &RecoverOptions,
     restore: &mut impl Restore,
 ) -> Result<Recovered, StoreError> {
-    let (mut recovered, _) = read_all(disk, dirs, options, restore)?;
+    Ok(examine_end(disk, dirs, options, restore)?.0)
+}
+
+/// Like [`examine`]. Also returns the transaction in `durableZxid`, if the logs are a copy that ends before it.
+pub(crate) fn examine_end<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+    restore: &mut impl Restore,
+) -> Result<(Recovered, Option<Zxid>), StoreError> {
+    let (mut recovered, tail) = read_all(disk, dirs, options, restore)?;
     if recovered.snapshot.is_none() && recovered.replayed == 0 {
         settle_fresh(disk, dirs, options.autocreate_db, &mut recovered);
     }
-    Ok(recovered)
+    Ok((recovered, tail.unreached))
 }
 
 /// The state of the end of the logs, which [`recover`] repairs.
@@ -172,6 +194,8 @@ struct Tail {
     cuts: Vec<LogEnd>,
     /// The latest timestamp of the records read.
     time_ms: i64,
+    /// See [`LogReader::unreached`].
+    unreached: Option<Zxid>,
 }
 
 fn read_all<D: Disk>(
@@ -208,7 +232,13 @@ fn read_all<D: Disk>(
     recovered.ends = reader.ends().to_vec();
     let last_end = reader.last_end().map(|(path, end)| (path.to_owned(), end));
     let empty = reader.empty_tail().map(ToOwned::to_owned);
-    let tail = Tail { last_end, empty, cuts: reader.cuts().to_vec(), time_ms: reader.time_ms() };
+    let tail = Tail {
+        last_end,
+        empty,
+        cuts: reader.cuts().to_vec(),
+        time_ms: reader.time_ms(),
+        unreached: reader.unreached(),
+    };
     Ok((recovered, tail))
 }
 

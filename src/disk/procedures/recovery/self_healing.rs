@@ -1,15 +1,24 @@
 //! The file side of self-healing. A member whose files are damaged starts without data, and leaves them untouched until
-//! it has received a leader's snapshot: the operator may still need them. Must not depend on the role of the server.
+//! it has received a leader's snapshot. A member whose files are only a prefix records that. Must not depend on the
+//! role of the server.
 
 use super::startup::{LoadTimes, Loaded};
+use super::verdict::{EpochRepair, Excuse, Shortfall, misplaced_logs};
 use crate::consensus::membership::startup::{RESET_FILE, damaged_membership};
-use crate::disk::format::watermark;
+use crate::disk::format::epoch::{EPOCHS, valid_epoch};
 use crate::disk::fs::set_aside::{SUPERSEDED, set_aside};
-use crate::disk::markers::{self, Committed, Markers, MemberState};
-use crate::disk::procedures::Storage;
-use crate::disk::{self, Dirs, Disk, EpochFile, Epochs, Fresh, Recovered, StoreError};
+use crate::disk::markers::{self, Damage, MemberState, Phase, Record};
+use crate::disk::procedures::{Storage, supersede};
+use crate::disk::{self, Disk, EpochFile, Epochs, Fresh, Recovered, StoreError};
 use crate::wire::proto::Zxid;
-use std::path::Path;
+
+/// When the files are loaded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    Start,
+    /// The core is running and owns the record, so a new shortfall cannot be recorded.
+    Reload,
+}
 
 impl<D: Disk> Storage<D> {
     /// Whether this server may replace its data with another member's.
@@ -18,16 +27,31 @@ impl<D: Disk> Storage<D> {
         self.config.self_healing_enabled() && self.config.is_quorum() && has_peers
     }
 
-    /// The second step of a start, and the last of a TRUNC sync: reads the files into a new tree.
+    /// The second step of a start: reads the files into a new tree.
     pub(crate) fn load(&self) -> Result<Loaded, StoreError> {
-        let Storage { disk, dirs, .. } = self;
-        if self.heals() {
-            let membership = damaged_membership(disk, dirs).filter(|_| !disk.is_file(&dirs.snapshots.join(RESET_FILE)));
-            for path in membership.into_iter().chain(markers::damaged_state(disk, dirs)) {
-                mark_lost_for_damaged_file(disk, dirs, &path)?;
-            }
+        for Damage { path, what } in Record::read(&self.disk, &self.dirs).damage {
+            tracing::warn!(path = %path.display(), what, "a file of the state record is damaged or missing");
         }
-        let mut loss = match markers::data_loss(disk, dirs) {
+        self.keep_if_replacement_was_cut_short()?;
+        self.give_up_damaged_membership()?;
+        let loaded = self.load_or_report(Occasion::Start)?;
+        // Zab does not write the file again if the leader has the epoch that the record names.
+        let accepted = loaded.loss.as_ref().map(|_| self.epochs_without_data().accepted);
+        if let Some(accepted) = accepted.filter(|epoch| Some(*epoch) != self.valid_epoch(EpochFile::Accepted)) {
+            self.write_epoch(EpochFile::Accepted, accepted)?;
+        }
+        Ok(loaded)
+    }
+
+    /// Reads the files of a running server again: after a TRUNC sync, or if the leader's snapshot cannot be used.
+    pub(crate) fn reload(&self) -> Result<Loaded, StoreError> {
+        self.load_or_report(Occasion::Reload)
+    }
+
+    fn load_or_report(&self, occasion: Occasion) -> Result<Loaded, StoreError> {
+        let Storage { disk, dirs, .. } = self;
+        let misplaced = if self.heals() { misplaced_logs(disk, dirs)? } else { None };
+        let loss = match markers::data_loss(disk, dirs).or(misplaced.map(|error| error.to_string())) {
             Some(reason) if self.heals() => reason,
             Some(reason) => {
                 let why = format!(
@@ -36,126 +60,135 @@ impl<D: Disk> Storage<D> {
                 );
                 return Err(StoreError::Folder { path: dirs.snapshots.clone(), why });
             }
-            None => match self.load_files().and_then(|loaded| self.check_member(loaded)) {
-                Err(error) if self.heals() && error.is_damage() => {
-                    if matches!(error, StoreError::Epoch { .. }) {
-                        markers::mark_data_lost(disk, dirs, &error.cause())?;
-                    }
-                    error.cause()
-                }
+            None => match self.load_files(occasion) {
+                Err(error) if self.heals() && error.is_damage() => error.cause(),
                 loaded => return loaded,
             },
         };
-        // The member needs valid epoch files, but recreating them would hide the loss from the next start, so the loss
-        // is recorded. Other files stay as they are.
-        if self.check_epochs(Zxid(-1)).is_err() {
-            markers::mark_data_lost(disk, dirs, &loss)?;
-        }
-        if disk.is_file(&dirs.snapshots.join(markers::RECOVERY_JOURNAL)) {
-            loss.push_str("; `oxkeeper recover` was interrupted here: stop all members and run it again");
-        }
         let mut tree = self.empty_tree();
         tree.set_zxid(Zxid(-1));
         let (recovered, times) = (Recovered::nothing(), LoadTimes::default());
         Ok(Loaded { tree, is_partial: false, loss: Some(loss), recovered, times })
     }
 
-    /// Finds the losses that only a member's epoch and marker files reveal.
-    fn check_member(&self, loaded: Loaded) -> Result<Loaded, StoreError> {
-        let (Storage { disk, dirs, .. }, last) = (self, loaded.tree.zxid());
-        if !self.heals() {
-            return Ok(loaded);
-        }
-        let (epochs, committed) = (self.check_epochs(last)?, self.markers().committed);
-        let what = if loaded.recovered.fresh != Fresh::No && epochs.current > 0 {
-            format!("there is no snapshot, although this member took part in epoch {}", epochs.current)
-        } else if last.0.max(0) < committed.zxid && self.config.force_sync {
-            format!("the data ends at {last}, but this member had transaction {}", Zxid(committed.zxid))
-        } else {
-            // Remove a stale `dataLost` marker: Apache ZooKeeper may have synchronized this directory with a leader.
-            return markers::end_data_loss(disk, dirs).map(|()| loaded);
-        };
-        Err(StoreError::Damaged { path: dirs.logs.clone(), offset: 0, what, remedy: String::new() })
-    }
-
-    /// Fails if an epoch file is invalid, has been lost, or contradicts data that ends at `last`.
-    fn check_epochs(&self, last: Zxid) -> Result<Epochs, StoreError> {
+    /// Only a sync with the leader can replace a damaged `membership`, and no server starts beside one.
+    fn give_up_damaged_membership(&self) -> Result<(), StoreError> {
         let Storage { disk, dirs, .. } = self;
-        let epochs = disk::examine_epochs(disk, dirs, last)?;
-        let is_missing = |file: &EpochFile| matches!(disk::read_epoch(disk, dirs, *file), Ok(None));
-        if self.markers().state.is_some_and(|state| *state.accepted.end() > 0)
-            && let Some(file) = [EpochFile::Accepted, EpochFile::Current].into_iter().find(is_missing)
-        {
-            return Err(StoreError::Epoch { path: file.path(dirs), why: "this epoch file is missing".into() });
-        }
-        Ok(epochs)
+        let is_needed = self.heals() && !disk.is_file(&dirs.snapshots.join(RESET_FILE));
+        let Some(path) = damaged_membership(disk, dirs).filter(|_| is_needed) else { return Ok(()) };
+        let phase = Phase::Replacing(format!("{}: the checksum is wrong", path.display()));
+        self.update_record(|record| self.member_state(record).phase = phase)?;
+        set_aside(disk, &dirs.snapshots, &path.file_name().unwrap_or_default().to_string_lossy(), SUPERSEDED)
     }
 
-    /// Reads the member's marker files.
-    pub(crate) fn markers(&self) -> Markers {
-        Markers::read(&self.disk, &self.dirs)
+    /// Runs between reading the data and repairing it, because the repair erases the evidence of a shortfall. Returns
+    /// whether the tree holds parts of transactions that the logs lack.
+    pub(super) fn check_recovered(
+        &self,
+        recovered: &Recovered,
+        unreached: Option<Zxid>,
+        occasion: Occasion,
+    ) -> Result<bool, StoreError> {
+        let (Storage { disk, dirs, config, .. }, last) = (self, recovered.last_zxid.max(Zxid::ZERO));
+        let record = Record::read(disk, dirs);
+        let base = recovered.snapshot.as_ref().map(|(name, _)| name.zxid);
+        let is_marked = disk::is_incomplete(disk, dirs)?;
+        let unmarked = base.filter(|base| !is_marked && record.files.incomplete.contains(&base.0));
+        // With forceSync=no the operator has accepted that a power failure loses the end of the log.
+        let counts = |found: &Shortfall| config.force_sync || found.excuse.is_some_and(|it| it != Excuse::Accepted);
+        let shortfall = Shortfall::find(disk, dirs, &record, recovered, unreached).filter(counts);
+        let is_partial = is_marked || unmarked.is_some() || shortfall.is_some_and(|found| found.is_fuzzy);
+        if !is_partial {
+            self.check_fuzzy_range(recovered)?;
+        }
+        let is_known = record.markers.state.is_some_and(|it| it.acknowledged > last.0 || it.phase == Phase::Rejoining);
+        let is_damage = |found: &Shortfall| found.excuse.is_none() || occasion == Occasion::Reload && !is_known;
+        if let Some(Shortfall { reached, .. }) = shortfall.filter(|found| self.heals() && is_damage(found)) {
+            let what = format!("the data ends at {last}, but this member had transaction {reached}");
+            return Err(StoreError::Damaged { path: dirs.logs.clone(), offset: 0, what, remedy: String::new() });
+        }
+        if let Some(base) = unmarked {
+            tracing::warn!(%base, "{} was lost or changed; writing it again", supersede::INCOMPLETE);
+            supersede::mark_incomplete(disk, dirs, base)?;
+        }
+        if let Some(shortfall) = shortfall.filter(|_| occasion == Occasion::Start) {
+            self.record_shortfall(shortfall, last, base)?;
+        }
+        Ok(is_partial)
     }
 
-    /// At a start: makes the member forget earlier server lists if the operator resets the membership, and records the
-    /// start of a standalone server on a member's data. `last` is its last zxid, or `None` if there is no database.
-    pub(super) fn note_start(&self, last: Option<Zxid>) -> Result<(), StoreError> {
-        let Storage { disk, dirs, config, .. } = self;
-        let epoch = |file| disk::read_epoch(disk, dirs, file).ok().flatten().unwrap_or(0);
-        let before = self.markers().state.unwrap_or_else(|| MemberState::new(epoch(EpochFile::Accepted)));
-        let mut state = before.clone();
-        if disk.is_file(&dirs.snapshots.join(RESET_FILE)) {
-            state.server_lists.clear();
-        }
-        if !config.is_quorum() && config.self_healing_enabled() && epoch(EpochFile::Current) > 0 {
-            // A new database counts as a write. Otherwise the member would vote with its old epoch and an empty tree.
-            state.standalone_after = Some(last.map_or(-1, |last| state.standalone_after.unwrap_or(last.0)));
-        }
-        if let Some(path) = markers::damaged_committed(disk, dirs) {
-            tracing::warn!(
-                ?path,
-                "the checksum is wrong; until this member serves, it cannot refuse a leader that lacks committed writes"
-            );
-        }
-        if state == before { Ok(()) } else { self.save_member_state(&state) }
+    fn record_shortfall(&self, shortfall: Shortfall, last: Zxid, base: Option<Zxid>) -> Result<(), StoreError> {
+        let Shortfall { reached, excuse, is_fuzzy } = shortfall;
+        let why = excuse.unwrap_or(Excuse::Accepted).describe();
+        let parts = if is_fuzzy { "; the snapshot contains some of them in part" } else { "" };
+        tracing::warn!(%reached, "{why}: starting with the transactions up to {last}, and without any later ones{parts}");
+        self.update_record(|record| {
+            record.files.fuzzy = base.filter(|_| is_fuzzy).map(|base| base.0);
+            let has_joined = record.markers.state.is_some() || self.valid_epoch(EpochFile::Current) > Some(0);
+            if self.config.self_healing_enabled() && (has_joined || self.config.is_quorum()) {
+                let state = self.member_state(record);
+                state.acknowledged = state.acknowledged.max(reached.0);
+                // Like a wiped member, a member without data is bound by no earlier server list.
+                state.server_lists.retain(|_| excuse != Some(Excuse::Reset));
+            }
+        })
     }
 
-    /// Replaces `memberState` durably. After an error the member must stop.
-    pub(crate) fn save_member_state(&self, state: &MemberState) -> Result<(), StoreError> {
-        markers::write_member_state(&self.disk, &self.dirs, state)
-    }
-
-    /// Updates `committedZxid`. A failure is harmless, because the older value still names a committed transaction.
-    pub(crate) fn save_committed(&self, committed: &Committed) {
-        if let Err(error) = markers::write_committed(&self.disk, &self.dirs, committed) {
-            tracing::debug!(%error, "cannot record the last committed transaction");
-        }
-    }
-
-    /// Renames damaged or diverged data before a leader's snapshot is installed. None of that data may be replayed on
-    /// top of the snapshot, whenever the power fails. After an error the member must stop.
-    pub(crate) fn set_data_aside(&self, reason: &str) -> Result<(), StoreError> {
-        markers::mark_data_lost(&self.disk, &self.dirs, reason)?;
-        let files = set_data_aside(&self.disk, &self.dirs)?;
+    /// Brings the record and the epoch files up to date, after a start has loaded usable data that ends at `last`.
+    pub(super) fn note_start(&self, last: Zxid, fresh: Fresh) -> Result<(), StoreError> {
+        let (Storage { disk, dirs, config, .. }, mut repair) = (self, None);
+        self.update_record(|record| {
+            if let Some(state) =
+                record.markers.state.as_mut().filter(|_| disk.is_file(&dirs.snapshots.join(RESET_FILE)))
+            {
+                state.server_lists.clear();
+            }
+            if !config.self_healing_enabled() {
+                return;
+            }
+            record.files.log_dir = markers::separate_log_dir(dirs);
+            let recorded = record.markers.state.as_ref().and_then(|state| state.current);
+            if config.is_quorum() {
+                repair = EpochRepair::plan(disk, dirs, record.markers.state.as_ref(), last);
+            } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) {
+                // A new database counts as a write. Otherwise the member would vote with its old epoch and an empty tree.
+                let after = &mut self.member_state(record).standalone_after;
+                *after = Some(if fresh == Fresh::No { after.unwrap_or(last.0) } else { -1 });
+            }
+            if let Some(EpochRepair { epochs, is_exact }) = repair {
+                let state = self.member_state(record);
+                state.accepted = epochs.accepted..=epochs.accepted;
+                // A recorded shortfall has the same effect, and ends if the missing files come back.
+                if !is_exact && state.phase == Phase::Settled && last.0.max(0) >= state.acknowledged {
+                    state.phase = Phase::Rejoining;
+                }
+            }
+        })?;
+        let Some(EpochRepair { epochs: Epochs { accepted, current }, is_exact }) = repair else { return Ok(()) };
+        let source = if is_exact { "the state record" } else { "the data" };
         tracing::warn!(
-            ?files,
-            reason,
-            "replacing this member's data with the leader's; its files were renamed to superseded-*"
+            accepted,
+            current,
+            "an epoch file is missing, invalid or too low; writing it again from {source}"
         );
-        Ok(())
+        self.write_epoch(EpochFile::Accepted, accepted)?;
+        self.write_epoch(EpochFile::Current, current)
     }
-}
 
-/// Marks the data as lost because of a damaged file that only a sync with the leader can replace, and renames that
-/// file.
-fn mark_lost_for_damaged_file(disk: &impl Disk, dirs: &Dirs, path: &Path) -> Result<(), StoreError> {
-    markers::mark_data_lost(disk, dirs, &format!("{}: the checksum is wrong", path.display()))?;
-    set_aside(disk, &dirs.snapshots, &path.file_name().unwrap_or_default().to_string_lossy(), SUPERSEDED)
-}
+    /// The epochs of a member whose data cannot be used. Its `currentEpoch` stays as it is, even if it is invalid.
+    pub(in crate::disk::procedures) fn epochs_without_data(&self) -> Epochs {
+        let recorded = self.markers().state.map(|state| *state.accepted.end()).filter(|epoch| EPOCHS.contains(epoch));
+        let current = self.valid_epoch(EpochFile::Current);
+        let accepted = self.valid_epoch(EpochFile::Accepted).max(recorded).or(current).unwrap_or(0).max(0);
+        Epochs { accepted, current: current.unwrap_or(0).clamp(0, accepted) }
+    }
 
-/// Renames all snapshots and logs, after [`markers::mark_data_lost`]. Returns their names.
-fn set_data_aside(disk: &impl Disk, dirs: &Dirs) -> Result<Vec<String>, StoreError> {
-    watermark::forget(disk, dirs)?;
-    let logs = dirs.list_log_files(disk)?.into_iter().rev().map(|log| (&dirs.logs, log.name));
-    let snapshots = dirs.list_snapshots(disk)?.into_iter().map(|snapshot| (&dirs.snapshots, snapshot.name));
-    logs.chain(snapshots).map(|(dir, name)| set_aside(disk, dir, &name, SUPERSEDED).map(|()| name)).collect()
+    fn valid_epoch(&self, which: EpochFile) -> Option<i64> {
+        valid_epoch(&self.disk, &self.dirs, which)
+    }
+
+    fn member_state<'a>(&self, record: &'a mut Record) -> &'a mut MemberState {
+        let initial = || MemberState::new(self.valid_epoch(EpochFile::Accepted).unwrap_or(0));
+        record.markers.state.get_or_insert_with(initial)
+    }
 }

@@ -1,8 +1,11 @@
 //! Server startup: opens the data directories, loads the tree, rejects data that has lost transactions, and logs the
 //! findings. The recovery rules are in [`super::replay`]. Must not depend on the role of the server.
 
+use super::replay::recover_checked;
+use super::self_healing::Occasion;
+use super::verdict::{fuzzy_end, misplaced_logs};
 use crate::disk::procedures::tree_builder::build;
-use crate::disk::procedures::{Snapshot, Storage};
+use crate::disk::procedures::{Snapshot, Storage, disaster_recovery};
 use crate::disk::{self, Dirs, Disk, EpochFile, Fresh, Recovered, StoreError};
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
@@ -15,7 +18,8 @@ pub(crate) struct Loaded {
     /// The tree after the last logged transaction. Its zxid is -1 if the database is not initialized. The caller
     /// updates the config node.
     pub(crate) tree: Tree,
-    /// The tree comes from an interrupted SNAP sync. It must not be served before the member has synchronized again.
+    /// The tree comes from an interrupted SNAP sync, or from a fuzzy snapshot without its logs. It must not be served
+    /// before the member has synchronized again.
     pub(crate) is_partial: bool,
     /// Why the files cannot be used. The tree is then empty, with zxid -1.
     pub(crate) loss: Option<String>,
@@ -51,18 +55,24 @@ impl<D: Disk> Storage<D> {
     /// from memory, and removes unfinished snapshots. Directories that fail the checks stay unchanged.
     pub(crate) fn open<L>(&self, lock: impl Fn(&Dirs) -> Result<L, StoreError>) -> Result<L, StoreError> {
         let Storage { disk, dirs, config, .. } = self;
+        disaster_recovery::refuse_interrupted(disk, dirs)?;
         disk::restore_placeholder::refuse_unfinished(disk, dirs)?;
-        if let Some(lost) = dirs.lost_logs(disk)? {
-            // Only a member can get the transactions after its snapshot back, from the leader.
-            if !config.is_quorum() {
+        let is_guarded = config.self_healing_enabled();
+        // The state from memory replaces the record, and needs no logs.
+        let is_rescued = disk::markers::refuse_unfinished_rescue(disk, dirs).is_err();
+        if let Some(lost) = if is_guarded && !is_rescued { misplaced_logs(disk, dirs)? } else { dirs.lost_logs(disk)? }
+        {
+            // Only a leader can give the transactions after the snapshot back.
+            if !config.is_quorum() || is_guarded && !self.heals() {
                 return Err(lost);
             }
             tracing::error!("{lost}");
             dirs.check(disk, config.datadir_autocreate)?;
-            // Once the log directory exists again, no later start could notice the loss.
-            let _lock = lock(&Dirs::new(&config.data_dir, None))?;
-            match self.heals() {
-                true => disk::markers::mark_data_lost(disk, dirs, "the transaction log directory was missing")?,
+            let lock = lock(&Dirs::new(&config.data_dir, None))?;
+            match is_guarded {
+                // Once the log directory exists, no later start could notice the mistake.
+                true if !is_rescued => return Ok(lock),
+                true => {}
                 false => disk::forget_logs(disk, dirs)?,
             }
         }
@@ -75,18 +85,18 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Reads the snapshot and the logs into a new tree.
-    pub(crate) fn load_files(&self) -> Result<Loaded, StoreError> {
+    pub(crate) fn load_files(&self, occasion: Occasion) -> Result<Loaded, StoreError> {
         let mut replay = Replay::new(self.empty_tree());
         replay.changes_bytes_max = u32::try_from(self.config.watch_catch_up_max_bytes()).unwrap_or(0);
         let options = self.recover_options();
-        let recovered = build(&mut replay, |builder| disk::recover(&self.disk, &self.dirs, &options, builder))?;
+        let check = |recovered: &Recovered, unreached| self.check_recovered(recovered, unreached, occasion);
+        let (recovered, is_partial) =
+            build(&mut replay, |builder| recover_checked(&self.disk, &self.dirs, &options, builder, check))?;
         report_recovery(&recovered);
-        let is_partial = disk::is_incomplete(&self.disk, &self.dirs)?;
         if is_partial {
             // The log ends inside the fuzzy range of the snapshot, where digests cannot agree.
             replay.digest_mismatches = 0;
         } else {
-            self.check_fuzzy_range(&recovered)?;
             self.check_digests(&replay)?;
         }
         let mut tree = replay.tree;
@@ -103,7 +113,9 @@ impl<D: Disk> Storage<D> {
             replay: (recovered.snapshot.is_some() || replayed > 0).then_some((replay_ms, replayed as i64)),
             digest_mismatches: replay.digest_mismatches as i64,
         };
-        self.note_start((recovered.fresh == Fresh::No).then(|| tree.zxid()))?;
+        if occasion == Occasion::Start {
+            self.note_start(tree.zxid(), recovered.fresh)?;
+        }
         Ok(Loaded { tree, is_partial, loss: None, recovered, times })
     }
 
@@ -113,9 +125,12 @@ impl<D: Disk> Storage<D> {
         let Loaded { tree, is_partial, recovered: Recovered { fresh, replayed, .. }, .. } = loaded;
         let is_member = self.config.is_quorum();
         self.warn_of_ensemble();
-        if *is_partial {
+        let is_interrupted = *is_partial && disk::is_incomplete(&self.disk, &self.dirs)?;
+        if is_interrupted {
             self.warn_of_partial();
         }
+        // A standalone server never gets the rest of a fuzzy snapshot's transactions, and will use their zxids again.
+        let is_fuzzy = !is_member && !is_interrupted && std::mem::take(is_partial);
         // In an ensemble the leader closes these sessions.
         let orphaned = if is_member { Vec::new() } else { tree.orphaned_sessions() };
         for session in &orphaned {
@@ -127,7 +142,7 @@ impl<D: Disk> Storage<D> {
         }
         // A Java server rejects logs without a snapshot. The deletion of orphaned nodes is not logged, so without a
         // snapshot the next start would restore them in place of nodes that clients create from now on.
-        let needs_snapshot = *fresh == Fresh::Initialize || !orphaned.is_empty();
+        let needs_snapshot = *fresh == Fresh::Initialize || !orphaned.is_empty() || is_fuzzy;
         let snapshot = needs_snapshot.then(|| self.write_snapshot(tree, false)).transpose()?;
         if *fresh != Fresh::Uninitialized {
             // If the `initialize` marker stayed, a later loss of the data would look like a new database.
@@ -168,10 +183,8 @@ impl<D: Disk> Storage<D> {
 
     /// Rejects logs that end before the last transaction reflected in the fuzzy snapshot. The tree would contain parts
     /// of the missing transactions.
-    fn check_fuzzy_range(&self, recovered: &Recovered) -> Result<(), StoreError> {
-        let seen = recovered.snapshot.as_ref().and_then(|(_, summary)| Some(summary.digest?.0));
-        // The start of an epoch is not a transaction.
-        let Some(seen) = seen.filter(|seen| *seen > recovered.last_zxid && seen.counter() > 0) else { return Ok(()) };
+    pub(super) fn check_fuzzy_range(&self, recovered: &Recovered) -> Result<(), StoreError> {
+        let Some(seen) = fuzzy_end(recovered) else { return Ok(()) };
         let what = format!(
             "the logs end before the last transaction in the snapshot ({} and {seen}), so some transactions are applied only in part",
             recovered.last_zxid
@@ -229,8 +242,8 @@ impl<D: Disk> Storage<D> {
                 %data,
                 epoch,
                 "this server is standalone, because zoo.cfg lists no other servers, but its data belongs to a member of \
-                 an ensemble. If the ensemble still exists, stop this server now: the other members never receive its \
-                 writes. Then start it with the member's zoo.cfg: it sets these writes aside and takes the leader's data"
+                 an ensemble. If the ensemble still exists, stop this server now and start it with the member's zoo.cfg. \
+                 Its writes are kept only if the other members have committed none since; otherwise it sets them aside"
             );
         }
     }

@@ -99,7 +99,7 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
     }
     if running.ensemble {
         return failed(
-            "a member of an ensemble cannot be restored while it runs: stop all members, and restore the file with oxkeeper restore --new-ensemble",
+            "a member of an ensemble cannot be restored while it runs: stop all members, and run `oxkeeper restore FILE ZOO_CFG --replace` on one",
         );
     }
     if let Some(limited) = shared.settings.restores.too_early(command) {

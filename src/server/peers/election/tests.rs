@@ -29,7 +29,7 @@ impl Host for Votes {
 
     fn record_closing(&self, _: Duration) {}
 
-    fn transfer(&self, _: LinkId, _: Transfer, _: &TcpStream) -> io::Result<()> {
+    fn transfer(&self, _: LinkId, _: Transfer, _: &mut dyn io::Write) -> io::Result<()> {
         Ok(())
     }
 }

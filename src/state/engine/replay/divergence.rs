@@ -5,15 +5,18 @@
 //! causes known from Apache ZooKeeper, or if it is undone by the end of the log:
 //!
 //! - A Java server hashes paths in its default charset, which may not be UTF-8.
-//! - After setData or setACL on `/`, a Java server's digest of the root depends on the name last used for it.
-//! - A Java leader computes the digest with a child counter that has wrapped around, which the tree does not store.
-//!   Its later digests build on that one for as long as it has outstanding transactions.
 //! - A standalone server removes the ephemerals of unknown sessions at startup, without a transaction.
+//! - A Java leader predicts each digest (`PrepRequestProcessor`), and later predictions build on a wrong one for as long
+//!   as it has outstanding transactions. It is wrong:
+//!   - after setData or setACL on `/`, because it tracks the root under two names;
+//!   - if a child counter wraps around, which the tree does not store;
+//!   - if the flags of a create contradict its opcode, because it takes the node's owner from the flags;
+//!   - if a multi fails with a runtime exception, because it does not roll the earlier operations back.
 
-use crate::state::tree::{Tree, is_sequence_exhausted};
-use crate::wire::proto::Zxid;
+use crate::state::tree::{CONTAINER_OWNER, Tree, digest, is_sequence_exhausted};
 use crate::wire::proto::records::StatPersisted;
-use crate::wire::proto::txn::Txn;
+use crate::wire::proto::txn::{Txn, TxnRecord};
+use crate::wire::proto::{ErrorCode, Zxid};
 
 /// The state of the comparison.
 #[derive(Debug, Default)]
@@ -26,6 +29,8 @@ pub(crate) struct Divergence {
     has_exhausted_sequence: bool,
     /// A transaction since the last comparison may have changed the difference harmlessly.
     excused: bool,
+    /// The writer has made a wrong prediction, and the digests have not agreed since.
+    is_mispredicted: bool,
     /// The transaction of the last comparison.
     compared: Option<Zxid>,
     /// The last difference that was harmless.
@@ -49,11 +54,9 @@ impl Divergence {
 
     /// Takes note of all nodes of a tree that is loaded already.
     pub fn tree(&mut self, tree: &Tree) {
-        let mut nodes = Vec::from_iter(tree.get("/"));
-        while let Some(node) = nodes.pop() {
-            self.node(node.name(), &node.stat);
-            nodes.extend(node.children().iter().map(|id| tree.node(*id)));
-        }
+        self.has_non_ascii |= tree.has_non_ascii_path();
+        self.has_exhausted_sequence |= tree.has_exhausted_sequence();
+        tree.get("/").into_iter().for_each(|root| self.node("", &root.stat));
     }
 
     /// Takes note of a transaction, whether it is compared or not.
@@ -72,8 +75,35 @@ impl Divergence {
         }
     }
 
+    /// Compares `tree`, to which `record` was just applied, with the digest in that record.
+    pub fn compare_after(&mut self, record: &TxnRecord<'_>, logged: u64, tree: &Tree) {
+        let difference = logged.wrapping_sub(tree.digest());
+        self.is_mispredicted &= self.compared.is_some_and(|before| before.epoch() == record.header.zxid().epoch());
+        self.is_mispredicted = difference != 0
+            && (self.is_mispredicted || self.explains(&record.txn, record.header.client_id, difference, tree));
+        self.excused |= self.is_mispredicted;
+        self.compare(record.header.zxid(), logged, tree);
+    }
+
+    /// Whether a Java leader's prediction for this transaction can be off by `difference`.
+    fn explains(&self, txn: &Txn<'_>, session: i64, difference: u64, tree: &Tree) -> bool {
+        match txn {
+            Txn::Error { err } => ErrorCode(*err) == ErrorCode::MARSHALLING_ERROR,
+            Txn::Create(create) => create.path.as_deref().and_then(|path| tree.get(path)).is_some_and(|node| {
+                let mut others =
+                    [0, session, CONTAINER_OWNER].into_iter().filter(|it| *it != node.stat.ephemeral_owner);
+                others.any(|ephemeral_owner| {
+                    let predicted = StatPersisted { ephemeral_owner, ..node.stat };
+                    let predicted = digest::with_stat(node.digest(), &node.stat, &predicted);
+                    digest::replace(self.harmless, "", node.digest(), predicted) == difference
+                })
+            }),
+            _ => false,
+        }
+    }
+
     /// Compares `tree` with the digest that was logged for the transaction `zxid`.
-    pub fn compare(&mut self, zxid: Zxid, logged: u64, tree: &Tree) {
+    pub(super) fn compare(&mut self, zxid: Zxid, logged: u64, tree: &Tree) {
         let difference = logged.wrapping_sub(tree.digest());
         // The create that wrapped the counter may precede the first comparison.
         let may_have_wrapped = self.has_exhausted_sequence && (self.compared.is_none() || self.harmless != 0);

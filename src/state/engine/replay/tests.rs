@@ -118,3 +118,21 @@ fn a_wrapped_sequence_counter_excuses_mismatches_until_the_digests_agree_again()
         assert_eq!(divergence.since(), diverged);
     }
 }
+
+#[test]
+fn a_wrong_prediction_of_a_java_leader_excuses_mismatches_until_the_digests_agree_again() {
+    for (last_offsets, diverged) in [([9, 4], None), ([0, 4], Some(Zxid::new(1, 4)))] {
+        let log = log_of(&[(1, "/a", 0), (1, "/b", 0), (1, "/c", last_offsets[0]), (1, "/d", last_offsets[1])]);
+        // The client has sent a plain create with the flags of a container.
+        let (mut predicted, mut logged) = (log.clone(), log);
+        let Txn::Create(create) = &mut predicted[1].txn else { unreachable!("all paths are new") };
+        create.kind = CreateKind::Container;
+        logged[1].digest.as_mut().unwrap().tree_digest = replayed(empty(), &predicted[..2]).tree.digest() as i64;
+        assert_eq!(replayed(empty(), &logged).diverged_at(), diverged);
+    }
+    for (err, diverged) in [(-5, None), (-101, Some(Zxid::new(1, 2)))] {
+        let mut log = log_of(&[(1, "/a", 0), (1, "/b", 0), (1, "/c", 0)]);
+        (log[1].header.op, log[1].txn) = (OpCode::ERROR.0, Txn::Error { err });
+        assert_eq!(replayed(empty(), &log).diverged_at(), diverged);
+    }
+}

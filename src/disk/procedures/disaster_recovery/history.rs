@@ -4,16 +4,16 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::commands::tools::OWNERS;
-use crate::commands::tools::output::{Failure, ProgressReader, bar};
+use super::{ToolDisk, names_in};
 use crate::disk::fs::FileStream;
 use crate::disk::markers::Markers;
 use crate::disk::{
-    Compression, Decompress, Dirs, Disk, DiskFile, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, ReadOptions,
-    RealDisk, Restore, SUPERSEDED, SnapshotName, Verdict, Watermark, Writer, is_incomplete, read_snapshot,
+    Compression, Decompress, Dirs, Disk, DiskFile, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, ReadOptions, Restore,
+    SUPERSEDED, SnapshotName, StoreError, Verdict, Watermark, Writer, is_incomplete, read_snapshot,
 };
+use crate::lineage::Lineage;
 use crate::state::engine::Replay;
-use crate::state::tree::{Tree, Walk};
+use crate::state::tree::{OwnerRules, Tree, Walk};
 use crate::wire::proto::txn::{TxnHeader, TxnRecord};
 use crate::wire::proto::{Zxid, path};
 
@@ -50,6 +50,8 @@ pub struct History {
     pub lost_up_to: Option<Zxid>,
     pub nodes: u64,
     pub digest: u64,
+    /// As far as the replayed logs show it.
+    pub lineage: Lineage,
     /// The content of `/zookeeper/config`.
     pub config_node: Option<Vec<u8>>,
     /// Whether the server wrote digests.
@@ -64,22 +66,22 @@ pub struct History {
 
 impl Files {
     /// The files that a server would read.
-    pub fn current(dirs: &Dirs) -> Result<Files, Failure> {
-        let is_incomplete = dirs.snapshots.is_dir() && is_incomplete(&RealDisk, dirs)?;
-        let committed = Zxid(Markers::read(&RealDisk, dirs).committed.zxid);
+    pub fn current(disk: &impl Disk, dirs: &Dirs) -> Result<Files, StoreError> {
+        let is_incomplete = disk.is_dir(&dirs.snapshots) && is_incomplete(disk, dirs)?;
+        let committed = Zxid(Markers::read(disk, dirs).committed.zxid);
         Ok(Files {
-            watermark: Watermark::read(&RealDisk, dirs),
+            watermark: Watermark::read(disk, dirs),
             committed,
             is_incomplete,
-            ..Files::with_prefix(dirs, "")?
+            ..Files::with_prefix(disk, dirs, "")?
         })
     }
 
-    /// The histories that SNAP and TRUNC syncs have replaced.
-    pub fn superseded(dirs: &Dirs) -> Result<Vec<History>, Failure> {
-        let (kept, cut) = (Files::with_prefix(dirs, "")?, Files::with_prefix(dirs, CUT)?);
-        let replaced = Files::with_prefix(dirs, SUPERSEDED)?;
-        let mut found = Vec::from_iter(replaced.best().ok());
+    /// The histories that SNAP and TRUNC syncs have replaced, including those in `kept-*`.
+    pub fn superseded(disk: &impl ToolDisk, dirs: &Dirs) -> Result<Vec<History>, StoreError> {
+        let (kept, cut) = (Files::with_prefix(disk, dirs, "")?, Files::with_prefix(disk, dirs, CUT)?);
+        let replaced = Files::with_prefix(disk, dirs, SUPERSEDED)?;
+        let mut found = Vec::from_iter(replaced.best(disk).ok());
         // A truncated log tail continues the files that preceded it, which a SNAP sync may have replaced since.
         for before in [&kept, &replaced] {
             let mut reached = Zxid::ZERO;
@@ -89,32 +91,35 @@ impl Files {
                     before.chain(cut.iter().filter(|(zxid, _)| zxid >= first)).cloned().collect()
                 };
                 let (snapshots, logs) = (joined(&before.snapshots, &[]), joined(&before.logs, &cut.logs));
-                let history = (*first > reached).then(|| Files { snapshots, logs, ..Files::default() }.best().ok());
+                let history = (*first > reached).then(|| Files { snapshots, logs, ..Files::default() }.best(disk).ok());
                 if let Some(history) = history.flatten().filter(|history| history.last >= *first) {
                     reached = history.last;
                     found.push(history);
                 }
             }
         }
+        for dirs in crate::disk::kept(disk, dirs) {
+            found.extend(Files::with_prefix(disk, &dirs, "")?.best(disk).ok());
+        }
         Ok(found)
     }
 
-    fn with_prefix(dirs: &Dirs, prefix: &str) -> Result<Files, Failure> {
+    fn with_prefix(disk: &impl Disk, dirs: &Dirs, prefix: &str) -> Result<Files, StoreError> {
         let list = |dir: &Path, zxid_of: fn(&str) -> Option<Zxid>| {
-            let names = super::names_in(dir)?.into_iter().filter(|name| !name.ends_with(".tmp"));
+            let names = names_in(disk, dir)?.into_iter().filter(|name| !name.ends_with(".tmp"));
             let mut files =
                 Vec::from_iter(names.filter_map(|name| Some((zxid_of(name.strip_prefix(prefix)?)?, dir.join(name)))));
             files.sort();
-            Ok::<_, Failure>(files)
+            Ok::<_, StoreError>(files)
         };
         let snapshots = list(&dirs.snapshots, |name| Some(SnapshotName::parse(name)?.zxid))?;
         let mut logs = list(&dirs.logs, |name| Some(LogName::parse(name)?.zxid))?;
         logs.dedup_by_key(|(zxid, _)| *zxid);
         // A file that this user may not read is not damaged, and must not be given up.
         for (_, path) in snapshots.iter().chain(&logs) {
-            match RealDisk.open(path) {
+            match disk.open(path) {
                 Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-                    return Err(crate::commands::tools::unreadable(path, &error));
+                    return Err(StoreError::io(path, "read")(error));
                 }
                 _ => {}
             }
@@ -123,10 +128,10 @@ impl Files {
     }
 
     /// The history that reaches furthest, or the problems that leave none.
-    pub fn best(&self) -> Result<History, Vec<String>> {
+    pub fn best(&self, disk: &impl ToolDisk) -> Result<History, Vec<String>> {
         let (mut best, mut problems) = (None::<History>, Vec::new());
         for base in self.snapshots.iter().rev().map(Some).chain([None]) {
-            let found = match self.examine(base) {
+            let found = match self.examine(disk, base) {
                 Ok(found) => found,
                 Err(why) => {
                     problems.push(why);
@@ -161,10 +166,10 @@ impl Files {
         Ok(best)
     }
 
-    fn examine(&self, base: Option<&File>) -> Result<History, String> {
-        let (mut history, _) = self.replay(base, None)?;
+    fn examine(&self, disk: &impl ToolDisk, base: Option<&File>) -> Result<History, String> {
+        let (mut history, _) = self.replay(disk, base, None)?;
         if let Some(mismatch) = history.mismatch {
-            (history, _) = self.replay(base, Some(mismatch))?;
+            (history, _) = self.replay(disk, base, Some(mismatch))?;
             history.problems.push(format!(
                 "digest mismatch from transaction {mismatch} on: the log continues with another history, or was changed"
             ));
@@ -186,16 +191,21 @@ impl Files {
     }
 
     /// Loads `base`, and applies the transactions after it up to the first gap, or up to the one before `mismatch`.
-    fn replay(&self, base: Option<&File>, mismatch: Option<Zxid>) -> Result<(History, Tree), String> {
-        let mut replay = Replay::new(Tree::new(OWNERS, true));
+    fn replay(
+        &self,
+        disk: &impl ToolDisk,
+        base: Option<&File>,
+        mismatch: Option<Zxid>,
+    ) -> Result<(History, Tree), String> {
+        let mut replay = Replay::new(new_tree());
         replay.clear();
-        let (seen, mut has_digests) = base.map_or(Ok((Zxid::ZERO, false)), |base| load(base, &mut replay))?;
+        let (seen, mut has_digests) = base.map_or(Ok((Zxid::ZERO, false)), |base| load(disk, base, &mut replay))?;
         let start = base.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let (mut last, mut time_ms, mut highest, mut is_confirmed) = (start, None, start, false);
         let (mut problems, mut is_over, mut is_after_damage) = (Vec::new(), false, false);
         let first = self.logs.iter().rposition(|(zxid, _)| *zxid <= start.next()).unwrap_or(0);
         for (_, path) in &self.logs[first..] {
-            scan(path, &self.watermark, |item| {
+            scan(disk, path, &self.watermark, |item| {
                 let (record, body) = match item {
                     Item::Record(record, body) => (record, body),
                     Item::Flaw { what, is_torn } => {
@@ -234,6 +244,7 @@ impl Files {
             lost_up_to: Some(highest),
             nodes: tree.node_count() as u64 - 1,
             digest: tree.digest(),
+            lineage: tree.lineage(),
             config_node: tree.get(path::CONFIG).and_then(|node| node.data()).map(<[u8]>::to_vec),
             has_digests,
             mismatch,
@@ -251,10 +262,10 @@ impl Files {
     }
 
     /// The last logged transaction that is not later than `zxid`.
-    pub fn header_up_to(&self, zxid: Zxid) -> Option<TxnHeader> {
+    pub fn header_up_to(&self, disk: &impl Disk, zxid: Zxid) -> Option<TxnHeader> {
         let (_, path) = self.logs.iter().rfind(|(first, _)| *first <= zxid)?;
         let mut found = None;
-        scan(path, &self.watermark, |item| match item {
+        scan(disk, path, &self.watermark, |item| match item {
             Item::Record(record, _) if record.header.zxid() <= zxid => found = Some(record.header),
             _ => {}
         });
@@ -269,13 +280,18 @@ impl History {
     }
 
     /// Builds its tree again. Only one tree is in memory at a time.
-    pub fn tree(&self) -> Result<Tree, Failure> {
-        let (again, tree) = self.files.replay(self.base.as_ref(), self.mismatch).map_err(Failure::new)?;
+    pub fn tree(&self, disk: &impl ToolDisk) -> Result<Tree, String> {
+        let (again, tree) = self.files.replay(disk, self.base.as_ref(), self.mismatch)?;
         if (again.last, again.digest) != (self.last, self.digest) {
-            return Err(Failure::new("the files read differently the second time: copy them to a healthy disk first"));
+            return Err("the files read differently the second time: copy them to a healthy disk first".into());
         }
         Ok(tree)
     }
+}
+
+/// An empty tree with all znode types enabled. Data files do not record `extendedTypesEnabled`.
+pub fn new_tree() -> Tree {
+    Tree::new(OwnerRules { extended_types: true, emulate_353: false }, true)
 }
 
 fn name_of(path: &Path) -> String {
@@ -283,11 +299,11 @@ fn name_of(path: &Path) -> String {
 }
 
 /// Loads a snapshot. Returns the last transaction of which it holds parts, and whether it has a digest.
-fn load((zxid, file): &File, replay: &mut Replay) -> Result<(Zxid, bool), String> {
+fn load(disk: &impl ToolDisk, (zxid, file): &File, replay: &mut Replay) -> Result<(Zxid, bool), String> {
     let name = name_of(file);
-    let opened = RealDisk.open(file).and_then(|file| Ok((file.len()?, file)));
+    let opened = disk.open(file).and_then(|file| Ok((file.len()?, file)));
     let (bytes, file) = opened.map_err(|error| format!("{name}: cannot read: {error}"))?;
-    let source = ProgressReader::new(FileStream::new(Arc::new(file), 0), bar("loading", bytes));
+    let source = disk.with_progress(FileStream::new(Arc::new(file), 0), bytes);
     let summary = read_snapshot(Decompress::new(source, Compression::of_name(&name)), *zxid, replay);
     let summary = summary.map_err(|why| format!("{name}: {why}"))?;
     // Neither the start of an epoch nor the version of the configuration is a transaction.
@@ -309,11 +325,11 @@ enum Item<'a> {
 }
 
 /// Visits all valid records of a log, including those after damage.
-fn scan(path: &Path, watermark: &Watermark, mut visit: impl FnMut(Item<'_>)) {
+fn scan(disk: &impl Disk, path: &Path, watermark: &Watermark, mut visit: impl FnMut(Item<'_>)) {
     let first = LogName::parse(&name_of(path));
     let writer = first.map_or(Writer::Unknown, |first| watermark.writer_of(first.zxid));
     let mut read = || {
-        let (mut log, header) = LogScan::open(&RealDisk, path)?;
+        let (mut log, header) = LogScan::open(disk, path)?;
         if log.length() < LOG_LENGTH_MIN || !matches!(header, HeaderFound::Log(_)) {
             let is_torn = log.length() < LOG_LENGTH_MIN || log.is_blank()?;
             visit(Item::Flaw { what: "the file is empty, or its header is damaged".into(), is_torn });
@@ -331,11 +347,11 @@ fn scan(path: &Path, watermark: &Watermark, mut visit: impl FnMut(Item<'_>)) {
             visit(Item::Flaw { what: format!("offset {offset}: {}", flaw.what), is_torn: flaw.torn });
             match log.records_behind(offset + 1, ReadOptions::default().body_max)? {
                 Some(behind) if log.look_again(behind.first)? => {}
-                _ => return Ok::<_, Failure>(()),
+                _ => return Ok::<_, StoreError>(()),
             }
         }
     };
-    if let Err(failure) = read() {
-        visit(Item::Flaw { what: failure.text, is_torn: false });
+    if let Err(error) = read() {
+        visit(Item::Flaw { what: error.to_string(), is_torn: false });
     }
 }

@@ -1,0 +1,248 @@
+#!/usr/bin/env python3
+"""Members with different histories, the operator's choice between them, and directories that change the implementation.
+
+  histories.py OXKEEPER [JAVA_SERVER] [NAME...]
+
+RELEASE_PROGRAM is the program of release 23a6941. The arguments and the last line are those of scenario.py.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from collections.abc import Sequence
+from functools import partial
+
+import scenario
+from deployment import FIVE, OTHERS, THREE, Deployment, Procedure, scenarios
+from healing import flip, newest_log
+from runbooks import LOG_DIR, RECONFIG, remove_by_reconfig
+from scenario import Skip, wait_for
+from zk import Client, mode
+
+RECOVER, REJOIN = "oxkeeper recover --yes ZOO_CFG", "oxkeeper recover --rejoin --yes ZOO_CFG"
+
+
+def choose(servers: Deployment, id: int, writes: list[str], command: str = RECOVER) -> None:
+    """One command on one member gives all three these writes, and a majority is enough to serve them."""
+    servers.stop()
+    servers.tool(id, command)
+    servers.acknowledged = writes
+    second, third = (other for other in THREE if other != id)
+    servers.serve(id, second)
+    servers.add()
+    servers.serve(third)
+
+
+def has_kept(servers: Deployment, id: int, path: str) -> bool:
+    return any(path.encode() in file.read_bytes() for file in servers.config(id).parent.glob("*/version-2/*/log.*"))
+
+
+def rolled_back_member(servers: Deployment, is_noticed: bool) -> None:
+    """Members 1 and 3 have the last writes, and 3 is rolled back. Member 2 notices that if it has seen 3 get further."""
+    servers.deploy()
+    if not is_noticed:
+        servers.stop(2)
+    servers.stop(3)
+    servers.save(3)
+    servers.serve(3)
+    if is_noticed:
+        servers.restart()
+        servers.add()
+        servers.stop(2)
+    older = servers.acknowledged
+    servers.add(100)
+    servers.stop()
+    servers.wipe(3)
+    servers.put_back([3])
+    servers.start_in_order(2, 3)
+    if is_noticed:
+        servers.expect_guard(3, "damaged")
+        servers.serve(1)
+        return
+    committed, servers.acknowledged = servers.acknowledged, older
+    servers.add()
+    servers.start(1)
+    servers.expect_guard(1, "foreign_history")
+    choose(servers, 1, committed)
+
+
+def foreign_directory(servers: Deployment) -> None:
+    """Member 3 starts first, with the longer history of another ensemble in the same epoch."""
+    servers.deploy(OTHERS)
+    servers.add(40)
+    servers.stop()
+    servers.save(6, "snapshot.*", "log.*", "*Epoch")
+    servers.acknowledged = []
+    servers.deploy()
+    servers.stop()
+    servers.wipe(3)
+    servers.put_back([3])
+    servers.start_in_order(3, 1, 2)
+    wait_for(lambda: mode(servers.client(1)) and mode(servers.client(2)))
+    servers.stop(3)
+    servers.add()
+    servers.tool(3, REJOIN)
+    servers.serve(3)
+
+
+def unreadable_record(servers: Deployment, names: Sequence[str]) -> None:
+    """The survivor of two lost disks cannot read its record. It must name the file, and keep its data."""
+    if not shutil.which("strace"):
+        raise Skip("strace is not installed")
+    servers.deploy()
+    servers.add(100)
+    servers.stop()
+    committed, servers.acknowledged = servers.acknowledged, []
+    servers.wipe(2, 3)
+    servers.serve(2, 3)
+    servers.add()
+    paths = [f"-P{servers.files(1) / name}" for name in names]
+    servers.wrappers[1] = ["strace", "-Dfo", f"{servers.folder}/trace", *paths, "-e", "inject=read,pread64:error=EIO"]
+    servers.start(1)
+    wait_for(lambda: servers.has_guard(1, "foreign_history") or servers.has_guard(1, "exit"), pause=0.5)
+    assert "memberState" in servers.log(1) and servers.has_logged(1, committed[-1])
+    servers.wrappers.clear()
+    choose(servers, 1, committed)
+
+
+def flipped_records(servers: Deployment) -> None:
+    servers.deploy()
+    servers.stop()
+    for id in 1, 2:
+        flip(servers.files(id) / "memberState", 20)
+    servers.serve(1, 2)
+
+
+def recover_beside(servers: Deployment, others: str, extra: Sequence[str] = ()) -> None:
+    servers.deploy(THREE, *extra)
+    servers.stop()
+    if others == "empty":
+        servers.wipe(2, 3)
+    for id in (2, 3) if others == "damaged" else ():
+        flip(newest_log(servers.files(id)), 100)
+    choose(servers, 1, servers.acknowledged)
+
+
+def recover_a_lagging_member(servers: Deployment) -> None:
+    """A member that has all of the chosen data and more keeps it."""
+    servers.deploy()
+    servers.stop(1)
+    servers.add()
+    choose(servers, 1, servers.acknowledged)
+
+
+def recover_after_reconfig(servers: Deployment) -> None:
+    servers.deploy(FIVE[:4], *RECONFIG)
+    remove_by_reconfig(servers, 4)
+    servers.stop()
+    servers.wipe(2, 3)
+    choose(servers, 1, servers.acknowledged)
+
+
+def recover_empty(servers: Deployment) -> None:
+    servers.deploy()
+    choose(servers, 1, [], f"{RECOVER} --empty")
+
+
+def restore_to_a_point(servers: Deployment, extra: Sequence[str] = ()) -> None:
+    """The source is the member's own data. Another member's kept files then undo the restore."""
+    servers.deploy(FIVE[:4] if extra == RECONFIG else THREE, *extra)
+    client, before = Client(servers.client(1)), servers.acknowledged
+    client.end()
+    if extra == RECONFIG:
+        remove_by_reconfig(servers, 4)
+    servers.restart()
+    servers.add()
+    undone = servers.acknowledged
+    choose(servers, 1, before, f"oxkeeper restore ZOO_CFG ZOO_CFG --replace --zxid {client.zxid}")
+    assert all(has_kept(servers, id, undone[-1]) for id in THREE)
+    choose(servers, 2, undone, f"{RECOVER} --superseded")
+
+
+def restore_to_new_hosts(servers: Deployment) -> None:
+    servers.deploy(OTHERS, *RECONFIG)
+    remove_by_reconfig(servers, 6)
+    servers.tool(4, "oxkeeper backup ZOO_CFG BACKUP")
+    servers.configure(THREE, "db.autocreate=false")
+    choose(servers, 1, servers.acknowledged, "oxkeeper restore BACKUP ZOO_CFG --replace")
+
+
+def restore_beside_a_serving_quorum(servers: Deployment) -> None:
+    """The others were not stopped, so they keep serving their data until the command is repeated."""
+    servers.deploy()
+    saved, command = servers.save(1), "oxkeeper restore BACKUP ZOO_CFG --replace"
+    servers.stop(1)
+    servers.add()
+    servers.tool(1, command)
+    servers.start(1)
+    servers.expect_guard(1, "foreign_history")
+    servers.stop(1)
+    servers.add()
+    choose(servers, 1, saved, command)
+
+
+def restore_beside(servers: Deployment, kind: str) -> None:
+    servers.use(kind, 2, 3)
+    servers.deploy()
+    saved = servers.save(1)
+    servers.add()
+    servers.stop()
+    for id in 2, 3:
+        servers.tool(id, REJOIN)
+    choose(servers, 1, saved, "oxkeeper restore BACKUP ZOO_CFG --replace")
+
+
+def go_back(servers: Deployment, kind: str) -> None:
+    """After a recovery, all members go back one by one. They return together, and two are a quorum."""
+    recover_beside(servers, "damaged")
+    for id in THREE:
+        servers.use(kind, id)
+        servers.restart(id)
+        servers.add()
+    for id in THREE:
+        servers.kill(id)
+    servers.use("ox", *THREE)
+    servers.serve(1, 2)
+    servers.serve(3)
+
+
+def change_during_recovery(servers: Deployment, before: str, after: str) -> None:
+    """One implementation's tool prepares the members, and another one starts on them."""
+    servers.use(before, *THREE)
+    servers.deploy()
+    servers.stop()
+    for id in THREE:
+        servers.tool(id, RECOVER if id == 1 else REJOIN)
+    servers.use(after, *THREE)
+    servers.serve(1, 2)
+    servers.use("ox", *THREE)
+    servers.serve(3)
+
+
+PROCEDURES: dict[str, Procedure] = {
+    "rollback-noticed": partial(rolled_back_member, is_noticed=True),
+    "rollback-unnoticed": partial(rolled_back_member, is_noticed=False),
+    "foreign-directory": foreign_directory,
+    "unreadable-record": partial(unreadable_record, names=["memberState"]),
+    "unreadable-record-and-copy": partial(unreadable_record, names=["memberState", "memberState.copy"]),
+    "flipped-records": flipped_records,
+    **{f"recover-beside-{others}": partial(recover_beside, others=others) for others in ("intact", "empty", "damaged")},
+    "recover-without-autocreate": partial(recover_beside, others="empty", extra=["db.autocreate=false"]),
+    "recover-a-lagging-member": recover_a_lagging_member,
+    "recover-after-reconfig": recover_after_reconfig,
+    "recover-empty": recover_empty,
+    "restore-to-a-point": partial(restore_to_a_point, extra=[LOG_DIR]),
+    "restore-to-before-a-reconfig": partial(restore_to_a_point, extra=RECONFIG),
+    "restore-to-new-hosts": restore_to_new_hosts,
+    "restore-beside-a-serving-quorum": restore_beside_a_serving_quorum,
+    "upgrade-during-recovery": partial(change_during_recovery, before="release", after="ox"),
+}
+for other in "release", "java":
+    PROCEDURES[f"restore-beside-{other}"] = partial(restore_beside, kind=other)
+    PROCEDURES[f"back-to-{other}"] = partial(go_back, kind=other)
+    PROCEDURES[f"back-to-{other}-during-recovery"] = partial(change_during_recovery, before="ox", after=other)
+
+if __name__ == "__main__":
+    scenario.SCENARIOS = scenarios("ox", PROCEDURES)
+    sys.exit(scenario.main())

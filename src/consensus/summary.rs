@@ -1,0 +1,63 @@
+//! What a member tells a peer about its data, in a vote or while it connects to a leader. It is a field of the peer
+//! extension.
+
+use crate::lineage::{Entry, Lineage};
+use crate::wire::proto::Zxid;
+
+/// Whether a member still has all that it has acknowledged, as Zab assumes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Standing {
+    #[default]
+    Intact,
+    /// It has never finished a sync, and has no sign that the ensemble exists.
+    New,
+    /// Its data is usable, or empty, but it may have acknowledged more.
+    Incomplete,
+    /// It has no usable data.
+    Damaged,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Summary {
+    pub standing: Standing,
+    /// The sender leads or follows in an established epoch.
+    pub serves: bool,
+    /// Set if the operator has chosen the sender's data since it last served: whether that choice rolls back later
+    /// transactions.
+    pub choice: Option<bool>,
+    /// The epoch and the zxid by which Zab orders the sender's history. A standalone run does not count.
+    pub rank: (i64, Zxid),
+    /// The sender follows no leader that lacks its transactions up to this one.
+    pub committed: Zxid,
+    /// No client has changed a znode after this transaction.
+    pub last_write: Zxid,
+    /// The recipient has acknowledged this committed transaction.
+    pub acknowledged: Zxid,
+    pub lineage: Lineage,
+}
+
+impl Summary {
+    pub(super) fn to_numbers(&self) -> Vec<i64> {
+        let flags = [self.standing as i64, self.serves.into(), self.choice.map_or(-1, i64::from)];
+        let zxids = [self.rank.1, self.committed, self.last_write, self.acknowledged].map(|zxid| zxid.0);
+        let entries = self.lineage.entries().iter().flat_map(|entry| <[i64; 5]>::from(*entry));
+        flags.into_iter().chain([self.lineage.chosen_ms(), self.rank.0]).chain(zxids).chain(entries).collect()
+    }
+
+    pub(super) fn from_numbers(numbers: &[i64]) -> Option<Summary> {
+        let (&[standing, serves, choice, chosen_ms, epoch, last, committed, last_write, acknowledged], entries) =
+            numbers.split_first_chunk()?;
+        let standings = [Standing::Intact, Standing::New, Standing::Incomplete, Standing::Damaged];
+        let entries = entries.as_chunks::<5>().0.iter().copied().map(Entry::from);
+        Some(Summary {
+            standing: standings.into_iter().find(|it| *it as i64 == standing).unwrap_or(Standing::Incomplete),
+            serves: serves != 0,
+            choice: (choice >= 0).then_some(choice > 0),
+            rank: (epoch, Zxid(last)),
+            committed: Zxid(committed),
+            last_write: Zxid(last_write),
+            acknowledged: Zxid(acknowledged),
+            lineage: Lineage::new(entries.collect())?.chosen_at(chosen_ms),
+        })
+    }
+}

@@ -1,0 +1,108 @@
+//! What a member records about itself and its ensemble. `member` interprets these types, and [`super::markers`] stores
+//! them. Must not depend on either.
+
+use crate::lineage::{Entry, Lineage};
+use crate::wire::proto::Zxid;
+use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
+
+/// The state record. A change is durable before the member acts on it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberState {
+    /// The member that last synchronized these files. On any other member they are a copy.
+    pub server_id: Option<i64>,
+    /// The values of `acceptedEpoch` before and after its next update. A higher value shows that Apache ZooKeeper has
+    /// used the directory since; the record and `committedZxid` are then out of date.
+    pub accepted: RangeInclusive<i64>,
+    /// The value of `currentEpoch`, saved after that file and before the ACK of NEWLEADER.
+    pub current: Option<i64>,
+    pub phase: Phase,
+    /// It may end before the data, or during a sync after it.
+    pub lineage: Lineage,
+    /// The member once had the transactions up to this zxid. It is incomplete while its data ends earlier.
+    pub acknowledged: i64,
+    /// The last transaction before a standalone server was started on the directory; -1 if it found no database.
+    pub standalone_after: Option<i64>,
+    /// The server lists under which a leader may be serving.
+    pub server_lists: Vec<String>,
+    /// The voters with which this member has had no contact since they were first listed.
+    pub never_seen: Vec<i64>,
+}
+
+/// The procedure that the member is in, as far as the files do not show it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// None: the files alone decide.
+    Settled,
+    /// The member had no data, has not finished its first sync, and has seen no sign that the ensemble exists.
+    Founding,
+    /// The ensemble exists, and the member may lack what it has acknowledged until it has finished a sync.
+    Rejoining,
+    /// The files are being replaced for this reason, and must not be loaded.
+    Replacing(String),
+    /// The operator has chosen this data for the ensemble, and the member has not served since.
+    Chosen {
+        /// It also replaces histories that continue it.
+        rolls_back: bool,
+    },
+}
+
+impl MemberState {
+    /// The initial state of a member with this accepted epoch.
+    pub fn new(accepted: i64) -> Self {
+        MemberState {
+            server_id: None,
+            accepted: accepted..=accepted,
+            current: None,
+            phase: Phase::Settled,
+            lineage: Lineage::default(),
+            acknowledged: 0,
+            standalone_after: None,
+            server_lists: Vec::new(),
+            never_seen: Vec::new(),
+        }
+    }
+
+    /// The state of a member whose data the operator has chosen at `wall_ms`.
+    pub fn chosen(accepted: i64, wall_ms: i64, rolls_back: bool) -> Self {
+        let lineage = Lineage::default().chosen_at(wall_ms);
+        MemberState { phase: Phase::Chosen { rolls_back }, lineage, ..MemberState::new(accepted) }
+    }
+
+    /// The last zxid from the ensemble, if a standalone server has written since. `last` is the last zxid on disk.
+    pub(crate) fn standalone_writes_after(&self, last: Zxid) -> Option<Zxid> {
+        self.standalone_after.filter(|after| *after < last.0).map(|after| Zxid(after.max(0)))
+    }
+}
+
+/// A transaction that is known to be committed, and what identifies the history up to it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Committed {
+    pub zxid: i64,
+    /// How many top-level znodes had ever been created. With `nodes`, it stands in for the lineage that a Java leader
+    /// does not send.
+    pub creations: i32,
+    /// The czxid and the ctime of up to [`Committed::NODES_MAX`] top-level znodes.
+    pub nodes: Vec<(i64, i64)>,
+    /// Whether `nodes` lists all top-level znodes.
+    pub is_complete: bool,
+    /// A leader of a later epoch lacked this transaction. Its successors lack it too, although their zxids are higher.
+    pub is_lost_elsewhere: bool,
+    /// The entry of the lineage that ends with this transaction.
+    #[serde(default)]
+    pub entry: Option<Entry>,
+    /// The id of each voter, and the last committed transaction that it is known to have acknowledged.
+    #[serde(default)]
+    pub progress: Vec<(i64, i64)>,
+}
+
+impl Committed {
+    pub const NODES_MAX: usize = 9;
+}
+
+/// All that a member has recorded.
+#[derive(Debug, Clone, Default)]
+pub struct Markers {
+    pub state: Option<MemberState>,
+    pub committed: Committed,
+}

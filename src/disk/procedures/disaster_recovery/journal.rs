@@ -1,0 +1,174 @@
+//! Replaces files of one member without deleting any, so that an interrupted change can be completed: the new files
+//! are staged, a journal names the old ones, and only then is anything renamed. Must not decide what is replaced.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ToolDisk, all_names, names_in};
+use crate::disk::markers::{MARKERS, RECOVERY_JOURNAL};
+use crate::disk::{
+    Dirs, Disk, LogName, SnapshotName, StoreError, folder_of, read_small, replace_small, restore_placeholder,
+};
+
+/// The subdirectory of each data directory for the new files.
+const STAGING: &str = "unfinished-recovery";
+const JOURNAL_BYTES_MAX: usize = 64 << 20;
+
+/// A change that is ready to be carried out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Journal {
+    /// The subdirectory that gets the old files.
+    pub aside: String,
+    old: Vec<String>,
+    kept: Vec<String>,
+    new: Vec<String>,
+    /// The last transaction, if this member was chosen.
+    pub chosen: Option<i64>,
+}
+
+impl Journal {
+    /// The change that an interrupted run has left, unless a server has written here since.
+    pub fn pending(disk: &impl Disk, dirs: &Dirs) -> Result<Option<Journal>, StoreError> {
+        let path = dirs.snapshots.join(RECOVERY_JOURNAL);
+        if !disk.is_file(&path) {
+            return Ok(None);
+        }
+        let bytes = read_small(disk, &path, JOURNAL_BYTES_MAX).map_err(StoreError::io(&path, "read the file"))?;
+        let Ok(journal) = serde_json::from_slice::<Journal>(&bytes) else { return Ok(None) };
+        let is_known =
+            |name: &String| [&journal.old, &journal.kept, &journal.new].iter().any(|names| names.contains(name));
+        let is_plain = Path::new(&journal.aside).file_name().is_some_and(|name| *name == *journal.aside);
+        let is_current = all_names(disk, dirs)?.iter().filter(|name| is_data(name)).all(is_known);
+        Ok((is_plain && is_current).then_some(journal))
+    }
+
+    /// Creates the empty directories into which the caller writes the new files. Gives up an earlier change.
+    pub fn stage(disk: &impl ToolDisk, dirs: &Dirs) -> Result<Dirs, StoreError> {
+        if disk.is_file(&dirs.snapshots.join(RECOVERY_JOURNAL)) {
+            remove_durably(disk, &dirs.snapshots.join(RECOVERY_JOURNAL))?;
+        }
+        let staging = staging_of(dirs);
+        for dir in [&staging.logs, &staging.snapshots] {
+            create_dir(disk, dir)?;
+            names_in(disk, dir)?.iter().try_for_each(|name| remove_durably(disk, &dir.join(name)))?;
+            disk.keep_private(dir, dirs);
+        }
+        Ok(staging)
+    }
+
+    /// Records durably that the staged files replace the `old` ones. The files that a server reads stay as they are.
+    pub fn commit(
+        disk: &impl ToolDisk,
+        dirs: &Dirs,
+        aside: &str,
+        old: Vec<String>,
+        chosen: Option<i64>,
+    ) -> Result<Journal, StoreError> {
+        let (path, staging) = (dirs.snapshots.join(RECOVERY_JOURNAL), staging_of(dirs));
+        for dir in [&staging.logs, &staging.snapshots] {
+            names_in(disk, dir)?.iter().for_each(|name| disk.give_owner(&dir.join(name), &folder_of(dir)));
+            disk.keep_private(dir, dirs);
+            sync(disk, dir)?;
+        }
+        let kept = all_names(disk, dirs)?.into_iter().filter(|name| !old.contains(name)).collect();
+        let journal = Journal { aside: aside.into(), old, kept, new: all_names(disk, &staging)?, chosen };
+        let text = serde_json::to_vec(&journal).expect("a journal holds numbers and strings");
+        replace_small(disk, &path, &text).map_err(StoreError::io(&path, "write the file"))?;
+        disk.give_owner(&path, &dirs.snapshots);
+        Ok(journal)
+    }
+
+    /// Whether `name` is among the new files.
+    pub fn creates(&self, name: &str) -> bool {
+        self.new.iter().any(|new| new == name)
+    }
+
+    /// Performs the remaining steps of the change. It can be repeated after an interruption.
+    ///
+    /// Apache ZooKeeper ignores the journal. It never finds a snapshot without the logs that belong to it: the old
+    /// snapshots leave first, and the new one arrives after its logs.
+    pub fn finish(&self, disk: &impl ToolDisk, dirs: &Dirs) -> Result<(), StoreError> {
+        let staging = staging_of(dirs);
+        let mut new = all_names(disk, &staging)?;
+        // The new files follow the old ones. Once one has arrived, a file with an old name is a new one.
+        if self.new.iter().all(|name| new.contains(name)) {
+            self.set_old_aside(disk, dirs)?;
+        }
+        new.sort_by_key(|name| (LogName::parse(name).is_none(), !is_data(name), MARKERS.contains(&&**name)));
+        for (name, dir) in new.iter().flat_map(|name| [(name, &staging.logs), (name, &staging.snapshots)]) {
+            if disk.is_file(&dir.join(name)) {
+                move_file(disk, &dir.join(name), &folder_of(dir).join(name))?;
+            }
+        }
+        [&staging.logs, &staging.snapshots].into_iter().for_each(|dir| disk.remove_empty_dir(dir));
+        remove_durably(disk, &dirs.snapshots.join(RECOVERY_JOURNAL))
+    }
+
+    fn set_old_aside(&self, disk: &impl ToolDisk, dirs: &Dirs) -> Result<(), StoreError> {
+        let mut old = Vec::new();
+        for dir in [&dirs.snapshots].into_iter().chain((dirs.logs != dirs.snapshots).then_some(&dirs.logs)) {
+            let names = names_in(disk, dir)?.into_iter().filter(|name| self.old.contains(name));
+            old.extend(names.filter(|name| !disk.is_file(&dir.join(&self.aside).join(name))).map(|name| (name, dir)));
+        }
+        old.sort_by_key(|(name, _)| (!is_data(name), SnapshotName::parse(name).is_none(), SnapshotName::parse(name)));
+        for (name, dir) in old {
+            create_dir(disk, &dir.join(&self.aside))?;
+            move_file(disk, &dir.join(&name), &dir.join(&self.aside).join(name))?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether a run was interrupted here, and no server has written since.
+pub fn is_interrupted(disk: &impl Disk, dirs: &Dirs) -> bool {
+    matches!(Journal::pending(disk, dirs), Ok(Some(_)))
+}
+
+/// Fails if [`is_interrupted`]. The remaining files could pass for a reset or for a shorter history.
+pub fn refuse_interrupted(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
+    let Some(journal) = Journal::pending(disk, dirs)? else { return Ok(()) };
+    let flags = if journal.chosen.is_some() { "--yes" } else { "--rejoin --yes" };
+    let why = format!(
+        "`oxkeeper recover` or `oxkeeper restore` was interrupted and has not finished here. To complete it, run \
+         `oxkeeper recover {flags} ZOO_CFG`"
+    );
+    Err(StoreError::Folder { path: dirs.snapshots.clone(), why })
+}
+
+fn staging_of(dirs: &Dirs) -> Dirs {
+    Dirs { snapshots: dirs.snapshots.join(STAGING), logs: dirs.logs.join(STAGING) }
+}
+
+/// Whether a server reads this file as a snapshot or a log.
+fn is_data(name: &str) -> bool {
+    LogName::parse(name).is_some() || SnapshotName::parse(name).is_some() && name != restore_placeholder::NAME
+}
+
+fn sync(disk: &impl Disk, dir: &Path) -> Result<(), StoreError> {
+    disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
+}
+
+fn move_file(disk: &impl Disk, from: &Path, to: &Path) -> Result<(), StoreError> {
+    disk.rename(from, to).map_err(StoreError::io(from, "move the file"))?;
+    [to, from].into_iter().try_for_each(|path| sync(disk, &folder_of(path)))
+}
+
+fn remove_durably(disk: &impl Disk, path: &Path) -> Result<(), StoreError> {
+    disk.remove(path).map_err(StoreError::io(path, "remove the file"))?;
+    sync(disk, &folder_of(path))
+}
+
+/// Creates `dir` and its missing parents, durably.
+pub fn create_dir(disk: &impl ToolDisk, dir: &Path) -> Result<(), StoreError> {
+    if disk.is_dir(dir) {
+        return Ok(());
+    }
+    let parent = &folder_of(dir);
+    if dir.file_name().is_some() {
+        create_dir(disk, parent)?;
+    }
+    disk.create_dir(dir).map_err(StoreError::io(dir, "create the directory"))?;
+    disk.give_owner(dir, parent);
+    sync(disk, parent)
+}

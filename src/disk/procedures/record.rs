@@ -1,0 +1,78 @@
+//! A server's access to its state record. The core's part and storage's notes share the files, so all writes take one
+//! lock. Must not interpret the core's part.
+
+use super::Storage;
+use crate::disk::markers::{self, Committed, Damage, Markers, MemberState, Record};
+use crate::disk::{Disk, StoreError};
+use std::sync::{MutexGuard, PoisonError};
+
+impl<D: Disk> Storage<D> {
+    fn lock_record(&self) -> MutexGuard<'_, ()> {
+        self.record_lock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads what the member has recorded.
+    pub(crate) fn markers(&self) -> Markers {
+        let _lock = self.lock_record();
+        Markers::read(&self.disk, &self.dirs)
+    }
+
+    /// Writes the record durably if `change` changes it, or if a copy needs repair.
+    pub(super) fn update_record(&self, change: impl FnOnce(&mut Record)) -> Result<(), StoreError> {
+        let _lock = self.lock_record();
+        let mut record = Record::read(&self.disk, &self.dirs);
+        let (state, files) = (record.markers.state.clone(), record.files.clone());
+        change(&mut record);
+        let is_changed = record.markers.state != state || record.files != files;
+        let repairs = record.needs_rewrite && self.config.self_healing_enabled();
+        if is_changed || repairs { record.write(&self.disk, &self.dirs) } else { Ok(()) }
+    }
+
+    /// Replaces the core's part of the record durably. After an error the member must stop.
+    pub(crate) fn save_member_state(&self, state: &MemberState) -> Result<(), StoreError> {
+        let _lock = self.lock_record();
+        markers::write_member_state(&self.disk, &self.dirs, state)
+    }
+
+    /// Updates `committedZxid`. A failure is harmless, because the older value still names a committed transaction.
+    pub(crate) fn save_committed(&self, committed: &Committed) {
+        let _lock = self.lock_record();
+        if let Err(error) = markers::write_committed(&self.disk, &self.dirs, committed) {
+            tracing::debug!(%error, "cannot record the last committed transaction");
+        }
+    }
+
+    /// Replaces `committedZxid` durably. No earlier [`Storage::save_committed`] may be pending. After an error the
+    /// member must stop.
+    pub(crate) fn lower_committed(&self, committed: &Committed) -> Result<(), StoreError> {
+        let _lock = self.lock_record();
+        markers::lower_committed(&self.disk, &self.dirs, committed)
+    }
+
+    /// Scrubs the epoch files and the record, and returns those that it had to write again. `member` is the epoch in
+    /// which a member serves, and what it holds in memory. The core must not write an epoch file meanwhile.
+    pub(crate) fn repair_control_files(&self, member: Option<(i64, Markers)>) -> Result<Vec<Damage>, StoreError> {
+        let ((epoch, known), mut repaired) = (member.unzip(), Vec::new());
+        if let Some(epoch) = epoch {
+            for (which, damage) in self.scrub_epochs(epoch) {
+                self.write_epoch(which, epoch)?;
+                repaired.push(damage);
+            }
+        }
+        if !self.config.self_healing_enabled() {
+            return Ok(repaired);
+        }
+        self.update_record(|record| {
+            repaired.extend_from_slice(&record.damage);
+            record.files.log_dir = markers::separate_log_dir(&self.dirs);
+            let Some(Markers { state, committed }) = known else { return };
+            if record.is_lost || record.markers.state.is_none() {
+                record.markers.state = state;
+            }
+            if record.markers.committed.zxid == 0 {
+                record.markers.committed = committed;
+            }
+        })?;
+        Ok(repaired)
+    }
+}

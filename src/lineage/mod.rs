@@ -1,0 +1,271 @@
+//! The lineage of a history: its epochs and standalone runs, each with an identity and its last zxid. Two servers
+//! compare lineages to learn whether equal zxids mean equal transactions.
+//!
+//! An epoch has one leader, so a hash of its first transaction identifies all of it, also if a Java server led it.
+//! A lineage may be incomplete, because a snapshot does not show the transactions before it. A comparison reports a
+//! fork only if it has proof. Must depend on nothing but `wire`.
+
+mod observer;
+#[cfg(test)]
+mod tests;
+
+pub use observer::Observer;
+
+use crate::wire::proto::Zxid;
+use serde::{Deserialize, Serialize};
+use std::num::NonZeroU32;
+
+/// The most entries of a lineage.
+pub const ENTRIES_MAX: usize = 64;
+/// This many of the oldest entries always stay, so that ensembles of very different ages can be told apart.
+const OLDEST_KEPT: usize = 8;
+
+/// A hash, or `None` if it is not known.
+type Identity = Option<NonZeroU32>;
+
+/// Whether two identities are equal, if both are known.
+fn same(one: Identity, other: Identity) -> Option<bool> {
+    Some(one? == other?)
+}
+
+/// Consecutive transactions of one leader, or of one standalone run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "[i64; 5]", into = "[i64; 5]")]
+pub struct Entry {
+    /// The history has no transaction after this zxid and up to `start`. It equals `start` if nothing is known.
+    after: Zxid,
+    /// The zxid before the first transaction: the start of the epoch, or the point at which a standalone run began.
+    start: Zxid,
+    id: Identity,
+    /// The last known transaction, or `start` in an epoch that has none yet.
+    last: Zxid,
+    last_id: Identity,
+}
+
+impl From<[i64; 5]> for Entry {
+    fn from([after, start, id, last, last_id]: [i64; 5]) -> Self {
+        let (id, last_id) = (NonZeroU32::new(id as u32), NonZeroU32::new(last_id as u32));
+        Entry { after: Zxid(after), start: Zxid(start), id, last: Zxid(last), last_id }
+    }
+}
+
+impl From<Entry> for [i64; 5] {
+    fn from(entry: Entry) -> Self {
+        let number = |id: Identity| id.map_or(0, |id| id.get().into());
+        [entry.after.0, entry.start.0, number(entry.id), entry.last.0, number(entry.last_id)]
+    }
+}
+
+impl Entry {
+    /// An epoch of which only one zxid is known.
+    fn unidentified(last: Zxid) -> Entry {
+        let start = Zxid::new(last.epoch(), 0);
+        Entry { after: start, start, id: None, last, last_id: None }
+    }
+
+    fn has_transactions(&self) -> bool {
+        self.last > self.start
+    }
+
+    fn covers(&self, zxid: Zxid) -> bool {
+        self.start < zxid && zxid <= self.last
+    }
+
+    fn skips(&self, other: &Entry) -> bool {
+        other.has_transactions() && self.after < other.last && other.last <= self.start
+    }
+
+    /// Whether this entry has the last transaction of `other`, whose zxid it covers.
+    fn has_last_of(&self, other: &Entry) -> Option<bool> {
+        let by_last = same(self.last_id, other.last_id).filter(|_| self.last == other.last);
+        // A log does not show where a standalone run began. Entries that end together may be one history.
+        let is_ambiguous = self.start != other.start && self.last == other.last;
+        by_last.or(same(self.id, other.id).filter(|_| !is_ambiguous))
+    }
+
+    fn contradicts(&self, other: &Entry) -> bool {
+        self.skips(other)
+            || other.skips(self)
+            || self.start == other.start && same(self.id, other.id) == Some(false)
+            || self.last == other.last && same(self.last_id, other.last_id) == Some(false)
+    }
+
+    fn end_at(&mut self, last: Zxid) {
+        if last != self.last {
+            (self.last, self.last_id) = (last, None);
+        }
+    }
+
+    fn extend_to_end_of(&mut self, other: &Entry) {
+        (self.last, self.last_id) = (self.last, self.last_id).max((other.last, other.last_id));
+    }
+}
+
+/// How a history relates to another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Relation {
+    /// It is the same, or a descendant.
+    Contains,
+    /// It ends earlier, and nothing shows that it is not an ancestor.
+    Behind,
+    /// It has gone on without some of the other's transactions. Both have those up to this zxid; 0 if they are
+    /// unrelated.
+    Forked(Zxid),
+    Unknown,
+}
+
+/// The entries of a history, oldest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    entries: Vec<Entry>,
+    /// When an operator last chose this history for the ensemble, on the wall clock; 0 if never.
+    chosen_ms: i64,
+}
+
+impl Lineage {
+    /// `None` if the entries are too many or out of order.
+    pub fn new(entries: Vec<Entry>) -> Option<Lineage> {
+        let zxids = entries.iter().flat_map(|entry| [entry.after, entry.start, entry.last]);
+        let is_valid = entries.len() <= ENTRIES_MAX && [Zxid::ZERO].into_iter().chain(zxids).is_sorted();
+        is_valid.then_some(Lineage { entries, chosen_ms: 0 })
+    }
+
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    pub fn chosen_ms(&self) -> i64 {
+        self.chosen_ms
+    }
+
+    pub fn chosen_at(self, chosen_ms: i64) -> Lineage {
+        Lineage { chosen_ms, ..self }
+    }
+
+    pub fn end(&self) -> Zxid {
+        self.entries.last().map_or(Zxid::ZERO, |entry| entry.last)
+    }
+
+    /// The part up to `end`.
+    pub fn up_to(&self, end: Zxid) -> Lineage {
+        let mut entries = Vec::from_iter(self.entries.iter().copied().filter(|entry| entry.start < end));
+        if let Some(entry) = entries.last_mut() {
+            entry.end_at(entry.last.min(end));
+        }
+        // At the start of an epoch, keep the knowledge of where the one before ended.
+        let begun = self.entries.iter().find(|entry| entry.start == end && end.counter() == 0 && end > Zxid::ZERO);
+        entries.extend(begun.map(|entry| Entry { after: entry.after, ..Entry::unidentified(end) }));
+        Lineage { entries, chosen_ms: self.chosen_ms }
+    }
+
+    /// This history, shortened or continued so that it ends at `end`.
+    pub fn ending_at(&self, end: Zxid) -> Lineage {
+        let mut lineage = self.up_to(end);
+        match lineage.entries.last_mut() {
+            Some(entry) if entry.start.epoch() == end.epoch() => entry.end_at(end),
+            _ if end > Zxid::ZERO => lineage.push(Entry::unidentified(end)),
+            _ => {}
+        }
+        lineage
+    }
+
+    /// This history, followed directly by a leader's epoch up to `last`.
+    pub fn led_to(mut self, last: Zxid) -> Lineage {
+        if last > self.end() && last.epoch() > self.end().epoch() {
+            self.push(Entry { after: self.end(), ..Entry::unidentified(last) });
+        }
+        self.ending_at(last)
+    }
+
+    /// Gives the transactions after `after` an entry of their own, because a standalone server has reused zxids that
+    /// the ensemble may have assigned too. `digest` is that of the resulting tree.
+    pub fn with_standalone_run(mut self, after: Zxid, digest: u64) -> Lineage {
+        let Some(entry) = self.entries.last_mut().filter(|entry| entry.start < after && after < entry.last) else {
+            return self;
+        };
+        let id = observer::hash([after.0, entry.last.0, digest.cast_signed()]);
+        let run = Entry { after, start: after, id, ..*entry };
+        entry.end_at(after);
+        self.push(run);
+        self
+    }
+
+    /// Whether a standalone run has used this zxid or an earlier one of its epoch.
+    pub fn may_have_reused(&self, zxid: Zxid) -> bool {
+        self.entries.iter().any(|it| it.start.counter() > 0 && it.start.epoch() == zxid.epoch() && it.start < zxid)
+    }
+
+    fn push(&mut self, mut entry: Entry) {
+        if let Some(idle) = self.entries.pop_if(|last| !last.has_transactions() && last.start >= entry.after) {
+            entry.after = entry.after.min(idle.after);
+        }
+        self.entries.push(entry);
+        if self.entries.len() > ENTRIES_MAX {
+            self.entries.remove(OLDEST_KEPT);
+        }
+    }
+
+    /// All that two descriptions of one history know. `None` if they contradict each other.
+    pub fn merged(&self, other: &Lineage) -> Option<Lineage> {
+        if self.entries.iter().any(|mine| other.entries.iter().any(|theirs| mine.contradicts(theirs))) {
+            return None;
+        }
+        let mut entries = [&self.entries[..], &other.entries[..]].concat();
+        entries.sort_by_key(|entry| (entry.start, entry.after));
+        let mut merged = Lineage { entries: Vec::new(), chosen_ms: self.chosen_ms.max(other.chosen_ms) };
+        for mut entry in entries {
+            match merged.entries.last_mut() {
+                Some(last) if last.start == entry.start => {
+                    last.id = last.id.or(entry.id);
+                    last.extend_to_end_of(&entry);
+                    continue;
+                }
+                Some(last) if last.has_transactions() && last.start.epoch() == entry.after.epoch() => {
+                    // Only one side may know that a standalone run wrote the end of this epoch.
+                    entry.extend_to_end_of(last);
+                    last.end_at(entry.after);
+                }
+                _ => {}
+            }
+            merged.push(entry);
+        }
+        Some(Lineage::new(merged.entries)?.chosen_at(merged.chosen_ms))
+    }
+
+    /// Whether this differs from `earlier` only by further transactions in the last entry.
+    pub fn only_extends(&self, earlier: &Lineage) -> bool {
+        let head = |entry: &Entry| (entry.after, entry.start, entry.id);
+        self.entries.iter().map(head).eq(earlier.entries.iter().map(head))
+            && self.end() >= earlier.end()
+            && self.chosen_ms == earlier.chosen_ms
+    }
+
+    /// Whether this history has all transactions of `other`.
+    pub fn relation_to(&self, other: &Lineage) -> Relation {
+        let Some(newest) = other.entries.iter().rfind(|entry| entry.has_transactions()) else {
+            return Relation::Contains;
+        };
+        let common = other.up_to(self.end());
+        let mut entries = common.entries.iter().rev().filter(|entry| entry.has_transactions());
+        match entries.find_map(|entry| Some((self.has_last_of(entry)?, entry.last))) {
+            Some((false, _)) => Relation::Forked(self.last_shared_with(other)),
+            _ if self.end() < newest.last => Relation::Behind,
+            Some((true, zxid)) if zxid == newest.last => Relation::Contains,
+            _ => Relation::Unknown,
+        }
+    }
+
+    fn has_last_of(&self, theirs: &Entry) -> Option<bool> {
+        let mine = self.entries.iter().find(|mine| mine.skips(theirs) || mine.covers(theirs.last))?;
+        if mine.skips(theirs) { Some(false) } else { mine.has_last_of(theirs) }
+    }
+
+    fn last_shared_with(&self, other: &Lineage) -> Zxid {
+        let shared = |mine: &Entry| {
+            let theirs =
+                other.entries.iter().find(|it| it.start == mine.start && same(it.id, mine.id) != Some(false))?;
+            (mine.has_transactions() && theirs.has_transactions()).then(|| mine.last.min(theirs.last))
+        };
+        self.entries.iter().rev().find_map(shared).unwrap_or(Zxid::ZERO)
+    }
+}

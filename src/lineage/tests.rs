@@ -1,0 +1,89 @@
+use super::*;
+use crate::wire::proto::OpCode;
+use crate::wire::proto::txn::TxnHeader;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+/// A zxid, and the leader that assigned it.
+type Transaction = (Zxid, i64);
+
+/// Each epoch with its leader and its number of transactions.
+fn history(epochs: &[(u32, i64, u32)]) -> Vec<Transaction> {
+    let epoch = |&(epoch, leader, count): &(u32, i64, u32)| (1..=count).map(move |n| (Zxid::new(epoch, n), leader));
+    epochs.iter().flat_map(epoch).collect()
+}
+
+/// What a server observes whose snapshot holds the first `skipped` transactions.
+fn observed(history: &[Transaction], skipped: usize) -> Lineage {
+    let (mut observer, mut last) = (Observer::default(), history[..skipped].last().map_or(Zxid::ZERO, |it| it.0));
+    for &(zxid, leader) in &history[skipped..] {
+        let header = TxnHeader { client_id: leader, cxid: 0, zxid: zxid.0, time_ms: zxid.0, op: OpCode::CREATE.0 };
+        observer.observe(std::mem::replace(&mut last, zxid), &header);
+    }
+    observer.lineage(last)
+}
+
+fn of(epochs: &[(u32, i64, u32)]) -> Lineage {
+    observed(&history(epochs), 0)
+}
+
+#[test]
+fn the_relation_names_the_fork() {
+    let mine = of(&[(1, 1, 5), (2, 1, 9)]);
+    for (theirs, expected) in [
+        (of(&[(1, 1, 5), (2, 1, 9)]), Relation::Contains),
+        (of(&[(1, 1, 5), (2, 1, 12), (7, 1, 1)]), Relation::Contains),
+        (of(&[(1, 1, 5), (2, 1, 8)]), Relation::Behind),
+        (of(&[(1, 1, 7)]), Relation::Behind),
+        (of(&[]), Relation::Behind),
+        (of(&[(1, 1, 5), (2, 1, 4), (3, 1, 1)]), Relation::Forked(Zxid::new(2, 4))),
+        (of(&[(1, 1, 5), (2, 1, 4)]).led_to(Zxid::new(3, 0)), Relation::Forked(Zxid::new(2, 4))),
+        (of(&[(1, 1, 5), (2, 2, 30)]), Relation::Forked(Zxid::new(1, 5))),
+        (of(&[(1, 2, 2)]), Relation::Forked(Zxid::ZERO)),
+        (of(&Vec::from_iter((1..500).map(|epoch| (epoch, 2, 1)))), Relation::Forked(Zxid::ZERO)),
+        (Lineage::default().ending_at(Zxid::new(4, 4)), Relation::Unknown),
+    ] {
+        assert_eq!(theirs.relation_to(&mine), expected, "{theirs:?}");
+    }
+}
+
+#[test]
+fn a_standalone_run_continues_only_the_history_before_it() {
+    let (unaware, after) = (of(&[(1, 1, 9)]), Zxid::new(1, 5));
+    let run = unaware.clone().with_standalone_run(after, 7);
+    assert_eq!(run.relation_to(&of(&[(1, 1, 5)])), Relation::Contains);
+    assert_eq!(run.relation_to(&of(&[(1, 1, 6)])), Relation::Forked(after));
+    assert_eq!((unaware.relation_to(&run), run.relation_to(&unaware)), (Relation::Contains, Relation::Contains));
+    assert_eq!(run.merged(&unaware).as_ref(), Some(&run));
+    assert_eq!([5, 6].map(|counter| run.may_have_reused(Zxid::new(1, counter))), [false, true]);
+}
+
+#[test]
+fn partial_knowledge_never_gives_a_wrong_answer() {
+    let mut random = SmallRng::seed_from_u64(1);
+    let mut epochs = |first: u32, leader| {
+        history(&Vec::from_iter((first..first + 4).map(|epoch| (epoch, leader, random.random_range(0..4)))))
+    };
+    let mut choice = SmallRng::seed_from_u64(2);
+    for _ in 0..5_000 {
+        let one = epochs(1, 1);
+        let mut other = one[..choice.random_range(0..=one.len())].to_vec();
+        other.extend(epochs(other.last().map_or(1, |it| it.0.epoch() + 1), 2).iter().take(choice.random_range(0..6)));
+        let mut known = |all: &[Transaction]| {
+            let recorded = observed(&all[..choice.random_range(0..=all.len())], 0);
+            recorded.merged(&observed(all, choice.random_range(0..=all.len()))).expect("one history")
+        };
+        for (theirs, mine) in [(&one, &other), (&other, &one)] {
+            let is_right = |relation| (relation == Relation::Contains) == theirs.starts_with(mine);
+            assert!(is_right(observed(theirs, 0).relation_to(&observed(mine, 0))), "{theirs:?} {mine:?}");
+            let relation = known(theirs).relation_to(&known(mine));
+            assert!(relation == Relation::Unknown || is_right(relation), "{theirs:?} {mine:?}");
+        }
+    }
+}
+
+#[test]
+fn the_stored_form_is_stable() {
+    let text = serde_json::to_string(&of(&[(1, 1, 2)]).chosen_at(3)).unwrap();
+    assert_eq!(text, r#"{"entries":[[0,4294967296,2268444099,4294967298,1039450219]],"chosen_ms":3}"#);
+}

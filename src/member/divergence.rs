@@ -1,0 +1,280 @@
+//! Decides who is right when [`super::digests`] finds that a learner's tree differs from its leader's.
+//!
+//! The learner leaves and rebuilds its tree from its files. If that changes the tree, its memory was wrong. Otherwise it
+//! has a dispute with that leader, which only a quorum can settle:
+//!
+//! - A quorum follows a leader without this member: the member takes that leader's snapshot.
+//! - The votes of a quorum carry this member's fingerprint: it is right, and may lead.
+//! - Until then it is no candidate. Only if the others elect no leader does it offer its log, and never its tree. Each
+//!   follower compares fingerprints before it acknowledges NEWLEADER, so this member then serves only if it is right.
+
+use super::digests::Mismatch;
+use super::guard::Guard;
+use super::role::{Looking, Role};
+use super::{Quorum, SharedTree, Step};
+use crate::consensus::election::{Notification, PeerState};
+use crate::consensus::extension::{Extension, Field};
+use crate::consensus::zab::{ServerId, Voters};
+use crate::mutant::{self, Mutant};
+use crate::state::tree::{Fingerprint, Tree};
+use crate::wire::proto::Zxid;
+use std::collections::BTreeMap;
+
+/// How long a voter is no candidate after it has voted for a leader from which this member has diverged.
+const SUPPORTER_TIMEOUT_MS: i64 = 5_000;
+
+/// What this member has learned since it last began to serve.
+#[derive(Default)]
+pub(super) struct Divergence {
+    dispute: Option<Dispute>,
+    voters: BTreeMap<ServerId, VoterTree>,
+    /// The tree has been rebuilt, so another rebuild would show nothing new.
+    is_rebuilt: bool,
+}
+
+/// What a voter's last vote has said about its tree.
+struct VoterTree {
+    last: Zxid,
+    fingerprint: Fingerprint,
+    has_dispute: bool,
+}
+
+struct Dispute {
+    mismatch: Mismatch,
+    leader: ServerId,
+    verdict: Verdict,
+    /// Since when this member has been voting in vain.
+    looking_since_ms: Option<i64>,
+    shuns_until_ms: i64,
+    stance: Stance,
+    /// When each voter last voted for the leader.
+    supporters: BTreeMap<ServerId, i64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Open,
+    /// A quorum has this member's tree.
+    Confirmed,
+    /// No quorum can have it.
+    Outvoted,
+    /// No quorum has any one tree, and every voter has a dispute. The next leader's tree counts.
+    Tied,
+}
+
+/// How this member votes. A change needs a new round of the election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Stance {
+    is_candidate: bool,
+    shuns_leader: bool,
+}
+
+impl Divergence {
+    pub fn guard(&self) -> Option<Guard> {
+        self.dispute.as_ref().map(|dispute| Guard::Diverged(dispute.mismatch.zxid, dispute.leader))
+    }
+
+    /// This member begins to serve.
+    pub fn clear(&mut self) {
+        *self = Divergence::default();
+    }
+
+    pub fn rebuilt(&mut self, has_changed: bool) {
+        self.is_rebuilt = true;
+        if has_changed {
+            tracing::error!("the data in memory differed from the files; check this machine's memory");
+            self.dispute = None;
+        }
+    }
+
+    pub fn may_lead(&self) -> bool {
+        self.dispute.as_ref().is_none_or(|dispute| dispute.stance.is_candidate)
+    }
+
+    /// Whether this is a vote for the leader from which this member has diverged. If a majority differs from that
+    /// leader, it must not be elected again. Votes for a server that supports that leader are ignored too, because it
+    /// does not vote for itself and so would never start to lead. `from` is the sender, if it is a voter.
+    pub fn shuns(&mut self, from: Option<ServerId>, notification: &Notification, now_ms: i64) -> bool {
+        let applies = |dispute: &&mut Dispute| dispute.stance.shuns_leader && notification.state == PeerState::Looking;
+        let Some(dispute) = self.dispute.as_mut().filter(applies) else { return false };
+        if notification.vote.leader == dispute.leader {
+            dispute.supporters.extend(from.map(|voter| (voter, now_ms)));
+            return true;
+        }
+        self.is_supporter(notification.vote.leader, now_ms)
+    }
+
+    pub fn is_supporter(&self, voter: ServerId, now_ms: i64) -> bool {
+        let voted_ms = self.dispute.as_ref().and_then(|dispute| dispute.supporters.get(&voter));
+        voted_ms.is_some_and(|voted_ms| now_ms - voted_ms < SUPPORTER_TIMEOUT_MS)
+    }
+
+    /// Weighs the fingerprints of the voters that are at this member's `last` transaction. Returns whether the stance has
+    /// changed.
+    fn review(&mut self, voters: &Voters, own: (ServerId, Zxid, Fingerprint), now_ms: i64, sync_ms: i64) -> bool {
+        let (Some(dispute), (me, last, own)) = (&mut self.dispute, own) else { return false };
+        let peer = |id| self.voters.get(&id).filter(|peer| peer.last == last);
+        let tree_of = |id| if id == me { Some(own) } else { peer(id).map(|peer| peer.fingerprint) };
+        let has_quorum = |tree| voters.is_quorum(|id| tree_of(id) == Some(tree));
+        let is_unsettled = |id| id == me || peer(id).is_some_and(|it| it.has_dispute && !has_quorum(it.fingerprint));
+        // The members that have logged a foreign DIFF agree with each other on a mixture of two histories.
+        let may_be_right = !dispute.mismatch.may_be_foreign;
+        dispute.verdict = match dispute.verdict {
+            Verdict::Confirmed => Verdict::Confirmed,
+            _ if may_be_right && has_quorum(own) => {
+                tracing::warn!(leader = dispute.leader, "a quorum has this member's data, so the leader's was wrong");
+                dispute.shuns_until_ms = dispute.shuns_until_ms.max(now_ms + 2 * sync_ms);
+                Verdict::Confirmed
+            }
+            _ if voters.is_quorum(|id| tree_of(id).map_or(id != dispute.leader, |tree| tree == own)) => Verdict::Open,
+            _ if voters.ids().all(is_unsettled) => Verdict::Tied,
+            _ => Verdict::Outvoted,
+        };
+        let has_waited = now_ms - *dispute.looking_since_ms.get_or_insert(now_ms) >= sync_ms;
+        let stance = Stance {
+            is_candidate: matches!(dispute.verdict, Verdict::Confirmed | Verdict::Tied)
+                || may_be_right && has_waited
+                || mutant::is(Mutant::DisputedTreeLeads),
+            shuns_leader: !dispute.yields() && now_ms < dispute.shuns_until_ms && tree_of(dispute.leader) != Some(own),
+        };
+        std::mem::replace(&mut dispute.stance, stance) != stance
+    }
+}
+
+impl Dispute {
+    /// Whether waiting cannot show that this member is right.
+    fn yields(&self) -> bool {
+        matches!(self.verdict, Verdict::Outvoted | Verdict::Tied)
+    }
+
+    /// Whether this member takes the snapshot of a `leader` that has not confirmed its tree, even if that leader has no
+    /// quorum without it.
+    fn yields_to(&self, leader: ServerId, has_extension: bool, mismatch: Option<Mismatch>) -> bool {
+        match mismatch {
+            // Sessions expire by the leader's table anyway, so they are not worth an outage.
+            Some(mismatch) if mismatch.is_of_sessions => self.verdict != Verdict::Confirmed,
+            Some(_) => self.yields() || !has_extension && leader != self.leader,
+            None => !has_extension,
+        }
+    }
+}
+
+impl Quorum {
+    /// The last zxid and the epoch for this member's vote. With epoch 0, every member with data is the better candidate.
+    pub(super) fn own_vote(&mut self, last: Zxid) -> (Zxid, i64) {
+        let (last, epoch) = self.healing.own_vote(last);
+        (last, if self.divergence.may_lead() { epoch } else { epoch.min(0) })
+    }
+}
+
+impl<S: SharedTree> Step<'_, S> {
+    /// Runs before a learner acknowledges NEWLEADER and before it serves. Returns whether it leaves instead.
+    pub(super) fn leave_if_diverged(&mut self) -> bool {
+        let shared = self.shared;
+        shared.read(|tree| self.leave_if_differs(tree))
+    }
+
+    /// After a mismatch, stops serving at once. The pause gives the other followers time to compare the same state: if
+    /// they leave too, no quorum leads this member back to the leader.
+    pub(super) fn leave_if_differs(&mut self, tree: &Tree) -> bool {
+        let (member, now_ms) = (&mut *self.member, self.now.ms());
+        let (Role::Learning(learning), Some(quorum)) = (&member.role, &mut member.quorum) else { return false };
+        if member.digests.is_leaving || !member.settings.self_healing || mutant::is(Mutant::DivergenceServed) {
+            return member.digests.is_leaving;
+        }
+        let (leader, has_extension, times) = (learning.dial.leader, learning.has_extension, member.settings.times);
+        let (mismatch, divergence) = (member.digests.mismatch(learning.learner.epoch()), &mut quorum.divergence);
+        let is_unconfirmed = mismatch.is_some() || !member.digests.has_compared() && member.settings.has_extension;
+        let yields = |dispute: &Dispute| is_unconfirmed && dispute.yields_to(leader, has_extension, mismatch);
+        if divergence.dispute.as_ref().is_some_and(yields) {
+            (quorum.successor, member.digests.is_leaving) = (Some(leader), true);
+            self.end_role("this server's data is in doubt; requesting a SNAP sync");
+            return true;
+        }
+        let Some(mismatch) = mismatch else { return false };
+        // A leader with the extension rebuilds its tree too, and the next sync compares the two before either serves.
+        let shuns_until_ms = match (has_extension, &divergence.dispute) {
+            (false, _) => i64::MAX,
+            (true, Some(_)) => now_ms + 2 * times.sync_ms,
+            (true, None) => now_ms,
+        };
+        let stance = Stance { is_candidate: false, shuns_leader: now_ms < shuns_until_ms };
+        let (verdict, looking_since_ms, supporters) = (Verdict::Open, None, BTreeMap::new());
+        divergence.dispute =
+            Some(Dispute { mismatch, leader, verdict, looking_since_ms, shuns_until_ms, stance, supporters });
+        if !divergence.is_rebuilt && !mutant::is(Mutant::DisputedTreeLeads) {
+            tree.set_fault(format!("it differs from the leader's after {}", mismatch.zxid));
+        }
+        (quorum.successor, member.ending, member.digests.is_leaving) = (None, None, true);
+        self.set_guard(Guard::Diverged(mismatch.zxid, leader));
+        self.disconnect_all_clients();
+        self.end_role_and_pause("this server's data differs from the leader's", times.tick_ms);
+        true
+    }
+
+    /// The leader's snapshot is about to be installed. Returns why the files must be set aside.
+    pub(super) fn end_divergence_by_snapshot(&mut self) -> Option<String> {
+        let dispute = self.member.quorum().divergence.dispute.take()?;
+        self.member.digests.repaired();
+        Some(format!("its digest differed from the leader's after {}", dispute.mismatch.zxid))
+    }
+
+    /// On a leader whose tree no quorum has confirmed: whether this sync could make a learner agree without a comparison.
+    pub(super) fn withholds_sync(&mut self, member: ServerId, is_snapshot: bool) -> bool {
+        let applies = self.member.settings.has_extension && !mutant::is(Mutant::DisputedTreeLeads);
+        self.member.quorum().divergence.dispute.as_ref().is_some_and(|dispute| {
+            let is_unconfirmed = matches!(dispute.verdict, Verdict::Open | Verdict::Outvoted);
+            applies && is_unconfirmed && (is_snapshot || member == dispute.leader)
+        })
+    }
+
+    /// Adds this member's fingerprint and its dispute to a vote.
+    pub(super) fn describe_tree(&mut self, mut extension: Extension) -> Extension {
+        let is_whole = matches!(self.member.role, Role::Looking(..)) && !self.member.is_partial;
+        if is_whole && self.member.settings.self_healing && !self.has_faulty_tree() {
+            let dispute = self.member.quorum().divergence.dispute.as_ref();
+            extension.0.extend(dispute.map(|dispute| Field::Dispute(dispute.leader)));
+            extension.0.push(self.fingerprint_at(self.member.role.history().last()));
+        }
+        extension
+    }
+
+    /// Takes in what a vote says about its sender's tree. A leader that has lost its quorum to a dispute rebuilds its own.
+    pub(super) fn tree_described(&mut self, from: ServerId, extension: Option<&Extension>) {
+        let may_rebuild = matches!(self.member.role, Role::Looking(..) | Role::Leading(_));
+        let applies = self.member.settings.self_healing && !self.member.is_in_epoch();
+        let Quorum { me, divergence, election, .. } = self.member.quorum();
+        let Some(Extension(fields)) = extension.filter(|_| applies && election.membership().is_voter(from)) else {
+            return;
+        };
+        let has_dispute = fields.iter().any(|field| matches!(field, Field::Dispute(_)));
+        for field in fields {
+            if let Field::Fingerprint(last, sums) = *field {
+                divergence.voters.insert(from, VoterTree { last, fingerprint: sums.into(), has_dispute });
+            }
+        }
+        if may_rebuild && !divergence.is_rebuilt && fields.contains(&Field::Dispute(*me)) {
+            self.shared.read(|tree| tree.set_fault(format!("it differed from that of server.{from}")));
+        }
+        self.review_dispute();
+    }
+
+    /// Runs with each vote and with the periodic checks.
+    pub(super) fn review_dispute(&mut self) {
+        let (member, now_ms) = (&mut *self.member, self.now.ms());
+        let Some(Quorum { me, divergence, election, membership, .. }) = &mut member.quorum else { return };
+        match (&member.role, &mut divergence.dispute) {
+            // If this attempt fails, the other voters get their turn again.
+            (Role::Leading(_), Some(dispute)) => dispute.looking_since_ms = None,
+            (Role::Looking(leaderless, looking), Some(_)) => {
+                let own = (*me, leaderless.history.last(), self.shared.read(Tree::fingerprint));
+                let (voters, sync_ms) = (Voters::of(membership.active()), member.settings.times.sync_ms);
+                if divergence.review(&voters, own, now_ms, sync_ms) && matches!(looking, Looking::Voting { .. }) {
+                    let voters = election.membership().clone();
+                    self.restart_election(voters);
+                }
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Trees that differ from the leader's, and flipped bits in memory.
+
+use super::healing::{guard, own_vote};
+use super::*;
+use crate::consensus::election::{Notification, PeerState, Vote};
+use crate::consensus::extension::{self, Extension, Field};
+use crate::mutant::{self, Mutant};
+use crate::state::tree::Flip;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
+
+fn header(counter: u32, op: OpCode) -> TxnHeader {
+    TxnHeader { client_id: SESSION, cxid: 1, zxid: z(counter).0, time_ms: 0, op: op.0 }
+}
+
+/// The tree after transaction 1 has created `path`.
+fn tree_with(path: &str) -> Tree {
+    let mut tree = empty_tree();
+    tree.apply(&header(1, OpCode::CREATE), &create_txn(path, CreateKind::Persistent), None);
+    tree
+}
+
+fn fingerprint(zxid: Zxid, tree: &Tree) -> Field {
+    let sums = tree.fingerprint();
+    Field::Fingerprint(zxid, [sums.znodes, sums.acls, sums.sessions])
+}
+
+/// The leader commits transaction 1, which creates `path`, with the digest of `tree`.
+fn commit(world: &mut World, path: &str, tree: &Tree) {
+    let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() as i64 });
+    let (txn, mut record) = (create_txn(path, CreateKind::Persistent), Vec::new());
+    TxnRecord { header: header(1, OpCode::CREATE), txn, digest }.encode(&mut record);
+    world.leader_sends(kind::PROPOSAL, z(1), &record);
+    world.leader_commits(1);
+}
+
+fn rebuilds(world: &World) -> usize {
+    world.outputs.iter().filter(|output| matches!(output, Output::Job(Job::RebuildTree(_)))).count()
+}
+
+fn finish_rebuild(world: &mut World, files: Tree) {
+    assert_eq!(rebuilds(world), 1);
+    world.finish_job(Done::Rebuilt(files.into()));
+    world.advance(TIMES.tick_ms);
+}
+
+/// The member has `/a` in memory and in its files, and its leader has `/b`.
+fn disputing(mut world: World) -> World {
+    commit(&mut world, "/a", &tree_with("/b"));
+    finish_rebuild(&mut world, tree_with("/a"));
+    world
+}
+
+fn vote(world: &mut World, from: ServerId, (leader, zxid, epoch): (ServerId, Zxid, i64), fields: Vec<Field>) {
+    let election = &world.member.quorum().election;
+    let vote = Vote { leader, zxid, epoch, ..election.vote() };
+    let notification = Notification::new(PeerState::Looking, vote, election.membership().text());
+    world.input(Input::Vote { from, notification, extension: Some(Extension(fields)) });
+}
+
+/// A voter that disputes server 2 reports a tree with `path`.
+fn disputes_too(world: &mut World, from: ServerId, path: &str) {
+    vote(world, from, (from, z(1), 0), vec![Field::Dispute(2), fingerprint(z(1), &tree_with(path))]);
+}
+
+/// Server 2 offers `epoch` on the last connection. Returns whether the member asks for a snapshot.
+fn offer(world: &mut World, epoch: u32, has_extension: bool) -> bool {
+    let link = world.last_dial().0;
+    world.input(Input::PeerOpened(link));
+    let info = extension::announce(Packet::bare(kind::LEADERINFO, Zxid::new(epoch, 0)).encode(), || has_extension);
+    world.input(Input::Packets { link, packets: Vec::from_iter(Packet::decode(&mut info.into(), 0).unwrap()) });
+    world.peer_reads(link, kind::ACKEPOCH).expect("no ACKEPOCH").zxid == Zxid(-1)
+}
+
+/// Server 2 begins a DIFF for epoch 2.
+fn begin_diff(world: &mut World, has_extension: bool) {
+    world.elect(2);
+    assert!(!offer(world, 2, has_extension));
+    world.leader_sends(kind::DIFF, z(1), &[]);
+}
+
+/// Ends the sync for epoch 2, with the fingerprint of `tree` if there is one. Returns whether the member acknowledges it.
+fn acknowledges(world: &mut World, tree: Option<Tree>) -> bool {
+    let (link, start) = (world.leader_link(), Zxid::new(2, 0));
+    tree.iter().for_each(|tree| world.peer_extends(link, vec![fingerprint(start, tree)]));
+    world.leader_sends(kind::NEWLEADER, start, &[]);
+    world.fsync();
+    let has_acknowledged = world.peer_reads(link, kind::ACK).is_some();
+    assert_eq!(world.epochs.current == 2, has_acknowledged);
+    has_acknowledged
+}
+
+#[test]
+fn a_member_stops_serving_at_a_digest_mismatch_and_asks_the_same_leader_for_a_snapshot() {
+    for (epoch, takes_snapshot) in [(1, true), (2, false)] {
+        let mut world = World::follower();
+        let client = world.resume(0);
+        let mut world = disputing(world);
+        assert!(world.is_closed(client));
+        assert_eq!((world.status.mode, guard(&world)), (Mode::Looking, Some("diverged")));
+        world.elect(2);
+        assert_eq!(offer(&mut world, epoch, false), takes_snapshot);
+    }
+}
+
+#[test]
+fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
+    let mut world = disputing(Setup::ensemble(&[1, 2, 3, 4, 5], &[]).follow());
+    // After a pause, server 3 votes for a candidate, and this member then votes for the expected one.
+    for (pause_ms, leader, expected) in [(0, 3, 3), (0, 2, 1), (0, 3, 1), (5_000, 3, 3)] {
+        world.advance(pause_ms);
+        vote(&mut world, 3, (leader, z(9), 1), Vec::new());
+        assert_eq!(world.member.quorum().election.vote().leader, expected);
+    }
+}
+
+#[test]
+fn a_non_ascii_path_excuses_a_mismatch_only_under_a_leader_without_the_extension() {
+    for (mut world, serves) in [(World::follower(), true), (World::extended_follower(), false)] {
+        commit(&mut world, "/é", &tree_with("/?"));
+        assert_eq!(world.status.mode.serves(), serves);
+    }
+}
+
+#[test]
+fn a_member_whose_memory_was_wrong_votes_and_follows_with_its_files() {
+    let mut world = World::extended_follower();
+    commit(&mut world, "/a", &tree_with("/a"));
+    world.shared.tree.borrow_mut().corrupt("/a");
+    world.peer_extends(world.leader_link(), vec![fingerprint(z(1), &tree_with("/a"))]);
+    finish_rebuild(&mut world, tree_with("/a"));
+    assert_eq!(own_vote(&world), (z(1), 1));
+    world.elect(2);
+    assert!(!offer(&mut world, 1, true));
+}
+
+#[test]
+fn an_idle_follower_notices_another_acl_or_session() {
+    let acl = Txn::SetAcl { path: Some("/".into()), acl: Some(vec![Acl::new(1, "world", "anyone")]), version: 0 };
+    for (op, txn) in [(OpCode::SET_ACL, acl), (OpCode::CREATE_SESSION, Txn::CreateSession { timeout_ms: 5 })] {
+        for bug in [Some(Mutant::FingerprintIgnored), None] {
+            mutant::choose(bug);
+            let (mut world, mut leaders) = (World::extended_follower(), empty_tree());
+            leaders.apply(&header(1, op), &txn, None);
+            assert_eq!(leaders.digest(), world.tree().digest());
+            world.peer_extends(world.leader_link(), vec![fingerprint(z(0), &leaders)]);
+            assert_eq!(world.status.mode.serves(), bug.is_some());
+        }
+    }
+}
+
+#[test]
+fn fingerprints_are_compared_at_the_same_transaction_whichever_member_is_ahead() {
+    for (applied, path) in [0, 1, 2].into_iter().flat_map(|applied| [(applied, "/1"), (applied, "/other")]) {
+        let mut world = World::extended_follower();
+        let apply = |world: &mut World, counter| {
+            world.leader_sends_create(kind::PROPOSAL, counter, 1, &format!("/{counter}"));
+            world.leader_commits(counter);
+        };
+        (1..=applied).for_each(|counter| apply(&mut world, counter));
+        world.peer_extends(world.leader_link(), vec![fingerprint(z(1), &tree_with(path))]);
+        (applied + 1..=1).for_each(|counter| apply(&mut world, counter));
+        assert_eq!((world.status.mode.serves(), world.member.digests.comparisons), (path == "/1", 1));
+    }
+}
+
+#[test]
+fn the_fingerprint_decides_a_sync_whatever_the_digests_of_earlier_epochs_say() {
+    for (digest_of, leader_has, is_accepted) in
+        [("/b", Some("/a"), true), ("/a", Some("/b"), false), ("/a", None, true), ("/b", None, false)]
+    {
+        let mut world = World::follower();
+        world.peer_closes(world.leader_link());
+        begin_diff(&mut world, leader_has.is_some());
+        commit(&mut world, "/a", &tree_with(digest_of));
+        assert_eq!(acknowledges(&mut world, leader_has.map(tree_with)), is_accepted, "{digest_of} {leader_has:?}");
+    }
+}
+
+#[test]
+fn members_that_have_logged_a_foreign_diff_do_not_elect_each_other() {
+    let mut world = World::follower();
+    world.peer_closes(world.leader_link());
+    begin_diff(&mut world, false);
+    commit(&mut world, "/a", &tree_with("/b"));
+    assert!(!acknowledges(&mut world, None));
+    finish_rebuild(&mut world, tree_with("/a"));
+    world.advance(2 * TIMES.sync_ms);
+    disputes_too(&mut world, 3, "/a");
+    assert!(!world.member.quorum().divergence.may_lead());
+}
+
+#[test]
+fn a_member_in_a_dispute_is_a_candidate_once_a_quorum_has_its_tree() {
+    for (path, epoch) in [("/a", 1), ("/b", 0)] {
+        let mut world = disputing(World::extended_follower());
+        assert_eq!(own_vote(&world), (z(1), 0));
+        disputes_too(&mut world, 3, path);
+        assert_eq!(own_vote(&world), (z(1), epoch));
+    }
+}
+
+#[test]
+fn a_member_in_a_dispute_declines_an_election() {
+    for bug in [Some(Mutant::DisputedTreeLeads), None] {
+        let mut world = disputing(World::extended_follower());
+        mutant::choose(bug);
+        world.advance(TIMES.tick_ms);
+        world.input(Input::FalseElection(1));
+        assert_eq!(world.member.role.leading().is_some(), bug.is_some());
+        mutant::choose(None);
+    }
+}
+
+#[test]
+fn without_another_leader_a_member_in_a_dispute_offers_its_log_but_no_snapshot() {
+    for (voter, needs_snapshot, is_synced) in [(3, false, true), (3, true, false), (2, false, false)] {
+        let mut world = disputing(World::extended_follower());
+        world.member.settings.force_snapshot_sync = needs_snapshot;
+        world.advance(TIMES.sync_ms);
+        assert_eq!(own_vote(&world), (z(1), 1));
+        world.elect(1);
+        world.begin_join(voter, kind::FOLLOWERINFO, z(1));
+        let is_closed = world.has_output(|output| matches!(output, Output::Close { link, .. } if *link == voter));
+        assert_eq!((world.peer_reads(voter, kind::NEWLEADER).is_some(), is_closed), (is_synced, !is_synced));
+    }
+}
+
+#[test]
+fn a_member_waits_for_the_third_voter_unless_no_quorum_can_have_its_tree() {
+    for third in [None, Some("/c")] {
+        let mut world = disputing(World::extended_follower());
+        third.into_iter().for_each(|path| disputes_too(&mut world, 3, path));
+        begin_diff(&mut world, true);
+        assert!(!acknowledges(&mut world, Some(tree_with("/b"))));
+        assert_eq!((world.member.elected(), rebuilds(&world)), (third.map(|_| 2), 1));
+        assert!(third.is_none() || offer(&mut world, 2, true));
+    }
+}
+
+#[test]
+fn a_new_epoch_alone_does_not_end_a_dispute() {
+    let mut world = disputing(World::follower());
+    begin_diff(&mut world, false);
+    assert!(!acknowledges(&mut world, None) && offer(&mut world, 2, false));
+}
+
+#[test]
+fn a_mismatch_right_after_a_repair_causes_no_further_one() {
+    let mut world = disputing(World::extended_follower());
+    world.elect(2);
+    assert!(offer(&mut world, 1, true));
+    world.leader_sends(kind::SNAP, z(1), &[]);
+    world.finish_job(Done::Received(tree_with("/a").into()));
+    world.finish_job(Done::Installed);
+    assert!(world.has_output(|output| matches!(output, Output::Job(Job::SetDataAside { .. }))));
+    world.peer_extends(world.leader_link(), vec![fingerprint(z(1), &tree_with("/b"))]);
+    world.finish_sync();
+}
+
+#[test]
+fn a_disputed_leader_rebuilds_its_tree_once_and_only_without_a_quorum() {
+    let mut serving = World::leader();
+    vote(&mut serving, 3, (3, z(1), 0), vec![Field::Dispute(1)]);
+    assert_eq!((serving.status.mode, rebuilds(&serving)), (Mode::Leading, 0));
+
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+    vote(&mut world, 3, (3, z(1), 0), vec![Field::Dispute(1)]);
+    world.advance(TIMES.sync_ms);
+    finish_rebuild(&mut world, empty_tree());
+    vote(&mut world, 3, (3, z(1), 0), vec![Field::Dispute(1)]);
+    assert_eq!(rebuilds(&world), 1);
+}
+
+#[test]
+fn an_idle_standalone_server_finds_a_flipped_bit_and_serves_its_files() {
+    for bug in [Some(Mutant::MemoryNotVerified), None] {
+        mutant::choose(bug);
+        let mut world = Setup { tree: tree_with("/a"), ..Setup::standalone() }.start();
+        world.advance(20 * TIMES.tick_ms);
+        assert!(rebuilds(&world) == 0 && world.shared.tree.borrow_mut().flip("/a", Flip::Data));
+        world.advance(5 * TIMES.tick_ms);
+        assert_eq!(world.status.mode.serves(), bug.is_some());
+        if bug.is_none() {
+            finish_rebuild(&mut world, tree_with("/a"));
+            assert_eq!(world.status.mode, Mode::Standalone);
+            assert_eq!(world.tree().get("/a").unwrap().data(), Some(&b"0"[..]));
+        }
+    }
+}
+
+#[test]
+fn a_flipped_sequence_counter_reaches_no_transaction() {
+    let mut world = World::leader();
+    let client = world.connect_with_quorum();
+    world.shared.tree.borrow_mut().flip("/", Flip::Counter);
+    world.create(client, 1, "/next-", 2);
+    world.wake();
+    assert_eq!((world.member.role.history().last(), rebuilds(&world), world.is_closed(client)), (z(1), 1, true));
+}

@@ -1,0 +1,206 @@
+//! Members that compare their lineages: forks, copies, standalone runs and the operator's choice.
+
+use super::healing::{guard, own_vote};
+use super::*;
+use crate::consensus::election::{Notification, PeerState, Vote};
+use crate::consensus::extension::{self, Extension, Field};
+use crate::consensus::summary::{Standing, Summary};
+use crate::consensus::zab::PROTOCOL;
+use crate::disk::markers::{MemberState, Phase};
+
+/// The times of the transactions of this ensemble and of another one.
+const OURS: i64 = 100;
+const FOREIGN: i64 = 200;
+
+/// A tree with this many writes in each epoch, from epoch 1 on.
+fn written(time_ms: i64, counts: &[u32]) -> Tree {
+    let mut tree = empty_tree();
+    for zxid in (1..).zip(counts).flat_map(|(epoch, count)| (1..=*count).map(move |n| Zxid::new(epoch, n))) {
+        let header = TxnHeader { client_id: SESSION, cxid: zxid.0 as i32, zxid: zxid.0, time_ms, op: OpCode::CREATE.0 };
+        let path = if zxid == z(1) { "/app".into() } else { format!("/app/{zxid}") };
+        tree.apply(&header, &create_txn(&path, CreateKind::Persistent), None);
+    }
+    tree
+}
+
+/// A member with five transactions, of which it knows three to be committed.
+fn member(change: impl FnOnce(&mut MemberState)) -> Setup {
+    Setup::ensemble(&[1, 2, 3], &[]).with(|setup| {
+        (setup.tree, setup.epochs) = (written(OURS, &[5]), Epochs { accepted: 1, current: 1 });
+        setup.markers.committed.zxid = z(3).0;
+        change(setup.markers.state.insert(MemberState { lineage: setup.tree.lineage(), ..MemberState::new(1) }));
+    })
+}
+
+fn peer(time_ms: i64, counts: &[u32]) -> Summary {
+    let tree = written(time_ms, counts);
+    let rank = (counts.len() as i64, tree.zxid());
+    Summary { rank, last_write: tree.zxid(), lineage: tree.lineage(), ..Summary::default() }
+}
+
+fn extension_of(summary: &Summary) -> Extension {
+    Extension(vec![Field::Summary(summary.clone().into())])
+}
+
+/// A peer votes for itself in this member's round. Returns this member's candidate.
+fn stands(world: &mut World, from: ServerId, summary: &Summary) -> ServerId {
+    let vote =
+        Vote { leader: from, zxid: summary.rank.1, epoch: summary.rank.0, ..world.member.quorum().election.vote() };
+    let notification = Notification::new(PeerState::Looking, vote, &servers(&[1, 2, 3], &[], 0));
+    world.input(Input::Vote { from, notification, extension: Some(extension_of(summary)) });
+    world.member.quorum().election.vote().leader
+}
+
+fn sends(world: &mut World, link: LinkId, packet: Packet, summary: &Summary) {
+    let encoded = extension::attach(packet.encode(), &extension_of(summary));
+    let packets = Vec::from_iter(Packet::decode(&mut encoded.into(), usize::MAX).unwrap());
+    world.input(Input::Packets { link, packets });
+}
+
+/// Server 2 serves in epoch 5. Returns the zxid of the ACKEPOCH.
+fn offers(world: &mut World, summary: Summary) -> Option<Zxid> {
+    world.connect_to_leader();
+    let link = world.leader_link();
+    sends(world, link, Packet::bare(kind::LEADERINFO, Zxid::new(5, 0)), &Summary { serves: true, ..summary });
+    world.peer_reads(link, kind::ACKEPOCH).map(|packet| packet.zxid)
+}
+
+/// Returns whether the leader has accepted a new epoch.
+fn connects(world: &mut World, link: LinkId, summary: &Summary) -> bool {
+    world.input(Input::PeerOpened(link));
+    let data = [(link as i64).to_bytes(), PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
+    sends(world, link, Packet::with(kind::FOLLOWERINFO, z(0), data), summary);
+    world.epochs.accepted > 1
+}
+
+fn keeps_only_copy(world: &mut World, snapshot: Tree) -> bool {
+    world.leader_sends(kind::SNAP, snapshot.zxid(), &[]);
+    world.finish_job(Done::Received(snapshot.into()));
+    world.has_output(|it| matches!(it, Output::Job(Job::SetDataAside { is_only_copy: true, .. })))
+}
+
+#[test]
+fn a_history_that_lacks_a_commit_gets_neither_a_vote_nor_an_epoch() {
+    for (theirs, is_accepted) in [
+        (peer(OURS, &[9]), true),
+        (peer(OURS, &[3, 1]), true),
+        (peer(OURS, &[2, 1]), false),
+        (peer(OURS, &[2, 0]), false),
+        (peer(FOREIGN, &[9]), false),
+    ] {
+        let mut world = member(|_| {}).start();
+        assert_eq!(stands(&mut world, 2, &theirs) == 2, is_accepted, "{theirs:?}");
+        assert_eq!(offers(&mut world, theirs), is_accepted.then_some(z(5)));
+        let expected = if is_accepted { (5, None) } else { (1, Some("foreign_history")) };
+        assert_eq!((world.epochs.accepted, guard(&world)), expected);
+    }
+}
+
+#[test]
+fn only_the_foreign_voter_is_refused_and_only_until_its_data_is_corrected() {
+    let mut world = member(|_| {}).start();
+    assert_eq!(stands(&mut world, 3, &peer(FOREIGN, &[9, 9])), 1);
+    assert_eq!(stands(&mut world, 2, &peer(OURS, &[6])), 2);
+    assert_eq!(stands(&mut world, 3, &peer(OURS, &[7])), 3);
+}
+
+#[test]
+fn an_incomplete_member_counts_only_when_all_voters_are_present() {
+    let causes: [fn(&mut MemberState); 4] = [
+        |state| state.acknowledged = z(6).0,
+        |state| state.server_id = Some(2),
+        |state| state.lineage = written(FOREIGN, &[5]).lineage(),
+        |state| state.phase = Phase::Rejoining,
+    ];
+    let intact = peer(OURS, &[5]);
+    let incomplete = Summary { standing: Standing::Incomplete, ..intact.clone() };
+    for cause in causes {
+        let mut world = member(cause).lead();
+        assert_eq!([connects(&mut world, 2, &intact), connects(&mut world, 3, &incomplete)], [false, true]);
+    }
+    assert!(!connects(&mut member(|_| {}).lead(), 2, &incomplete));
+    assert!(connects(&mut member(|state| state.acknowledged = z(5).0).lead(), 2, &intact));
+}
+
+#[test]
+fn a_peer_of_the_same_history_reveals_a_rollback() {
+    for (time_ms, counter, force_sync, is_incomplete) in
+        [(OURS, 6, true, true), (OURS, 5, true, false), (FOREIGN, 6, true, false), (OURS, 6, false, false)]
+    {
+        let mut world = member(|_| {}).with(|setup| setup.member.force_sync = force_sync).start();
+        stands(&mut world, 2, &Summary { acknowledged: z(counter), ..peer(time_ms, &[6]) });
+        assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().acknowledged > 0, is_incomplete);
+    }
+}
+
+fn after_standalone_run() -> World {
+    member(|state| state.standalone_after = Some(z(3).0)).start()
+}
+
+#[test]
+fn a_standalone_run_wins_unless_a_voter_has_a_later_transaction() {
+    for (counter, candidate) in [(3, 1), (4, 2)] {
+        let mut world = after_standalone_run();
+        stands(&mut world, 2, &peer(OURS, &[counter]));
+        assert_eq!(stands(&mut world, 2, &peer(OURS, &[counter])), candidate);
+    }
+}
+
+#[test]
+fn standalone_writes_give_way_only_to_competing_writes_and_are_kept() {
+    let mut world = after_standalone_run();
+    assert_eq!(offers(&mut world, peer(OURS, &[3, 1])), Some(Zxid(-1)));
+    assert!(keeps_only_copy(&mut world, written(OURS, &[3, 1])));
+
+    let mut world = after_standalone_run();
+    assert_eq!(offers(&mut world, Summary { last_write: z(3), ..peer(OURS, &[3, 1]) }), None);
+    world.advance(TIMES.tick_ms);
+    assert_eq!((offers(&mut world, peer(OURS, &[3, 2])), guard(&world)), (None, Some("foreign_history")));
+}
+
+#[test]
+fn a_member_yields_to_a_choice_that_is_newer_than_its_writes() {
+    for (time_ms, chosen_ms, choice, yields) in [
+        (OURS, OURS + 1, Some(true), true),
+        (FOREIGN, OURS + 1, Some(false), true),
+        (OURS, OURS, Some(true), false),
+        (OURS, OURS + 1, Some(false), false),
+        (FOREIGN, OURS + 1, None, false),
+    ] {
+        let (mut world, mut chosen) = (member(|_| {}).start(), peer(time_ms, &[2]));
+        (chosen.choice, chosen.lineage) = (choice, chosen.lineage.chosen_at(chosen_ms));
+        stands(&mut world, 2, &chosen);
+        assert_eq!(own_vote(&world) == (Zxid::ZERO, -1), yields, "{chosen:?}");
+        if yields {
+            assert_eq!(offers(&mut world, chosen), Some(Zxid(-1)));
+            assert!(keeps_only_copy(&mut world, written(time_ms, &[2])));
+        }
+    }
+}
+
+#[test]
+fn a_restored_member_does_not_follow_the_history_that_it_rolls_back() {
+    for rolls_back in [false, true] {
+        let mut world = member(|state| *state = MemberState::chosen(1, OURS + 1, rolls_back)).start();
+        assert_eq!(offers(&mut world, peer(OURS, &[9])).is_none(), rolls_back);
+    }
+}
+
+#[test]
+fn an_empty_member_saves_at_once_that_the_ensemble_exists() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+    let vote = Vote { leader: 3, zxid: z(5), epoch: 1, round: 1 };
+    let notification = Notification::new(PeerState::Following, vote, &servers(&[1, 2, 3], &[], 0));
+    world.input(Input::Vote { from: 2, notification, extension: None });
+    assert!(world.has_output(|it| matches!(it, Output::Job(Job::SaveMemberState(it)) if it.phase == Phase::Rejoining)));
+}
+
+#[test]
+fn a_server_list_does_not_bind_servers_that_only_copied_its_data() {
+    for (voters, observers, leads) in
+        [([4, 5, 6], vec![], true), ([4, 5, 6], vec![1], false), ([3, 4, 5], vec![], false)]
+    {
+        let mut world = member(|state| state.server_lists = vec![servers(&voters, &observers, 0)]).lead();
+        assert_eq!(connects(&mut world, 2, &peer(OURS, &[5])), leads);
+    }
+}
