@@ -220,7 +220,7 @@ impl World {
         self.check().job(p, &job);
         match job {
             Job::FlushLog { .. } => (p.disk.is_flushing, p.is_leader, p.repair) = (true, false, None),
-            Job::Truncate(..) => p.disk.is_syncing = true,
+            Job::Truncate(..) | Job::RebuildTree(_) => p.disk.is_syncing = true,
             Job::ReceiveSnapshot { link, zxid } => {
                 p.disk.is_syncing = true;
                 self.finish_snapshot(p);
@@ -256,20 +256,25 @@ impl World {
                 }
                 Done::Saved
             }
+            Job::LowerCommitted(known) => storage.lower_committed(&known).map(|()| Done::Saved)?,
             Job::SaveMemberState(state) => storage.save_member_state(&state).map(|()| Done::Saved)?,
-            Job::SetDataAside(reason) => {
+            Job::SetDataAside { reason, is_only_copy } => {
                 self.risk_power_cut(p.n, 0.1, 20);
                 self.nodes[p.n].wrote_data_at = self.now;
                 p.disk.received.iter().for_each(|end| self.check().snapshot_accepted(p.n, end));
                 self.check().data_given_up(p.n, &reason, true);
                 self.reach(Situation::DataReplaced);
-                storage.set_data_aside(&reason)?;
+                storage.set_data_aside(&reason, is_only_copy)?;
                 Done::Saved
             }
             Job::Reload => {
-                let loaded = storage.load()?;
+                let loaded = storage.reload()?;
                 self.check().loaded(p.n, &loaded);
                 reloaded(loaded, None)
+            }
+            Job::RebuildTree(last) => {
+                self.finish_snapshot(p);
+                Done::Rebuilt(Box::new(storage.rebuild_tree(last, |empty| p.shared.tree.replace(empty))?))
             }
             Job::CompleteSync => {
                 storage.complete_sync();
@@ -300,7 +305,8 @@ impl World {
         if is_flush {
             (p.disk.logged, p.disk.written) = (Zxid::ZERO, Zxid::ZERO);
         }
-        p.disk.is_syncing &= !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed);
+        p.disk.is_syncing &=
+            !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed | Done::Rebuilt(_));
         let is_deferred = p.member.is_blocked();
         self.step(p, Input::JobDone(*done))?;
         if is_flush && !is_deferred && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {
